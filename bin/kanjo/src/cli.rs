@@ -12,6 +12,7 @@ use kanjo_cli_commands::governance::freeze::{FreezeArgs, UnfreezeArgs};
 use kanjo_cli_commands::governance::proposal::ActionCommand;
 use kanjo_cli_commands::governance::recovery::RecoveryCommand;
 use kanjo_cli_commands::governance::reverse::ReverseArgs;
+use kanjo_cli_commands::governance::seize::SeizeArgs;
 use kanjo_cli_commands::inspect::block::BlockCommand;
 use kanjo_cli_commands::inspect::proof::ProofCommand;
 use kanjo_cli_commands::inspect::statement::{StatementArgs, TrialBalanceArgs};
@@ -147,8 +148,10 @@ pub enum Command {
     /// Pay interest on balances.
     #[command(subcommand)]
     Interest(InterestCommand),
-    /// Reverse payments, if the token's policy permits it.
+    /// Reverse payments, wholly or in part, if the token's policy permits it.
     Reverse(ReverseArgs),
+    /// Take an amount from a wallet, if the token's policy permits it.
+    Seize(SeizeArgs),
     /// Claims: debts that reversals left on wallets.
     #[command(subcommand)]
     Claim(ClaimCommand),

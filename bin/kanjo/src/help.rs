@@ -16,7 +16,7 @@ const TOPICS: &[(&str, &[&str])] = &[
     ("Accounts", &["key", "user", "wallet", "attribute", "recovery"]),
     ("Money", &["pay", "refund", "token", "hold", "bundle", "schedule", "interest", "terms"]),
     ("Accounting", &["statement", "trial-balance"]),
-    ("Governance", &["action", "freeze", "unfreeze", "reverse", "claim"]),
+    ("Governance", &["action", "freeze", "unfreeze", "reverse", "seize", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),
     ("Zones", &["zone", "relay", "bank"]),
     ("Contracts and other chains", &["contract", "bridge"]),

@@ -77,6 +77,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Terms(command) => money::terms::terms(ctx, command),
         Command::Interest(command) => money::interest::interest(ctx, &command),
         Command::Reverse(args) => governance::reverse::reverse(ctx, &args),
+        Command::Seize(args) => governance::seize::seize(ctx, &args),
         Command::Claim(command) => governance::claim::claim(ctx, command),
         Command::Attribute(command) => accounts::attribute::attribute(ctx, command),
         Command::Recovery(command) => governance::recovery::recovery(ctx, command),

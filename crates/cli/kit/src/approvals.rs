@@ -7,7 +7,7 @@ use crate::error::{CliError, CliResult};
 use crate::output::text::say;
 use crate::output::text::{bold, dim, parse_duration, utc};
 use crate::parse::millis;
-use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
+use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signers, send_cosigned};
 use clap::Args;
 use kanjo_client::now_ms;
 use kanjo_types::money::{ActionRequest, AdminAction, Reason, ReversalEvidence, Scope};
@@ -22,7 +22,7 @@ use std::time::Duration;
 #[command(next_help_heading = "Proposal")]
 pub struct ProposalArgs {
     /// Reason code: 1 to 16 characters from A-Z, 0-9 and _, such as COURT_ORDER. Required for
-    /// freezes and reversals.
+    /// freezes, reversals and seizures.
     #[arg(long, value_name = "CODE")]
     pub reason: Option<String>,
     /// Case number or similar, at most 64 bytes. It is public and permanent: do not include
@@ -51,52 +51,43 @@ pub struct ActionOutcome {
     pub record: Option<ActionRecord>,
 }
 
-/// Returns the holders of the role that `action` requires, and their approval threshold.
+/// Returns the users who can approve `action`, and how many of them must. These are the holders of
+/// its role, followed by those of each affected role that has a higher threshold.
 pub fn holders_of(session: &Session, action: &AdminAction) -> CliResult<(Vec<UserId>, u8)> {
     let role = action.role();
     match action.scope() {
         Scope::Token(token) => {
             let view = session.client.token(token)?;
-            let found = view.authorities.into_iter().find(|one| one.role == role);
-            Ok(found.map_or((vec![view.issuer], 1), |one| (one.holders, one.threshold)))
+            let found = view.authorities.iter().find(|one| one.role == role);
+            let (mut users, own) =
+                found.map_or((vec![view.issuer], 1), |one| (one.holders.clone(), one.threshold));
+            let mut threshold = own;
+            for affected in &view.authorities {
+                if action.affected_roles().contains(&affected.role) && affected.threshold > own {
+                    let others = affected.holders.iter().filter(|user| !users.contains(user));
+                    users.extend(others.copied().collect::<Vec<_>>());
+                    threshold = threshold.max(affected.threshold);
+                }
+            }
+            Ok((users, threshold))
         }
         Scope::User(user) => {
             let key = RowKey::authority(Scope::User(user), role);
-            let view = session.client.record(Table::Authorities, key).map_err(|error| {
-                if error.is_not_found() {
-                    let name = session.user_label(user);
-                    CliError::new("no_guardians", format!("{name} has not appointed any guardians"))
-                        .hint(
-                            "users must appoint them before losing their keys: kanjo recovery \
-                            guardians USER …",
-                        )
-                } else {
-                    error.into()
+            match session.client.record(Table::Authorities, key).map(|view| view.record) {
+                Ok(Record::Authority(it)) if !it.holders.is_empty() => {
+                    Ok((it.holders, it.threshold))
                 }
-            })?;
-            match view.record {
-                Record::Authority(record) => Ok((record.holders, record.threshold)),
-                _ => Err(CliError::new(
-                    "bad_response",
-                    "the node returned an unexpected type of record",
-                )),
+                Err(error) if !error.is_not_found() => Err(error.into()),
+                _ => {
+                    let name = session.user_label(user);
+                    Err(CliError::new("no_guardians", format!("{name} has no guardians")).hint(
+                        "users must appoint them before losing their keys: kanjo recovery \
+                        guardians USER …",
+                    ))
+                }
             }
         }
     }
-}
-
-/// Returns the users named with `--as`, or else the first of `candidates` with a local key.
-fn signers_of(
-    ctx: &Context,
-    session: &Session,
-    candidates: &[UserId],
-    named: &[String],
-    sign: &SignArgs,
-) -> CliResult<Vec<UserId>> {
-    if named.is_empty() {
-        return Ok(vec![pick_signer(ctx, session, candidates, None, sign)?]);
-    }
-    named.iter().map(|user| session.book.user(user)).collect()
 }
 
 /// Returns whether `users` includes at least `threshold` of the `holders`.
@@ -121,7 +112,7 @@ pub fn order(
     })?;
     let reason = Reason { code: code.to_owned(), reference: args.reference.clone() };
     let (holders, threshold) = holders_of(session, &action)?;
-    let signers = signers_of(ctx, session, &holders, &args.signers, &args.sign)?;
+    let signers = pick_signers(ctx, session, (holders.clone(), 1), &args.signers, &args.sign)?;
     // The ledger accepts inclusion proofs only with the approval that executes a reversal.
     let evidence =
         if meets_threshold(&holders, threshold, &signers) { evidence } else { Vec::new() };
@@ -156,7 +147,7 @@ pub fn advance_proposal(
     args: &ApprovalArgs,
     operation: impl FnOnce(&[UserId]) -> CliResult<Operation>,
 ) -> CliResult<ActionOutcome> {
-    let signers = signers_of(ctx, session, candidates, &args.signers, &args.sign)?;
+    let signers = pick_signers(ctx, session, (candidates.to_vec(), 1), &args.signers, &args.sign)?;
     let operations = vec![operation(&signers)?];
     let sent = send_cosigned(ctx, session, &signers, operations, &args.sign)?;
     fetch_outcome(session, sent, args.action)
@@ -254,7 +245,8 @@ pub fn print_action_status(
             let (agreed, open): (Vec<UserId>, Vec<UserId>) =
                 holders.iter().partition(|user| record.approved_by.contains(user));
             let count = agreed.len();
-            let role = record.action.role().name();
+            let is_own = record.action.affected_roles().is_empty();
+            let role = if is_own { record.action.role().name() } else { "role holder" };
             say!("  signers {count} of {threshold} required: {}", names(&record.approved_by));
             say!("  needs   another {role} by {}: {}", utc(record.expires_ms), names(&open));
             let first = open.first().map(|user| session.user_label(*user));

@@ -255,6 +255,9 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         Operation::RotateKeys { user: id, access } => {
             format!("replace the keys of {} with {}", user(id), keys(access))
         }
+        Operation::RevokeAuthority { user: id } => {
+            format!("revoke all standing authority that {} has given", user(id))
+        }
         Operation::Parties { users } => {
             let names: Vec<String> = users.iter().map(|id| labels.user(*id)).collect();
             format!("together with {}", names.join(", "))
@@ -732,6 +735,16 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
                 count => format!(", followed through {count} payments"),
             };
             format!("reverse {} in {}{followed}", ids.join(", "), labels.symbol(*token))
+        }
+        AdminAction::ReversePart { token, transactions, wallets, amount } => {
+            let ids: Vec<String> = transactions.iter().map(ToString::to_string).collect();
+            let wallets: Vec<String> = wallets.iter().map(|id| labels.wallet_short(*id)).collect();
+            let (money, path) = (labels.money(*token, *amount), wallets.join(" to "));
+            format!("reverse {money} paid by {path} in {}", ids.join(", "))
+        }
+        AdminAction::Seize { token, from, to, amount } => {
+            let (from, to) = (labels.wallet_short(*from), labels.wallet_short(*to));
+            format!("seize {} from {from} for {to}", labels.money(*token, *amount))
         }
         AdminAction::SetPolicy { token, policy } => {
             let view = labels.token(*token);

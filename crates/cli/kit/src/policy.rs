@@ -27,6 +27,9 @@ pub struct PolicyArgs {
     /// the funds. Default: refuse.
     #[arg(long, value_name = "MODE", value_enum)]
     clawback: Option<ClawbackArg>,
+    /// Allow the reverser role to seize an amount from any wallet.
+    #[arg(long)]
+    seizable: bool,
     /// Flat fee per payment, in tokens.
     #[arg(long, value_name = "AMOUNT")]
     fee_flat: Option<String>,
@@ -49,6 +52,9 @@ pub struct PolicyArgs {
     /// each class. The first is class 0, in which every wallet starts.
     #[arg(long = "class", value_name = "LIMITS", value_parser = parse_class)]
     classes: Vec<ClassLimitsArg>,
+    /// Count all wallets of a user together towards the limits on the balance and per day.
+    #[arg(long)]
+    limits_per_user: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -107,6 +113,8 @@ impl PolicyArgs {
             policy.supply_cap = Some(parse_amount_or_zero(cap, decimals)?);
         }
         policy.freezable |= self.freezable;
+        policy.seizable |= self.seizable;
+        policy.limits_per_user |= self.limits_per_user;
         policy.allow_list |= self.allow_list;
         policy.credit |= self.credit;
         policy.floors |= self.floors;
@@ -115,6 +123,9 @@ impl PolicyArgs {
         if !self.classes.is_empty() {
             let limits = self.classes.iter().map(|class| class.limits(decimals));
             policy.classes = limits.collect::<CliResult<_>>()?;
+        }
+        if policy.limits_per_user && policy.classes.is_empty() {
+            return Err(CliError::usage("--limits-per-user needs limits: --class LIMITS"));
         }
         Ok(policy)
     }
@@ -166,6 +177,8 @@ pub enum PolicyPart {
     Freezable,
     /// Reversals.
     Reversible,
+    /// Seizures.
+    Seizable,
     /// The fee.
     Fee,
     /// The allow-list.
@@ -176,6 +189,8 @@ pub enum PolicyPart {
     Floors,
     /// Wallet classes and their limits.
     Classes,
+    /// Counting all wallets of a user together.
+    LimitsPerUser,
 }
 
 impl PolicyPart {
@@ -189,7 +204,9 @@ impl PolicyPart {
             Self::AllowList => policy.allow_list = false,
             Self::Credit => policy.credit = false,
             Self::Floors => policy.floors = false,
-            Self::Classes => policy.classes.clear(),
+            Self::Seizable => policy.seizable = false,
+            Self::Classes => (policy.classes, policy.limits_per_user) = (Vec::new(), false),
+            Self::LimitsPerUser => policy.limits_per_user = false,
         }
     }
 }
@@ -216,6 +233,9 @@ pub fn policy_lines(
         let window = duration(rule.window_ms);
         lines.push(format!("payments can be reversed for {window}; {clawback}"));
     }
+    if policy.seizable {
+        lines.push("money can be seized from any wallet".to_owned());
+    }
     if let Some(fee) = policy.fee {
         let receiver = wallet(fee.receiver);
         let share = basis_points_to_percent(fee.basis_points);
@@ -238,6 +258,9 @@ pub fn policy_lines(
     }
     for (class, limits) in policy.classes.iter().enumerate() {
         lines.push(format!("class {class}: {}", limits_text(limits, money)));
+    }
+    if policy.limits_per_user {
+        lines.push("the limits count all wallets of a user together".to_owned());
     }
     if policy.notice_ms > 0 {
         let notice = duration(policy.notice_ms);
@@ -290,6 +313,8 @@ mod tests {
             floors: true,
             classes: vec![ClassLimits::default()],
             notice_ms: 0,
+            seizable: true,
+            limits_per_user: true,
         };
         PolicyPart::value_variants().iter().for_each(|part| part.drop_from(&mut policy));
         assert!(policy.is_plain());

@@ -7,7 +7,7 @@ use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits};
 use kanjo_cli_kit::parse::ArgError;
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signers, send_cosigned};
 use kanjo_types::money::Reason;
 use kanjo_types::quota::{QUOTA_MAX, Resource};
 use kanjo_types::{Operation, UserId};
@@ -40,9 +40,10 @@ pub fn parse_quota(text: &str) -> Result<QuotaArg, ArgError> {
 /// Options that select the operator who signs.
 #[derive(Debug, Args)]
 pub struct OperatorArgs {
-    /// The operator who signs. Default: the first operator with a local key.
+    /// The operator who signs; repeat to add a second signer. Default: the first operator with a
+    /// local key.
     #[arg(long = "as", value_name = "USER")]
-    operator: Option<String>,
+    signers: Vec<String>,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -87,8 +88,8 @@ fn send_as_operator(
     by: &OperatorArgs,
     operations: Vec<Operation>,
 ) -> CliResult<SendOutcome> {
-    let operator = pick_signer(ctx, session, &operators(session)?, by.operator.as_ref(), &by.sign)?;
-    send_cosigned(ctx, session, &[operator], operations, &by.sign)
+    let signers = pick_signers(ctx, session, (operators(session)?, 1), &by.signers, &by.sign)?;
+    send_cosigned(ctx, session, &signers, operations, &by.sign)
 }
 
 /// Runs `kanjo user quota`.

@@ -12,7 +12,7 @@ use kanjo_cli_kit::output::text::{bold, dim, label_text, utc};
 use kanjo_cli_kit::parse::ArgError;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{
-    AuthoredOperations, SendOutcome, SignArgs, access_of, pick_signer, send,
+    AuthoredOperations, SendOutcome, SignArgs, access_of, pick_signer, send, send_cosigned,
 };
 use kanjo_types::label::LabelTarget;
 use kanjo_types::record::Record;
@@ -56,8 +56,21 @@ pub enum UserCommand {
     },
     /// Replace a user's keys. The current keys sign.
     #[command(after_help = "Example:\n  kanjo key new alice-2\n  \
-        kanjo user rotate-keys alice --new-key alice-2")]
+        kanjo user rotate-keys alice --new-key alice-2\n  \
+        kanjo user rotate-keys alice --new-key alice-2 --compromised")]
     RotateKeys(RotateArgs),
+    /// End all standing authority that a user has given so far. The user signs.
+    ///
+    /// Use it after the guardians have replaced stolen keys. It does the same as the --compromised
+    /// option of rotate-keys.
+    #[command(after_help = "Example:\n  kanjo user revoke alice")]
+    Revoke {
+        /// User id or local name.
+        user: String,
+        /// Signing options.
+        #[command(flatten)]
+        sign: SignArgs,
+    },
     /// Show a user's usage and limits, or set limits. An operator signs changes.
     #[command(after_help = "Example:\n  kanjo user quota alice\n  \
         kanjo user quota alice --set schedules=5000 --set storage_bytes=unlimited")]
@@ -65,7 +78,8 @@ pub enum UserCommand {
     /// Suspend a user, who can then sign nothing. An operator signs.
     ///
     /// The user's schedules stop as they fall due. It keeps its money and can still be paid.
-    /// Operators and governors cannot be suspended.
+    /// Operators and governors cannot be suspended. For a holder of a token's role or a member of a
+    /// netting, another operator, a governor or another holder of that role must sign too.
     #[command(after_help = "Example:\n  kanjo user suspend mallory --reason FLOODING")]
     Suspend(SuspensionArgs),
     /// End the suspension of a user. An operator signs.
@@ -127,6 +141,10 @@ pub struct RotateArgs {
     user: String,
     #[command(flatten)]
     keys: KeysArgs,
+    /// The old keys were stolen: also end the schedules, allowances, guardians, table grants,
+    /// agreements and approvals that they gave, and dispute their holds.
+    #[arg(long)]
+    compromised: bool,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -180,6 +198,18 @@ pub fn user(ctx: &Context, command: UserCommand) -> CliResult {
             relabel(ctx, &session, (LabelTarget::User(id), id), &label)
         }
         UserCommand::RotateKeys(args) => rotate(ctx, &args),
+        UserCommand::Revoke { user, sign } => {
+            let session = ctx.session()?;
+            let user = session.book.user(&user)?;
+            let operations = vec![Operation::RevokeAuthority { user }];
+            let sent = send_cosigned(ctx, &session, &[user], operations, &sign)?;
+            ctx.output(&json!({ "user": user, "revoked": true, "sent": sent }), || {
+                if matches!(sent, SendOutcome::Recorded { .. }) {
+                    print_revocation(&session, user);
+                }
+                say!("  {}", dim(&sent.summary()));
+            })
+        }
         UserCommand::Quota(args) => quota::quota(ctx, &args),
         UserCommand::Suspend(args) => quota::set_suspended(ctx, &args, true),
         UserCommand::Resume(args) => quota::set_suspended(ctx, &args, false),
@@ -323,15 +353,28 @@ fn rotate(ctx: &Context, args: &RotateArgs) -> CliResult {
     if access == new_access {
         return Err(CliError::new("same_keys", "the user already has these keys"));
     }
-    let operations = vec![Operation::RotateKeys { user: id, access: new_access }];
+    let mut operations = vec![Operation::RotateKeys { user: id, access: new_access }];
+    operations.extend(args.compromised.then_some(Operation::RevokeAuthority { user: id }));
     let sent =
         send(ctx, &session, AuthoredOperations { author: id, access, operations }, &args.sign)?;
-    ctx.output(&json!({ "user": id, "sent": sent }), || {
+    ctx.output(&json!({ "user": id, "revoked": args.compromised, "sent": sent }), || {
         if matches!(sent, SendOutcome::Recorded { .. }) {
             say!("Keys of {} replaced.", bold(&session.user_label(id)));
+            if args.compromised {
+                print_revocation(&session, id);
+            }
         }
         say!("  {}", dim(&sent.summary()));
     })
+}
+
+fn print_revocation(session: &Session, user: UserId) {
+    let name = session.user_label(user);
+    say!("Standing authority of {} revoked.", bold(&name));
+    say!("  ended     schedules, allowances, guardians, table grants, agreements and approvals");
+    say!(
+        "  disputed  open holds; to release one: kanjo hold release HOLD --as {name} --as OPERATOR"
+    );
 }
 
 #[cfg(test)]

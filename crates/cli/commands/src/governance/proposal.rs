@@ -172,16 +172,15 @@ fn reversal_proofs(
     record: &ActionRecord,
     signers: &[UserId],
 ) -> CliResult<Vec<ReversalEvidence>> {
-    let AdminAction::Reverse { originals, trail, .. } = &record.action else {
+    if !record.action.is_reversal() {
         return Ok(Vec::new());
-    };
+    }
     let (holders, threshold) = holders_of(session, &record.action)?;
     let agreed: Vec<UserId> = record.approved_by.iter().chain(signers).copied().collect();
     if !meets_threshold(&holders, threshold, &agreed) {
         return Ok(Vec::new());
     }
-    let ids: Vec<_> = originals.iter().chain(trail).copied().collect();
-    Ok(session.client.evidence_of(&ids)?)
+    Ok(session.client.evidence_of(&record.action.reversed_transactions())?)
 }
 
 fn print_outcome(

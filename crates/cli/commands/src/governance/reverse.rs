@@ -1,4 +1,4 @@
-//! `kanjo reverse`: reverses payments, if the token's policy permits it.
+//! `kanjo reverse`: reverses payments, wholly or in part, if the token's policy permits it.
 
 use clap::Args;
 use kanjo_cli_kit::approvals::{ProposalArgs, order};
@@ -6,20 +6,23 @@ use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::bold;
+use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
-use kanjo_client::Subject;
-use kanjo_types::money::AdminAction;
+use kanjo_client::{ReversalParts, Subject};
+use kanjo_types::journal::Balances;
+use kanjo_types::money::{AdminAction, ORIGINALS_MAX, ReversalEvidence};
 use kanjo_types::record::auxiliary::{ActionStatus, ClaimRecord, ReversalRecord};
-use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{ActionId, Amount, TokenId, TransactionId, WalletId};
-use serde_json::json;
+use kanjo_types::record::{Record, RowKey, Table, WalletStateRecord};
+use kanjo_types::{ActionId, Amount, SignedAmount, TokenId, TransactionId, WalletId};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Options of `kanjo reverse`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  kanjo reverse 9f3c… --token GBP --reason COURT_ORDER --reference \"case 7\"\n  \
-    kanjo reverse 9f3c… --token GBP --reason FRAUD --follow 81d0…\n\n\
+    kanjo reverse 9f3c… --token GBP --reason FRAUD --follow 81d0…\n  \
+    kanjo reverse 9f3c… --token GBP --reason OVERCHARGE --amount 20\n\n\
     The original payments stay in the ledger; their effects in this token are undone. List the\n\
     transactions in any order. To prove the reversal: kanjo proof reversal TX --token SYMBOL"
 )]
@@ -30,10 +33,20 @@ pub struct ReverseArgs {
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// A later payment that passed the funds on, if the policy allows following them. Can be
-    /// repeated.
+    /// A later payment that passed the funds on. Can be repeated. Without --amount, the policy must
+    /// allow following them.
     #[arg(long, value_name = "TX")]
     follow: Vec<TransactionId>,
+    /// Reverse only this amount of one payment, in tokens. With --follow, it is taken from the last
+    /// payee of the trail. A trail of more than 256 payments takes several actions.
+    #[arg(long, value_name = "AMOUNT")]
+    amount: Option<String>,
+    /// The wallet that returns the amount, if the last transaction has several payees.
+    #[arg(long, value_name = "WALLET", requires = "amount")]
+    from: Option<String>,
+    /// The wallet that gets the amount back, if the first transaction has several payers.
+    #[arg(long, value_name = "WALLET", requires = "amount")]
+    to: Option<String>,
     #[command(flatten)]
     order: ProposalArgs,
 }
@@ -57,68 +70,172 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
                 error.into()
             }
         })?;
-    let originals = parts.originals.clone();
-    let reversed: Vec<_> = parts.originals.iter().chain(&parts.trail).copied().collect();
-    let action =
-        AdminAction::Reverse { token: token.id, originals: parts.originals, trail: parts.trail };
-    let outcome = order(ctx, &session, action, parts.evidence, &args.order, None)?;
+    let ReversalParts { originals, trail, evidence } = parts;
+    let Some(amount) = &args.amount else {
+        let count = originals.len();
+        let plural = if count == 1 { "" } else { "s" };
+        let what = bold(&format!("Reversed: {count} transaction{plural}"));
+        let done = format!("{what} in {}.", token.symbol);
+        let action = AdminAction::Reverse { token: token.id, originals, trail };
+        let json = order_reversal(ctx, &session, (token.id, action, evidence), args, &done)?;
+        return ctx.output(&json, || {});
+    };
+    if originals.len() > 1 {
+        return Err(CliError::usage(
+            "--amount reverses one payment; name later ones with --follow",
+        ));
+    }
+    let amount = parse_amount(amount, token.decimals)?;
+    let fee_receiver = token.policy.fee.map(|fee| fee.receiver);
+    let wallets = path_of(&session, args, &evidence, (token.id, amount), fee_receiver)?;
+    let done = bold(&format!("Reversed: {}.", Labels::of(&session).money(token.id, amount)));
+    // The newest part of a long trail goes first, and brings the money to where the next one ends.
+    let mut results = Vec::new();
+    for (number, evidence) in evidence.chunks(ORIGINALS_MAX).enumerate().rev() {
+        let wallets = wallets.iter().skip(number * ORIGINALS_MAX).take(evidence.len() + 1);
+        let action = AdminAction::ReversePart {
+            token: token.id,
+            transactions: evidence.iter().map(|it| it.record.id).collect(),
+            wallets: wallets.copied().collect(),
+            amount,
+        };
+        let reversal = (token.id, action, evidence.to_vec());
+        results.push(order_reversal(ctx, &session, reversal, args, &done)?);
+    }
+    let mut json = results.pop().unwrap_or_default();
+    if let Some(fields) = json.as_object_mut() {
+        fields.insert("earlier_actions".to_owned(), results.into());
+    }
+    ctx.output(&json, || {})
+}
+
+/// Returns the wallets through which `amount` passed in these transactions, the first payer first.
+fn path_of(
+    session: &Session,
+    args: &ReverseArgs,
+    evidence: &[ReversalEvidence],
+    (token, amount): (TokenId, Amount),
+    fee_receiver: Option<WalletId>,
+) -> CliResult<Vec<WalletId>> {
+    let changes: Vec<_> = evidence.iter().map(|it| changes_of(it, token)).collect();
+    let mut path = Vec::new();
+    for step in 0..=evidence.len() {
+        let (receiving, paying) =
+            (step.checked_sub(1).and_then(|at| changes.get(at)), changes.get(step));
+        let has_moved = |changes: Option<&Changes>, wallet, part: fn(SignedAmount) -> u128| {
+            changes.is_none_or(|it| it.get(&wallet).is_some_and(|change| part(*change) >= amount.0))
+        };
+        let mut wallets: Vec<WalletId> =
+            receiving.or(paying).into_iter().flatten().map(|(id, _)| *id).collect();
+        wallets.retain(|id| {
+            has_moved(receiving, *id, SignedAmount::gain)
+                && has_moved(paying, *id, SignedAmount::loss)
+        });
+        let (named, option) = match (receiving, paying) {
+            (None, _) => (args.to.as_ref(), "--to"),
+            (_, None) => (args.from.as_ref(), "--from"),
+            _ => (None, "--from and --to, one payment at a time"),
+        };
+        if wallets.len() > 1 {
+            wallets.retain(|id| Some(*id) != fee_receiver);
+        }
+        path.push(match (named, wallets.as_slice()) {
+            (Some(name), _) => session.book.wallet(name)?,
+            (None, [only]) => *only,
+            (None, []) => {
+                let money = Labels::of(session).money(token, amount);
+                let what = format!("{money} did not pass through each of these transactions");
+                return Err(CliError::new("reversal_exceeds_payment", what)
+                    .hint("each payee must be the next payer; check them: kanjo tx show TX"));
+            }
+            (None, _) => {
+                return Err(CliError::usage(format!(
+                    "several wallets moved this amount; use {option}"
+                )));
+            }
+        });
+    }
+    Ok(path)
+}
+
+/// The change in each wallet's net worth.
+type Changes = BTreeMap<WalletId, SignedAmount>;
+
+/// Returns what a transaction changed in `token`. The ledger verifies the wallets chosen from this.
+fn changes_of(evidence: &ReversalEvidence, token: TokenId) -> Changes {
+    let worth = |record: &Record| {
+        let Record::WalletState(state @ WalletStateRecord { wallet, .. }) = record else {
+            return None;
+        };
+        let Balances { balance, reserved, .. } = Balances::of(state);
+        Some((*wallet, balance.checked_add(reserved.into())?)).filter(|_| state.token == token)
+    };
+    let before: Changes = evidence.before.iter().filter_map(worth).collect();
+    let change = |(wallet, after): (WalletId, SignedAmount)| {
+        Some((wallet, after.checked_sub(before.get(&wallet).copied().unwrap_or_default())?))
+    };
+    evidence.rows.iter().filter_map(worth).filter_map(change).collect()
+}
+
+/// Orders one reversal, and prints its outcome unless the output is JSON. Returns that JSON.
+fn order_reversal(
+    ctx: &Context,
+    session: &Session,
+    (token, action, evidence): (TokenId, AdminAction, Vec<ReversalEvidence>),
+    args: &ReverseArgs,
+    done: &str,
+) -> CliResult<Value> {
+    let reversed = action.reversed_transactions();
+    let earlier = reversal_records(session, token, &reversed)?;
+    let outcome = order(ctx, session, action, evidence, &args.order, None)?;
     let is_done = outcome.record.as_ref().is_some_and(|record| record.status == ActionStatus::Done);
     let (reversals, claims) = if is_done {
-        (
-            reversal_records(&session, token.id, &reversed)?,
-            claims_of(&session, token.id, outcome.id)?,
-        )
+        (reversal_records(session, token, &reversed)?, claims_of(session, token, outcome.id)?)
     } else {
         (Vec::new(), Vec::new())
     };
+    let originals: Vec<_> = reversed.iter().filter(|id| args.transactions.contains(id)).collect();
+    let json =
+        outcome.json(json!({ "originals": originals, "reversals": reversals, "claims": claims }));
     if ctx.json {
-        let extra = json!({ "originals": originals, "reversals": reversals, "claims": claims });
-        return ctx.output(&outcome.json(extra), || {});
+        return Ok(json);
     }
-    let labels = Labels::of(&session);
-    let count = originals.len();
-    let what =
-        if count == 1 { "1 transaction".to_owned() } else { format!("{count} transactions") };
-    outcome.print(
-        ctx,
-        &session,
-        &format!("{} in {}.", bold(&format!("Reversed: {what}")), token.symbol),
-    )?;
-    for (wallet, (taken, given)) in totals_by_wallet(&reversals) {
-        let wallet = session.wallet_label(wallet);
-        if taken > given {
-            let amount = labels.money(token.id, Amount(taken.saturating_sub(given)));
-            say!("  {amount} recovered from {wallet}");
+    outcome.print(ctx, session, done)?;
+    let (labels, before) = (Labels::of(session), totals_by_wallet(&earlier));
+    for (wallet, total) in totals_by_wallet(&reversals) {
+        let change = total.checked_sub(before.get(&wallet).copied().unwrap_or_default());
+        let (change, wallet) = (change.unwrap_or_default(), session.wallet_label(wallet));
+        if change.loss() > 0 {
+            say!("  {} recovered from {wallet}", labels.money(token, Amount(change.loss())));
         }
-        if given > taken {
-            let amount = labels.money(token.id, Amount(given.saturating_sub(taken)));
-            say!("  {amount} returned to {wallet}");
+        if change.gain() > 0 {
+            say!("  {} returned to {wallet}", labels.money(token, Amount(change.gain())));
         }
     }
     for claim in &claims {
         let (debtor, creditor) =
             (session.wallet_label(claim.debtor), session.wallet_label(claim.creditor));
-        let amount = labels.money(token.id, claim.amount);
+        let amount = labels.money(token, claim.amount);
         say!("  of that, {debtor} still owes {creditor} {amount}: claim {}", claim.id);
     }
     if is_done && let Some(first) = originals.first() {
-        ctx.suggest(&format!("proof reversal {first} --token {}", token.symbol));
+        ctx.suggest(&format!("proof reversal {first} --token {}", labels.symbol(token)));
     }
-    Ok(())
+    Ok(json)
 }
 
-/// Sums the amounts taken from and returned to each wallet over all reversed and followed
-/// transactions. A wallet that passed funds on is liable only for what it kept.
-fn totals_by_wallet(reversals: &[ReversalRecord]) -> BTreeMap<WalletId, (u128, u128)> {
-    let mut net: BTreeMap<WalletId, (u128, u128)> = BTreeMap::new();
+/// Sums what the reversals have given to each wallet, less what they have taken from it. A wallet
+/// that passed funds on is liable only for what it kept.
+fn totals_by_wallet(reversals: &[ReversalRecord]) -> Changes {
+    let mut net = Changes::new();
     for one in reversals.iter().flat_map(|reversal| &reversal.moves) {
-        let (taken, given) = net.entry(one.wallet).or_default();
-        *taken = taken.saturating_add(one.taken.0);
-        *given = given.saturating_add(one.given.0);
+        let sum = net.entry(one.wallet).or_default();
+        *sum = sum.checked_add(SignedAmount::between(one.taken.0, one.given.0)).unwrap_or(*sum);
     }
     net
 }
 
+/// Returns the reversal records of those of the transactions that have one.
 fn reversal_records(
     session: &Session,
     token: TokenId,
@@ -126,9 +243,11 @@ fn reversal_records(
 ) -> CliResult<Vec<ReversalRecord>> {
     let mut found = Vec::with_capacity(reversed.len());
     for id in reversed {
-        let view = session.client.record(Table::Reversals, RowKey::reversal(*id, token))?;
-        if let Record::Reversal(record) = view.record {
-            found.push(*record);
+        let view = session.client.record(Table::Reversals, RowKey::reversal(*id, token));
+        match view.map(|view| view.record) {
+            Ok(Record::Reversal(record)) => found.push(*record),
+            Err(error) if !error.is_not_found() => return Err(error.into()),
+            _ => {}
         }
     }
     Ok(found)

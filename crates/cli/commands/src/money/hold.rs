@@ -11,7 +11,7 @@ use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, parse_duration, utc};
 use kanjo_cli_kit::parse::{millis, parse_amount};
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, operation_number, send_cosigned};
 use kanjo_client::now_ms;
 use kanjo_types::money::Leg;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
@@ -87,9 +87,11 @@ pub struct CreateArgs {
 pub struct SettleArgs {
     /// Hold id. For linked payments, the id of the first one.
     hold: PendingId,
-    /// The signer. Default: the hold's agent.
+    /// The signer; repeat for users who sign together. Default: the hold's agent. If the payer has
+    /// revoked its standing authority since, the agent needs the payer or an operator to capture,
+    /// and the payer can release with an operator.
     #[arg(long = "as", value_name = "USER")]
-    author: Option<String>,
+    signers: Vec<String>,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -201,11 +203,9 @@ fn agents(session: &Session, head: &PendingRecord) -> CliResult<Vec<UserId>> {
 fn settle(ctx: &Context, args: &SettleArgs, capture: Option<Option<&str>>) -> CliResult {
     let session = ctx.session()?;
     let before = read(&session, args.hold)?;
-    let signers = match (&args.author, agents(&session, &before)?) {
-        (Some(_), agents) => {
-            vec![pick_signer(ctx, &session, &agents, args.author.as_ref(), &args.sign)?]
-        }
-        (None, agents) => agents,
+    let signers = match args.signers.as_slice() {
+        [] => agents(&session, &before)?,
+        named => named.iter().map(|user| session.book.user(user)).collect::<CliResult<_>>()?,
     };
     let decimals = session.proven.denomination(before.token)?.decimals;
     let operation = match capture {

@@ -202,6 +202,7 @@ fn policy_summary(token: &TokenView) -> String {
         (policy.supply_cap.is_some(), "cap"),
         (policy.freezable, "freezable"),
         (policy.reversal.is_some(), "reversible"),
+        (policy.seizable, "seizable"),
         (policy.fee.is_some(), "fee"),
         (policy.allow_list, "allow-list"),
         (policy.credit, "credit"),
