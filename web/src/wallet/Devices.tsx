@@ -14,19 +14,24 @@ import { Scanner } from "./Scanner";
 
 const KEYS_MAX = 16;
 
-/** Replaces the keys with what `change` makes of the current ones. */
+/**
+ * Replaces the keys with what `change` makes of the current ones. If a key `isStolen`, also revokes
+ * whatever has been authorised so far.
+ */
 function useKeyChange(onDone: () => void) {
   const [{ user }, submission] = [useOwner(), useChange(onDone)];
-  const run = (change: (keys: ledger.PublicKey[]) => ledger.PublicKey[]) =>
-    submission.mutate((builder, access) =>
-      builder.add({ type: "rotate_keys", user, access: accessOf(change(keysOf(access))) }),
-    );
+  const run = (change: (keys: ledger.PublicKey[]) => ledger.PublicKey[], isStolen = false) =>
+    submission.mutate((builder, access) => {
+      const rotation = builder.add({ type: "rotate_keys", user, access: accessOf(change(keysOf(access))) });
+      return isStolen ? rotation.add({ type: "revoke_authority", user }) : rotation;
+    });
   return { ...submission, run };
 }
 
 export function Devices() {
   const [t, common, { access, session }] = [useT(), useCommon(), useOwner()];
   const [doomed, setDoomed] = useState<ledger.PublicKey | null>(null);
+  const [isStolen, setStolen] = useState(false);
   const removal = useKeyChange(() => setDoomed(null));
   const keys = keysOf(access);
   return (
@@ -44,7 +49,12 @@ export function Devices() {
             {key === session.passkey.publicKey ? (
               <Badge>{t("devices.this")}</Badge>
             ) : (
-              <Button variant="light" color="red" size="xs" onClick={() => (removal.reset(), setDoomed(key))}>
+              <Button
+                variant="light"
+                color="red"
+                size="xs"
+                onClick={() => (removal.reset(), setStolen(false), setDoomed(key))}
+              >
                 {t("devices.remove")}
               </Button>
             )}
@@ -65,11 +75,17 @@ export function Devices() {
         <Stack>
           {doomed && <KeyCode value={doomed} />}
           <Text size="sm">{t("devices.removeHint")}</Text>
+          <Checkbox
+            label={t("devices.stolen")}
+            description={t("devices.stolenHint")}
+            checked={isStolen}
+            onChange={(event) => setStolen(event.target.checked)}
+          />
           <Problem error={removal.error} />
           <PasskeyButton
             color="red"
             loading={removal.isPending}
-            onClick={() => removal.run((keys) => keys.filter((key) => key !== doomed))}
+            onClick={() => removal.run((keys) => keys.filter((key) => key !== doomed), isStolen)}
           >
             {t("devices.removeConfirm")}
           </PasskeyButton>

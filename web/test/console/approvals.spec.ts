@@ -34,6 +34,7 @@ async function setUp(node: DevNode, isEncrypted = false) {
     "--issuer",
     "operator",
     "--freezable",
+    "--seizable",
     "--reversible",
     "7d",
     ...grants,
@@ -53,9 +54,10 @@ async function unlock(page: Page, { file, passphrase }: { file: string; passphra
   await expect(button(page, /^Lock key/)).toBeVisible({ timeout: 90_000 });
 }
 
-async function draft(page: Page, action: "freeze" | "unfreeze" | "reverse", subject: string) {
+async function draft(page: Page, action: string, subject: string, fields: Record<string, string> = {}) {
   await page.goto(`/#/console/approvals/new?action=${action}&subject=${subject}`);
   await page.getByLabel("Token", { exact: true }).selectOption("GBP");
+  for (const [label, text] of Object.entries(fields)) await page.getByLabel(label).fill(text);
   await page.getByLabel("Reason code").fill("fraud");
   await page.getByLabel("Case reference").fill("case 8");
   await button(page, "Review").click();
@@ -136,6 +138,46 @@ test("two officers reverse a payment after seeing its proven amounts, and reject
   await decide(page, "Reject", "Rejected");
   await page.getByRole("link", { name: "Approvals" }).click();
   await expect(page.getByText("No proposal is waiting")).toBeVisible();
+});
+
+test("two officers reverse a part of a payment and seize the rest, although it is on hold", async ({ page, node }) => {
+  const { maker, checker, alice, mallory, payment } = await setUp(node);
+  const accomplice = await node.customer("Eve", "0");
+  await mallory.hold({
+    to: accomplice.wallet,
+    amount: "300.25",
+    token: "GBP",
+    expiresAt: new Date(Date.now() + 3_600_000),
+  });
+  async function execute(balance: string) {
+    await unlock(page, maker);
+    await propose(page);
+    await button(page, /^Lock key/).click();
+    await unlock(page, checker);
+    await decide(page, "Sign and approve", "Executed");
+    expect(`${(await node.kanjo.balance(alice.wallet, "GBP")).balance}`).toBe(balance);
+    await button(page, /^Lock key/).click();
+  }
+  await draft(page, "reverse", payment.id, { Amount: "100.001" });
+  await expect(page.getByText("no more decimal places than the token has")).toBeVisible();
+  await page.getByLabel("Amount").fill("100");
+  await button(page, "Review").click();
+  await expect(page.getByText("Payment to undo in part")).toBeVisible();
+  await execute("799.75");
+  await draft(page, "seize", mallory.wallet, { "Pay to": alice.wallet, Amount: "200.25" });
+  await inspect(page, "console-seizure");
+  await execute("1000.00");
+});
+
+test("the governor cannot change a role of two officers without one of them", async ({ page, node }) => {
+  const { checker } = await setUp(node);
+  await node.cli("token", "role", "set", "GBP", "freezer=operator");
+  await page.goto("/#/console/approvals");
+  const inbox = page.getByRole("table", { name: "Awaiting a decision" });
+  await expect(inbox).toContainText("1 of 2");
+  await inbox.getByRole("link", { name: "Assign role GBP" }).click();
+  await unlock(page, checker);
+  await decide(page, "Sign and approve", "Executed");
 });
 
 test("nothing can be signed if the node lies about an action or about what a reversal moves", async ({

@@ -1,3 +1,4 @@
+import { idKey } from "@kanjo/sdk";
 import { expect, tamper } from "../support";
 import { test } from "./phone";
 
@@ -38,8 +39,10 @@ test("a second device is added, pays, and is locked out when it is removed", asy
 
   await first.open("/settings/devices");
   await first.press("Remove");
+  await first.page.getByLabel("Someone else may have used it").check();
   await first.press("Remove with passkey");
   await second.see("Your session has ended.");
+  expect((await node.kanjo.proveItem("revocations", idKey(first.user))).fact.kind).not.toBe("absence");
   await second.press("Unlock");
   await second.see(/belongs to no account here/);
   await first.pay(node.operator.wallet, "1");

@@ -14,7 +14,7 @@ import { ScopedPage } from "../access";
 import { useT } from "../messages";
 import { Failure } from "../shared";
 import { type Officer, OfficerButton, submitAs, useOfficer } from "./Officer";
-import { approvalsOf, effectOf, proveAction } from "./proofs";
+import { effectOf, progressOf, proveAction } from "./proofs";
 import { Party, Review } from "./Review";
 import { Signing, StateBadge, stateOf } from "./status";
 
@@ -79,10 +79,7 @@ function Approvals({ record }: { record: Action }) {
       return <CircleCheck size={18} className="good" role="img" aria-label={t("decide.hasApproved")} />;
     return <Circle size={18} className="dimmed" role="img" aria-label={t("decide.hasNotDecided")} />;
   };
-  const progress = t("inbox.progress", {
-    approvals: approvalsOf(deciders, approved_by),
-    threshold: deciders.threshold,
-  });
+  const progress = t("inbox.progress", progressOf(deciders, approved_by));
   const badge = (
     <span role="status">
       <StateBadge record={record} />

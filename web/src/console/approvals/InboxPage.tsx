@@ -10,7 +10,7 @@ import { ScopedPage } from "../access";
 import { useT } from "../messages";
 import { loadRecords, type Row, useTokenChoice } from "../shared";
 import { OfficerButton } from "./Officer";
-import { approvalsOf, authorityOf, proveDeciders } from "./proofs";
+import { authorityOf, progressOf, proveDeciders } from "./proofs";
 import { TokenSymbol } from "./Review";
 import { StateBadge } from "./status";
 
@@ -35,11 +35,7 @@ function Approvals({ record }: { record: Action }) {
   const [t, authority] = [useT(), authorityOf(record.action)];
   const { data } = useLedger(["deciders", authority], (kanjo, options) => proveDeciders(kanjo, authority, options));
   if (!data || record.status !== "proposed") return <StateBadge record={record} />;
-  return (
-    <span className="nowrap">
-      {t("inbox.progress", { approvals: approvalsOf(data, record.approved_by), threshold: data.threshold })}
-    </span>
-  );
+  return <span className="nowrap">{t("inbox.progress", progressOf(data, record.approved_by))}</span>;
 }
 
 function useColumns(): Column<Action>[] {

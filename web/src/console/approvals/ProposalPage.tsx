@@ -1,10 +1,20 @@
-/** Proposes a freeze, an unfreeze or a reversal: a form, and then a review of its proven subject. */
+/** Proposes a freeze, an unfreeze, a reversal or a seizure: a form, and then a review of its proven subject. */
 
 import { useKanjo } from "@/app/connection";
 import { refresh } from "@/app/queries";
 import { Columns, Facts, Panel, ProofMark, Time } from "@/components";
-import { FailedError, InvalidArgumentError, KanjoError, ledger } from "@kanjo/sdk";
-import { Button, Group, NativeSelect, SegmentedControl, Stack, Text, Textarea, TextInput } from "@mantine/core";
+import { FailedError, InvalidArgumentError, KanjoError, ledger, type Token } from "@kanjo/sdk";
+import {
+  Button,
+  Group,
+  NativeSelect,
+  SegmentedControl,
+  Stack,
+  Text,
+  Textarea,
+  TextInput,
+  type TextInputProps,
+} from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
 import { useRef, useState } from "react";
 import { useNavigate, useSearchParams } from "react-router";
@@ -16,31 +26,45 @@ import { type Dossier, effectOf, proveDraft } from "./proofs";
 import { Review } from "./Review";
 import { Signing } from "./status";
 
-const KINDS = ["freeze", "unfreeze", "reverse"] as const;
+const KINDS = ["freeze", "unfreeze", "reverse", "seize"] as const;
 const DIRECTIONS = ["both", "outgoing", "incoming"] as const;
 const REFERENCE_BYTES_MAX = 64;
 const TRANSACTION_IDS = "[\\s,]*([0-9a-f]{64}[\\s,]*)+";
 
 type Kind = (typeof KINDS)[number];
 
-/** Throws `InvalidArgumentError` if an id is malformed. */
-function requestOf(type: Kind, token: number | undefined, form: FormData): ledger.ActionRequest {
+/** Throws `InvalidArgumentError` if an id or the amount is malformed. */
+function requestOf(type: Kind, token: Token, form: FormData): ledger.ActionRequest {
   const [id, until, reference] = [textOf(form, "target"), textOf(form, "until"), textOf(form, "reference")];
   if (new TextEncoder().encode(reference).length > REFERENCE_BYTES_MAX)
     throw new KanjoError("long_reference", "The case reference is too long.");
   const target = textOf(form, "extent") === "token" ? "token" : id.startsWith("kju1") ? { user: id } : { wallet: id };
+  const idsOf = (name: string) => [...new Set(wordsOf(form, name))];
+  const [originals, trail] = [idsOf("originals"), idsOf("trail")];
+  const amount = textOf(form, "amount") && token.amount(textOf(form, "amount")).units;
   const fields = {
     freeze: { target, direction: textOf(form, "direction"), until_ms: until ? new Date(until).getTime() : null },
     unfreeze: { target },
-    reverse: { originals: [...new Set(wordsOf(form, "originals"))], trail: [...new Set(wordsOf(form, "trail"))] },
+    // The draft's proofs yield the wallets of a partial reversal.
+    reverse:
+      amount === ""
+        ? { originals, trail }
+        : { type: "reverse_part", transactions: [...originals, ...trail], wallets: [], amount },
+    seize: { from: id, to: textOf(form, "to"), amount },
   }[type];
   const reason = { code: textOf(form, "code").toUpperCase(), reference };
   return ledger.ActionRequest.parse({
-    action: { type, token, ...fields },
+    action: { type, token: token.id, ...fields },
     reason,
     expires_ms: Date.now() + Number(form.get("days")) * DAY_MS,
   });
 }
+
+const IdInput = (props: TextInputProps) => <TextInput required spellCheck={false} autoComplete="off" {...props} />;
+
+const AmountInput = (props: TextInputProps) => (
+  <TextInput name="amount" inputMode="decimal" autoComplete="off" {...props} />
+);
 
 function TargetFields({ initial }: { initial: string }) {
   const [t, [extent, setExtent]] = [useT(), useState("account")];
@@ -55,15 +79,7 @@ function TargetFields({ initial }: { initial: string }) {
         onChange={(event) => setExtent(event.target.value)}
       />
       {extent === "account" && (
-        <TextInput
-          name="target"
-          label={t("propose.target")}
-          placeholder="kjw1… / kju1…"
-          defaultValue={initial}
-          required
-          spellCheck={false}
-          autoComplete="off"
-        />
+        <IdInput name="target" label={t("propose.target")} placeholder="kjw1… / kju1…" defaultValue={initial} />
       )}
     </>
   );
@@ -78,8 +94,10 @@ function ProposalForm({ onReview, isHidden }: { onReview: (dossier: Dossier) => 
   ];
   const [kind, setKind] = useState<Kind>(KINDS.find((it) => it === search.get("action")) ?? "freeze");
   const draft = useMutation({
-    mutationFn: async (form: FormData) => onReview(await proveDraft(kanjo, requestOf(kind, token, form))),
+    mutationFn: async (form: FormData) =>
+      onReview(await proveDraft(kanjo, requestOf(kind, await kanjo.token(token!), form))),
   });
+  const malformed = draft.error instanceof InvalidArgumentError && draft.error;
   const subject = search.get("subject") ?? "";
   return (
     <form onSubmit={submitting(draft.mutate)} hidden={isHidden}>
@@ -94,15 +112,12 @@ function ProposalForm({ onReview, isHidden }: { onReview: (dossier: Dossier) => 
           {token ? tokenChoice : pending}
           {kind === "reverse" ? (
             <>
-              <TextInput
+              <IdInput
                 name="originals"
                 label={t("propose.originals")}
                 description={t("propose.originalsHint")}
                 defaultValue={subject}
-                required
                 pattern={TRANSACTION_IDS}
-                spellCheck={false}
-                autoComplete="off"
               />
               <Textarea
                 name="trail"
@@ -111,6 +126,13 @@ function ProposalForm({ onReview, isHidden }: { onReview: (dossier: Dossier) => 
                 rows={2}
                 spellCheck={false}
               />
+              <AmountInput label={t("propose.part")} description={t("propose.partHint")} />
+            </>
+          ) : kind === "seize" ? (
+            <>
+              <IdInput name="target" label={t("review.takenFrom")} placeholder="kjw1…" defaultValue={subject} />
+              <IdInput name="to" label={t("review.paidTo")} placeholder="kjw1…" />
+              <AmountInput label={t("amount")} description={t("propose.seizeHint")} required />
             </>
           ) : (
             <TargetFields initial={subject} />
@@ -148,7 +170,13 @@ function ProposalForm({ onReview, isHidden }: { onReview: (dossier: Dossier) => 
             data={[1, 7, 30].map((count) => ({ value: `${count}`, label: t("days", { count }) }))}
             defaultValue="7"
           />
-          <Failure error={draft.error instanceof InvalidArgumentError ? new Error(t("propose.badId")) : draft.error} />
+          <Failure
+            error={
+              malformed
+                ? new Error(t(malformed.field === "amount" ? "propose.badAmount" : "propose.badId"))
+                : draft.error
+            }
+          />
           <Button type="submit" loading={draft.isPending} disabled={!token}>
             {t("propose.review")}
           </Button>
@@ -160,7 +188,7 @@ function ProposalForm({ onReview, isHidden }: { onReview: (dossier: Dossier) => 
 
 function Signature({ dossier, officer }: { dossier: Dossier; officer: Officer }) {
   const [t, kanjo, navigate] = [useT(), useKanjo(), useNavigate()];
-  const [{ action, reason, expires_ms, deciders }, { executes, evidence }] = [
+  const [{ action, reason, expires_ms, deciders }, { executes, missing, evidence }] = [
     dossier,
     effectOf(dossier, [officer.user]),
   ];
@@ -184,9 +212,7 @@ function Signature({ dossier, officer }: { dossier: Dossier; officer: Officer })
     );
   return (
     <>
-      <Text size="sm">
-        {executes ? t("propose.executes", { role }) : t("propose.waits", { count: deciders.threshold - 1 })}
-      </Text>
+      <Text size="sm">{executes ? t("propose.executes", { role }) : t("propose.waits", { count: missing })}</Text>
       <Failure error={propose.error} />
       <Button color={executes ? "red" : undefined} loading={propose.isPending} onClick={() => propose.mutate()}>
         {t(executes ? "propose.signAndExecute" : "propose.sign")}

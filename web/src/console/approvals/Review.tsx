@@ -59,6 +59,11 @@ function useTerms(action: ledger.AdminAction): Item[] {
       : "user" in it
         ? [t("review.user"), <Party id={it.user} />]
         : [t("review.wallet"), <Party id={it.wallet} />];
+  const taking = (from: ledger.WalletId, to: ledger.WalletId, units: bigint): Item[] => [
+    [t("amount"), money(units)],
+    [t("review.takenFrom"), <Party id={from} />],
+    [t("review.paidTo"), <Party id={to} />],
+  ];
   switch (action.type) {
     case "freeze":
       return [
@@ -99,15 +104,19 @@ function useTerms(action: ledger.AdminAction): Item[] {
       ];
     case "reverse":
       return [];
+    case "seize":
+      return taking(action.from, action.to, action.amount);
+    case "reverse_part":
+      return taking(action.wallets.at(-1)!, action.wallets[0]!, action.amount);
   }
 }
 
-function ReversedTransaction({ reversed: { proof, changes }, isTrail }: { reversed: Reversed; isTrail: boolean }) {
+function ReversedTransaction({ reversed: { proof, changes }, title }: { reversed: Reversed; title: string }) {
   const [t, language, { record, transaction }] = [useT(), useLanguage(), proof.fact];
   const references = transaction.body.operations.flatMap((it) => ("reference" in it && it.reference) || []);
   return (
     <div className="reversed">
-      <strong>{t(isTrail ? "review.followed" : "review.undone")}</strong>
+      <strong>{title}</strong>
       <Facts
         items={[
           [t("review.transaction"), <Id value={record.id} transaction full />],
@@ -143,6 +152,8 @@ function ReversedTransaction({ reversed: { proof, changes }, isTrail }: { revers
 
 export function Review({ dossier: { action, reason, reversed } }: { dossier: Dossier }) {
   const [t, terms] = [useT(), useTerms(action)];
+  const kindOf = (index: number) =>
+    action.type !== "reverse" ? "partlyUndone" : index < action.originals.length ? "undone" : "followed";
   return (
     <Stack>
       <Facts
@@ -154,10 +165,9 @@ export function Review({ dossier: { action, reason, reversed } }: { dossier: Dos
           reason.reference && [t("review.case"), <SafeText>{reason.reference}</SafeText>],
         ]}
       />
-      {action.type === "reverse" &&
-        reversed.map((it, index) => (
-          <ReversedTransaction key={index} reversed={it} isTrail={index >= action.originals.length} />
-        ))}
+      {reversed.map((it, index) => (
+        <ReversedTransaction key={index} reversed={it} title={t(`review.${kindOf(index)}`)} />
+      ))}
     </Stack>
   );
 }

@@ -53,40 +53,72 @@ const ROLES = {
   unfreeze: "freezer",
   set_terms: "approver",
   reverse: "reverser",
+  reverse_part: "reverser",
+  seize: "reverser",
   set_policy: "governor",
   set_role: "governor",
   recover: "guardian",
   audit: "auditor",
 } as const satisfies Record<ledger.AdminAction["type"], ledger.Role>;
 
-/** The users who decide on an action, and how many of them must approve it. */
-export type Deciders = ledger.Grant;
+const TOKEN_ROLES = ["issuer", "freezer", "reverser", "approver", "governor", "auditor"] as const;
 
-/** Returns the role that an action needs, and where. */
+/** The users who decide on an action. */
+export interface Deciders {
+  role: ledger.Role;
+  /** Everyone who can approve. */
+  holders: ledger.UserId[];
+  /** How many of which users must approve. All of these rules must be met. */
+  rules: Omit<ledger.Grant, "role">[];
+}
+
+/** Returns the roles whose decisions an action could undo. It needs as many approvals as each. */
+function affectedRoles(action: ledger.AdminAction): readonly ledger.Role[] {
+  if (action.type === "set_role" && action.grant.role !== "governor") return [action.grant.role];
+  return action.type === "set_role" || action.type === "set_policy" ? TOKEN_ROLES : [];
+}
+
+/** Returns the roles that decide on an action, and where. */
 export const authorityOf = (action: ledger.AdminAction) => ({
   role: ROLES[action.type],
+  affected: affectedRoles(action),
   scope: action.type === "recover" ? { user: action.user } : { token: action.token },
 });
 
-export async function proveDeciders(
-  kanjo: Kanjo,
-  { role, scope }: ReturnType<typeof authorityOf>,
-  options: Options,
-): Promise<Deciders> {
-  const { row } = await prove<"authority">(
-    kanjo,
-    locate({ table: "authority", scope, role } as Row<"authority">),
-    options,
-  );
+type Authority = ReturnType<typeof authorityOf>;
+
+async function proveGrant(kanjo: Kanjo, scope: Authority["scope"], role: ledger.Role, options: Options) {
+  const key = locate({ table: "authority", scope, role } as Row<"authority">);
+  const { row } = await prove<"authority">(kanjo, key, options);
   if (row) return row;
-  if (scope.token === undefined) return { role, holders: [], threshold: 1 };
+  if (scope.token === undefined) return { holders: [], threshold: 1 };
   const token = await prove<"token">(kanjo, ["tokens", tokenKey(scope.token)], options);
-  return { role, holders: [existing(token.row, "unknown_token").issuer], threshold: 1 };
+  return { holders: [existing(token.row, "unknown_token").issuer], threshold: 1 };
 }
 
-/** Returns how many of `users` count towards the threshold: those who still hold the role. */
-export const approvalsOf = ({ holders }: Deciders, users: ledger.UserId[]) =>
-  holders.filter((it) => users.includes(it)).length;
+export async function proveDeciders(
+  kanjo: Kanjo,
+  { role, affected, scope }: Authority,
+  options: Options,
+): Promise<Deciders> {
+  const own = await proveGrant(kanjo, scope, role, options);
+  const others = await Promise.all(affected.map((it) => proveGrant(kanjo, scope, it, options)));
+  const stricter = others
+    .filter(({ threshold }) => threshold > own.threshold)
+    .map(({ holders, threshold }) => ({ holders: [...new Set([...own.holders, ...holders])], threshold }));
+  const rules = [own, ...stricter];
+  return { role, holders: [...new Set(rules.flatMap(({ holders }) => holders))], rules };
+}
+
+/**
+ * Returns how many of `users` count, and how many must, under the rule that lacks the most
+ * approvals. Only those who still hold their role count.
+ */
+export function progressOf({ rules }: Deciders, users: ledger.UserId[]) {
+  return rules
+    .map(({ holders, threshold }) => ({ approvals: holders.filter((it) => users.includes(it)).length, threshold }))
+    .reduce((a, b) => (b.threshold - b.approvals >= a.threshold - a.approvals ? b : a));
+}
 
 /** A transaction that a reversal undoes or follows. */
 export interface Reversed {
@@ -108,11 +140,11 @@ async function proveReversed(
 }
 
 async function proveAllReversed(kanjo: Kanjo, action: ledger.AdminAction, options: Options): Promise<Reversed[]> {
-  if (action.type !== "reverse") return [];
+  if (action.type !== "reverse" && action.type !== "reverse_part") return [];
+  const ids = action.type === "reverse" ? [...action.originals, ...(action.trail ?? [])] : action.transactions;
   const all = [];
   // One at a time, because an action can name hundreds.
-  for (const id of [...action.originals, ...(action.trail ?? [])])
-    all.push(await proveReversed(kanjo, id, action.token, options));
+  for (const id of ids) all.push(await proveReversed(kanjo, id, action.token, options));
   return all;
 }
 
@@ -121,7 +153,7 @@ export interface Dossier extends ledger.ActionRequest {
   /** The proof of the action's record, or for a draft that of its subject. */
   proof: Verified;
   deciders: Deciders;
-  /** The originals of a reversal, and then its trail. */
+  /** The transactions of a reversal, in the action's order: the originals come before the trail. */
   reversed: Reversed[];
 }
 
@@ -144,22 +176,49 @@ async function proveSubject(kanjo: Kanjo, { token, target }: { token: ledger.Tok
   return existing(row && proof, `unknown_${kind}`);
 }
 
+/** Returns the wallets through which a trail of single payments, oldest first, passed money. */
+function pathOf(trail: Reversed[]): ledger.WalletId[] {
+  const hops = trail.map(({ proof }) => {
+    const payments = proof.fact.transaction.body.operations.filter((it) => it.type === "transfer");
+    if (payments.length !== 1) throw new KanjoError("not_one_payment", "A transaction is not a single payment.");
+    return payments[0]!;
+  });
+  if (hops.slice(1).some(({ from }, index) => from !== hops[index]!.to))
+    throw new KanjoError("broken_trail", "A payment does not start where the previous one ended.");
+  return [hops[0]!.from, ...hops.map(({ to }) => to)];
+}
+
 /** Proves the subject of a request that is about to be signed, and orders a reversal as the ledger requires. */
 export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest): Promise<Dossier> {
   const { action } = request;
   const deciders = await proveDeciders(kanjo, authorityOf(action), {});
   if ("target" in action) return { ...request, deciders, reversed: [], proof: await proveSubject(kanjo, action) };
-  if (action.type !== "reverse") throw new TypeError(`cannot draft ${action.type}`);
+  if (action.type === "seize") {
+    const { token, from, to } = action;
+    await proveSubject(kanjo, { token, target: { wallet: to } });
+    return {
+      ...request,
+      deciders,
+      reversed: [],
+      proof: await proveSubject(kanjo, { token, target: { wallet: from } }),
+    };
+  }
+  if (action.type !== "reverse" && action.type !== "reverse_part") throw new TypeError(`cannot draft ${action.type}`);
   const all = await proveAllReversed(kanjo, action, {});
   if (all.some(({ changes }) => changes.length === 0))
     throw new KanjoError("nothing_moved", "A transaction moved nothing in this token.");
   const oldestFirst = ({ proof: { fact: a } }: Reversed, { proof: { fact: b } }: Reversed) =>
     a.record.height - b.record.height || a.record.position - b.record.position;
+  const ids = (list: Reversed[]) => list.map(({ proof }) => proof.fact.receipt.id);
+  if (action.type === "reverse_part") {
+    const reversed = all.sort(oldestFirst);
+    const ordered = { ...action, transactions: ids(reversed), wallets: pathOf(reversed) };
+    return { ...request, action: ordered, deciders, reversed, proof: reversed[0]!.proof as Verified };
+  }
   const [originals, trail] = [
     all.slice(0, action.originals.length).sort(oldestFirst).reverse(),
     all.slice(action.originals.length).sort(oldestFirst),
   ];
-  const ids = (list: Reversed[]) => list.map(({ proof }) => proof.fact.receipt.id);
   const ordered = { ...action, originals: ids(originals), trail: ids(trail) };
   return {
     ...request,
@@ -172,6 +231,7 @@ export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest): P
 
 /** Returns whether the approvals of `users` execute the action, and the evidence that they then carry. */
 export function effectOf({ deciders, reversed }: Dossier, users: ledger.UserId[]) {
-  const executes = approvalsOf(deciders, users) >= deciders.threshold;
-  return { executes, evidence: executes ? reversed.map((it) => it.evidence) : [] };
+  const { approvals, threshold } = progressOf(deciders, users);
+  const executes = approvals >= threshold;
+  return { executes, missing: threshold - approvals, evidence: executes ? reversed.map((it) => it.evidence) : [] };
 }

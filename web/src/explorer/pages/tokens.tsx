@@ -76,11 +76,13 @@ function Supply({ token }: { token: Row<"token"> }) {
   );
 }
 
+const POLICY_FLAGS = ["freezable", "seizable", "allow_list", "credit", "floors", "limits_per_user"] as const;
+
 function Policy({ policy, token }: { policy: ledger.Policy; token: Row<"token"> }) {
   const [t, term, language] = [useT(), useTerm(), useLanguage()];
   const { fee, reversal, supply_cap, classes = [], notice_ms } = policy;
   const none = <span className="dimmed">{t("none")}</span>;
-  const flag = (name: "freezable" | "allow_list" | "credit" | "floors") =>
+  const flag = (name: (typeof POLICY_FLAGS)[number]) =>
     [t(`tokens.${name}`), policy[name] ? t("yes") : <span className="dimmed">{t("no")}</span>] as const;
   const rate = fee && (
     <>
@@ -102,7 +104,7 @@ function Policy({ policy, token }: { policy: ledger.Policy; token: Row<"token"> 
               })
             : none,
         ],
-        ...(["freezable", "allow_list", "credit", "floors"] as const).map(flag),
+        ...POLICY_FLAGS.map(flag),
         classes.length > 0 && [
           term("classes"),
           <Value name="classes" value={classes.map((it, index) => ({ class: index, ...it }))} token={token.id} />,
