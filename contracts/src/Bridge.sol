@@ -3,7 +3,6 @@ pragma solidity ^0.8.27;
 
 import {Ownable} from "@openzeppelin/contracts/access/Ownable.sol";
 import {IERC20, SafeERC20} from "@openzeppelin/contracts/token/ERC20/utils/SafeERC20.sol";
-import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 import {RateLimiter} from "@openzeppelin/contracts/utils/RateLimiter.sol";
 import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/ReentrancyGuardTransient.sol";
 import {Strings} from "@openzeppelin/contracts/utils/Strings.sol";
@@ -62,6 +61,8 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
 
     /// @notice The ledger's `Anchor` contract, or zero.
     address public anchor;
+    /// @notice The number of the ledger's halts and resumptions. It is odd during a halt.
+    uint64 public epoch;
     /// @notice The contract of each of the ledger's tokens, or zero.
     mapping(string symbol => address) public wrapped;
     /// @notice Refunds that failed, and that `claim` pays.
@@ -75,8 +76,10 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
     mapping(uint64 sequence => Transfer) private _transfers;
     /// @dev A delivery, the usual outcome, leaves its slot empty.
     mapping(uint64 sequence => Outcome) private _outcomes;
+    mapping(uint64 sequence => bytes32) private _receivedHashes;
 
     event AnchorSet(address anchor);
+    event EpochChanged(uint64 epoch);
     event TokenListed(address indexed token, Kind kind, uint128 dailyLimit);
     event PacketSent(
         uint64 indexed sequence,
@@ -95,6 +98,8 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
     /// @notice The token's balances did not change by exactly the amount.
     error BalanceMismatch(address token);
     error BatchTooLarge();
+    /// @notice The ledger has halted the bridge, and accepts no deposit.
+    error Halted();
     error InsufficientEscrow(address token);
     /// @notice The caller of `relay` left less than `TRANSFER_GAS` for a delivery or refund.
     error InsufficientGas();
@@ -106,8 +111,12 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
     error NothingToClaim();
     error NotSelf();
     error SequenceGap(uint64 expected, uint64 found);
+    /// @notice The batch was attested before the ledger's last halt or resumption.
+    error StaleEpoch(uint64 current);
     error UnknownSequence();
     error UnlistedToken();
+    /// @notice The ledger has acknowledged another packet than the one with this sequence.
+    error WrongPacket(uint64 sequence);
 
     constructor(bytes32 ledger_, address owner_, address[] memory signers_, uint8 threshold)
         Ownable(owner_)
@@ -120,6 +129,11 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
         require(anchor_.code.length > 0, InvalidContract(anchor_));
         anchor = anchor_;
         emit AnchorSet(anchor_);
+    }
+
+    /// @notice Corrects an epoch that stolen signer keys have raised, or that the ledger has lost.
+    function setEpoch(uint64 epoch_) external onlyOwner {
+        _setEpoch(epoch_);
     }
 
     /// @notice Deploys a wrapped token. A repeat only sets the limit; a limit of 0 pauses.
@@ -195,6 +209,8 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
             b.packets.length <= BATCH_ITEMS_MAX && b.acknowledgements.length <= BATCH_ITEMS_MAX,
             BatchTooLarge()
         );
+        require(b.epoch >= epoch, StaleEpoch(epoch));
+        if (b.epoch > epoch) _setEpoch(b.epoch);
         for (uint256 i; i < b.acknowledgements.length; ++i) _finish(b.acknowledgements[i]);
         for (uint256 i; i < b.packets.length; ++i) _receive(b.packets[i]);
     }
@@ -229,11 +245,11 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
         _payInFull(token, to, data.amount);
     }
 
-    /// @notice Returns a packet's tokens to its sender. Only `relay` can call it.
-    function refund(uint64 sequence) external {
+    /// @notice Pays a refund. Only `relay` can call it.
+    /// @dev An `eth_call` from this contract's address shows whether a token would pay.
+    function pay(address token, address to, uint256 amount) external {
         require(msg.sender == address(this), NotSelf());
-        Transfer storage t = _transfers[sequence];
-        _payInFull(t.token, t.sender, t.amount);
+        _payInFull(token, to, amount);
     }
 
     /// @notice Returns how many packets were sent, received, and acknowledged by the ledger.
@@ -245,13 +261,7 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
     function packets(uint64 first, uint64 count) external view returns (Packet[] memory list) {
         _checkRange(first, count, _sent);
         list = new Packet[](count);
-        for (uint64 i; i < count; ++i) {
-            Transfer storage t = _transfers[first + i];
-            FungibleTokenPacketData memory data = FungibleTokenPacketData(
-                _listings[t.token].denom, Strings.toHexString(t.sender), t.receiver, t.amount, ""
-            );
-            list[i] = Packet(first + i, "kanjo-0", "evm-0", t.timeoutTimestamp, _payloads(data));
-        }
+        for (uint64 i; i < count; ++i) list[i] = _sentPacket(first + i);
     }
 
     /// @notice Returns the acknowledgements of received packets, from the sequence `first` on.
@@ -266,19 +276,31 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
         for (uint64 i; i < count; ++i) {
             Outcome outcome = _outcomes[first + i];
             bytes memory value = outcome == Outcome.Delivered ? SUCCESS : failure;
-            list[i] = Acknowledgement(first + i, value, outcome == Outcome.TimedOut);
+            bytes32 packetHash = _receivedHashes[first + i];
+            list[i] = Acknowledgement(first + i, value, outcome == Outcome.TimedOut, packetHash);
         }
     }
 
-    /// @notice Returns this contract's balance of a guest token, less unclaimed refunds.
-    function backing(address guest) external view returns (uint256) {
-        return Math.saturatingSub(_balance(guest, address(this)), _listings[guest].unclaimed);
+    /// @notice Returns what this contract owes in a token, and its limit, which is 0 if unlisted.
+    /// @return escrow Of a guest: deposits less payouts. It includes `unclaimed`.
+    function listingOf(address token)
+        external
+        view
+        returns (uint256 escrow, uint256 unclaimed, uint256 dailyLimit)
+    {
+        Listing storage listing = _listings[token];
+        return (listing.escrow, listing.unclaimed, listing.limiter._capacity);
     }
 
     /// @notice Returns the amounts that the rate limit now admits to and from the ledger.
     function available(address token) external view returns (uint256 inbound, uint256 outbound) {
         RateLimiter.RefillingBucket storage limiter = _listings[token].limiter;
         return (limiter.available(INBOUND), limiter.available(OUTBOUND));
+    }
+
+    function _setEpoch(uint64 epoch_) private {
+        epoch = epoch_;
+        emit EpochChanged(epoch_);
     }
 
     function _list(address token, Kind kind, string memory denom, uint128 dailyLimit) private {
@@ -298,6 +320,7 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
     }
 
     function _enqueue(Transfer memory t) private returns (uint64 sequence) {
+        require(epoch % 2 == 0, Halted());
         _admit(t.token, t.amount, INBOUND);
         bytes memory receiver = bytes(t.receiver);
         require(receiver.length > 0 && receiver.length <= RECEIVER_BYTES_MAX, InvalidReceiver());
@@ -318,13 +341,16 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
         uint64 sequence = acknowledgement.sequence;
         if (!_isNext(sequence, _finished)) return;
         require(sequence <= _sent, UnknownSequence());
+        bytes32 packetHash = keccak256(abi.encode(_sentPacket(sequence)));
+        require(acknowledgement.packetHash == packetHash, WrongPacket(sequence));
         _finished = sequence;
         bool delivered = keccak256(acknowledgement.value) == keccak256(SUCCESS);
         emit PacketFinished(sequence, delivered);
         if (delivered) return;
-        (bool ok, bytes4 reason) = _isolate(abi.encodeCall(this.refund, (sequence)));
-        if (ok) return;
         Transfer storage t = _transfers[sequence];
+        (bool ok, bytes4 reason) =
+            _isolate(abi.encodeCall(this.pay, (t.token, t.sender, t.amount)));
+        if (ok) return;
         claimable[t.token][t.sender] += t.amount;
         _listings[t.token].unclaimed += t.amount;
         emit RefundDeferred(sequence, reason);
@@ -340,8 +366,17 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
             outcome = ok ? Outcome.Delivered : Outcome.Refused;
         }
         _received = packet.sequence;
+        _receivedHashes[packet.sequence] = keccak256(abi.encode(packet));
         if (outcome != Outcome.Delivered) _outcomes[packet.sequence] = outcome;
         emit PacketReceived(packet.sequence, outcome, reason);
+    }
+
+    function _sentPacket(uint64 sequence) private view returns (Packet memory) {
+        Transfer storage t = _transfers[sequence];
+        FungibleTokenPacketData memory data = FungibleTokenPacketData(
+            _listings[t.token].denom, Strings.toHexString(t.sender), t.receiver, t.amount, ""
+        );
+        return Packet(sequence, "kanjo-0", "evm-0", t.timeoutTimestamp, _payloads(data));
     }
 
     /// @dev Calls this contract with exactly `TRANSFER_GAS`, and copies only an error's selector.

@@ -31,6 +31,7 @@ struct Acknowledgement {
     uint64 sequence;
     bytes value;
     bool timedOut;
+    bytes32 packetHash;
 }
 
 struct Head {
@@ -44,4 +45,6 @@ struct Batch {
     Head head;
     Packet[] packets;
     Acknowledgement[] acknowledgements;
+    uint64 epoch;
+    Head ancestor;
 }

@@ -3,7 +3,10 @@ import { ZeroHash, concat, id, keccak256 } from "ethers";
 import { coder, newWallet, range } from "./harness.mjs";
 
 const PACKET = "(uint64,string,string,uint64,(string,string,string,string,bytes)[])";
-const BATCH = `((uint64,bytes32,bytes32,uint64),${PACKET}[],(uint64,bytes,bool)[])`;
+const HEAD = "(uint64,bytes32,bytes32,uint64)";
+const BATCH = `(${HEAD},${PACKET}[],(uint64,bytes,bool,bytes32)[],uint64,${HEAD})`;
+
+export const packetHash = (packet) => keccak256(coder.encode([PACKET], [packet]));
 
 export const newSigners = (count) =>
   range(count)
@@ -12,8 +15,9 @@ export const newSigners = (count) =>
 
 /** Returns a batch and its signatures. */
 export function attest({ ledger, bridge, signers, chain = 31337, direction = "outbound", ...content }) {
-  const { height = 0, hash = ZeroHash, packets = [], acks = [] } = content;
-  const batch = coder.encode([BATCH], [[[height, hash, ZeroHash, 0], packets, acks]]);
+  const { height = 0, hash = ZeroHash, packets = [], acks = [], epoch = 0 } = content;
+  const head = (number, hash) => [number, hash, ZeroHash, 0];
+  const batch = coder.encode([BATCH], [[head(height, hash), packets, acks, epoch, head(0, ZeroHash)]]);
   const message = coder.encode(
     ["bytes32", "bytes32", "uint256", "address", "bytes32"],
     [id(`kanjo/bridge/1/${direction}`), ledger, chain, bridge.target, keccak256(batch)],

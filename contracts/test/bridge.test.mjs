@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { Contract, N, ZeroAddress, concat, dataSlice, hexlify, id, sha256, toBeHex, toUtf8Bytes } from "ethers";
-import { attest, newSigners } from "./attestation.mjs";
+import { attest, newSigners, packetHash } from "./attestation.mjs";
 import {
   TRANSFER_223,
   abi,
@@ -76,6 +76,9 @@ const relay = (batch, overrides = {}) => mined(bridge.connect(bob).relay(...sign
 const send = (token, amount) => mined(bridge.send(token, amount, WALLET, timeout));
 const setMode = (mode) => mined(hostile.setMode(MODES.indexOf(mode)));
 const plain = async (result) => (await result).toArray(true);
+const acknowledge = async (count, value, timedOut = false) =>
+  (await plain(bridge.packets(1, count))).map((packet) => [packet[0], value, timedOut, packetHash(packet)]);
+const backing = async (token) => (await token.balanceOf(bridge)) - (await bridge.listingOf(token)).unclaimed;
 const outcomes = (receipt) =>
   events(receipt, bridge, "PacketReceived").map(([, outcome, why]) => ["ok", reason(why), "timeout"][outcome]);
 const deliver = async (...packets) => outcomes(await relay({ packets }));
@@ -83,12 +86,14 @@ const deliver = async (...packets) => outcomes(await relay({ packets }));
 test("a ledger's token is minted, and burnt on its way back", async (t) => {
   const minted = await relay({ packets: [outbound(1, yen, alice, 100)] });
   assert.deepEqual([await yen.balanceOf(alice), await yen.decimals(), await yen.symbol()], [100n, 2n, "JPY"]);
-  assert.deepEqual(await plain(bridge.acknowledgements(1, 1)), [[1n, SUCCESS, false]]);
+  assert.deepEqual(await plain(bridge.acknowledgements(1, 1)), [
+    [1n, SUCCESS, false, packetHash(outbound(1, yen, alice, 100))],
+  ]);
   const burnt = await send(yen, 30);
   await mined(yen[TRANSFER_223](bridge, 30, route));
   await reverts(yen.transfer(bridge, 1), "ERC20InvalidReceiver");
   await reverts(send(yen, 41), "ERC20InsufficientBalance");
-  await relay({ acks: [1, 2].map((n) => [n, SUCCESS, false]) });
+  await relay({ acks: await acknowledge(2, SUCCESS) });
   assert.equal(await yen.totalSupply(), 40n);
   assert.deepEqual(
     await plain(bridge.packets(1, 2)),
@@ -114,7 +119,7 @@ test("guest tokens are escrowed and released", async (t) => {
   const probe = await deploy(alice, Probe);
   assert.deepEqual(await deliver(outbound(2, guest223, probe, 60)), ["ok"]);
   assert.deepEqual([await guest.balanceOf(bob), await guest223.balanceOf(probe)], [60n, 60n]);
-  assert.deepEqual([await bridge.backing(guest), await bridge.backing(guest223)], [40n, 40n]);
+  assert.deepEqual([await backing(guest), await backing(guest223)], [40n, 40n]);
   t.diagnostic(`gas: escrow ${escrowed.gasUsed}, release ${released.gasUsed}`);
 });
 
@@ -122,7 +127,7 @@ test("errors and timeouts refund once, even while the token is paused", async ()
   await deliver(outbound(1, yen, alice, 100));
   for (const token of [yen, guest]) await send(token, 100);
   await mined(bridge.listGuest(guest, 0));
-  for (const _ of range(2)) await relay({ acks: [1, 2].map((n) => [n, FAILURE, n === 2]) });
+  for (const _ of range(2)) await relay({ acks: await acknowledge(2, FAILURE, true) });
   assert.deepEqual([await yen.balanceOf(alice), await guest.balanceOf(alice)], [100n, 1_000_000n]);
 });
 
@@ -130,7 +135,7 @@ test("a packet that arrives at its timeout has no effect", async () => {
   await provider.send("evm_setNextBlockTimestamp", [timeout]);
   const packets = [outbound(1, yen, bob, 1), outbound(2, yen, bob, 2).with(3, timeout + 1)];
   assert.deepEqual(outcomes(await relay({ packets }, { gasLimit: 1e6 })), ["timeout", "ok"]);
-  assert.deepEqual(await plain(bridge.acknowledgements(1, 1)), [[1n, FAILURE, true]]);
+  assert.deepEqual(await plain(bridge.acknowledgements(1, 1)), [[1n, FAILURE, true, packetHash(packets[0])]]);
   assert.equal(await yen.totalSupply(), 2n);
 });
 
@@ -140,8 +145,32 @@ test("replays are skipped, and gaps and oversized batches are refused", async ()
   assert.equal(await yen.totalSupply(), 2n);
   await reverts(deliver(packets[3]), "SequenceGap");
   await reverts(relay({ packets }), "BatchTooLarge");
-  await reverts(relay({ acks: [[1, FAILURE, false]] }), "UnknownSequence");
-  await reverts(relay({ acks: [[2, FAILURE, false]] }), "SequenceGap");
+  await reverts(relay({ acks: [[1, FAILURE, false, id("a")]] }), "UnknownSequence");
+  await reverts(relay({ acks: [[2, FAILURE, false, id("a")]] }), "SequenceGap");
+});
+
+test("the acknowledgement of an erased deposit does not close the one that took its number", async () => {
+  const before = await provider.send("evm_snapshot", []);
+  await send(guest, 1);
+  const erased = [await acknowledge(1, SUCCESS), await acknowledge(1, FAILURE)];
+  await provider.send("evm_revert", [before]);
+  await send(guest, 500);
+  for (const acks of erased) await reverts(relay({ acks }), "WrongPacket");
+});
+
+test("a halt stops deposits, and each epoch voids the attestations before it", async () => {
+  const packets = [outbound(1, yen, bob, 1)];
+  await relay({ epoch: 1 });
+  await reverts(send(guest, 1), "Halted");
+  await reverts(guest223[TRANSFER_223](bridge, 1, route), "Halted");
+  await reverts(relay({ packets }), "StaleEpoch");
+  await relay({ epoch: 2, packets });
+  await reverts(relay({ epoch: 1 }), "StaleEpoch");
+  await send(guest, 1);
+  await relay({ epoch: 2n ** 64n - 1n });
+  await mined(bridge.setEpoch(2));
+  await relay({ epoch: 2 });
+  assert.deepEqual(await plain(bridge.counters()), [1n, 1n, 0n]);
 });
 
 test("an attestation holds for one batch, chain, contract, ledger and direction", async () => {
@@ -180,7 +209,8 @@ test("privileged functions check their caller", async () => {
   await reverts(stranger.listGuest(guest, 1), denied);
   await reverts(stranger.listWrapped("A", "A", 0, 1), denied);
   await reverts(bridge.deliver(outbound(1, yen, bob, 1)), "NotSelf");
-  await reverts(bridge.refund(1), "NotSelf");
+  await reverts(bridge.pay(yen, bob, 1), "NotSelf");
+  await reverts(stranger.setEpoch(2), denied);
   for (const name of ["mint", "burn"]) await reverts(yen[name](bob, 1), id("NotBridge()").slice(0, 10));
   for (const token of [yen, bob, bridge]) await reverts(bridge.listGuest(token, 1), "InvalidContract");
   await mined(bridge.setAnchor(guest));
@@ -202,7 +232,7 @@ test("each direction has a rate limit that refills evenly", async () => {
     "RateLimitExceeded",
   ]);
   await send(yen, LIMIT);
-  await relay({ acks: [[1, FAILURE, false]] });
+  await relay({ acks: await acknowledge(1, FAILURE) });
   await mined(bridge.listWrapped("JPY", "Yen", 2, LIMIT));
   await reverts(send(yen, 50), "RateLimitExceeded");
   await provider.send("evm_mine", [(await provider.getBlock()).timestamp + DAY / 2]);
@@ -231,7 +261,7 @@ test("no packet blocks the channel", async () => {
     outcomes(await relay({ packets }, { gasLimit: 8e6 })),
     cases.map(([expected]) => expected),
   );
-  assert.deepEqual(await plain(bridge.acknowledgements(1, 1)), [[1n, FAILURE, false]]);
+  assert.deepEqual(await plain(bridge.acknowledgements(1, 1)), [[1n, FAILURE, false, packetHash(packets[0])]]);
 });
 
 test("a relayer cannot force a refusal by withholding gas", async () => {
@@ -253,19 +283,23 @@ test("a deposit counts only if all of it arrives", async () => {
 for (const mode of MODES.slice(1, -1)) {
   test(`a hostile token (${mode}) ends in an error acknowledgement and a claim`, async () => {
     for (const token of [hostile, hostile, guest]) await send(token, 100);
+    const simulate = () => bridge.connect(provider).pay.staticCall(hostile, bob, 10, { from: bridge.target });
+    await simulate();
     await setMode(mode);
-    await relay({ acks: [[1, FAILURE, false]], packets: [outbound(1, hostile, bob, 10), outbound(2, guest, bob, 10)] });
+    await assert.rejects(simulate());
+    const packets = [outbound(1, hostile, bob, 10), outbound(2, guest, bob, 10)];
+    await relay({ acks: await acknowledge(1, FAILURE), packets });
     assert.deepEqual(
       (await plain(bridge.acknowledgements(1, 2))).map((ack) => ack[1]),
       [FAILURE, SUCCESS],
     );
-    assert.deepEqual([await bridge.backing(hostile), await bridge.backing(guest)], [100n, 90n]);
+    assert.deepEqual([await backing(hostile), await backing(guest)], [100n, 90n]);
     if (mode !== "Fee") await setMode("Honest");
     assert.deepEqual(await deliver(outbound(3, hostile, bob, 101)), ["InsufficientEscrow"]);
     await mined(bridge.claim(hostile, bob));
     await reverts(bridge.claim(hostile, bob), "NothingToClaim");
     assert.deepEqual(
-      [await hostile.balanceOf(bob), await bridge.backing(hostile)],
+      [await hostile.balanceOf(bob), await backing(hostile)],
       [mode === "Fee" ? 99n : 100n, 100n],
     );
   });
@@ -289,7 +323,7 @@ test("a full batch of gas-burning transfers with 16 signatures fits in 16 millio
     ),
   );
   await setMode("BurnGas");
-  const acks = range(16).map((i) => [i + 1, FAILURE, false]);
+  const acks = await acknowledge(16, FAILURE);
   const packets = range(16).map((i) => outbound(i + 1, hostile, bob, 1));
   const { gasUsed } = await relay({ signers, acks, packets }, { gasLimit: 16e6 });
   assert.deepEqual(await plain(bridge.counters()), [17n, 16n, 16n]);
