@@ -5,10 +5,11 @@ use crate::{signature, to_alloy};
 use alloy_primitives::{B256, Signature, U256, keccak256};
 use alloy_sol_types::{SolValue as _, sol};
 use kanjo_types::bridge::{
-    BridgeDirection, BridgeRecord, BridgeSigners, BridgeTransferRecord, SIGNATURE_BYTES,
+    BridgeDirection, BridgeRecord, BridgeSigners, BridgeTransferRecord, ForeignBlock,
+    SIGNATURE_BYTES,
 };
 use kanjo_types::zone::packet::ERROR_ACKNOWLEDGEMENT;
-use kanjo_types::{Address, ChainId, ResultCode};
+use kanjo_types::{Address, ChainId, Hash, ResultCode};
 
 /// Maximum number of packets, and of acknowledgements, in a batch.
 pub const BATCH_ITEMS_MAX: usize = 16;
@@ -38,17 +39,25 @@ sol! {
     /// The receiver's answer to a packet.
     #[allow(missing_docs)]
     #[derive(Debug, PartialEq, Eq)]
-    struct Acknowledgement { uint64 sequence; bytes value; bool timedOut; }
+    struct Acknowledgement { uint64 sequence; bytes value; bool timedOut; bytes32 packetHash; }
 
     /// A final block. Its time is in seconds.
     #[allow(missing_docs)]
     #[derive(Debug, Default, PartialEq, Eq)]
     struct Head { uint64 number; bytes32 hash; bytes32 stateRoot; uint64 timestamp; }
 
-    /// The attested message: one chain's head, packets and acknowledgements.
+    /// The attested message: one chain's head, packets and acknowledgements. In an inbound batch,
+    /// `ancestor` is that chain's block with the number of the ledger's newest attested one.
     #[allow(missing_docs)]
     #[derive(Debug, Default, PartialEq, Eq)]
-    struct Batch { Head head; Packet[] packets; Acknowledgement[] acknowledgements; }
+    struct Batch { Head head; Packet[] packets; Acknowledgement[] acknowledgements; uint64 epoch; Head ancestor; }
+}
+
+impl From<&Head> for ForeignBlock {
+    fn from(head: &Head) -> Self {
+        let (hash, state_root) = (Hash(head.hash.0), Hash(head.stateRoot.0));
+        Self { number: head.number, hash, state_root, time_s: head.timestamp }
+    }
 }
 
 impl Packet {
@@ -80,7 +89,14 @@ impl Packet {
         }
     }
 
-    /// Returns the packet of an outbound transfer.
+    /// Returns the hash that binds an acknowledgement to this packet.
+    #[must_use]
+    pub fn hash(&self) -> Hash {
+        Hash(keccak256(self.abi_encode()).0)
+    }
+
+    /// Returns the packet of an outbound transfer. One that has failed is relayed again only if a
+    /// fork has erased its refusal. It then has a timeout of 0, so that it fails again.
     #[must_use]
     pub fn outbound(transfer: &BridgeTransferRecord) -> Self {
         let data = FungibleTokenPacketData {
@@ -90,7 +106,9 @@ impl Packet {
             amount: U256::from(transfer.amount.0),
             memo: String::new(),
         };
-        Self::new(BridgeDirection::Outbound, transfer.sequence, transfer.timeout_s, &data)
+        let has_failed = transfer.result.is_some_and(|result| !result.is_ok());
+        let timeout_s = if has_failed { 0 } else { transfer.timeout_s };
+        Self::new(BridgeDirection::Outbound, transfer.sequence, timeout_s, &data)
     }
 
     /// Returns the transfer in an inbound packet, or `None` if it is anything else.
@@ -105,16 +123,30 @@ impl Packet {
 impl Acknowledgement {
     /// Returns the acknowledgement of a packet that had this result.
     #[must_use]
-    pub fn new(sequence: u64, result: ResultCode) -> Self {
+    pub fn new(sequence: u64, packet_hash: Hash, result: ResultCode) -> Self {
         let value = if result.is_ok() { SUCCESS } else { &ERROR_ACKNOWLEDGEMENT };
-        Self { sequence, value: value.into(), timedOut: result == ResultCode::PacketTimedOut }
+        Self {
+            sequence,
+            value: value.into(),
+            timedOut: result == ResultCode::PacketTimedOut,
+            packetHash: packet_hash.0.into(),
+        }
+    }
+
+    /// Returns whether this is about the packet of an outbound transfer, with either timeout.
+    #[must_use]
+    pub fn answers(&self, transfer: &BridgeTransferRecord) -> bool {
+        let expired = Packet { timeoutTimestamp: 0, ..Packet::outbound(transfer) };
+        [transfer.packet_hash, expired.hash()].contains(&Hash(self.packetHash.0))
     }
 
     /// Returns the result on the foreign chain, or `None` if the acknowledgement is malformed.
     #[must_use]
     pub fn result(&self) -> Option<ResultCode> {
         let results = [ResultCode::Ok, ResultCode::PacketTimedOut, ResultCode::ForeignRefusal];
-        results.into_iter().find(|result| *self == Self::new(self.sequence, *result))
+        results
+            .into_iter()
+            .find(|result| *self == Self::new(self.sequence, Hash(self.packetHash.0), *result))
     }
 }
 

@@ -34,6 +34,9 @@ pub(crate) fn write_bridge(f: &mut Formatter<'_>, bridge: &BridgeRecord) -> fmt:
     let BridgeRecord { id, name, chain_id, contract, signers, head, .. } = bridge;
     write!(f, "bridge {name:?} ({id}) to {contract} on chain {chain_id}, ")?;
     write!(f, "trusting {} of {} signers", signers.threshold, signers.addresses.len())?;
+    if bridge.halt.is_some() {
+        f.write_str(", halted")?;
+    }
     head.map_or(Ok(()), |head| {
         write!(
             f,
@@ -46,6 +49,9 @@ pub(crate) fn write_bridge(f: &mut Formatter<'_>, bridge: &BridgeRecord) -> fmt:
 pub(crate) fn write_bridge_token(f: &mut Formatter<'_>, it: &BridgeTokenRecord) -> fmt::Result {
     let BridgeTokenRecord { bridge, token, limits, guest, .. } = it;
     write!(f, "{} smallest units of token {token} may cross bridge {bridge} a day", limits.daily)?;
+    if it.shortfall.0 > 0 {
+        write!(f, "; {} lack backing", it.shortfall)?;
+    }
     guest.map_or(Ok(()), |guest| write!(f, "; it stands for {guest}"))
 }
 
@@ -58,5 +64,6 @@ pub(crate) fn write_transfer(f: &mut Formatter<'_>, it: &BridgeTransferRecord) -
         BridgeDirection::Outbound => write!(f, "from {wallet} to {address}")?,
         BridgeDirection::Inbound => write!(f, "from {address} to {wallet}")?,
     }
-    write!(f, ": {}", it.result.map_or("in flight", ResultCode::code))
+    write!(f, ": {}", it.result.map_or("in flight", ResultCode::code))?;
+    f.write_str(if it.unclaimed { ", with an unclaimed refund" } else { "" })
 }

@@ -8,7 +8,9 @@ use crate::contract::Address;
 use crate::field::{NUMBER_MAX, ValidationError, ValidationResult, check_positive, check_token};
 use crate::hash::{self, Hash, TAG_ITEM};
 use crate::id::{BridgeId, ChainId, TokenId, UserId, WalletId, first_16};
+use crate::money::Grant;
 use crate::outcome::{Refusal, ResultCode};
+use crate::policy::Policy;
 use crate::row_key::{KeyPart, Links, RowKey};
 use crate::zone::client::is_zone_name;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -26,6 +28,10 @@ pub const SIGNATURE_BYTES: usize = 65;
 pub const BATCH_BYTES_MAX: usize = 64 << 10;
 /// The longest timeout of a transfer: 7 days, in seconds.
 pub const TIMEOUT_MAX_S: u32 = 7 * 86_400;
+/// Maximum number of transfers in each direction that one `rewind` undoes.
+pub const REWIND_MAX: u64 = 128;
+/// Maximum number of erased deposits that a bridge remembers for one token.
+pub const ERASED_MAX: usize = 512;
 
 const DAY_MS: u128 = 86_400_000;
 
@@ -88,7 +94,7 @@ pub enum BridgeOperation {
         /// The signers.
         signers: BridgeSigners,
     },
-    /// Replaces the signers, and forgets the block that they attested. Signed like `register`.
+    /// Replaces the signers. Signed like `register`.
     SetSigners {
         /// The bridge.
         bridge: BridgeId,
@@ -106,7 +112,7 @@ pub enum BridgeOperation {
         limits: BridgeLimits,
     },
     /// Creates the token that stands for a foreign ERC-20 or ERC-223 token. Only the bridge issues
-    /// it. Signed like `register`.
+    /// and redeems it. Signed like `register`.
     ListGuest {
         /// The bridge.
         bridge: BridgeId,
@@ -120,6 +126,13 @@ pub enum BridgeOperation {
         decimals: u8,
         /// The limits.
         limits: BridgeLimits,
+        /// The token's charter, which is permanent. It can have neither credit nor a supply cap.
+        #[serde(default)]
+        policy: Box<Policy>,
+        /// The holders of roles other than issuer, in ascending order of role. Nobody holds a role
+        /// that is not granted.
+        #[serde(default)]
+        grants: Vec<Grant>,
     },
     /// Moves money into the escrow and sends it to the foreign chain. Signed by the owner of the
     /// wallet.
@@ -149,11 +162,63 @@ pub enum BridgeOperation {
         #[serde(with = "crate::row::hexadecimal")]
         signatures: Vec<u8>,
     },
+    /// Stops all transfers, as a fork of the foreign chain does. Signed like `register`.
+    Halt {
+        /// The bridge.
+        bridge: BridgeId,
+    },
+    /// Lowers the counters of a halted bridge to the history that both sides share, by at most 128
+    /// each. Later deposits count as erased, and later acknowledgements are awaited again. Signed
+    /// like `register`.
+    Rewind {
+        /// The bridge.
+        bridge: BridgeId,
+        /// The number of inbound packets that stay received.
+        received: u64,
+        /// The number of outbound packets that stay finished.
+        finished: u64,
+    },
+    /// Ends a halt. Signed like `register`.
+    Resume {
+        /// The bridge.
+        bridge: BridgeId,
+        /// The final block of the foreign chain from which all later ones must descend.
+        head: ForeignBlock,
+    },
+    /// Makes good a shortfall: pays into the escrow, or redeems a guest token. Signed by the owner
+    /// of the wallet, who gets nothing in return.
+    Cover {
+        /// The bridge.
+        bridge: BridgeId,
+        /// The token.
+        token: TokenId,
+        /// Paying wallet.
+        from: WalletId,
+        /// The amount, which is at most the shortfall.
+        amount: Amount,
+    },
+    /// Pays the unclaimed refund of an outbound transfer to its sender. Anyone may submit this.
+    Claim {
+        /// The bridge.
+        bridge: BridgeId,
+        /// The number of the transfer.
+        sequence: u64,
+    },
 }
 
 crate::compiled_once!(BridgeOperation);
 
 impl BridgeOperation {
+    /// Returns the money that its signer pays.
+    pub(crate) fn spends(&self) -> Option<(TokenId, Amount)> {
+        match *self {
+            Self::Send { token, amount, .. } | Self::Cover { token, amount, .. } => {
+                Some((token, amount))
+            }
+            _ => None,
+        }
+    }
+
     pub(crate) fn validate(&self) -> ValidationResult {
         let field = match self {
             Self::Register { name, .. } if !is_zone_name(name) => "name",
@@ -171,7 +236,13 @@ impl BridgeOperation {
             // Nobody on the foreign chain has the key of a wallet's address.
             Self::Send { to, .. } if to.is_reserved() => "to",
             Self::Send { timeout_s, .. } if !(1..=TIMEOUT_MAX_S).contains(timeout_s) => "timeout_s",
-            Self::Send { amount, .. } => return Ok(check_positive(amount)?),
+            Self::Send { amount, .. } | Self::Cover { amount, .. } => {
+                return Ok(check_positive(amount)?);
+            }
+            Self::Rewind { received, .. } if *received > NUMBER_MAX => "received",
+            Self::Rewind { finished, .. } if *finished > NUMBER_MAX => "finished",
+            Self::Claim { sequence, .. } if *sequence > NUMBER_MAX => "sequence",
+            Self::Resume { head, .. } if !head.is_valid() => "head",
             Self::Relay { batch, .. } if batch.len() > BATCH_BYTES_MAX => "batch",
             Self::Relay { signatures, .. } if signatures.len() > SIGNERS_MAX * SIGNATURE_BYTES => {
                 "signatures"
@@ -179,7 +250,11 @@ impl BridgeOperation {
             Self::Register { .. }
             | Self::SetSigners { .. }
             | Self::Allow { .. }
-            | Self::Relay { .. } => return Ok(()),
+            | Self::Relay { .. }
+            | Self::Halt { .. }
+            | Self::Rewind { .. }
+            | Self::Resume { .. }
+            | Self::Claim { .. } => return Ok(()),
         };
         Err(ValidationError::new(Refusal::InvalidBridge, field))
     }
@@ -198,6 +273,51 @@ pub struct ForeignBlock {
     pub state_root: Hash,
     /// The block's time, in seconds since 1970-01-01 UTC.
     pub time_s: u64,
+}
+
+impl ForeignBlock {
+    /// Returns whether every client can represent its number and its time in milliseconds.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        self.number.max(self.time_s) <= NUMBER_MAX / 1_000
+    }
+}
+
+/// Why a bridge has halted.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum BridgeHaltReason {
+    /// The foreign chain no longer has a block that was attested as final.
+    ForeignFork,
+    /// The foreign chain has acknowledged another packet than the one that was sent.
+    WrongPacket,
+    /// The governors have halted it.
+    Governors,
+}
+
+impl BridgeHaltReason {
+    /// Returns a description for operators.
+    #[must_use]
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::ForeignFork => "the foreign chain has replaced a block that was final",
+            Self::WrongPacket => "the foreign chain has received a packet that was not sent",
+            Self::Governors => "the governors have stopped it",
+        }
+    }
+}
+
+/// The halt of a bridge. Nothing crosses until the governors resume it.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+pub struct BridgeHalt {
+    /// The reason.
+    pub reason: BridgeHaltReason,
+    /// Ledger time at which it began.
+    pub since_ms: u64,
 }
 
 /// How far one side of a bridge has got. Packets are handled in order.
@@ -245,6 +365,10 @@ pub struct BridgeRecord {
     pub counters: BridgeCounters,
     /// The guest tokens, in order of listing.
     pub guests: Vec<TokenId>,
+    /// The number of halts and resumptions. An attestation is valid for one epoch.
+    pub epoch: u64,
+    /// Present while the bridge is halted, which is when the epoch is odd.
+    pub halt: Option<BridgeHalt>,
 }
 
 /// Returns the owner of the escrow of the bridge to `contract` on the foreign chain `chain_id`.
@@ -285,6 +409,18 @@ impl BridgeUsage {
     }
 }
 
+/// A deposit that the ledger has paid and a fork has erased. If the new branch repeats it, it is
+/// not paid again.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+pub struct ErasedDeposit {
+    /// The digest of its sender, receiver, amount and timeout.
+    pub hash: Hash,
+    /// Its timeout, in seconds since 1970-01-01 UTC.
+    pub timeout_s: u64,
+}
+
 /// A token that may cross a bridge.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct BridgeTokenRecord {
@@ -302,8 +438,15 @@ pub struct BridgeTokenRecord {
     pub outbound: BridgeUsage,
     /// The use of the inbound limit.
     pub inbound: BridgeUsage,
-    /// The part of the escrow that belongs to outbound transfers in flight.
+    /// The part of the escrow that belongs to outbound transfers in flight, and to their unclaimed
+    /// refunds.
     pub in_flight: Amount,
+    /// The sum of the unclaimed refunds.
+    pub unclaimed: Amount,
+    /// What forks have left without backing, and nobody has covered.
+    pub shortfall: Amount,
+    /// The newest erased deposits, oldest first.
+    pub erased: Vec<ErasedDeposit>,
 }
 
 /// The direction of a transfer.
@@ -349,8 +492,25 @@ pub struct BridgeTransferRecord {
     pub amount: Amount,
     /// The receiving chain's time from which it is refused, in seconds since 1970-01-01 UTC.
     pub timeout_s: u64,
-    /// Absent while in flight; then `ok`, or the reason why the sender is refunded.
+    /// Absent while in flight; then `ok`, or the reason why the sender is refunded. A deposit that
+    /// was paid and then erased has `foreign_fork`, until another packet takes its number.
     pub result: Option<ResultCode>,
+    /// Whether its refund could not be paid, and waits in the escrow for a `claim`.
+    pub unclaimed: bool,
+    /// The Keccak-256 hash of the packet, which its acknowledgement repeats.
+    pub packet_hash: Hash,
+    /// The foreign block with which the packet or its acknowledgement was attested.
+    pub head: Option<ForeignBlock>,
+}
+
+impl BridgeTransferRecord {
+    /// Returns what identifies a deposit whatever its number.
+    #[must_use]
+    pub fn as_erased(&self) -> ErasedDeposit {
+        let content = (self.address, self.wallet, self.amount, self.timeout_s);
+        let hash = hash::digest(TAG_ITEM, &[b"deposit", &crate::codec::to_bytes(&content)]);
+        ErasedDeposit { hash, timeout_s: self.timeout_s }
+    }
 }
 
 impl KeyPart for BridgeDirection {

@@ -271,10 +271,10 @@ codes! {
         BadAttestation = 175, "bad_attestation", "The batch is not signed by enough of the bridge's current signers, for this \
             ledger, chain and contract.";
         BridgeSequence = 176, "bridge_sequence", "The batch skips a packet or acknowledgement, or acknowledges a packet that was not \
-            sent.";
-        ForeignFork = 177, "foreign_fork", "The signers have attested another block with this number; the governors must replace the \
-            signers.";
-        EscrowExceeded = 178, "escrow_exceeded", "The packet returns more than has left over this bridge.";
+            sent, or was attested before the bridge's newest block or epoch; or the rewind is out of range.";
+        ForeignFork = 177, "foreign_fork", "The two chains disagree about this transfer: a fork has erased it, or another packet \
+            has its number.";
+        EscrowExceeded = 178, "escrow_exceeded", "The bridge's escrow does not hold enough to pay this packet or refund.";
         ForeignRefusal = 179, "foreign_refusal", "The foreign chain refused the transfer: the token is not listed there, is over its \
             limit, or did not pay.";
         DelegateFrozen = 180, "delegate_frozen", "The agent or spender who moves the payer's money is frozen.";
@@ -287,6 +287,11 @@ codes! {
             operator, a governor or another holder of its role must sign too.";
         ReversalExceedsPayment = 185, "reversal_exceeds_payment", "One of the transactions did not move this amount between the \
             named wallets, apart from what was already refunded or reversed.";
+        BridgeHalted = 186, "bridge_halted", "The bridge is halted until its governors resume it.";
+        BridgeNotHalted = 187, "bridge_not_halted", "The bridge is not halted.";
+        NothingOwed = 188, "nothing_owed", "The transfer has no unclaimed refund, or the amount exceeds the token's shortfall.";
+        EscrowWallet = 189, "escrow_wallet", "The escrow of a bridge holds other people's money; pause the token on the bridge \
+            instead.";
     }
 }
 
@@ -366,7 +371,7 @@ codes! {
         NonceTooHigh = 51, "nonce_too_high", "The sender's earlier nonces are not used yet; send those transactions first.";
         InvalidBridge = 52, "invalid_bridge", "A bridge needs a name like a zone's, and 1 to 16 signers in ascending order of whom a \
             majority must sign; a transfer needs a foreign address and a timeout of 1 second to 7 days; a send or a relay must be \
-            the only operation.";
+            the only operation, and the others can be combined only with operations on bridges.";
     }
 }
 

@@ -1,6 +1,6 @@
 //! Descriptions of the operations on contracts and bridges.
 
-use super::Labels;
+use super::{Labels, grant_text, policy_text};
 use alloy_primitives::{U256, keccak256};
 use alloy_sol_types::SolInterface as _;
 use kanjo_evm::facade::IKanjoToken::IKanjoTokenCalls as TokenCall;
@@ -68,10 +68,23 @@ pub(super) fn bridge_text(operation: &BridgeOperation, labels: &Labels<'_>) -> S
         BridgeOperation::Allow { bridge, token, limits } => {
             format!("on {}, allow {}", named(bridge), limit(limits, &|it| labels.money(*token, it)))
         }
-        BridgeOperation::ListGuest { bridge, contract, symbol, name, decimals, limits } => {
+        BridgeOperation::ListGuest {
+            bridge,
+            contract,
+            symbol,
+            name,
+            decimals,
+            limits,
+            policy,
+            grants,
+        } => {
             let (bridge, limits) = (named(bridge), limit(limits, &|it| it.to_decimal(*decimals)));
+            let policy = policy_text(policy, Some((*decimals, symbol)), labels);
+            let grants = grants.iter().map(|grant| format!("; {}", grant_text(grant, labels)));
             format!(
-                "on {bridge}, list {contract} as {symbol} ({name:?}, {decimals} decimals); allow {limits}"
+                "on {bridge}, list {contract} as {symbol} ({name:?}, {decimals} decimals); \
+                 allow {limits}; policy: {policy}{}",
+                grants.collect::<String>()
             )
         }
         BridgeOperation::Send { bridge, token, from, to, amount, timeout_s } => {
@@ -79,5 +92,21 @@ pub(super) fn bridge_text(operation: &BridgeOperation, labels: &Labels<'_>) -> S
             format!("send {money} from {from} to {to} over {}, within {timeout_s} s", named(bridge))
         }
         BridgeOperation::Relay { bridge, .. } => format!("relay a batch over {}", named(bridge)),
+        BridgeOperation::Halt { bridge } => format!("halt {}", named(bridge)),
+        BridgeOperation::Rewind { bridge, received, finished } => format!(
+            "rewind {}: erase the deposits after number {received}, and reopen the outbound \
+             transfers after number {finished}",
+            named(bridge)
+        ),
+        BridgeOperation::Resume { bridge, head } => {
+            format!("resume {} from block {}, 0x{}", named(bridge), head.number, head.hash)
+        }
+        BridgeOperation::Cover { bridge, token, from, amount } => {
+            let (money, from) = (labels.money(*token, *amount), labels.wallet(*from));
+            format!("give up {money} of {from} to cover the shortfall of {}", named(bridge))
+        }
+        BridgeOperation::Claim { bridge, sequence } => {
+            format!("pay the refund of outbound transfer {sequence} over {}", named(bridge))
+        }
     }
 }

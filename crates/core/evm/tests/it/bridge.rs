@@ -11,7 +11,9 @@ use std::collections::BTreeSet;
 #[test]
 fn a_batch_has_one_encoding_and_at_most_16_items() {
     let batch = |count| Batch {
-        acknowledgements: (1..=count).map(|it| Acknowledgement::new(it, ResultCode::Ok)).collect(),
+        acknowledgements: (1..=count)
+            .map(|it| Acknowledgement::new(it, Hash::ZERO, ResultCode::Ok))
+            .collect(),
         ..Batch::default()
     };
     assert_eq!(Batch::decode(&batch(16).encode()), Some(batch(16)));

@@ -3,6 +3,8 @@
 
 use crate::state::table::Row as _;
 use crate::transaction::{OperationResult, Transaction};
+use crate::work::ROW_SCANNED;
+use kanjo_types::bridge::BridgeRecord;
 use kanjo_types::money::FreezeTarget;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::quota::SuspensionRecord;
@@ -93,6 +95,24 @@ impl Transaction<'_> {
             self.current_state(*wallet, token).0 == Amount::ZERO && self.is_closed(*wallet)
         };
         if wallets.iter().any(is_closed) { Err(ResultCode::WalletClosed) } else { Ok(()) }
+    }
+
+    /// No transaction changes a bridge and does something else, so the committed rows suffice.
+    fn any_bridge(&self, has: impl Fn(&BridgeRecord) -> bool) -> bool {
+        self.work().add(ROW_SCANNED * self.committed().count(Table::Bridges));
+        let mut rows = self.committed().all(Table::Bridges);
+        rows.any(|row| matches!(&row.record, Record::Bridge(bridge) if has(bridge)))
+    }
+
+    /// Checks that a wallet is not the escrow of a bridge, whose funds back other people's money.
+    pub(crate) fn check_not_escrow(&self, wallet: WalletId) -> OperationResult {
+        let is_escrow = self.any_bridge(|bridge| bridge.escrow == wallet);
+        if is_escrow { Err(ResultCode::EscrowWallet) } else { Ok(()) }
+    }
+
+    /// Returns whether a token is the guest of a bridge, which alone may change its supply.
+    pub(crate) fn is_guest_token(&self, token: TokenId) -> bool {
+        self.any_bridge(|bridge| bridge.guests.contains(&token))
     }
 
     pub(crate) fn mirror_token(&self, token: TokenId) -> Option<&MirrorTokenRecord> {

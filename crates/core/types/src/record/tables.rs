@@ -655,7 +655,8 @@ tables! {
             plural: "bridge transfers", row_text: None,
             unknown: UnknownRow::Record,
             subjects: |it| { Bridge: [it.bridge], Wallet: it.wallet, Token: it.token },
-            subjects_can_change: false,
+            // After a rewind, another deposit takes the number of an erased one.
+            subjects_can_change: true,
             key_visibility: KeyVisibility::Content,
             concerns: |it, who| it.wallet.is_some_and(|wallet| who.owns(wallet)),
             is_also_shown_to: |_, _| false,

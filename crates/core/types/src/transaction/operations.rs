@@ -17,6 +17,7 @@ use super::validate::{
     check_schedule, check_selection, check_zone_evidence, within,
 };
 use crate::amount::Amount;
+use crate::bridge::BridgeOperation;
 use crate::field::{ValidationResult, check_each, check_payment, check_positive, check_token};
 use crate::id::TokenId;
 use crate::label::{Label, LabelTarget};
@@ -447,11 +448,18 @@ operations! {
     }
 
     Self::Bridge { operation } => {
-        checks: [within("operation", operation.validate())],
+        checks: [
+            within("operation", operation.validate()), within("operation", check_guest(operation))
+        ],
         names: |_| false, discloses: Disclosure::Nothing,
-        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        signing_kinds: [Kind::Other], spends: operation.spends(), can_be_labelled: false,
         creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Expensive,
     }
+}
+
+fn check_guest(operation: &BridgeOperation) -> ValidationResult {
+    let BridgeOperation::ListGuest { policy, grants, .. } = operation else { return Ok(()) };
+    check_policy(policy).and_then(|()| check_grants(grants))
 }
 
 fn staging_kinds(step: &StagingStep) -> Vec<Kind> {

@@ -151,8 +151,8 @@ impl TransactionBody {
         }
     }
 
-    /// Verifies that a send or a relay stands alone. They cannot be reversed, and must not shield a
-    /// payment.
+    /// Verifies that a send or a relay stands alone, and that other operations on bridges are
+    /// combined only with each other. They cannot be reversed, and must not shield a payment.
     fn check_crossing(&self) -> Result<(), RefusalError> {
         let crosses = |operation: &Operation| match operation {
             Operation::Bridge { operation } => {
@@ -160,7 +160,9 @@ impl TransactionBody {
             }
             _ => false,
         };
-        if self.operations.len() > 1 && self.operations.iter().any(crosses) {
+        let on_bridges = self.operations.iter().filter(|it| matches!(it, Operation::Bridge { .. }));
+        let is_mixed = (1..self.operations.len()).contains(&on_bridges.count());
+        if is_mixed || (self.operations.len() > 1 && self.operations.iter().any(crosses)) {
             return Err(RefusalError::new(Refusal::InvalidBridge, "operations"));
         }
         Ok(())

@@ -111,7 +111,11 @@ fn ethereum(corpus: &mut Corpus) {
             2,
             &bridge::FungibleTokenPacketData::default(),
         )],
-        acknowledgements: vec![bridge::Acknowledgement::new(1, ResultCode::Ok)],
+        acknowledgements: vec![bridge::Acknowledgement::new(
+            1,
+            kanjo_types::Hash::ZERO,
+            ResultCode::Ok,
+        )],
         ..Default::default()
     };
     corpus.push(("bridge_batch", batch.encode()));

@@ -6,33 +6,37 @@
 //! | guest token | into the escrow, and redeemed once acknowledged | issued |
 //!
 //! # Invariants
-//! - The escrow is the *reserved* funds of a wallet without a key, which no payment, reversal or
-//!   claim can reach.
-//! - It always covers the transfers in flight, and bridged tokens have no overdrafts, so a refund
-//!   cannot fail.
+//! - The escrow is the *reserved* funds of a wallet without a key, which no payment, reversal,
+//!   claim, seizure or freeze can reach.
+//! - With the token's shortfall, it covers the transfers in flight and what circulates abroad.
+//! - Only the bridge issues and redeems a guest token.
 
+mod recovery;
 mod relay;
 
-use crate::ops::bridge::relay::relay_batch;
+use crate::ops::bridge::recovery::{cover_shortfall, halt_by_governors, resume, rewind};
+use crate::ops::bridge::relay::{claim_refund, relay_batch};
 use crate::ops::contract::address::stage_keyless_user;
-use crate::ops::money::supply::check_issuer;
+use crate::ops::governance::approval::stage_grant;
+use crate::ops::money::supply::{check_fee_receiver, check_issuer};
 use crate::ops::money::transfer::Payment;
 use crate::ops::zone::client::check_zone_governors;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
-use kanjo_evm::bridge::GUEST_PREFIX;
+use kanjo_evm::bridge::{GUEST_PREFIX, Packet};
 use kanjo_types::bridge::{
     BRIDGES_MAX, BridgeCounters, BridgeDirection, BridgeLimits, BridgeOperation, BridgeRecord,
     BridgeSigners, BridgeTokenRecord, BridgeTransferRecord, BridgeUsage, GUESTS_MAX, escrow_owner,
 };
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
+use kanjo_types::money::{AdminAction, FreezeTarget, Grant, Role, Scope};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{Address, Amount, BridgeId, Policy, ResultCode, TokenId, WalletId};
+use kanjo_types::{Address, Amount, BridgeId, Hash, Policy, ResultCode, TokenId, WalletId};
 
 pub(crate) fn bridge_posting(
     of: &BridgeTransferRecord,
@@ -46,12 +50,64 @@ pub(crate) fn bridge_posting(
 
 fn new_token(bridge: BridgeId, token: TokenId, limits: BridgeLimits) -> BridgeTokenRecord {
     let (links, unused) = (Links::default(), BridgeUsage::default());
-    let (outbound, inbound, in_flight) = (unused, unused, Amount::ZERO);
-    BridgeTokenRecord { bridge, token, links, guest: None, limits, outbound, inbound, in_flight }
+    BridgeTokenRecord {
+        bridge,
+        token,
+        links,
+        guest: None,
+        limits,
+        outbound: unused,
+        inbound: unused,
+        in_flight: Amount::ZERO,
+        unclaimed: Amount::ZERO,
+        shortfall: Amount::ZERO,
+        erased: Vec::new(),
+    }
 }
 
 fn find_bridge(tx: &Transaction<'_>, id: BridgeId) -> Result<BridgeRecord, ResultCode> {
     tx.get(RowKey::item(id.0)).cloned().ok_or(ResultCode::UnknownBridge)
+}
+
+fn running_bridge(tx: &Transaction<'_>, id: BridgeId) -> Result<BridgeRecord, ResultCode> {
+    Some(find_bridge(tx, id)?).filter(|it| it.halt.is_none()).ok_or(ResultCode::BridgeHalted)
+}
+
+fn find_transfer(
+    tx: &Transaction<'_>,
+    bridge: BridgeId,
+    direction: BridgeDirection,
+    sequence: u64,
+) -> Option<BridgeTransferRecord> {
+    tx.get(RowKey::bridge_transfer(bridge, direction, sequence)).cloned()
+}
+
+/// Returns whether a guest token may have a policy. Overdrafts would be money without backing, and
+/// a cap could stop a rewind from restoring what it has redeemed.
+fn suits_guest(policy: &Policy) -> bool {
+    !policy.credit && policy.supply_cap.is_none()
+}
+
+/// Checks that an administrative action leaves the escrows and the supply of guest tokens alone.
+pub(crate) fn check_bridge_backing(tx: &Transaction<'_>, action: &AdminAction) -> OperationResult {
+    let changes_supply = match action {
+        AdminAction::Freeze { target: FreezeTarget::Wallet(wallet), .. }
+        | AdminAction::Seize { from: wallet, .. } => {
+            return tx.check_not_escrow(*wallet);
+        }
+        AdminAction::Freeze { target: FreezeTarget::User(user), .. } => {
+            return tx.check_not_escrow(WalletId::derive(tx.chain(), *user, 0));
+        }
+        AdminAction::SetRole { grant, .. } => grant.role == Role::Issuer,
+        AdminAction::SetPolicy { policy, .. } => !suits_guest(policy),
+        _ => false,
+    };
+    match action.scope() {
+        Scope::Token(token) if changes_supply && tx.is_guest_token(token) => {
+            Err(ResultCode::PolicyForbids)
+        }
+        _ => Ok(()),
+    }
 }
 
 fn bridged_token(
@@ -60,6 +116,12 @@ fn bridged_token(
     token: TokenId,
 ) -> Option<BridgeTokenRecord> {
     tx.get(RowKey::bridge_token(bridge, token)).cloned()
+}
+
+/// Returns the token of a transfer that has moved money.
+fn token_of_paid(tx: &Transaction<'_>, transfer: &BridgeTransferRecord) -> BridgeTokenRecord {
+    let bridged = transfer.token.and_then(|token| bridged_token(tx, transfer.bridge, token));
+    guaranteed(bridged, "a token stays listed")
 }
 
 fn guest_token(
@@ -83,16 +145,29 @@ pub(crate) fn apply_bridge(
         BridgeOperation::SetSigners { bridge, signers } => {
             let mut bridge = find_bridge(tx, *bridge)?;
             check_zone_governors(tx)?;
-            (bridge.signers, bridge.head) = (signers.clone(), None);
+            bridge.signers = signers.clone();
             tx.put(bridge);
             Ok(())
         }
         BridgeOperation::Allow { bridge, token, limits } => {
             allow_bridge(tx, *bridge, *token, *limits)
         }
-        BridgeOperation::ListGuest { bridge, contract, symbol, name, decimals, limits } => {
-            list_guest(tx, (*bridge, *contract), (symbol, name, *decimals), *limits)
-        }
+        BridgeOperation::ListGuest {
+            bridge,
+            contract,
+            symbol,
+            name,
+            decimals,
+            limits,
+            policy,
+            grants,
+        } => list_guest(
+            tx,
+            (*bridge, *contract),
+            (symbol, name, *decimals),
+            *limits,
+            (policy, grants),
+        ),
         &BridgeOperation::Send { bridge, token, from, to, amount, timeout_s } => {
             send_outbound(tx, (bridge, token), (from, to), amount, timeout_s)
         }
@@ -100,6 +175,15 @@ pub(crate) fn apply_bridge(
             // The outcome of a packet must not depend on the relayer's quotas.
             tx.on_behalf_of(LEDGER, |tx| relay_batch(tx, *bridge, batch, signatures))
         }
+        BridgeOperation::Halt { bridge } => halt_by_governors(tx, *bridge),
+        &BridgeOperation::Rewind { bridge, received, finished } => {
+            rewind(tx, bridge, received, finished)
+        }
+        BridgeOperation::Resume { bridge, head } => resume(tx, *bridge, *head),
+        &BridgeOperation::Cover { bridge, token, from, amount } => {
+            cover_shortfall(tx, (bridge, token), from, amount)
+        }
+        BridgeOperation::Claim { bridge, sequence } => claim_refund(tx, *bridge, *sequence),
     }
 }
 
@@ -132,6 +216,8 @@ fn register_bridge(
         head: None,
         counters: BridgeCounters::default(),
         guests: Vec::new(),
+        epoch: 0,
+        halt: None,
     });
     Ok(())
 }
@@ -166,6 +252,7 @@ fn list_guest(
     (id, contract): (BridgeId, Address),
     description: (&str, &str, u8),
     limits: BridgeLimits,
+    (charter, grants): (&Policy, &[Grant]),
 ) -> OperationResult {
     let mut bridge = find_bridge(tx, id)?;
     check_zone_governors(tx)?;
@@ -175,8 +262,16 @@ fn list_guest(
     if bridge.guests.len() >= GUESTS_MAX {
         return Err(ResultCode::TooManyBridges);
     }
+    if !suits_guest(charter) || grants.iter().any(|grant| grant.role == Role::Issuer) {
+        return Err(ResultCode::PolicyForbids);
+    }
+    check_fee_receiver(tx, charter)?;
     let issuer = escrow_owner(tx.chain(), bridge.chain_id, bridge.contract);
-    let token = tx.stage_new_token(description, issuer, &Policy::default())?;
+    let token = tx.stage_new_token(description, issuer, charter)?;
+    for grant in grants {
+        tx.check_users_known(&grant.holders)?;
+        stage_grant(tx, Scope::Token(token), grant, 0);
+    }
     let record = BridgeTokenRecord { guest: Some(contract), ..new_token(id, token, limits) };
     bridge.guests.push(token);
     tx.put(bridge);
@@ -191,7 +286,7 @@ fn send_outbound(
     amount: Amount,
     timeout_s: u32,
 ) -> OperationResult {
-    let mut bridge = find_bridge(tx, id)?;
+    let mut bridge = running_bridge(tx, id)?;
     let payment = Payment::now(tx, token, from, bridge.escrow, amount)?;
     payment.check_signed(tx)?;
     let mut bridged = bridged_token(tx, id, token).ok_or(ResultCode::NotBridged)?;
@@ -200,7 +295,7 @@ fn send_outbound(
     bridged.outbound = usage.filter(|_| amount >= minimum).ok_or(ResultCode::BridgeLimit)?;
     bridge.counters.sent += 1;
     let symbol = || guaranteed(tx.token_record(token), "the token exists").symbol.clone();
-    let transfer = BridgeTransferRecord {
+    let mut transfer = BridgeTransferRecord {
         bridge: id,
         direction: BridgeDirection::Outbound,
         sequence: bridge.counters.sent,
@@ -212,13 +307,17 @@ fn send_outbound(
         amount,
         timeout_s: tx.time_ms() / 1_000 + u64::from(timeout_s),
         result: None,
+        unclaimed: false,
+        packet_hash: Hash::ZERO,
+        head: None,
     };
+    transfer.packet_hash = Packet::outbound(&transfer).hash();
     let accounts = (Account::Balance(from), Account::Reserved(bridge.escrow));
     tx.move_money(Movement::new(
         MoveReason::BridgeOutbound,
         bridge_posting(&transfer, token, accounts),
     ))?;
-    bridged.in_flight.0 += amount.0;
+    bridged.in_flight = bridged.in_flight.checked_add(amount).ok_or(ResultCode::BalanceOverflow)?;
     tx.put(bridge);
     tx.put(bridged);
     tx.put(transfer);

@@ -1,6 +1,7 @@
 //! Effects of administrative actions: freezes, seizures, terms, policies, roles and key recovery.
 //! Authorization is in [`crate::ops::governance::approval`].
 
+use crate::ops::bridge::check_bridge_backing;
 use crate::ops::governance::approval::stage_grant;
 use crate::ops::money::hold::release_to_cover;
 use crate::ops::money::reversal::{reverse, reverse_part};
@@ -63,6 +64,7 @@ pub(crate) fn check_references(tx: &Transaction<'_>, action: &AdminAction) -> Op
 /// Checks that the token's policy currently permits the action. This runs when the action is
 /// proposed and again when it is executed.
 pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> OperationResult {
+    check_bridge_backing(tx, action)?;
     let is_permitted = match action {
         // Permitted even for a token without rules, whose roles may have been granted at
         // creation.

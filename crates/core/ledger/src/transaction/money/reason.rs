@@ -119,12 +119,14 @@ reasons! {
     IntoNetting:       Sign Yes  Na   Yes  No   Na   Na   Yes  No   No   Yes  Na;
     /// Payment out of a netting
     OutOfNetting:      Sign Na   Yes  No   Yes  Na   Yes  Na   No   No   Na   Yes;
-    /// Transfer into a bridge's escrow
+    /// Transfer into a bridge's escrow, or cover of its shortfall
     BridgeOutbound:    Sign Yes  Na   Yes  Yes  Na   No   Yes  Yes  Yes  Yes  No;
     /// Transfer that arrives over a bridge
-    BridgeInbound:     Na   Na   Yes  No   Yes  Na   Yes  Na   No   No   Na   Yes;
-    /// Return of a refused outbound transfer, or redemption of a guest token that has left
-    BridgeOutcome:     Na   Na   Open No   No   Na   No   Na   No   No   Na   No;
+    BridgeInbound:     Na   Na   Yes  Yes  Yes  Na   Yes  Na   No   No   Na   Yes;
+    /// Return of a refused outbound transfer
+    BridgeRefund:      Na   Na   Open No   No   Na   No   Na   No   No   Na   Yes;
+    /// Redemption of a guest token that has left, or its return to the escrow after a fork
+    BridgeOutcome:     Na   Na   Na   No   No   Na   Na   Na   No   No   Na   Na;
     /// Charge of a zone wallet
     ZoneCharge:        Sign Yes  Na   Yes  Yes  Na   No   Yes  No   No   Yes  Yes;
     /// Recall from a zone wallet

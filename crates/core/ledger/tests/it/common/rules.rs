@@ -45,7 +45,12 @@ fn reserved(ledger: &Ledger) -> Sums {
         let Record::BridgeTransfer(it) = record else { panic!("{record:?} among the transfers") };
         let bridge = ledger.auxiliary(Table::Bridges).get(&RowKey::item(it.bridge.0)).unwrap();
         let (Record::Bridge(bridge), Some(token)) = (&bridge.record, it.token) else { continue };
-        if it.result.is_none_or(|result| result.is_ok() && !bridge.guests.contains(&token)) {
+        let is_own = !bridge.guests.contains(&token);
+        if is_own && bridge.epoch > 0 {
+            // The rows no longer tell what was erased or covered. The tests of forks assert this.
+            let state = ledger.states().get(&(bridge.escrow, token));
+            sums.extend(state.map(|row| ((bridge.escrow, token), row.extra().reserved.0)));
+        } else if it.unclaimed || it.result.is_none_or(|result| result.is_ok() && is_own) {
             let sum = sums.entry((bridge.escrow, token)).or_default();
             let is_outbound = it.direction == kanjo_types::bridge::BridgeDirection::Outbound;
             *sum = sum.wrapping_add(if is_outbound {

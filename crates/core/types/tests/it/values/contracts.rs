@@ -3,13 +3,15 @@
 use super::zones::links;
 use super::{filled, ids};
 use kanjo_types::bridge::{
-    BridgeCounters, BridgeDirection, BridgeLimits, BridgeOperation, BridgeRecord, BridgeSigners,
-    BridgeTokenRecord, BridgeTransferRecord, BridgeUsage, ForeignBlock, escrow_owner,
+    BridgeCounters, BridgeDirection, BridgeHalt, BridgeHaltReason, BridgeLimits, BridgeOperation,
+    BridgeRecord, BridgeSigners, BridgeTokenRecord, BridgeTransferRecord, BridgeUsage,
+    ErasedDeposit, ForeignBlock, escrow_owner,
 };
 use kanjo_types::contract::{
     ContractOperation, EvmAccountRecord, EvmCall, EvmCodeRecord, EvmLog, EvmReceiptRecord,
     EvmStorageRecord,
 };
+use kanjo_types::money::{Grant, Role};
 use kanjo_types::record::UserRecord;
 use kanjo_types::{
     Address, Amount, BridgeId, Hash, Operation, Record, ResultCode, TokenId, WalletId,
@@ -27,13 +29,28 @@ fn signers() -> BridgeSigners {
     BridgeSigners { addresses: (1..=3).map(|byte| Address([byte; 20])).collect(), threshold: 2 }
 }
 
+fn head() -> ForeignBlock {
+    ForeignBlock { number: 9, hash: filled(3), state_root: filled(4), time_s: 1_767_225_600 }
+}
+
 pub fn operations() -> Vec<(&'static str, Operation)> {
     let ((_, _, from, _), bridge, token, limits) = (ids(), bridge(), TOKEN, LIMITS);
     let (contract, to, amount, name) =
         (CONTRACT, Address([0xe1; 20]), Amount(250), "ethereum".into());
     let register = BridgeOperation::Register { name, chain_id: 1, contract, signers: signers() };
     let (symbol, name) = ("USDX".to_owned(), "Guest dollar".to_owned());
-    let guest = BridgeOperation::ListGuest { bridge, contract, symbol, name, decimals: 6, limits };
+    let policy = Box::new(kanjo_types::Policy { freezable: true, ..Default::default() });
+    let grants = vec![Grant { role: Role::Freezer, holders: vec![ids().1], threshold: 1 }];
+    let guest = BridgeOperation::ListGuest {
+        bridge,
+        contract,
+        symbol,
+        name,
+        decimals: 6,
+        limits,
+        policy,
+        grants,
+    };
     let send = BridgeOperation::Send { bridge, token, from, to, amount, timeout_s: 3_600 };
     let relay = BridgeOperation::Relay { bridge, batch: vec![1, 2], signatures: vec![3; 65] };
     let (to, input) = (Address::of_token(token), vec![0x18, 0x16, 0x0d, 0xdd]);
@@ -50,6 +67,11 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         ("bridge_list_guest", guest.into()),
         ("bridge_send", send.into()),
         ("bridge_relay", relay.into()),
+        ("bridge_halt", BridgeOperation::Halt { bridge }.into()),
+        ("bridge_rewind", BridgeOperation::Rewind { bridge, received: 258, finished: 2 }.into()),
+        ("bridge_resume", BridgeOperation::Resume { bridge, head: head() }.into()),
+        ("bridge_cover", BridgeOperation::Cover { bridge, token, from, amount }.into()),
+        ("bridge_claim", BridgeOperation::Claim { bridge, sequence: 2 }.into()),
     ]
 }
 
@@ -94,9 +116,11 @@ fn bridge_records() -> [(&'static str, Record); 3] {
         contract: CONTRACT,
         escrow: WalletId::derive(chain, escrow_owner(chain, 1, CONTRACT), 0),
         signers: signers(),
-        head: Some(ForeignBlock { number: 9, hash: filled(3), state_root: filled(4), time_s }),
+        head: Some(head()),
         counters: BridgeCounters { sent: 3, received: 258, finished: 2 },
         guests: vec![TOKEN],
+        epoch: 1,
+        halt: Some(BridgeHalt { reason: BridgeHaltReason::ForeignFork, since_ms: time_s * 1_000 }),
     };
     let token = BridgeTokenRecord {
         bridge,
@@ -107,6 +131,9 @@ fn bridge_records() -> [(&'static str, Record); 3] {
         outbound: BridgeUsage { used: Amount(250), at_ms: time_s * 1_000 },
         inbound: BridgeUsage::default(),
         in_flight: Amount(250),
+        unclaimed: Amount(50),
+        shortfall: Amount(100),
+        erased: vec![ErasedDeposit { hash: filled(5), timeout_s: time_s }],
     };
     let transfer = BridgeTransferRecord {
         bridge,
@@ -120,6 +147,9 @@ fn bridge_records() -> [(&'static str, Record); 3] {
         amount: Amount(250),
         timeout_s: time_s,
         result: Some(ResultCode::BridgeLimit),
+        unclaimed: false,
+        packet_hash: filled(6),
+        head: Some(head()),
     };
     [
         ("bridge", Record::Bridge(record.into())),

@@ -83,6 +83,7 @@ fn bridges() -> RowTable {
         column("sent", Kind::Bigint, of!(Bridge, it => number(it.counters.sent))),
         column("finished", Kind::Bigint, of!(Bridge, it => number(it.counters.finished))),
         column("received", Kind::Bigint, of!(Bridge, it => number(it.counters.received))),
+        column("halted", Kind::Boolean, of!(Bridge, it => Value::Boolean(it.halt.is_some()))),
     ];
     table(("bridges", Table::Bridges), &[KeyPart { column: "id", ..BRIDGE }], columns)
 }
@@ -95,6 +96,8 @@ fn bridge_tokens() -> RowTable {
         column("daily_limit", Kind::Units, of!(BridgeToken, it => Value::units(it.limits.daily))),
         column("minimum", Kind::Units, of!(BridgeToken, it => Value::units(it.limits.minimum))),
         column("in_flight", Kind::Units, of!(BridgeToken, it => Value::units(it.in_flight))),
+        column("unclaimed", Kind::Units, of!(BridgeToken, it => Value::units(it.unclaimed))),
+        column("shortfall", Kind::Units, of!(BridgeToken, it => Value::units(it.shortfall))),
     ];
     table(("bridge_tokens", Table::BridgeTokens), &[BRIDGE, TOKEN], columns)
 }
@@ -127,6 +130,7 @@ fn transfers() -> RowTable {
             Kind::Text,
             of!(BridgeTransfer, it => Value::option(it.result.as_ref(), Value::name)),
         ),
+        column("unclaimed", Kind::Boolean, of!(BridgeTransfer, it => Value::Boolean(it.unclaimed))),
     ];
     let key = &[
         BRIDGE,

@@ -134,7 +134,9 @@ pub(crate) fn check(
         refunds,
         is_reversal: rows.iter().any(|row| is_reversal_record(row, token)),
         is_order_batch: rows.iter().filter(|row| is_settled_order(row, token)).nth(1).is_some(),
-        crosses_bridge: rows.iter().any(|row| matches!(row, Record::BridgeTransfer(_))),
+        crosses_bridge: rows
+            .iter()
+            .any(|row| matches!(row, Record::BridgeTransfer(_) | Record::BridgeToken(_))),
     })
 }
 
