@@ -172,8 +172,8 @@ impl Demo {
         self.bed.signers = signers;
         let passed = self.bed.settle(yen)? == (here - 500, there + 500);
         self.check("rotation", passed, "the new signers complete the transfer that was in flight");
-        let coverage =
-            check_coverage(&self.bed.ledger.adapter, &self.bed.foreign).map_err(bridge_error)?;
+        let coverage = check_coverage(&self.bed.ledger.adapter, &self.bed.foreign, None)
+            .map_err(bridge_error)?;
         let amounts = coverage.tokens.iter().map(|it| [it.escrow.0, it.circulating.0]);
         let passed = coverage.ok && amounts.eq([[3_500; 2], [400; 2], [400; 2]]);
         self.check(

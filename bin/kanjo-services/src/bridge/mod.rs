@@ -2,6 +2,7 @@
 
 mod demo;
 mod processes;
+mod recovery;
 mod setup;
 mod testbed;
 #[cfg(test)]
@@ -29,9 +30,11 @@ pub enum BridgeCommand {
     Send(transfers::SendArgs),
     /// Send tokens from the foreign chain to a wallet.
     Deposit(transfers::DepositArgs),
+    /// Pay a refund that waits in the escrow to its sender.
+    Claim(recovery::ClaimArgs),
     /// List the bridges, or show one with its tokens and newest transfers.
     Show(transfers::ShowArgs),
-    /// Check that the escrows cover what circulates. Exits with 1 if they do not.
+    /// Check that every holder can get their money. Exits with 1 if someone cannot.
     Check(transfers::CheckArgs),
     /// Have the anchor contract on the foreign chain verify a transaction's receipt.
     Prove(transfers::ProveArgs),
@@ -42,11 +45,19 @@ pub enum BridgeCommand {
     /// Let a token cross, or change its limits on the ledger.
     Allow(setup::AllowArgs),
     /// Create the token that stands for a foreign ERC-20 or ERC-223 token. The governors sign.
-    Guest(setup::GuestArgs),
+    Guest(Box<setup::GuestArgs>),
     /// List a token in the contract, or change its limit there. The contract's owner signs.
     ListToken(setup::ListTokenArgs),
     /// Replace the signers that one side trusts.
     Rotate(setup::RotateArgs),
+    /// Stop all transfers, as a fork of the foreign chain does. The governors sign.
+    Halt(recovery::HaltArgs),
+    /// Undo on a halted bridge what the foreign chain no longer has. The governors sign.
+    Rewind(recovery::RecoverArgs),
+    /// End a halt, once both sides have the same history. The governors sign.
+    Resume(recovery::RecoverArgs),
+    /// Give up money to make good what a fork has left without backing.
+    Cover(recovery::CoverArgs),
     /// Run a signer, which attests what its own nodes show to be final.
     Sign(processes::SignArgs),
     /// Run a relayer, which carries transfers and anchors in both directions.
@@ -68,6 +79,11 @@ pub fn bridge(ctx: &Context, command: &BridgeCommand) -> CliResult {
         BridgeCommand::Guest(args) => setup::guest(ctx, args),
         BridgeCommand::ListToken(args) => setup::list_token(ctx, args),
         BridgeCommand::Rotate(args) => setup::rotate(ctx, args),
+        BridgeCommand::Halt(args) => recovery::halt(ctx, args),
+        BridgeCommand::Rewind(args) => recovery::rewind(ctx, args),
+        BridgeCommand::Resume(args) => recovery::resume(ctx, args),
+        BridgeCommand::Cover(args) => recovery::cover(ctx, args),
+        BridgeCommand::Claim(args) => recovery::claim(ctx, args),
         BridgeCommand::Sign(args) => processes::sign(ctx, args),
         BridgeCommand::Relay(args) => processes::relay(ctx, args),
     }
@@ -82,6 +98,9 @@ fn bridge_error(error: BridgeError) -> CliError {
         BridgeError::UnknownBridge(_) => plain.hint("list the bridges: kanjo bridge show"),
         BridgeError::Ethereum(error) => ethereum_error(error),
         BridgeError::WrongChain { .. } => plain.hint("check --rpc"),
+        BridgeError::HaltNotFinal => {
+            plain.hint("keep a relayer and the signers running, and repeat this later")
+        }
         BridgeError::Pending(_) => {
             CliError { exit: EXIT_UNKNOWN, ..plain }.hint("look it up there before you repeat this")
         }

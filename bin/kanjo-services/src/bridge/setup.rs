@@ -7,20 +7,24 @@ use kanjo_bridge::contracts;
 use kanjo_bridge::{Adapter as _, EthereumAdapter};
 use kanjo_cli_commands::ethereum::{RpcArgs, ethereum_error};
 use kanjo_cli_commands::money::token::issuers;
-use kanjo_cli_kit::args::parse_amount_or_zero;
-use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::args::{GrantArg, parse_amount_or_zero, parse_grant, resolve_grants};
+use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::governors::GovernArgs;
-use kanjo_cli_kit::output::text::bold;
+use kanjo_cli_kit::governors::{GovernArgs, zone_governors};
+use kanjo_cli_kit::output::text::{bold, parse_duration};
+use kanjo_cli_kit::parse::millis;
+use kanjo_cli_kit::policy::PolicyArgs;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::print_sent;
 use kanjo_ethereum::contracts::IBridge;
 use kanjo_evm::bridge::Domain;
 use kanjo_evm::facade::IKanjoToken;
 use kanjo_evm::to_alloy;
-use kanjo_types::Address;
 use kanjo_types::bridge::{BridgeLimits, BridgeOperation, BridgeSigners};
+use kanjo_types::money::{Grant, Role};
+use kanjo_types::{Address, Policy};
 use serde_json::json;
+use std::time::Duration;
 
 const LIST_NEXT: &str = "The contract's owner must list it too: kanjo bridge list-token --help";
 
@@ -134,7 +138,7 @@ pub(super) fn register(ctx: &Context, args: &RegisterArgs) -> CliResult {
 #[command(
     after_help = "Example:\n  kanjo bridge allow ethereum JPY --daily 10000000 --minimum 1000\n\n\
     The issuer signs, or for a guest token the governors. With --as, the governors can also pause\n\
-    any token. Freezes, limits and reversals do not reach the tokens that are abroad."
+    any token. Freezes, limits, reversals and the allow list do not reach wrapped tokens."
 )]
 pub struct AllowArgs {
     /// The bridge.
@@ -172,7 +176,11 @@ pub(super) fn allow(ctx: &Context, args: &AllowArgs) -> CliResult {
 /// Options of `kanjo bridge guest`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
-    kanjo bridge guest ethereum 0xA0b… --symbol USDC --name \"USD Coin\" --daily 100000 --rpc URL")]
+    kanjo bridge guest ethereum 0xA0b… --symbol USDC --name \"USD Coin\" --daily 100000 --rpc URL\n  \
+    kanjo bridge guest ethereum 0x1aB… --symbol EURC --daily 100000 --freezable \\\n    \
+    --grant freezer=alice,bob:2 --rpc URL\n\n\
+    The policy is the token's charter: powers that it does not grant now can never be enabled.\n\
+    Only the bridge issues and redeems the token, so it has no issuer, --credit or --cap.")]
 pub struct GuestArgs {
     /// The bridge.
     bridge: String,
@@ -190,6 +198,39 @@ pub struct GuestArgs {
     rpc: RpcArgs,
     #[command(flatten)]
     govern: GovernArgs,
+    #[command(flatten)]
+    policy: PolicyArgs,
+    /// Notice period before a policy change that is unfavourable to holders takes effect.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Policy")]
+    notice: Option<Duration>,
+    /// Holders of a role and the approvals required, as ROLE=USER,USER:THRESHOLD. Can be repeated.
+    /// If there is a policy, the ledger's governors hold all other roles.
+    #[arg(long = "grant", value_name = "GRANT", value_parser = parse_grant, help_heading = "Policy")]
+    grants: Vec<GrantArg>,
+}
+
+impl GuestArgs {
+    fn charter(&self, session: &Session, decimals: u8) -> CliResult<(Box<Policy>, Vec<Grant>)> {
+        let base = Policy { notice_ms: self.notice.map_or(0, millis), ..Policy::default() };
+        let policy = self.policy.apply(session, decimals, base)?;
+        let mut grants = resolve_grants(session, &self.grants)?;
+        let has_issuer = grants.iter().any(|grant| grant.role == Role::Issuer);
+        if has_issuer || policy.credit || policy.supply_cap.is_some() {
+            let message = "a guest token cannot have an issuer, credit or a supply cap";
+            return Err(CliError::new("policy_forbids", message));
+        }
+        if !policy.is_plain() {
+            let (mut holders, threshold) = zone_governors(session)?;
+            holders.sort_unstable();
+            for role in Role::TOKEN_ROLES.into_iter().filter(|role| *role != Role::Issuer) {
+                if grants.iter().all(|grant| grant.role != role) {
+                    grants.push(Grant { role, holders: holders.clone(), threshold });
+                }
+            }
+            grants.sort_by_key(|grant| grant.role);
+        }
+        Ok((Box::new(policy), grants))
+    }
 }
 
 pub(super) fn guest(ctx: &Context, args: &GuestArgs) -> CliResult {
@@ -201,9 +242,19 @@ pub(super) fn guest(ctx: &Context, args: &GuestArgs) -> CliResult {
     let (limits, name) =
         (args.limits.resolve(decimals)?, args.name.clone().unwrap_or(symbol.clone()));
     let done = format!("{symbol} stands for {contract}, with {decimals} decimal places.");
-    let json = json!({ "symbol": symbol, "decimals": decimals, "limits": limits });
-    let operation =
-        BridgeOperation::ListGuest { bridge: bridge.id, contract, symbol, name, decimals, limits };
+    let (policy, grants) = args.charter(&session, decimals)?;
+    let json =
+        json!({ "symbol": symbol, "decimals": decimals, "limits": limits, "policy": policy });
+    let operation = BridgeOperation::ListGuest {
+        bridge: bridge.id,
+        contract,
+        symbol,
+        name,
+        decimals,
+        limits,
+        policy,
+        grants,
+    };
     let sent = args.govern.send_as_zone_governors(ctx, &session, operation.into())?;
     print_sent(ctx, json, &sent, &done, LIST_NEXT)
 }

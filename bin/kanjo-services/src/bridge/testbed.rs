@@ -207,7 +207,11 @@ impl Testbed {
 
     /// Starts a second ledger with the same genesis and vote key, as a dishonest operator could.
     pub(super) fn fork(&self) -> CliResult<Ledger> {
-        Ledger::start(&self.founding.0, &self.founding.1, self.ledger.data.with_file_name("fork"))
+        let ((plan, key), Domain { chain_id, contract, .. }) = (&self.founding, self.domain);
+        let fork = Ledger::start(plan, key, self.ledger.data.with_file_name("fork"))?;
+        let (name, signers) = (NAME.to_owned(), two_of(&self.signers));
+        fork.run(BridgeOperation::Register { name, chain_id, contract, signers })?;
+        Ok(fork)
     }
 
     /// Deploys a token on anvil and lists it on both sides.
@@ -230,6 +234,8 @@ impl Testbed {
             name,
             decimals: 0,
             limits,
+            policy: Box::default(),
+            grants: Vec::new(),
         })?;
         let id = guaranteed(
             self.ledger.adapter.bridge().map_err(bridge_error)?.guests.pop(),

@@ -1,14 +1,20 @@
 //! Faults between a real ledger and a real anvil.
 
 use super::bridge_error;
-use super::testbed::{FUNDS, Testbed};
+use super::testbed::{FUNDS, HOUR_S, JPY, LIMITS, Testbed};
 use alloy_primitives::U256;
+use alloy_sol_types::SolCall as _;
 use kanjo_bridge::{
     Adapter, AttestationRequest, Attester, BridgeError, ChainState, Relayer, Result, Selection,
-    check_coverage,
+    check_coverage, shared_history,
 };
+use kanjo_ethereum::contracts::IBridge;
 use kanjo_evm::bridge::{Batch, FungibleTokenPacketData, Packet};
+use kanjo_evm::to_alloy;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
+use kanjo_types::bridge::{BridgeCounters, BridgeLimits, BridgeOperation};
+use kanjo_types::{Amount, WalletId};
+use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -68,7 +74,10 @@ fn relayers_and_signers_can_die_at_every_step() {
             let signers = signers.into_iter().map(|it| Arc::new(Mortal(it, steps.clone())) as _);
             let mortal = Relayer { domain, ledger, foreign, signers: signers.collect() };
             let survived = bed.settle_with(&mortal).is_ok();
-            assert!(check_coverage(&bed.ledger.adapter, &bed.foreign).unwrap().ok, "round {round}");
+            assert!(
+                check_coverage(&bed.ledger.adapter, &bed.foreign, None).unwrap().ok,
+                "round {round}"
+            );
             assert_eq!(bed.settle(bed.yen).unwrap(), (FUNDS - 10 * round, 10 * round));
             assert_eq!(bed.balances(guest).unwrap(), (round, FUNDS - round));
             if survived {
@@ -141,7 +150,167 @@ fn one_signer_cannot_forge_and_the_check_exposes_two_who_do() {
             side.submit(batch, signed(2)).unwrap();
         }
         bed.finalize().unwrap();
-        let coverage = check_coverage(&bed.ledger.adapter, &bed.foreign).unwrap();
-        assert_eq!((coverage.ok, coverage.problems.len()), (false, 4), "{coverage:?}");
+        let coverage = check_coverage(&bed.ledger.adapter, &bed.foreign, None).unwrap();
+        for problem in ["cover the JPY", "cover the USDX", "ledger has acted", "contract has acted"]
+        {
+            assert!(coverage.problems.iter().any(|it| it.contains(problem)), "{coverage:?}");
+        }
+    });
+}
+
+fn anvil(bed: &Testbed, method: &str, params: Value) -> Value {
+    bed.chain.request(method, params).unwrap()
+}
+
+/// Asserts that the check has exactly the problems that contain these texts.
+#[track_caller]
+fn assert_problems(bed: &Testbed, expected: &[&str]) {
+    let problems = check_coverage(&bed.ledger.adapter, &bed.foreign, None).unwrap().problems;
+    let matches = problems.iter().zip(expected).all(|(found, text)| found.contains(text));
+    assert!(matches && problems.len() == expected.len(), "{problems:#?}");
+}
+
+/// Settles what `erased` does, removes its blocks, and continues with a longer branch.
+fn fork(bed: &Testbed, erased: impl FnOnce(), branch: impl FnOnce()) {
+    let settle = || {
+        erased();
+        bed.settle(bed.yen)
+    };
+    bed.reorganise(settle).unwrap();
+    anvil(bed, "evm_increaseTime", json!([1]));
+    branch();
+    anvil(bed, "anvil_mine", json!([40]));
+}
+
+/// Has new relayers and signers halt the bridge, and resumes it as its governors would. Returns the
+/// counters to which it was rewound.
+fn recover(bed: &Testbed) -> (u64, u64) {
+    let relay = |direction| {
+        let error = bed.relayer(&bed.ledger, &bed.signers).relay(direction, false).unwrap_err();
+        error.code().to_owned()
+    };
+    let compare = || shared_history(&bed.ledger.adapter, &bed.foreign);
+    assert!(!check_coverage(&bed.ledger.adapter, &bed.foreign, None).unwrap().ok);
+    assert_eq!([Outbound, Inbound].map(relay), ["foreign_fork"; 2]);
+    assert_eq!([Inbound, Outbound].map(relay), ["bridge_halted"; 2]);
+    assert!(matches!(compare(), Err(BridgeError::HaltNotFinal)));
+    assert_eq!(bed.send(bed.yen, 1).unwrap_err().code, "bridge_halted");
+    let deposit = IBridge::sendCall::new((to_alloy(bed.yen.contract), U256::ONE, "a".into(), 0));
+    let refused = bed.holder.send(bed.domain.contract, &deposit).unwrap_err();
+    assert!(refused.to_string().contains("Halted"), "{refused}");
+    bed.finalize().unwrap();
+    let (bridge, BridgeCounters { received, finished, .. }) =
+        (bed.ledger.bridge, compare().unwrap().shared);
+    bed.ledger.run(BridgeOperation::Rewind { bridge, received, finished }).unwrap();
+    let history = compare().unwrap();
+    assert_eq!(history.ledger, history.shared);
+    bed.ledger.run(BridgeOperation::Resume { bridge, head: history.head }).unwrap();
+    (received, finished)
+}
+
+#[test]
+fn a_fork_that_erases_deposits_halts_the_bridge_and_its_loss_is_reported_until_covered() {
+    with_testbed(|bed| {
+        let (yen, wallet) = (bed.yen, bed.ledger.wallet);
+        let timeout_s = kanjo_client::now_ms() / 1_000 + u64::from(HOUR_S);
+        let deposit = |amount| {
+            let money = (wallet, Amount(amount));
+            bed.foreign.deposit(&bed.holder, (yen.contract, true), money, timeout_s).unwrap();
+        };
+        bed.send(yen, 10_000).unwrap();
+        bed.settle(yen).unwrap();
+        deposit(1);
+        bed.settle(yen).unwrap();
+        // The new branch loses the 100, and repeats the 20 under another number.
+        fork(
+            bed,
+            || [100, 20].into_iter().for_each(deposit),
+            || [20, 5_000].into_iter().for_each(deposit),
+        );
+        assert_eq!(recover(bed), (1, 1));
+        assert_eq!(bed.settle(yen).unwrap(), (FUNDS - 4_879, 4_979));
+        assert_problems(bed, &["does not cover the JPY", "left 100 JPY without backing"]);
+        let (bridge, amount) = (bed.ledger.bridge, Amount(100));
+        bed.ledger
+            .run(BridgeOperation::Cover { bridge, token: JPY, from: wallet, amount })
+            .unwrap();
+        assert_problems(bed, &[]);
+        deposit(4_979);
+        assert_eq!(bed.settle(yen).unwrap(), (FUNDS, 0));
+    });
+}
+
+#[test]
+fn after_a_fork_an_erased_delivery_is_repeated_or_refunded_and_an_erased_refusal_stands() {
+    with_testbed(|bed| {
+        let (guest, to) = (bed.guest("USDX", false).unwrap(), bed.holder.address());
+        bed.deposit(guest, bed.ledger.wallet, 700).unwrap();
+        bed.settle(guest).unwrap();
+        let erased = || {
+            bed.send_to(bed.yen, to, 1, 100 * HOUR_S).unwrap();
+            bed.send(bed.yen, 20).unwrap();
+            bed.send(guest, 300).unwrap();
+            bed.settle(guest).unwrap();
+            // Only the erased branch refuses this one.
+            let pause = IBridge::listGuestCall::new((to_alloy(guest.contract), 0));
+            bed.holder.send(bed.domain.contract, &pause).unwrap();
+            bed.send_to(guest, to, 50, 100 * HOUR_S).unwrap();
+        };
+        fork(bed, erased, || drop(anvil(bed, "evm_increaseTime", json!([2 * HOUR_S]))));
+        assert_eq!(recover(bed), (1, 0));
+        assert_eq!(bed.settle(bed.yen).unwrap(), (FUNDS - 1, 1));
+        assert_eq!(bed.balances(guest).unwrap(), (700, FUNDS - 700));
+        assert_problems(bed, &[]);
+    });
+}
+
+#[test]
+fn the_check_fails_whatever_keeps_a_holder_from_a_guest_token() {
+    with_testbed(|bed| {
+        let guest = bed.guest("USDX", false).unwrap();
+        bed.deposit(guest, bed.ledger.wallet, 700).unwrap();
+        bed.settle(guest).unwrap();
+        let honest = anvil(bed, "eth_getCode", json!([guest.contract, "latest"]));
+        let set_code = |code: &str| {
+            anvil(bed, "anvil_setCode", json!([guest.contract, code]));
+            anvil(bed, "anvil_mine", json!([3]));
+        };
+        let (short, stuck) = (["does not cover", "reports less"], ["cannot pay USDX"]);
+        for (code, problems) in [
+            // It has destroyed itself, reverts, uses all gas, or returns one byte.
+            ("0x", &short[..]),
+            ("0x5f5ffd", &short),
+            ("0xfe", &short),
+            ("0x60015ff3", &short),
+            // It has rebased to 699, or reports 2^128 - 1.
+            ("0x6102bb5f5260205ff3", &short),
+            ("0x5f1960801c5f5260205ff3", &stuck),
+            // It reports 700, and reverts on a transfer.
+            ("0x36602414600a575f5ffd5b6102bc5f5260205ff3", &stuck),
+        ] {
+            set_code(code);
+            assert_problems(bed, problems);
+        }
+        set_code(honest.as_str().unwrap());
+        assert_problems(bed, &[]);
+
+        bed.deposit(guest, WalletId([7; 16]), 30).unwrap();
+        set_code("0x5f5ffd");
+        bed.settle(bed.yen).unwrap();
+        set_code(honest.as_str().unwrap());
+        assert_problems(bed, &["refunds of 30 USDX are unclaimed in the contract"]);
+        let (token, to) = (to_alloy(guest.contract), to_alloy(bed.holder.address()));
+        bed.holder.send(bed.domain.contract, &IBridge::claimCall { token, to }).unwrap();
+
+        bed.send(guest, 5).unwrap();
+        bed.deposit(guest, bed.ledger.wallet, 5).unwrap();
+        assert_problems(bed, &[]);
+        anvil(bed, "evm_increaseTime", json!([2 * HOUR_S]));
+        bed.finalize().unwrap();
+        assert_problems(bed, &["outbound transfers are open", "inbound transfers are open"]);
+        bed.settle(guest).unwrap();
+        let (bridge, limits) = (bed.ledger.bridge, BridgeLimits { daily: Amount::ZERO, ..LIMITS });
+        bed.ledger.run(BridgeOperation::Allow { bridge, token: guest.id, limits }).unwrap();
+        assert_problems(bed, &["USDX is paused"]);
     });
 }

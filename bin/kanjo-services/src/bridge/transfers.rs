@@ -103,6 +103,9 @@ pub(super) fn deposit(ctx: &Context, args: &DepositArgs) -> CliResult {
     let (timeout_s, (session, bridge)) = (args.money.timeout_s()?, find(ctx, &args.bridge)?);
     let (token, to) = (session.token(&args.money.token)?, session.book.wallet(&args.to)?);
     let amount = parse_amount(&args.money.amount, token.decimals)?;
+    if bridge.halt.is_some() {
+        return Err(bridge_error(BridgeError::Halted));
+    }
     let foreign = connect(&args.account.rpc, &session, &bridge)?;
     let unlisted = || CliError::new("not_bridged", "the contract does not list this token");
     let contract = match bridged(&session, &bridge, token.id)?.guest {
@@ -135,6 +138,9 @@ pub struct ShowArgs {
 fn print_bridge(bridge: &BridgeRecord) {
     let (signers, BridgeCounters { sent, received, finished }) = (&bridge.signers, bridge.counters);
     say!("{}  {}", bold(&bridge.name), bridge.id);
+    if let Some(halt) = bridge.halt {
+        say!("  {}     since {}: {}", red("halted"), utc(halt.since_ms), halt.reason.message());
+    }
     say!("  contract   {} on chain {}", bridge.contract, bridge.chain_id);
     say!("  trusts     {} of {:?}", signers.threshold, signers.addresses);
     if let Some(head) = bridge.head {
@@ -173,7 +179,12 @@ pub(super) fn show(ctx: &Context, args: &ShowArgs) -> CliResult {
     let wallet = args.wallet.as_ref().map(|name| session.book.wallet(name)).transpose()?;
     let of = wallet.map_or(Subject::Bridge(bridge.id), Subject::Wallet);
     let own = |record| match record {
-        Record::BridgeTransfer(it) if it.bridge == bridge.id => Some(it),
+        // After a rewind, a number that a wallet once had can be that of another.
+        Record::BridgeTransfer(it)
+            if it.bridge == bridge.id && wallet.is_none_or(|own| it.wallet == Some(own)) =>
+        {
+            Some(it)
+        }
         _ => None,
     };
     let transfers = rows(&session, Table::BridgeTransfers, of, TRANSFERS_SHOWN)?;
@@ -185,16 +196,22 @@ pub(super) fn show(ctx: &Context, args: &ShowArgs) -> CliResult {
         for it in &tokens {
             let guest = it.guest.map_or(String::new(), |guest| format!(", a guest from {guest}"));
             say!("  allows     {} a day{guest}", labels.money(it.token, it.limits.daily));
+            for (name, amount) in [("shortfall", it.shortfall), ("unclaimed", it.unclaimed)] {
+                if amount > Amount::ZERO {
+                    say!("  {}  {}", red(name), labels.money(it.token, amount));
+                }
+            }
         }
         let columns = ["transfer", "wallet", "address", "amount", "result"];
         let mut table = text::Table::new(&columns.map(|title| (title, Align::Left))).indented(2);
         for it in &transfers {
+            let waits = if it.unclaimed { ", refund unclaimed" } else { "" };
             table.row([
                 format!("{} {}", it.direction.name(), it.sequence),
                 it.wallet.map_or("?".to_owned(), |wallet| session.wallet_label(wallet)),
                 it.address.to_string(),
                 it.token.map_or(it.amount.to_string(), |token| labels.money(token, it.amount)),
-                it.result.map_or("in flight", ResultCode::code).to_owned(),
+                format!("{}{waits}", it.result.map_or("in flight", ResultCode::code)),
             ]);
         }
         if !transfers.is_empty() {
@@ -207,10 +224,15 @@ pub(super) fn show(ctx: &Context, args: &ShowArgs) -> CliResult {
 /// Options of `kanjo bridge check`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo bridge check ethereum --rpc URL\n\n\
-    An escrow exceeds what circulates by the transfers in flight.")]
+    It fails on a halt, a fork, an escrow that is short, a guest token that would not pay, a\n\
+    paused token, an unclaimed refund, and a transfer that is open past its timeout. An escrow\n\
+    exceeds what circulates by the transfers in flight.")]
 pub struct CheckArgs {
     /// The bridge.
     bridge: String,
+    /// Simulate the payouts of guest tokens to this address [default: an unused one].
+    #[arg(long, value_name = "ADDRESS")]
+    receiver: Option<Address>,
     #[command(flatten)]
     rpc: RpcArgs,
 }
@@ -219,7 +241,8 @@ pub(super) fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
     let (session, bridge) = find(ctx, &args.bridge)?;
     let foreign = connect(&args.rpc, &session, &bridge)?;
     let coverage =
-        check_coverage(&ledger_adapter(&session, &bridge.name)?, &foreign).map_err(bridge_error)?;
+        check_coverage(&ledger_adapter(&session, &bridge.name)?, &foreign, args.receiver)
+            .map_err(bridge_error)?;
     ctx.output(&coverage, || {
         for it in &coverage.tokens {
             let shown = |amount: Amount| group_digits(&amount.to_decimal(it.decimals));

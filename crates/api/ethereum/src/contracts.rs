@@ -11,7 +11,10 @@ sol! {
         function signers() view returns (address[] addresses, uint8 threshold);
         function counters() view returns (uint64 sent, uint64 received, uint64 finished);
         function wrapped(string symbol) view returns (address);
-        function backing(address guest) view returns (uint256);
+        function epoch() view returns (uint64);
+        function listingOf(address token) view returns (uint256 escrow, uint256 unclaimed, uint256 dailyLimit);
+        function pay(address token, address to, uint256 amount);
+        function claim(address token, address to);
         function setAnchor(address anchor);
         function setSigners(address[] addresses, uint8 threshold);
         function listWrapped(string symbol, string name, uint8 decimals, uint128 dailyLimit);

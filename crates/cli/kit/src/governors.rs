@@ -27,13 +27,7 @@ impl GovernArgs {
         session: &Session,
         operation: Operation,
     ) -> CliResult<SendOutcome> {
-        let genesis = session.proven.genesis()?;
-        let candidates = if genesis.cluster.governors.is_empty() {
-            (genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name)).collect(), 1)
-        } else {
-            governors(session)?
-        };
-        self.send_as(ctx, session, candidates, operation)
+        self.send_as(ctx, session, zone_governors(session)?, operation)
     }
 
     /// Signs and submits, or drafts, an operation as a threshold of `candidates`.
@@ -47,6 +41,16 @@ impl GovernArgs {
         let signers = pick_signers(ctx, session, candidates, &self.signers, &self.sign)?;
         send_cosigned(ctx, session, &signers, vec![operation], &self.sign)
     }
+}
+
+/// Returns those who govern zones and bridges, and how many of them must sign.
+pub fn zone_governors(session: &Session) -> CliResult<(Vec<UserId>, u8)> {
+    let genesis = session.proven.genesis()?;
+    if genesis.cluster.governors.is_empty() {
+        let operators = genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name));
+        return Ok((operators.collect(), 1));
+    }
+    governors(session)
 }
 
 /// Returns the governors named in the genesis and their signature threshold.

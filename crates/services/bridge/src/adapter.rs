@@ -2,7 +2,7 @@
 
 use crate::{BridgeError, Result};
 use kanjo_evm::bridge::{BATCH_ITEMS_MAX, Batch};
-use kanjo_types::bridge::{BridgeCounters, BridgeSigners};
+use kanjo_types::bridge::{BridgeCounters, BridgeSigners, ForeignBlock};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -39,6 +39,24 @@ pub struct ChainState {
     pub latest: BridgeCounters,
     /// The signers that it trusts.
     pub signers: BridgeSigners,
+    /// The number of halts and resumptions that it knows of.
+    pub epoch: u64,
+    /// The other side's newest attested block, if it records one.
+    pub attested: Option<ForeignBlock>,
+}
+
+impl ChainState {
+    pub(crate) fn is_halted(&self) -> bool {
+        !self.epoch.is_multiple_of(2)
+    }
+}
+
+/// Returns whether a chain has another final block in the place of `block`.
+///
+/// # Errors
+/// [`BridgeError::NotFinal`] if it has no final block with that number.
+pub(crate) fn has_replaced(chain: &dyn Adapter, block: ForeignBlock) -> Result<bool> {
+    Ok(ForeignBlock::from(&chain.prove(&Selection::head(block.number))?.head) != block)
 }
 
 /// The contents of a batch.
@@ -51,17 +69,26 @@ pub struct Selection {
     pub packets: Range<u64>,
     /// The sequences of its acknowledgements.
     pub acknowledgements: Range<u64>,
+    /// The ledger's epoch.
+    pub epoch: u64,
+    /// The number of the block from which the destination requires the head to descend.
+    pub ancestor: Option<u64>,
 }
 
 impl Selection {
     /// Selects only a head.
     #[must_use]
     pub fn head(height: u64) -> Self {
-        Self { height, packets: 1..1, acknowledgements: 1..1 }
+        Self { height, packets: 1..1, acknowledgements: 1..1, epoch: 0, ancestor: None }
+    }
+
+    /// Returns the number of packets and acknowledgements.
+    pub(crate) fn items(&self) -> usize {
+        self.packets.clone().chain(self.acknowledgements.clone()).count()
     }
 
     /// Selects what the side `to` needs next from the side `from`.
-    pub(crate) fn next(from: &ChainState, to: &ChainState) -> Self {
+    pub(crate) fn next(from: &ChainState, to: &ChainState, epoch: u64) -> Self {
         let next = |done: u64, last: u64| {
             let count = last.saturating_sub(done).min(BATCH_ITEMS_MAX as u64);
             done.saturating_add(1)..done.saturating_add(1 + count)
@@ -70,7 +97,8 @@ impl Selection {
         // Money can return only once the transfer that took it abroad is acknowledged.
         let is_complete = acknowledgements.end > from.finalized.received;
         let packets = next(to.latest.received, if is_complete { from.finalized.sent } else { 0 });
-        Self { height: from.height, packets, acknowledgements }
+        let ancestor = to.attested.map(|block| block.number);
+        Self { height: from.height, packets, acknowledgements, epoch, ancestor }
     }
 
     pub(crate) fn check(&self) -> Result<()> {

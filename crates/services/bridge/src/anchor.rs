@@ -55,8 +55,8 @@ pub fn publish(
         Some(last) if last.height > height => return Err(BridgeError::NotFinal),
         _ => paths(ledger, last.map_or(height, |last| last.height), height)?,
     };
-    let (direction, selection) = (BridgeDirection::Outbound, Selection::head(height));
-    let request = AttestationRequest { direction, selection };
+    let selection = Selection { epoch: ledger.bridge()?.epoch, ..Selection::head(height) };
+    let request = AttestationRequest { direction: BridgeDirection::Outbound, selection };
     let (batch, signatures) = relayer.attested(&request, &foreign.state()?.signers)?;
     let [batch, signatures, header] = [batch, signatures, codec::to_bytes(&header)].map(Into::into);
     let call = IAnchor::anchorCall { batch, signatures, header, consistency, inclusion };

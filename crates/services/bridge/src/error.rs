@@ -69,6 +69,18 @@ pub enum BridgeError {
     /// Transfers kept completing while the two chains were compared.
     #[error("the bridge was too busy to compare both sides; try again")]
     Busy,
+    /// The ledger has halted the bridge.
+    #[error("the bridge is halted until its governors resume it")]
+    Halted,
+    /// The foreign chain has another final block than the attested one with this number.
+    #[error("the foreign chain has replaced block {0}, which was final")]
+    Fork(u64),
+    /// Only a halted bridge can be compared for a rewind.
+    #[error("the bridge is not halted")]
+    NotHalted,
+    /// Attestations from before the halt can still change the contract.
+    #[error("the halt is not final on the foreign chain yet")]
+    HaltNotFinal,
 }
 
 impl BridgeError {
@@ -90,6 +102,10 @@ impl BridgeError {
             Self::NotFinal => "not_final",
             Self::TooFewSigners { .. } => "too_few_signers",
             Self::Busy => "busy",
+            Self::Halted => "bridge_halted",
+            Self::Fork(_) => "foreign_fork",
+            Self::NotHalted => "bridge_not_halted",
+            Self::HaltNotFinal => "halt_not_final",
         }
     }
 }

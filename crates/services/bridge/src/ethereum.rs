@@ -12,6 +12,10 @@ use kanjo_evm::signature::EthereumKey;
 use kanjo_evm::{from_alloy, to_alloy};
 use kanjo_types::bridge::{BridgeCounters, BridgeSigners};
 use kanjo_types::{Address, Amount, Hash, WalletId};
+use std::ops::Range;
+
+/// The number of packets or acknowledgements that one call reads.
+const ITEMS_PER_CALL: u8 = 64;
 
 /// The bridge contract on an EVM chain.
 pub struct EthereumAdapter {
@@ -67,6 +71,41 @@ impl EthereumAdapter {
         }
     }
 
+    /// Returns sent packets, as of a block.
+    pub(crate) fn packets(&self, range: Range<u64>, at: &Head) -> Result<Vec<Packet>> {
+        let call = |first, count| IBridge::packetsCall { first, count }.abi_encode();
+        self.list(range, at, call, |output| Vec::<Packet>::abi_decode(output).ok())
+    }
+
+    /// Returns the acknowledgements of received packets, as of a block.
+    pub(crate) fn acknowledgements(
+        &self,
+        range: Range<u64>,
+        at: &Head,
+    ) -> Result<Vec<Acknowledgement>> {
+        let call = |first, count| IBridge::acknowledgementsCall { first, count }.abi_encode();
+        self.list(range, at, call, |output| Vec::<Acknowledgement>::abi_decode(output).ok())
+    }
+
+    fn list<T>(
+        &self,
+        range: Range<u64>,
+        at: &Head,
+        call: fn(u64, u64) -> Vec<u8>,
+        decode: fn(&[u8]) -> Option<Vec<T>>,
+    ) -> Result<Vec<T>> {
+        let mut items = Vec::new();
+        for first in range.clone().step_by(usize::from(ITEMS_PER_CALL)) {
+            let input = call(first, (range.end - first).min(u64::from(ITEMS_PER_CALL)));
+            let output = match self.client.call_raw(self.domain.contract, input, Some(at)) {
+                Err(EthereumError::Reverted(_)) => return Err(BridgeError::NotFinal),
+                output => output?,
+            };
+            items.extend(decode(&output).ok_or(BridgeError::NotFinal)?);
+        }
+        Ok(items)
+    }
+
     /// Returns the contract that stands for one of the ledger's tokens, if it is listed.
     ///
     /// # Errors
@@ -112,34 +151,31 @@ impl Adapter for EthereumAdapter {
             finalized: self.counters(Some(&head))?,
             latest: self.counters(None)?,
             signers: BridgeSigners { addresses, threshold },
+            epoch: self.client.call(self.domain.contract, &IBridge::epochCall)?,
+            attested: None,
         })
     }
 
     fn prove(&self, selection: &Selection) -> Result<Batch> {
         // The URL may have come to lead to another chain.
         self.check_chain()?;
-        let (finalized, contract) = (self.head("finalized")?, self.domain.contract);
-        let Selection { height, packets, acknowledgements } = selection;
-        if *height > finalized.number {
+        let Selection { height, packets, acknowledgements, epoch, ancestor } = selection.clone();
+        if height > self.head("finalized")?.number || ancestor.is_some_and(|it| it > height) {
             return Err(BridgeError::NotFinal);
         }
-        let mut batch = Batch { head: self.head(&format!("{height:#x}"))?, ..Batch::default() };
-        // Packets and acknowledgements never change, so all signers read the same at any block.
-        let read = |input| match self.client.call_raw(contract, input, Some(&finalized)) {
-            Err(EthereumError::Reverted(_)) => Err(BridgeError::NotFinal),
-            output => Ok(output?),
+        let block = |number: u64| self.head(&format!("{number:#x}"));
+        let head = block(height)?;
+        // The contents are those of the head, so that a fork cannot erase them and spare it.
+        let batch = Batch {
+            packets: self.packets(packets, &head)?,
+            acknowledgements: self.acknowledgements(acknowledgements, &head)?,
+            ancestor: ancestor.map(block).transpose()?.unwrap_or_default(),
+            epoch,
+            head,
         };
-        if !packets.is_empty() {
-            let call = IBridge::packetsCall::new((packets.start, packets.end - packets.start));
-            let decoded = Vec::<Packet>::abi_decode(&read(call.abi_encode())?);
-            batch.packets = decoded.or(Err(BridgeError::NotFinal))?;
-        }
-        if !acknowledgements.is_empty() {
-            let (first, count) =
-                (acknowledgements.start, acknowledgements.end - acknowledgements.start);
-            let output = read(IBridge::acknowledgementsCall { first, count }.abi_encode())?;
-            batch.acknowledgements =
-                Vec::<Acknowledgement>::abi_decode(&output).or(Err(BridgeError::NotFinal))?;
+        // Both blocks must be of one branch.
+        if ancestor.is_some() && block(height)? != batch.head {
+            return Err(BridgeError::NotFinal);
         }
         Ok(batch)
     }

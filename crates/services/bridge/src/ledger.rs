@@ -119,9 +119,16 @@ impl LedgerAdapter {
 
 impl Adapter for LedgerAdapter {
     fn state(&self) -> Result<ChainState> {
-        let BridgeRecord { counters, signers, .. } = self.bridge()?;
+        let BridgeRecord { counters, signers, epoch, head, .. } = self.bridge()?;
         let height = self.client.status()?.height;
-        Ok(ChainState { height, finalized: counters, latest: counters, signers })
+        Ok(ChainState {
+            height,
+            finalized: counters,
+            latest: counters,
+            signers,
+            epoch,
+            attested: head,
+        })
     }
 
     fn prove(&self, selection: &Selection) -> Result<Batch> {
@@ -129,9 +136,16 @@ impl Adapter for LedgerAdapter {
         let packet =
             |sequence| Ok(Packet::outbound(&self.transfer(BridgeDirection::Outbound, sequence)?));
         let acknowledgement = |sequence| {
-            let result = self.transfer(BridgeDirection::Inbound, sequence)?.result;
-            Ok(Acknowledgement::new(sequence, result.ok_or(BridgeError::NotFinal)?))
+            let transfer = self.transfer(BridgeDirection::Inbound, sequence)?;
+            let result = transfer.result.ok_or(BridgeError::NotFinal)?;
+            Ok(Acknowledgement::new(sequence, transfer.packet_hash, result))
         };
+        // The rows beyond the counter are those of a branch that was rewound.
+        if let Some(last) = selection.acknowledgements.clone().next_back()
+            && last > self.bridge()?.counters.received
+        {
+            return Err(BridgeError::NotFinal);
+        }
         Ok(Batch {
             head: Head {
                 number: header.height,
@@ -145,6 +159,8 @@ impl Adapter for LedgerAdapter {
                 .clone()
                 .map(acknowledgement)
                 .collect::<Result<_>>()?,
+            epoch: selection.epoch,
+            ancestor: Head::default(),
         })
     }
 

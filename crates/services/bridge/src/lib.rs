@@ -10,7 +10,8 @@
 //!
 //! # Invariants
 //! - A signer signs only a batch that it has built from final data of its own nodes.
-//! - Neither signers nor relayers keep state, so any of them may be killed at any time.
+//! - Neither signers nor relayers keep state, so any of them may be killed at any time. A halt
+//!   is a row of the ledger.
 #![forbid(unsafe_code)]
 
 mod adapter;
@@ -21,6 +22,8 @@ mod error;
 mod ethereum;
 mod ledger;
 mod monitor;
+mod payouts;
+mod recovery;
 mod relayer;
 mod rpc;
 mod signer;
@@ -31,6 +34,7 @@ pub use error::{BridgeError, Result};
 pub use ethereum::EthereumAdapter;
 pub use ledger::{LedgerAdapter, bridge_tokens};
 pub use monitor::Monitor;
+pub use recovery::{SharedHistory, shared_history};
 pub use relayer::Relayer;
 pub use rpc::EthereumAccount;
 pub use signer::{AttestationRequest, Attester, RELAYER_KEY_FILE, RemoteSigner, Signer};

@@ -1,6 +1,7 @@
 //! The relayer: compares the counters of both sides, and carries over what is missing.
 
-use crate::{Adapter, AttestationRequest, Attester, BridgeError, Result, Selection};
+use crate::adapter::has_replaced;
+use crate::{Adapter, AttestationRequest, Attester, BridgeError, ChainState, Result, Selection};
 use kanjo_evm::bridge::{Domain, attester};
 use kanjo_types::bridge::{BridgeDirection, BridgeSigners};
 use std::collections::BTreeMap;
@@ -31,22 +32,50 @@ impl Relayer {
     }
 
     /// Relays the next batch, and returns the number of its packets and acknowledgements. An empty
-    /// one is relayed only `with_head`, to record the source's final block.
+    /// one is relayed only `with_head`, to record the source's final block, and to report a fork to
+    /// the ledger or a new epoch to the contract.
     ///
     /// # Errors
-    /// A chain or too many signers failed. It is safe to try again.
+    /// The bridge is halted, or a chain or too many signers failed. It is safe to try again.
     pub fn relay(&self, direction: BridgeDirection, with_head: bool) -> Result<usize> {
-        let (source, destination) = self.sides(direction);
-        let (from, to) = (source.state()?, destination.state()?);
-        let selection = Selection::next(&from, &to);
-        let items = selection.packets.clone().chain(selection.acknowledgements.clone()).count();
-        if items > 0 || with_head {
-            let request = AttestationRequest { direction, selection };
-            let (batch, signatures) = self.attested(&request, &to.signers)?;
-            destination.submit(batch, signatures)?;
-            tracing::info!(direction = direction.name(), selection = ?request.selection, "relayed");
+        let (ledger, is_inbound) = (self.ledger.state()?, direction == BridgeDirection::Inbound);
+        let empty = |height| Selection { epoch: ledger.epoch, ..Selection::head(height) };
+        if let Some(block) = ledger.attested.filter(|_| !ledger.is_halted())
+            && has_replaced(&*self.foreign, block)?
+        {
+            if is_inbound && let Err(error) = self.carry(direction, empty(block.number), &ledger) {
+                tracing::warn!(%error, "cannot report the fork to the ledger");
+            }
+            return Err(BridgeError::Fork(block.number));
         }
-        Ok(items)
+        if is_inbound && ledger.is_halted() {
+            return Err(BridgeError::Halted);
+        }
+        let foreign = self.foreign.state()?;
+        let (from, to) = if is_inbound { (&foreign, &ledger) } else { (&ledger, &foreign) };
+        let selection = match ledger.is_halted() {
+            true => empty(from.height),
+            false => Selection::next(from, to, ledger.epoch),
+        };
+        let items = selection.items();
+        if items > 0 || with_head || to.epoch < ledger.epoch {
+            self.carry(direction, selection, to)?;
+        }
+        if ledger.is_halted() { Err(BridgeError::Halted) } else { Ok(items) }
+    }
+
+    /// Has a batch attested, and submits it to the side `to`.
+    fn carry(
+        &self,
+        direction: BridgeDirection,
+        selection: Selection,
+        to: &ChainState,
+    ) -> Result<()> {
+        let request = AttestationRequest { direction, selection };
+        let (batch, signatures) = self.attested(&request, &to.signers)?;
+        self.sides(direction).1.submit(batch, signatures)?;
+        tracing::info!(direction = direction.name(), selection = ?request.selection, "relayed");
+        Ok(())
     }
 
     /// Returns a batch with the first attestations that suffice, so that no slow signer delays it.

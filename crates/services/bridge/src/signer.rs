@@ -1,6 +1,7 @@
 //! Signers: each attests what its own nodes show to be final. A relayer says only which block and
 //! which sequences it wants.
 
+use crate::adapter::has_replaced;
 use crate::{Adapter, BridgeError, Result, Selection};
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -9,7 +10,7 @@ use axum::{Json, Router};
 use kanjo_auth::routes::{Right, Routes};
 use kanjo_auth::{AccessConfig, AuthDir, ClientAuth, Gate, Scope, add_credential};
 use kanjo_client::ServiceClient;
-use kanjo_evm::bridge::Domain;
+use kanjo_evm::bridge::{Batch, Domain};
 use kanjo_evm::signature::EthereumKey;
 use kanjo_http::ApiError;
 use kanjo_http::extract::JsonBody;
@@ -73,12 +74,10 @@ impl Attester for Signer {
     fn attest(&self, request: &AttestationRequest) -> Result<[u8; SIGNATURE_BYTES]> {
         let AttestationRequest { direction, selection } = request;
         selection.check()?;
-        let source =
-            if *direction == BridgeDirection::Outbound { &self.ledger } else { &self.foreign };
-        let mut batch = source.prove(selection);
+        let mut batch = self.prove(*direction, selection);
         if matches!(batch, Err(BridgeError::NotFinal)) {
             std::thread::sleep(LAG);
-            batch = source.prove(selection);
+            batch = self.prove(*direction, selection);
         }
         let digest = self.domain.digest(*direction, &batch?.encode());
         tracing::info!(direction = direction.name(), ?selection, %digest, "attested");
@@ -87,6 +86,29 @@ impl Attester for Signer {
 }
 
 impl Signer {
+    /// Builds a batch of the ledger's current epoch. While the bridge is halted or in doubt, that
+    /// is only an empty one, which reports the fork or the halt.
+    fn prove(&self, direction: BridgeDirection, selection: &Selection) -> Result<Batch> {
+        let state = self.ledger.state()?;
+        if selection.epoch != state.epoch {
+            return Err(BridgeError::NotFinal);
+        }
+        if selection.items() > 0 {
+            if state.is_halted() {
+                return Err(BridgeError::Halted);
+            }
+            if let Some(block) = state.attested
+                && has_replaced(&*self.foreign, block)?
+            {
+                return Err(BridgeError::Fork(block.number));
+            }
+        }
+        match direction {
+            BridgeDirection::Outbound => self.ledger.prove(selection),
+            BridgeDirection::Inbound => self.foreign.prove(selection),
+        }
+    }
+
     /// Serves relayers until the result is dropped. `dir` holds the credentials and logs, and gets
     /// a [`RELAYER_KEY_FILE`] at the first start.
     ///

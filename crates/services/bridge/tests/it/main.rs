@@ -3,13 +3,14 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic fails the test")]
 
 use kanjo_bridge::{
-    Adapter, AttestationRequest, Attester, BridgeError, ChainState, Relayer, Result, Selection,
-    Signer,
+    Adapter, AttestationRequest, Attester, BridgeError, ChainState, Monitor, Relayer, Result,
+    Selection, Signer,
 };
 use kanjo_evm::bridge::{Acknowledgement, Batch, Domain, Head, Packet, is_attested};
 use kanjo_evm::signature::EthereumKey;
+use kanjo_http::monitor::Monitored as _;
 use kanjo_types::bridge::BridgeDirection::Outbound;
-use kanjo_types::bridge::{BridgeCounters, BridgeSigners, SIGNATURE_BYTES};
+use kanjo_types::bridge::{BridgeCounters, BridgeSigners, ForeignBlock, SIGNATURE_BYTES};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Address, ChainId, Hash, ResultCode};
 use parking_lot::Mutex;
@@ -29,6 +30,8 @@ struct Chain {
     block_hash: [u8; 32],
     finalized: BridgeCounters,
     latest: BridgeCounters,
+    epoch: u64,
+    attested: Option<ForeignBlock>,
     batches: Mutex<Vec<Batch>>,
 }
 
@@ -37,17 +40,26 @@ impl Adapter for Chain {
         let mut addresses = [1, 2, 3].map(|seed| key(seed).address()).to_vec();
         addresses.sort();
         let signers = BridgeSigners { addresses, threshold: 2 };
-        Ok(ChainState { height: 9, finalized: self.finalized, latest: self.latest, signers })
+        Ok(ChainState {
+            height: 9,
+            finalized: self.finalized,
+            latest: self.latest,
+            signers,
+            epoch: self.epoch,
+            attested: self.attested,
+        })
     }
 
     fn prove(&self, selection: &Selection) -> Result<Batch> {
-        let Selection { height, packets, acknowledgements } = selection.clone();
+        let Selection { height, packets, acknowledgements, epoch, .. } = selection.clone();
         Ok(Batch {
             head: Head { number: height, hash: self.block_hash.into(), ..Head::default() },
             packets: packets.map(|it| Packet::new(Outbound, it, 0, &Default::default())).collect(),
             acknowledgements: acknowledgements
-                .map(|it| Acknowledgement::new(it, ResultCode::Ok))
+                .map(|it| Acknowledgement::new(it, Hash::ZERO, ResultCode::Ok))
                 .collect(),
+            epoch,
+            ancestor: Head::default(),
         })
     }
 
@@ -87,7 +99,11 @@ fn destination(received: u64, finished: u64) -> Chain {
 }
 
 fn batch(packets: Range<u64>, acknowledgements: Range<u64>) -> Option<Batch> {
-    Some(Chain::default().prove(&Selection { height: 9, packets, acknowledgements }).unwrap())
+    Some(
+        Chain::default()
+            .prove(&Selection { packets, acknowledgements, ..Selection::head(9) })
+            .unwrap(),
+    )
 }
 
 #[test]
@@ -141,5 +157,42 @@ fn a_signer_refuses_a_selection_that_no_batch_can_hold() {
             let result = signer(1).attest(&AttestationRequest { direction: Outbound, selection });
             assert!(matches!(result, Err(BridgeError::InvalidSelection)), "{start}..{end}");
         }
+    }
+}
+
+#[test]
+fn a_signer_attests_no_transfer_during_a_halt_after_a_fork_or_for_another_epoch() {
+    let attest = |ledger, selection| {
+        let request = AttestationRequest { direction: Outbound, selection };
+        signer_of(1, ledger).attest(&request).map(drop).map_err(|error| error.code().to_owned())
+    };
+    let head = |epoch| Selection { epoch, ..Selection::head(9) };
+    let transfer = |epoch| Selection { packets: 1..2, ..head(epoch) };
+    let halted = || Chain { epoch: 1, ..Chain::default() };
+    let replaced = Head { hash: [1; 32].into(), ..Head::default() };
+    let forked = || Chain { attested: Some((&replaced).into()), ..Chain::default() };
+    assert_eq!(attest(halted(), transfer(1)), Err("bridge_halted".into()));
+    assert_eq!(attest(halted(), head(2)), Err("not_final".into()));
+    assert_eq!(attest(forked(), transfer(0)), Err("foreign_fork".into()));
+    assert_eq!([attest(halted(), head(1)), attest(forked(), head(0))], [Ok(()), Ok(())]);
+}
+
+#[test]
+fn a_relayer_is_not_ready_and_reports_a_halt_until_all_its_tasks_work_again() {
+    let monitor = Monitor::default();
+    let state = || {
+        let mut text = String::new();
+        prometheus_client::encoding::text::encode(&mut text, &monitor.metrics()).unwrap();
+        (monitor.not_ready().is_none(), text.contains("\nkanjo_bridge_halted 1\n"))
+    };
+    assert_eq!(state(), (false, false));
+    for (task, result, expected) in [
+        ("inbound", Err(BridgeError::Halted), (false, true)),
+        ("anchor", Ok(0), (false, true)),
+        ("inbound", Err(BridgeError::NotFinal), (false, true)),
+        ("inbound", Ok(0), (true, false)),
+    ] {
+        monitor.record(task, result);
+        assert_eq!(state(), expected);
     }
 }
