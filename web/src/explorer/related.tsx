@@ -73,7 +73,7 @@ export function RelatedRows({ of, tables }: { of: string | number; tables: [ledg
   };
   const status = ({ record }: ledger.RecordView) => {
     if (record.table === "freeze") return term(record.freeze?.direction ?? "lifted");
-    if (record.table === "bridge_transfer") return <TransferStatus result={record.result} />;
+    if (record.table === "bridge_transfer") return <TransferStatus {...record} />;
     return "status" in record && term(variantOf(record.status));
   };
   const columns: Column<ledger.RecordView>[] = [

@@ -64,6 +64,11 @@ test("contracts and bridges are shown with their proofs @smoke", async ({ page, 
   await page.getByRole("link", { name: "sepolia" }).click();
   await expect(panel("Whom it trusts")).toContainText(/Verified.*Any 2 of these 3 keys/);
   await expect(panel("Bridge transfers")).toContainText(/Alice.*In flight.*700 JPY/);
+  await node.operator
+    .transaction()
+    .add({ type: "bridge", operation: { type: "halt", bridge } })
+    .submit();
+  await expect(page.getByRole("alert")).toContainText(/Halted.*The governors have stopped/);
 
   // A genuine receipt of another transaction.
   const { rows } = await (await page.request.get(`/v1/transactions/${paid.id}`)).json();

@@ -4,7 +4,7 @@ import { formatNumber } from "@/app/format";
 import { useLedger } from "@/app/queries";
 import { Account, Amount, Columns, Id, Page, Panel, SafeText } from "@/components";
 import { idKey, ledger } from "@kanjo/sdk";
-import { Stack } from "@mantine/core";
+import { Alert, Badge, Stack } from "@mantine/core";
 import { Link, useParams } from "react-router";
 import { Fields, TokenLink, TransferStatus } from "../fields";
 import { useT, useTerm } from "../i18n";
@@ -29,6 +29,14 @@ export function BridgesPage() {
                 <Link to={routeOfRow(record)}>
                   <SafeText>{record.name}</SafeText>
                 </Link>
+              ),
+            },
+            {
+              header: term("status"),
+              cell: ({ record }) => (
+                <Badge color={record.halt ? "red" : "green"}>
+                  {t(record.halt ? "bridges.halted" : "bridges.open")}
+                </Badge>
               ),
             },
             { header: term("chain_id"), cell: (it) => it.record.chain_id },
@@ -61,6 +69,7 @@ function Traffic({ id }: { id: string }) {
             },
             { header: term("daily"), cell: ({ record }) => amount(record.limits.daily, record.token), align: "end" },
             { header: term("in_flight"), cell: ({ record }) => amount(record.in_flight, record.token), align: "end" },
+            { header: term("shortfall"), cell: ({ record }) => amount(record.shortfall, record.token), align: "end" },
           ]}
         />
       </Reported>
@@ -84,7 +93,7 @@ function Traffic({ id }: { id: string }) {
               wide: true,
             },
             { header: t("bridges.address"), cell: (it) => <Id value={it.record.address} />, wide: true },
-            { header: term("status"), cell: (it) => <TransferStatus result={it.record.result} /> },
+            { header: term("status"), cell: (it) => <TransferStatus {...it.record} /> },
             { header: term("amount"), cell: ({ record }) => amount(record.amount, record.token), align: "end" },
           ]}
         />
@@ -107,6 +116,11 @@ export function BridgePage() {
   const bridge = rowOf("bridge", proof.data);
   return (
     <Page title={bridge?.name ?? term("bridge")} description={<Id value={id} to={null} full />}>
+      {bridge?.halt && (
+        <Alert color="red" title={t("bridges.halted")}>
+          {t(`bridges.reasons.${bridge.halt.reason}`)} {t("bridges.waiting")}
+        </Alert>
+      )}
       <Columns min={340}>
         <Proven title={term("bridge")} query={proof}>
           {() =>
