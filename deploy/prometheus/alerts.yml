@@ -1,4 +1,5 @@
-# Alerting rules for nodes and gateways. Scrape each ledger as one job whose name contains "kanjo".
+# Alerting rules for nodes, gateways and bridge relayers. Scrape each ledger as one job whose name
+# contains "kanjo".
 # `runbook` is a path in the source tree and in a release archive.
 groups:
   - name: kanjo-availability
@@ -207,3 +208,11 @@ groups:
         annotations:
           summary: "The TLS certificate of {{ $labels.instance }} expires within 30 days"
           runbook: docs/operating/alerts.md#kanjocertificateexpiring
+  - name: kanjo-bridge
+    rules:
+      - alert: KanjoBridgeHalted
+        expr: kanjo_bridge_halted == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The bridge of the relayer {{ $labels.instance }} is halted"
+          runbook: docs/operating/alerts.md#kanjobridgehalted

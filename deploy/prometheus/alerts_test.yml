@@ -390,3 +390,18 @@ tests:
         exp_samples:
           - { labels: '{alertname="KanjoCertificateExpiring", instance="a"}', value: 1 }
           - { labels: '{alertname="KanjoCertificateExpiring", instance="g"}', value: 1 }
+
+  - name: one of two bridges halts
+    interval: 1m
+    input_series:
+      - *scraped
+      - series: 'kanjo_bridge_halted{job="kanjo-bridge", instance="a"}'
+        values: 0x2 1x2
+      - series: 'kanjo_bridge_halted{job="kanjo-bridge", instance="b"}'
+        values: 0x5
+    promql_expr_test:
+      - { eval_time: 2m, expr: *firing, exp_samples: [] }
+      - eval_time: 4m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="KanjoBridgeHalted", instance="a"}', value: 1 }

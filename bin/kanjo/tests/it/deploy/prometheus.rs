@@ -134,7 +134,9 @@ fn rules_and_dashboard_work_on_a_real_cluster() {
     assert!(!queries.is_empty());
     let expressions = rules.iter().map(|rule| rule["query"].as_str().unwrap());
     for expression in expressions.clone().chain(queries.iter().map(String::as_str)) {
-        selectors(expression).for_each(|selector| prometheus.wait_for_result(selector));
+        // This cluster has no bridge. The relayer's own tests read its metrics.
+        let of_cluster = selectors(expression).filter(|it| !it.starts_with("kanjo_bridge_"));
+        of_cluster.for_each(|selector| prometheus.wait_for_result(selector));
     }
     // The comparison drops NaN, which a quantile without samples returns.
     queries.iter().for_each(|query| prometheus.wait_for_result(&format!("({query}) > -Inf")));
