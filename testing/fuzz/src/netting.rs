@@ -2,7 +2,7 @@
 
 use crate::binary::decode;
 use kanjo_netting::Obligation;
-use kanjo_netting::bilateral::{Acceptance, Offer};
+use kanjo_netting::bilateral::{Acceptance, AcceptedOffer, Offer};
 use kanjo_netting::commitment::Sum;
 use kanjo_netting::ring::NettingTransaction;
 use kanjo_netting::round::{Body, Message};
@@ -25,6 +25,7 @@ pub fn netting_message(data: &[u8]) {
         }
     }
     let _ = (decode::<Acceptance>(data), decode::<NettingTransaction>(data));
+    let _ = decode::<Vec<AcceptedOffer>>(data);
     if let Some(payout) = decode::<Payout>(data) {
         let _ = payout.check(1);
     }

@@ -419,6 +419,11 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             format!("post a message for member {member} in round {round} of netting {netting}")
         }
         Operation::SettleNetting { netting, .. } => format!("settle a round of netting {netting}"),
+        Operation::WindDownNetting { netting } => format!("wind down netting {netting} for good"),
+        Operation::CloseNettingAccount { netting, member, amount, .. } => {
+            let amount = labels.netting_money(*netting, *amount);
+            format!("close the account of member {member} of netting {netting}, paying it {amount}")
+        }
         Operation::NetPayments { token, schedules } => {
             format!("net {} queued payments in {}", schedules.len(), labels.symbol(*token))
         }

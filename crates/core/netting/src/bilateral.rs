@@ -15,10 +15,13 @@
 //!   no other offer until then.
 //! - The payee signs at most one tally per count. To return an unwanted payment, it creates an
 //!   obligation in the opposite direction.
+//! - A chain that lacks settled obligations signs nothing new. It grows only by offers that this
+//!   bank has signed before, or that the ledger's commitment confirms.
 
 use crate::commitment::{Commitment, Opening, PairSecret};
 use crate::obligation::{Obligation, ObligationError, Party};
 use crate::roster::Roster;
+use crate::settlement::SettledPrefix;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_proof::AppendTree;
 use kanjo_proof::merkle::Frontier;
@@ -90,6 +93,15 @@ pub struct Offer {
     pub signature: [u8; 64],
 }
 
+/// An offer with the payee's signature, as one bank returns it to another that has lost it.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct AcceptedOffer {
+    /// The offer.
+    pub offer: Offer,
+    /// The payee's signature.
+    pub signature: [u8; 64],
+}
+
 /// The payee's response to an offer: its signature over the tally.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Acceptance {
@@ -140,6 +152,9 @@ pub enum ChainError {
     /// The party is not in the roster, or its key-agreement key is unusable.
     #[error("{0} is not in the roster with a usable key")]
     Unknown(Party),
+    /// The ledger has settled obligations that the local chain lacks.
+    #[error("the ledger has settled obligations of {0} to {1} that have not been restored yet")]
+    Behind(Party, Party),
 }
 
 /// A tally with the private data that payer and payee store for it.
@@ -164,8 +179,9 @@ pub struct ObligationChain {
     edge: Frontier,
     obligations: Vec<Obligation>,
     entries: Vec<Entry>,
-    /// Number of settled obligations.
-    settled: u64,
+    /// The settled obligations according to the ledger. After a loss of data, they can be more
+    /// than `obligations`.
+    settled: SettledPrefix,
 }
 
 /// The state a chain would have after appending new obligations.
@@ -182,7 +198,16 @@ impl ObligationChain {
     pub fn new(payer: Party, payee: Party, secret: PairSecret) -> Self {
         let (tree, edge) = (AppendTree::new(), Frontier::default());
         let (obligations, entries) = (Vec::new(), Vec::new());
-        Self { payer, payee, secret, tree, edge, obligations, entries, settled: 0 }
+        Self {
+            payer,
+            payee,
+            secret,
+            tree,
+            edge,
+            obligations,
+            entries,
+            settled: SettledPrefix::default(),
+        }
     }
 
     /// Returns all obligations, oldest first.
@@ -204,7 +229,11 @@ impl ObligationChain {
         if let Some(last) = self.entries.last().filter(|_| self.is_waiting()) {
             return Err(ChainError::Waiting(last.tally.count));
         }
-        let extension = self.prepare(roster, &obligations)?;
+        if self.is_behind() {
+            return Err(ChainError::Behind(self.payer, self.payee));
+        }
+        let extension = self.prepare(&obligations)?;
+        self.check_unsettled(roster, &extension)?;
         let tally = extension.tally;
         let signature = key.sign(&tally.digest(roster));
         self.append(extension, &obligations, signature, None);
@@ -214,18 +243,72 @@ impl ObligationChain {
     /// Returns whether the latest offer still awaits the payee's acceptance.
     #[must_use]
     pub fn is_waiting(&self) -> bool {
-        // Settlement implies acceptance, even if the acceptance message was lost.
-        let is_open = |last: &Entry| last.payee.is_none() && last.tally.count > self.settled;
-        self.entries.last().is_some_and(is_open)
+        // Even a settled offer waits: the payee needs its own signature back if it loses its data.
+        self.entries.last().is_some_and(|last| last.payee.is_none())
+    }
+
+    /// Returns whether the ledger has settled obligations that this chain lacks.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        let SettledPrefix { count, total } = self.settled;
+        count > 0 && self.entry(count).is_none_or(|entry| entry.tally.total != total)
     }
 
     /// Returns the offer that awaits acceptance, for resending.
     #[must_use]
     pub fn pending_offer(&self) -> Option<Offer> {
-        let Entry { tally, payer, .. } = self.entries.last().filter(|_| self.is_waiting())?;
-        let from = usize::try_from(tally.previous_count).ok()?;
-        let obligations = self.obligations.get(from..)?.to_vec();
+        self.offer_of(self.entries.last().filter(|_| self.is_waiting())?)
+    }
+
+    fn offer_of(&self, Entry { tally, payer, .. }: &Entry) -> Option<Offer> {
+        let range =
+            usize::try_from(tally.previous_count).ok()?..usize::try_from(tally.count).ok()?;
+        let obligations = self.obligations.get(range)?.to_vec();
         Some(Offer { obligations, tally: *tally, signature: *payer })
+    }
+
+    /// Returns the accepted offers that follow the first `count` obligations, oldest first.
+    pub fn history(&self, count: u64) -> impl Iterator<Item = AcceptedOffer> {
+        let first = self.entries.partition_point(|entry| entry.tally.count <= count);
+        self.entries.iter().skip(first).map_while(|entry| {
+            Some(AcceptedOffer { signature: entry.payee?, offer: self.offer_of(entry)? })
+        })
+    }
+
+    /// Restores an offer from the other bank's [history](Self::history). It must bear the
+    /// signatures of both, so the other bank can withhold offers but cannot invent or alter one.
+    /// Returns whether its obligations are new.
+    ///
+    /// # Errors
+    /// [`ChainError`] if the offer does not continue the chain, or is not signed by both.
+    pub fn restore(&mut self, roster: &Roster, lost: &AcceptedOffer) -> Result<bool, ChainError> {
+        let AcceptedOffer { offer: Offer { obligations, tally, signature }, signature: payee } =
+            lost;
+        for (party, signature) in [(self.payer, signature), (self.payee, payee)] {
+            let member = roster.member(party).ok_or(ChainError::Unknown(party))?;
+            if !verify(&member.key, &tally.digest(roster), signature) {
+                return Err(ChainError::Signature(party));
+            }
+        }
+        let expected = self.tree.len();
+        if tally.previous_count != expected {
+            if self.entry(tally.count).is_none_or(|known| known.tally != *tally) {
+                return Err(ChainError::Gap { got: tally.previous_count, expected });
+            }
+            if let Some(last) = self.entries.last_mut().filter(|last| last.tally == *tally) {
+                last.payee = Some(*payee);
+            }
+            return Ok(false);
+        }
+        if self.is_waiting() {
+            return Err(ChainError::Waiting(expected));
+        }
+        let extension = self.prepare(obligations)?;
+        if extension.tally != *tally {
+            return Err(ChainError::WrongTally);
+        }
+        self.append(extension, obligations, *signature, Some(*payee));
+        Ok(true)
     }
 
     /// Accepts an offer as the payee. Idempotent: repeating the latest offer returns the same
@@ -263,9 +346,16 @@ impl ObligationChain {
         if !verify(&payer.key, &digest, signature) {
             return Err(ChainError::Signature(self.payer));
         }
-        let extension = self.prepare(roster, obligations)?;
+        let extension = self.prepare(obligations)?;
         if extension.tally != *tally {
             return Err(ChainError::WrongTally);
+        }
+        // The offer that the ledger has settled is signed again if the first signature was lost.
+        if self.settled != (SettledPrefix { count: tally.count, total: tally.total }) {
+            if self.is_behind() {
+                return Err(ChainError::Behind(self.payer, self.payee));
+            }
+            self.check_unsettled(roster, &extension)?;
         }
         let signed = key.sign(&digest);
         let accepted = acceptance(signed);
@@ -309,11 +399,15 @@ impl ObligationChain {
         self.entries.push(Entry { tally, sum, payer, payee });
     }
 
-    fn prepare(
-        &self,
-        roster: &Roster,
-        obligations: &[Obligation],
-    ) -> Result<Extension, ChainError> {
+    fn check_unsettled(&self, roster: &Roster, extension: &Extension) -> Result<(), ChainError> {
+        let (max, settled) = (roster.unsettled_max(), self.sum(self.settled.count).unwrap_or(0));
+        if extension.sum - settled > i128::from(max) {
+            return Err(ChainError::TooMuch(self.payer, self.payee, max));
+        }
+        Ok(())
+    }
+
+    fn prepare(&self, obligations: &[Obligation]) -> Result<Extension, ChainError> {
         if obligations.is_empty() || obligations.len() > OFFER_MAX {
             return Err(ChainError::Size(obligations.len()));
         }
@@ -329,10 +423,6 @@ impl ObligationChain {
             edge.push(hash);
             hashes.push(hash);
             sum += i128::from(one.amount);
-        }
-        let (max, settled) = (roster.unsettled_max(), self.sum(self.settled).unwrap_or(0));
-        if sum - settled > i128::from(max) {
-            return Err(ChainError::TooMuch(self.payer, self.payee, max));
         }
         let (count, before, root) = (edge.len(), self.edge.len(), edge.root());
         let total = self.blinded(sum, count, &root).sum().commitment();
@@ -383,22 +473,20 @@ impl ObligationChain {
     /// Returns the number of settled obligations.
     #[must_use]
     pub fn settled(&self) -> u64 {
-        self.settled
+        self.settled.count
     }
 
     /// Returns the number of obligations that both banks have agreed on.
     #[must_use]
     pub fn agreed(&self) -> u64 {
-        self.newest().map_or(0, |newest| newest.tally.count).max(self.settled)
+        self.newest().map_or(0, |newest| newest.tally.count).max(self.settled.count)
     }
 
-    /// Marks the first `count` obligations as settled. Returns `false` if no tally has that count.
-    pub(crate) fn settle(&mut self, count: u64) -> bool {
-        let is_known = self.entry(count).is_some();
-        if is_known {
-            self.settled = self.settled.max(count);
+    /// Records what the ledger has settled, whether or not this chain has those obligations.
+    pub(crate) fn settle(&mut self, settled: SettledPrefix) {
+        if settled.count > self.settled.count {
+            self.settled = settled;
         }
-        is_known
     }
 
     /// Returns the latest tally signed by both banks.

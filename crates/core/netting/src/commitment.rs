@@ -13,14 +13,14 @@ use curve25519_dalek_4::ristretto::{CompressedRistretto, RistrettoBasepointTable
 use curve25519_dalek_4::scalar::Scalar;
 use curve25519_dalek_4::traits::Identity;
 use kanjo_types::Hash;
-pub use kanjo_types::netting::Commitment;
+pub use kanjo_types::netting::{Commitment, EncryptedOpening};
 use merlin::Transcript;
 use rand_chacha_03::ChaCha20Rng;
 use rand_chacha_03::rand_core::SeedableRng;
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::sync::OnceLock;
-use zeroize::{Zeroize, ZeroizeOnDrop};
+use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 /// Bit width of range proofs.
 const BITS: usize = 64;
@@ -110,6 +110,19 @@ impl Opening {
     #[must_use]
     pub fn public(value: u64) -> Self {
         Self { value: i128::from(value), blinding: Scalar::ZERO }
+    }
+
+    /// Assembles an opening. Returns `None` if `blinding` is not a canonical scalar.
+    #[must_use]
+    pub fn from_parts(value: u64, blinding: [u8; 32]) -> Option<Self> {
+        let blinding = Option::from(Scalar::from_canonical_bytes(blinding))?;
+        Some(Self { value: i128::from(value), blinding })
+    }
+
+    /// Returns the blinding factor. Whoever has it can verify the amount.
+    #[must_use]
+    pub fn blinding(&self) -> [u8; 32] {
+        self.blinding.to_bytes()
     }
 
     /// Returns the commitment that this opens.
@@ -239,6 +252,42 @@ impl PairSecret {
         wide.zeroize();
         Opening { value, blinding }
     }
+
+    /// Encrypts an opening, or returns `None` if its amount is not in 0 … 2⁶⁴ − 1. The nonce is the
+    /// commitment, so two different openings never share a key stream.
+    #[must_use]
+    pub fn encrypt(&self, opening: &Opening) -> Option<EncryptedOpening> {
+        let nonce = opening.sum().commitment();
+        let (for_amount, blinding) = self.key_stream(&nonce, &opening.blinding());
+        let amount = u64::try_from(opening.value).ok()?.wrapping_add(for_amount);
+        Some(EncryptedOpening { nonce, amount, blinding: *blinding })
+    }
+
+    /// Decrypts an opening. Returns `None` unless the result opens `commitment`.
+    #[must_use]
+    pub fn decrypt(
+        &self,
+        encrypted: &EncryptedOpening,
+        commitment: &Commitment,
+    ) -> Option<Opening> {
+        let (for_amount, blinding) = self.key_stream(&encrypted.nonce, &encrypted.blinding);
+        let opening = Opening::from_parts(encrypted.amount.wrapping_sub(for_amount), *blinding)?;
+        (opening.sum().commitment() == *commitment).then_some(opening)
+    }
+
+    /// Returns the key stream for an amount, and `blinding` XOR the rest of the stream.
+    fn key_stream(&self, nonce: &Commitment, blinding: &[u8; 32]) -> (u64, Zeroizing<[u8; 32]>) {
+        let (mut for_amount, mut masked) = ([0; 8], Zeroizing::new([0; 32]));
+        // A new account has no settlement, so its balance is public.
+        if *nonce != Commitment::ZERO {
+            let mut hasher = blake3::Hasher::new_keyed(&self.0);
+            let mut stream = hasher.update(b"encrypted opening").update(&nonce.0).finalize_xof();
+            stream.fill(&mut for_amount);
+            stream.fill(masked.as_mut_slice());
+        }
+        masked.iter_mut().zip(blinding).for_each(|(to, from)| *to ^= from);
+        (u64::from_le_bytes(for_amount), masked)
+    }
 }
 
 #[cfg(test)]
@@ -283,6 +332,21 @@ mod tests {
         for value in [-1, 1 << 64] {
             assert!(pair().opening(value, b"x").prove(&purpose, &[9; 32]).is_none());
         }
+    }
+
+    #[test]
+    fn only_its_owner_decrypts_an_opening() {
+        let opening = pair().opening(5, b"x");
+        let (commitment, encrypted) = (opening.sum().commitment(), pair().encrypt(&opening));
+        let encrypted = encrypted.expect("in range");
+        assert!(encrypted.amount != 5 && encrypted.blinding != opening.blinding());
+        assert_eq!(pair().decrypt(&encrypted, &commitment), Some(opening));
+        let other = PairSecret([3; 32]);
+        assert_eq!(other.decrypt(&encrypted, &commitment), None);
+        let altered = EncryptedOpening { amount: encrypted.amount ^ 1, ..encrypted };
+        assert_eq!(pair().decrypt(&altered, &commitment), None);
+        let next = pair().encrypt(&pair().opening(5, b"y")).expect("in range");
+        assert_ne!(next.amount, encrypted.amount, "an unchanged amount does not show");
     }
 
     /// A bank with a negative amount may try to substitute a proof for an amount that is in range.

@@ -45,6 +45,9 @@ pub mod terminal;
 /// The message with which a member leaves a round that has ended. It is no [`round::Message`]; the
 /// ledger counts it as all the member's remaining messages.
 pub const LEAVE_MESSAGE: &[u8] = &[0];
+/// A message without content. Like every other, it makes the ledger exclude from the round the
+/// members that the token's rules stop.
+pub const RECHECK_MESSAGE: &[u8] = &[1];
 
 pub use obligation::{Obligation, Party};
 pub use roster::Roster;

@@ -1,7 +1,7 @@
 //! Messages, phases and errors of a netting [round](crate::round).
 
 use crate::bilateral::SignedTally;
-use crate::commitment::{Commitment, Proof};
+use crate::commitment::{Commitment, EncryptedOpening, Proof};
 use crate::obligation::Party;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::Hash;
@@ -51,7 +51,9 @@ pub struct Limit {
 pub struct Cover {
     /// Range proof for the new balance.
     pub proof: Proof,
-    /// Signature over the consent digest.
+    /// The opening of the new balance, which the ledger keeps for the party.
+    pub opening: EncryptedOpening,
+    /// Signature over the consent digest and `opening`.
     pub signature: [u8; 64],
 }
 
@@ -153,6 +155,9 @@ pub enum Fault {
     /// The party deferred payments without a valid reason.
     #[error("deferred payments in a way that is not allowed")]
     InvalidDeferral,
+    /// The ledger does not let the party settle, for example because it is frozen.
+    #[error("was excluded by the token's rules")]
+    Restricted,
 }
 
 /// The reason a message was rejected. It either has no effect or excludes its author.

@@ -28,7 +28,7 @@ pub use crate::message::{
 use crate::obligation::Party;
 use crate::settlement::{
     Accounts, Books, Pair, Purpose, SettledChain, SettledParty, SettledPrefix, Settlement, consent,
-    context,
+    context, cover_digest,
 };
 use kanjo_types::Hash;
 use kanjo_types::signature::verify;
@@ -239,9 +239,18 @@ impl Round {
     /// Excludes a party that deposited, withdrew or settled elsewhere, since its proofs refer to an
     /// outdated balance.
     pub fn changed(&mut self, party: Party, now_ms: u64) {
+        self.remove(party, Fault::Changed, now_ms);
+    }
+
+    /// Excludes a party that the ledger does not let settle. Idempotent.
+    pub fn restricted(&mut self, party: Party, now_ms: u64) {
+        self.remove(party, Fault::Restricted, now_ms);
+    }
+
+    fn remove(&mut self, party: Party, fault: Fault, now_ms: u64) {
         self.tick(now_ms);
         if self.phase != Phase::Empty && !self.excluded.contains_key(&party) {
-            self.exclude(party, Fault::Changed, now_ms);
+            self.exclude(party, fault, now_ms);
         }
     }
 
@@ -414,7 +423,7 @@ impl Round {
 
     fn is_covered(&self, party: Party, about: &Hash, balance: &Commitment, cover: &Cover) -> bool {
         let key = self.books.key(party);
-        key.is_some_and(|key| verify(&key, about, &cover.signature))
+        key.is_some_and(|key| verify(&key, &cover_digest(about, &cover.opening), &cover.signature))
             && cover.proof.check(balance, &context(about, Purpose::Cover))
     }
 
@@ -644,10 +653,10 @@ impl Round {
         let parties: BTreeSet<Party> =
             chains.iter().flat_map(|chain| [chain.payer, chain.payee]).collect();
         let party = |party: &Party| {
-            let (_, Cover { proof, signature }) = self.covers.get(party)?.clone();
+            let (_, Cover { proof, opening, signature }) = self.covers.get(party)?.clone();
             let before = self.books.balance(*party)?;
             let after = self.balance(*party)?.commitment();
-            Some(SettledParty { party: *party, before, after, proof, signature })
+            Some(SettledParty { party: *party, before, after, proof, opening, signature })
         };
         let parties = parties.iter().filter_map(party).collect();
         let roster = *self.books.roster().id();

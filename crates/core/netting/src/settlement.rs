@@ -13,10 +13,10 @@
 //! the current accounts.
 //!
 //! # Invariants
-//! - A party's consent covers the round, exactly those of its chains that are settled, and its
-//!   balance before and after. None of these changes without its signature.
+//! - A party's consent covers the round, exactly those of its chains that are settled, its balance
+//!   before and after, and the encrypted opening. None of these changes without its signature.
 
-use crate::commitment::{Commitment, Proof, Sum};
+use crate::commitment::{Commitment, EncryptedOpening, Proof, Sum};
 use crate::obligation::{Obligation, Party};
 use crate::roster::Roster;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -30,6 +30,7 @@ use std::sync::Arc;
 
 const TAG_PURPOSE: Tag = Tag(b"kanjo/purpose/1\0");
 const TAG_CONSENT: Tag = Tag(b"kanjo/consent/1\0");
+const TAG_COVER: Tag = Tag(b"kanjo/cover/1\0\0\0");
 
 /// Domain separator for range proofs: a proof is valid for only one purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,12 +96,14 @@ pub struct SettledParty {
     pub after: Commitment,
     /// Range proof that the new balance is not negative.
     pub proof: Proof,
-    /// Its signature over [`consent`].
+    /// The opening of `after`, which only the party can decrypt.
+    pub opening: EncryptedOpening,
+    /// Its signature over [`consent`] and `opening`.
     pub signature: [u8; 64],
 }
 
-/// Returns the digest that a party signs. It covers the party's balance before and after, and the
-/// updates to its chains, which must be sorted by pair.
+/// Returns the digest that a party consents to. It covers the party's balance before and after, and
+/// the updates to its chains, which must be sorted by pair.
 #[must_use]
 pub fn consent(
     roster: &Hash,
@@ -112,6 +115,12 @@ pub fn consent(
     let chains: Vec<u8> = own_chains.iter().flat_map(to_bytes).collect();
     let (round, party) = (round.to_le_bytes(), party.0.to_le_bytes());
     digest(TAG_CONSENT, &[&roster.0, &round, &party, &before.0, &after.0, &chains])
+}
+
+/// Returns the digest that a party signs: its consent, and the opening that it leaves with the
+/// ledger. Otherwise the submitter could replace the opening.
+pub(crate) fn cover_digest(consent: &Hash, opening: &EncryptedOpening) -> Hash {
+    digest(TAG_COVER, &[&consent.0, &to_bytes(opening)])
 }
 
 /// The atomic result of one round.
@@ -244,8 +253,8 @@ impl Settlement {
     /// [`SettlementError::Changed`], [`SettlementError::NoConsent`].
     pub fn fits(&self, accounts: &impl Accounts) -> Result<(), SettlementError> {
         self.is_current(accounts)?;
-        let check = |(one, digest): (&SettledParty, Hash)| {
-            let key = accounts.key(one.party)?;
+        let check = |(one, consent): (&SettledParty, Hash)| {
+            let (key, digest) = (accounts.key(one.party)?, cover_digest(&consent, &one.opening));
             Some(SignatureCheck { key, digest, signature: one.signature })
         };
         let checks: Option<Vec<SignatureCheck>> =

@@ -3,13 +3,16 @@
 //!
 //! A terminal never sees the obligations or positions of other banks.
 
-use crate::bilateral::{Acceptance, ChainError, ObligationChain, Offer, SignedTally};
-use crate::commitment::{Commitment, Opening, PairSecret};
+use crate::bilateral::{
+    Acceptance, AcceptedOffer, ChainError, ObligationChain, Offer, SignedTally,
+};
+use crate::commitment::{Commitment, EncryptedOpening, Opening, PairSecret};
 use crate::obligation::{Obligation, Party};
 use crate::roster::Roster;
 use crate::round::{Body, Constraint, Cover, DeferralProof, Limit, Message, Phase, Round, Short};
 use crate::settlement::{
-    Accounts, Pair, Payout, Purpose, SettledChain, Settlement, context, payout_digest,
+    Accounts, Pair, Payout, Purpose, SettledPrefix, Settlement, context, cover_digest,
+    payout_digest,
 };
 use kanjo_types::Hash;
 use kanjo_types::invariant::narrow;
@@ -23,10 +26,10 @@ use zeroize::Zeroizing;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StateMismatch {
     /// The local balance does not open the public commitment.
-    #[error("the local balance does not match the public books: restore the terminal's data")]
+    #[error("the local balance does not match the public books")]
     Balance,
     /// The round counts obligations that are missing locally.
-    #[error("the round counts obligations that are missing locally: restore the terminal's data")]
+    #[error("the round counts obligations that this bank has lost and not yet restored")]
     Obligations,
     /// The limits have changed since they were declared in this round. No data is lost.
     #[error("limits were changed during this round: this bank rejoins in the next one")]
@@ -71,8 +74,8 @@ pub struct Terminal {
     offered: Vec<(Party, u64)>,
     balance: Opening,
     preferences: Preferences,
-    /// The secret that blinds limits, known only to this bank.
-    limit_secret: PairSecret,
+    /// The secret that blinds limits and encrypts the balance, known only to this bank.
+    own_secret: PairSecret,
 }
 
 /// The working state while a bank selects payments to defer.
@@ -120,7 +123,7 @@ impl Terminal {
             offered,
             balance,
             preferences,
-            limit_secret: own,
+            own_secret: own,
         })
     }
 
@@ -168,6 +171,9 @@ impl Terminal {
     /// Returns the unsettled amounts of each of this bank's chains.
     pub fn unsettled_amounts(&self) -> impl Iterator<Item = (Pair, UnsettledAmounts)> {
         self.chains.iter().map(|(pair, chain)| {
+            if chain.is_behind() {
+                return (*pair, UnsettledAmounts::default());
+            }
             let sum = |count| chain.sum(count).unwrap_or(0).unsigned_abs();
             let (agreed, offered) = (sum(chain.agreed()), sum(chain.obligations().len() as u64));
             let signed = agreed.saturating_sub(sum(chain.settled()));
@@ -226,6 +232,23 @@ impl Terminal {
         self.chain_mut(pair)?.record_acceptance(&roster, answer)
     }
 
+    /// Restores an offer between this bank and another. Returns whether its obligations are new.
+    ///
+    /// # Errors
+    /// [`ChainError`] as for [`ObligationChain::restore`].
+    pub fn restore(&mut self, lost: &AcceptedOffer) -> Result<bool, ChainError> {
+        let (roster, tally) = (self.roster.clone(), lost.offer.tally);
+        let pair = (tally.payer, tally.payee);
+        if (pair.0 == self.me) == (pair.1 == self.me) {
+            return Err(ChainError::OtherPair(pair.0, pair.1));
+        }
+        let is_new = self.chain_mut(pair)?.restore(&roster, lost)?;
+        if is_new && pair.0 == self.me && tally.count > self.settled(pair) {
+            self.offered.push((pair.1, tally.count));
+        }
+        Ok(is_new)
+    }
+
     /// Records a deposit that the public books contain.
     pub fn paid_in(&mut self, amount: u64) {
         self.balance = self.balance.plus(&Opening::public(amount));
@@ -246,6 +269,17 @@ impl Terminal {
     #[must_use]
     pub fn commitment(&self) -> Commitment {
         self.balance.sum().commitment()
+    }
+
+    /// Returns the opening of the balance, which closes the account after a wind-down.
+    #[must_use]
+    pub fn opening(&self) -> &Opening {
+        &self.balance
+    }
+
+    /// Records that the public books have closed this bank's account.
+    pub fn closed(&mut self) {
+        self.balance = Opening::public(0);
     }
 
     /// Records a withdrawal that the public books contain.
@@ -290,7 +324,7 @@ impl Terminal {
     /// Returns the opening of a limit's commitment. It is deterministic, so it survives a restart.
     fn limit_opening(&self, round: u64, to: Option<Party>, max: u64) -> Opening {
         let about = kanjo_types::codec::to_bytes(&(round, to, max));
-        self.limit_secret.opening(i128::from(max), &about)
+        self.own_secret.opening(i128::from(max), &about)
     }
 
     /// Returns the opening of the amount added to a chain between its last settlement and `count`.
@@ -338,7 +372,8 @@ impl Terminal {
     ) -> Result<Cover, StateMismatch> {
         let proof =
             after.prove(&context(about, Purpose::Cover), random).ok_or(StateMismatch::Balance)?;
-        Ok(Cover { proof, signature: self.key.sign(about) })
+        let opening = self.own_secret.encrypt(after).ok_or(StateMismatch::Balance)?;
+        Ok(Cover { proof, opening, signature: self.key.sign(&cover_digest(about, &opening)) })
     }
 
     /// Returns the constraint (funds or multilateral limit) that the balance `after` would violate,
@@ -524,25 +559,32 @@ impl Terminal {
     /// # Errors
     /// [`StateMismatch`] if it does not match the local state, in which case nothing changes.
     pub fn settle(&mut self, settlement: &Settlement) -> Result<(), StateMismatch> {
+        let Some(own) = settlement.parties.iter().find(|one| one.party == self.me) else {
+            return Ok(());
+        };
+        let chains = settlement.chains.iter().map(|chain| (chain.pair(), chain.after));
+        self.load_account((&own.after, &own.opening), chains)
+    }
+
+    /// Takes the balance and the settled prefixes from the public books. This needs none of the
+    /// obligations, so it works after any loss of data. Other banks' pairs are ignored.
+    ///
+    /// # Errors
+    /// [`StateMismatch::Balance`] if `opening` does not open `balance`, in which case nothing
+    /// changes.
+    pub fn load_account(
+        &mut self,
+        (balance, opening): (&Commitment, &EncryptedOpening),
+        settled: impl Iterator<Item = (Pair, SettledPrefix)>,
+    ) -> Result<(), StateMismatch> {
         let me = self.me;
-        let concerns = |chain: &&SettledChain| chain.payer == me || chain.payee == me;
-        let own: Vec<SettledChain> = settlement.chains.iter().filter(concerns).copied().collect();
-        let mut balance = self.balance.clone();
-        for chain in &own {
-            let moved = self.moved(chain.pair(), chain.after.count)?;
-            let is_payer = chain.payer == me;
-            balance = if is_payer { balance.minus(&moved) } else { balance.plus(&moved) };
+        self.balance = self.own_secret.decrypt(opening, balance).ok_or(StateMismatch::Balance)?;
+        for (pair, prefix) in settled.filter(|(pair, _)| pair.0 == me || pair.1 == me) {
+            // No chain can exist with a bank whose key is unusable.
+            if let Ok(chain) = self.chain_mut(pair) {
+                chain.settle(prefix);
+            }
         }
-        let own_update = settlement.parties.iter().find(|one| one.party == self.me);
-        if own_update.is_some_and(|one| one.after != balance.sum().commitment()) {
-            return Err(StateMismatch::Balance);
-        }
-        for one in own {
-            let chain = self.chains.get_mut(&one.pair());
-            let is_known = chain.is_some_and(|chain| chain.settle(one.after.count));
-            assert!(is_known, "the chain was opened at this count above");
-        }
-        self.balance = balance;
         let Self { chains, offered, .. } = self;
         let is_open = |(payee, count): &(Party, u64)| {
             chains.get(&(me, *payee)).is_none_or(|chain| chain.settled() < *count)

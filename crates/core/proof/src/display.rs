@@ -479,7 +479,8 @@ fn write_row(f: &mut Formatter<'_>, row: &RowRecord) -> fmt::Result {
 fn write_netting(f: &mut Formatter<'_>, netting: &NettingRecord) -> fmt::Result {
     let NettingRecord { id, token, members, held, round, settled, .. } = netting;
     write!(f, "netting {id} of {members} members, holds {held} of token {token}")?;
-    write!(f, ", round {round}, {settled} settled")
+    write!(f, ", round {round}, {settled} settled")?;
+    if netting.wound_down_ms.is_some() { write!(f, ", wound down") } else { Ok(()) }
 }
 
 fn write_netting_account(f: &mut Formatter<'_>, account: &NettingAccount) -> fmt::Result {

@@ -30,6 +30,9 @@ pub const DECIMALS_MAX: u8 = 8;
 pub const NETTED_MAX: usize = 2_048;
 /// Maximum duration of a round, in milliseconds: one day.
 pub const ROUND_MAX_MS: u64 = 86_400_000;
+/// Time after a wind-down in which only a proven balance is paid, in milliseconds: 30 days. After
+/// it, the issuer can divide what is left among the members that have proven none.
+pub const CLOSING_PERIOD_MS: u64 = 30 * 86_400_000;
 
 /// A hidden amount: a Pedersen commitment on ristretto255. JSON form: 64 hexadecimal digits.
 #[derive(
@@ -51,6 +54,33 @@ pub struct Commitment(#[serde(with = "crate::row::hexadecimal")] pub [u8; 32]);
 impl Commitment {
     /// The commitment to zero with no blinding factor.
     pub const ZERO: Self = Self([0; 32]);
+}
+
+/// The amount and blinding factor of a member's balance, encrypted with the member's own key, so
+/// that it can recover them from the ledger.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    BorshSerialize,
+    BorshDeserialize,
+    Serialize,
+    Deserialize,
+)]
+pub struct EncryptedOpening {
+    /// The balance after the member's latest settlement. Zero before the first one, when nothing is
+    /// encrypted.
+    pub nonce: Commitment,
+    /// The amount plus a key stream, modulo 2⁶⁴. The ledger adds deposits and subtracts
+    /// withdrawals.
+    #[serde(with = "crate::wide_integer")]
+    pub amount: u64,
+    /// The blinding factor XOR a key stream. JSON form: 64 hexadecimal digits.
+    #[serde(with = "crate::row::hexadecimal")]
+    pub blinding: [u8; 32],
 }
 
 /// A member of a netting. Its index in the member list is its number.
@@ -112,6 +142,10 @@ pub struct NettingRecord {
     pub settled: u64,
     /// Root over the content of the latest settlement; zero if there is none.
     pub settlement: Hash,
+    /// The members that the token's rules have excluded from the latest round, in ascending order.
+    pub excluded: Vec<u16>,
+    /// Ledger time at which the issuer wound the netting down, if it has.
+    pub wound_down_ms: Option<u64>,
 }
 
 impl NettingRecord {
@@ -124,7 +158,7 @@ impl NettingRecord {
     /// Returns whether a round is open at the given ledger time.
     #[must_use]
     pub fn is_open(&self, time_ms: u64) -> bool {
-        self.round > 0 && time_ms <= self.until_ms()
+        self.round > 0 && time_ms <= self.until_ms() && self.wound_down_ms.is_none()
     }
 }
 
@@ -156,6 +190,11 @@ pub struct NettingAccount {
     pub balance: Commitment,
     /// The member's settled obligations, in ascending order of creditor.
     pub settled_obligations: Vec<SettledObligations>,
+    /// The only wallet that the member pays in from and out to: its user's wallet number 0. The
+    /// token's rules for this wallet apply to the hidden balance too.
+    pub wallet: WalletId,
+    /// The opening of `balance`, which only the member can decrypt.
+    pub opening: EncryptedOpening,
 }
 
 /// A cap on a wallet's net outflow through the netting of queued payments, cumulative since it was

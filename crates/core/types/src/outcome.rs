@@ -292,6 +292,11 @@ codes! {
         NothingOwed = 188, "nothing_owed", "The transfer has no unclaimed refund, or the amount exceeds the token's shortfall.";
         EscrowWallet = 189, "escrow_wallet", "The escrow of a bridge holds other people's money; pause the token on the bridge \
             instead.";
+        NotMemberWallet = 190, "not_member_wallet", "A member of a netting pays in and out only through the wallet of its account.";
+        NettingWoundDown = 191, "netting_wound_down", "The netting is wound down; its accounts can only be closed.";
+        NettingActive = 192, "netting_active", "An account can be closed only after the issuer has wound the netting down.";
+        BalanceNotProven = 193, "balance_not_proven", "The amount is not proven to be the member's balance; give its blinding \
+            factor, or close the other accounts first.";
     }
 }
 

@@ -238,7 +238,7 @@ fn no_ordinary_operation_moves_mirror_money() {
 fn no_netting_takes_zone_money() {
     let mut zones = Economy::charged();
     for (side, token, from, code) in [
-        (Financial, PLAIN, zones.zone_wallet("ann"), ZoneWallet),
+        (Financial, PLAIN, zones.zone_wallet("ann"), NotMemberWallet),
         (Business, mirror_of(PLAIN), zones.mirror_wallet("ann"), MirrorToken),
     ] {
         let member = |name| NettingMember {

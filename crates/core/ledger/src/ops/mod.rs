@@ -35,8 +35,8 @@ use crate::ops::money::schedule::{
 use crate::ops::money::supply::{create_token, issue, redeem};
 use crate::ops::money::transfer::transfer;
 use crate::ops::netting::{
-    create_netting, open_netting_round, pay_into_netting, pay_out_of_netting, post_to_netting,
-    settle_netting,
+    close_netting_account, create_netting, open_netting_round, pay_into_netting,
+    pay_out_of_netting, post_to_netting, settle_netting, wind_down_netting,
 };
 use crate::ops::tables::condition::require_unchanged;
 use crate::ops::tables::define::define;
@@ -175,6 +175,15 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             (*netting, *member),
             settlement,
         ),
+        Operation::WindDownNetting { netting } => wind_down_netting(price(0)?, *netting),
+        Operation::CloseNettingAccount { netting, member, amount, blinding } => {
+            close_netting_account(
+                price(2 * CURVE_OPERATION)?,
+                (*netting, *member),
+                *amount,
+                *blinding,
+            )
+        }
         Operation::NetPayments { token, schedules } => {
             net_payments(price(OPERATION * schedules.len())?, *token, schedules)
         }

@@ -2,7 +2,7 @@
 //! and settlements.
 //!
 //! ```text
-//!  create ─▶ pay in ─▶ open a round ─▶ post … post ─▶ settle ─▶ pay out
+//!  create ─▶ pay in ─▶ open a round ─▶ post … post ─▶ settle ─▶ pay out ─▶ wind down ─▶ close
 //!                           ▲   the board: versions of the netting's row,   │
 //!                           └── in order, with times ───────────────────────┘
 //! ```
@@ -12,24 +12,29 @@
 //!
 //! # Invariants
 //! - A netting holds what was paid in less what was paid out. Settlements do not change the total.
-//! - A member's account changes only with its signature.
+//! - Until the wind-down, a member's account changes only with its signature.
+//! - Money enters and leaves an account only through the member's one wallet, or by a settlement.
+//!   A member settles only if that wallet could both pay and be paid.
+//! - After the wind-down, every account can be closed, and the netting then holds nothing.
 //! - A settlement is atomic across all members in it.
 
 use crate::ops::money::supply::check_issuer;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
+use crate::work::{OPERATION, ROW_SCANNED};
+use kanjo_netting::commitment::Opening;
 use kanjo_netting::settlement::{
     Accounts, Pair, Payout, SettledPrefix, Settlement, SettlementError, paid_in,
 };
 use kanjo_netting::{LEAVE_MESSAGE, Party, Roster};
 use kanjo_types::journal::{Account, Posting, PostingKind};
-use kanjo_types::money::FreezeTarget;
 use kanjo_types::netting::{
-    Commitment, DECIMALS_MAX, MESSAGES_MAX, NettingAccount, NettingMember, NettingRecord,
-    NettingTimeouts, SettledObligations,
+    CLOSING_PERIOD_MS, Commitment, DECIMALS_MAX, EncryptedOpening, MESSAGES_MAX, NettingAccount,
+    NettingMember, NettingRecord, NettingTimeouts, SettledObligations,
 };
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::policy::ClassLimits;
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::{Amount, Hash, NettingId, PublicKey, TokenId, WalletId, codec};
@@ -83,7 +88,8 @@ pub(crate) fn netting_account<'t>(
     tx.get(key).ok_or(ResultCode::UnknownNetting)
 }
 
-/// Returns the netting and the account of `member`, whose user must have signed.
+/// Returns the netting and the account of `member`, whose user must have signed. The netting must
+/// not be wound down.
 fn netting_of_signer(
     tx: &Transaction<'_>,
     id: NettingId,
@@ -93,7 +99,49 @@ fn netting_of_signer(
     if !tx.signed_by(&account.member.user) {
         return Err(ResultCode::NotMember);
     }
+    if netting.wound_down_ms.is_some() {
+        return Err(ResultCode::NettingWoundDown);
+    }
     Ok((netting.clone(), account.clone()))
+}
+
+/// Checks that no fee or limit applies to `wallet`. Hidden amounts would evade it.
+fn check_no_fee_or_limit(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    wallet: WalletId,
+) -> OperationResult {
+    let Some(policy) = tx.policy(token, tx.time_ms()) else { return Ok(()) };
+    let limits = policy.limits(tx.terms(wallet, token).class);
+    if policy.fee.is_some() || limits != ClassLimits::default() {
+        return Err(ResultCode::PolicyForbids);
+    }
+    Ok(())
+}
+
+/// Checks that the token's rules let a member settle. The ledger cannot see whether it pays or is
+/// paid, so it must be allowed both.
+fn check_may_settle(tx: &Transaction<'_>, netting: &NettingRecord, member: u16) -> OperationResult {
+    let wallet = netting_account(tx, netting.id, member)?.wallet;
+    let accounts = (Account::Balance(wallet), Account::Balance(wallet));
+    let posting = Posting::new(PostingKind::Netting, netting.token, accounts, Amount::ZERO);
+    tx.check_movement(&Movement::new(MoveReason::NettingSettlement, posting))?;
+    check_no_fee_or_limit(tx, netting.token, wallet)
+}
+
+/// Excludes the members that may not settle from the latest round. The others read this on the
+/// board, and continue without waiting for them.
+fn exclude_restricted(tx: &mut Transaction<'_>, netting: &mut NettingRecord) -> OperationResult {
+    tx.charge_work(OPERATION / 2 * usize::from(netting.members))?;
+    for member in 0..netting.members {
+        let Err(position) = netting.excluded.binary_search(&member) else { continue };
+        if check_may_settle(tx, netting, member).is_err() {
+            netting.excluded.insert(position, member);
+            let count = netting.message_counts.get_mut(usize::from(member));
+            *count.ok_or(ResultCode::UnknownNetting)? = MESSAGES_MAX;
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn create_netting(
@@ -117,6 +165,9 @@ pub(crate) fn create_netting(
         return Err(ResultCode::NettingExists);
     }
     for (number, member) in (0..).zip(members) {
+        let wallet = WalletId::derive(tx.chain(), member.user, 0);
+        tx.owner_of(wallet).ok_or(ResultCode::UnknownWallet)?;
+        check_no_fee_or_limit(tx, token, wallet)?;
         tx.put(NettingAccount {
             netting: id,
             number,
@@ -124,6 +175,8 @@ pub(crate) fn create_netting(
             member: *member,
             balance: Commitment::ZERO,
             settled_obligations: Vec::new(),
+            wallet,
+            opening: EncryptedOpening::default(),
         });
     }
     tx.put(NettingRecord {
@@ -140,6 +193,8 @@ pub(crate) fn create_netting(
         message_counts: vec![0; members.len()],
         settled: 0,
         settlement: Hash::ZERO,
+        excluded: Vec::new(),
+        wound_down_ms: None,
     });
     Ok(())
 }
@@ -151,10 +206,10 @@ pub(crate) fn pay_into_netting(
     amount: Amount,
 ) -> OperationResult {
     let (mut netting, mut account) = netting_of_signer(tx, id, member)?;
-    let owner = tx.wallet_owner(from, netting.token).ok_or(ResultCode::UnknownSourceWallet)?;
-    if !tx.signed_by(&owner) {
-        return Err(ResultCode::NotWalletOwner);
+    if from != account.wallet {
+        return Err(ResultCode::NotMemberWallet);
     }
+    check_no_fee_or_limit(tx, netting.token, from)?;
     let accounts = (Account::Balance(from), Account::Netting(id));
     let posting = Posting::new(PostingKind::PayIn, netting.token, accounts, amount);
     tx.move_money(Movement::new(MoveReason::IntoNetting, posting))?;
@@ -162,6 +217,7 @@ pub(crate) fn pay_into_netting(
     netting.held = held.ok_or(ResultCode::BalanceOverflow)?;
     let units = u64::try_from(amount.0).map_err(|_| ResultCode::BalanceOverflow)?;
     account.balance = paid_in(&account.balance, units).ok_or(ResultCode::NettingBalanceChanged)?;
+    account.opening.amount = account.opening.amount.wrapping_add(units);
     tx.put(netting);
     tx.put(account);
     Ok(())
@@ -174,7 +230,10 @@ pub(crate) fn pay_out_of_netting(
     amount: Amount,
     proof: &[u8],
 ) -> OperationResult {
-    let (mut netting, mut account) = netting_of_signer(tx, id, member)?;
+    let (netting, mut account) = netting_of_signer(tx, id, member)?;
+    if to != account.wallet {
+        return Err(ResultCode::NotMemberWallet);
+    }
     // The proof was verified for this amount at admission.
     let payout =
         codec::from_bytes::<Payout>(proof).map_err(|_| ResultCode::NettingBalanceChanged)?;
@@ -182,17 +241,76 @@ pub(crate) fn pay_out_of_netting(
         && payout.party == Party(member)
         && payout.before == account.balance;
     let units = u64::try_from(amount.0).ok().filter(|_| is_matching);
-    let after = units.and_then(|units| payout.after(units));
-    account.balance = after.ok_or(ResultCode::NettingBalanceChanged)?;
-    let held = netting.held.checked_sub(amount);
-    netting.held = held.ok_or(ResultCode::InsufficientFunds)?;
-    tx.owner_of(to).ok_or(ResultCode::UnknownTargetWallet)?;
-    let accounts = (Account::Netting(id), Account::Balance(to));
-    let posting = Posting::new(PostingKind::PayOut, netting.token, accounts, amount);
-    tx.move_money(Movement::new(MoveReason::OutOfNetting, posting))?;
+    let units = units.ok_or(ResultCode::NettingBalanceChanged)?;
+    account.balance = payout.after(units).ok_or(ResultCode::NettingBalanceChanged)?;
+    account.opening.amount = account.opening.amount.wrapping_sub(units);
+    pay_to_wallet(tx, MoveReason::OutOfNetting, (netting, account), amount)
+}
+
+/// Pays `amount` from the netting to the account's wallet, and writes both rows.
+fn pay_to_wallet(
+    tx: &mut Transaction<'_>,
+    reason: MoveReason,
+    (mut netting, account): (NettingRecord, NettingAccount),
+    amount: Amount,
+) -> OperationResult {
+    netting.held = netting.held.checked_sub(amount).ok_or(ResultCode::InsufficientFunds)?;
+    if amount > Amount::ZERO {
+        let accounts = (Account::Netting(netting.id), Account::Balance(account.wallet));
+        let posting = Posting::new(PostingKind::PayOut, netting.token, accounts, amount);
+        tx.move_money(Movement::new(reason, posting))?;
+    }
     tx.put(netting);
     tx.put(account);
     Ok(())
+}
+
+pub(crate) fn wind_down_netting(tx: &mut Transaction<'_>, id: NettingId) -> OperationResult {
+    let mut netting = find_netting(tx, id)?.clone();
+    check_issuer(tx, netting.token)?;
+    if netting.wound_down_ms.replace(tx.time_ms()).is_some() {
+        return Err(ResultCode::NettingWoundDown);
+    }
+    tx.put(netting);
+    Ok(())
+}
+
+/// Pays out a member's whole balance. The member need not sign, because it may be suspended,
+/// unwilling or without its key, and the money can only go to its own wallet.
+pub(crate) fn close_netting_account(
+    tx: &mut Transaction<'_>,
+    (id, member): (NettingId, u16),
+    amount: Amount,
+    blinding: Option<Hash>,
+) -> OperationResult {
+    let netting = find_netting(tx, id)?.clone();
+    let mut account = netting_account(tx, id, member)?.clone();
+    let wound_down_ms = netting.wound_down_ms.ok_or(ResultCode::NettingActive)?;
+    if account.balance == Commitment::ZERO {
+        return Err(ResultCode::NettingBalanceChanged);
+    }
+    tx.charge_work(ROW_SCANNED * usize::from(netting.members))?;
+    let is_closed =
+        |other| netting_account(tx, id, other).is_ok_and(|it| it.balance == Commitment::ZERO);
+    let is_last = (0..netting.members).all(|other| other == member || is_closed(other));
+    let is_allowed = match blinding {
+        _ if is_last => amount == netting.held,
+        Some(blinding) => {
+            let units = u64::try_from(amount.0).ok();
+            let opening = units.and_then(|units| Opening::from_parts(units, blinding.0));
+            opening.is_some_and(|opening| opening.sum().commitment() == account.balance)
+        }
+        // The ledger cannot tell how several absent members share the rest, so the issuer decides.
+        None => {
+            check_issuer(tx, netting.token)?;
+            tx.time_ms() >= wound_down_ms.saturating_add(CLOSING_PERIOD_MS)
+        }
+    };
+    if !is_allowed {
+        return Err(ResultCode::BalanceNotProven);
+    }
+    (account.balance, account.opening) = (Commitment::ZERO, EncryptedOpening::default());
+    pay_to_wallet(tx, MoveReason::NettingClosure, (netting, account), amount)
 }
 
 pub(crate) fn open_netting_round(
@@ -200,12 +318,16 @@ pub(crate) fn open_netting_round(
     (id, member): (NettingId, u16),
 ) -> OperationResult {
     let (mut netting, _) = netting_of_signer(tx, id, member)?;
+    check_may_settle(tx, &netting, member)?;
+    exclude_restricted(tx, &mut netting)?;
     if netting.is_open(tx.time_ms()) && !have_all_left(&netting, tx.time_ms()) {
         return Err(ResultCode::RoundOpen);
     }
     netting.round += 1;
     netting.opened_ms = tx.time_ms();
     netting.message_counts.fill(0);
+    netting.excluded.clear();
+    exclude_restricted(tx, &mut netting)?;
     tx.put(netting);
     Ok(())
 }
@@ -218,6 +340,9 @@ pub(crate) fn post_to_netting(
     message: &[u8],
 ) -> OperationResult {
     let (mut netting, _) = netting_of_signer(tx, id, member)?;
+    if message != LEAVE_MESSAGE {
+        check_may_settle(tx, &netting, member)?;
+    }
     if round != netting.round || !netting.is_open(tx.time_ms()) {
         return Err(ResultCode::NoSuchRound);
     }
@@ -227,6 +352,7 @@ pub(crate) fn post_to_netting(
         return Err(ResultCode::TooManyMessages);
     }
     *message_count = if message == LEAVE_MESSAGE { MESSAGES_MAX } else { *message_count + 1 };
+    exclude_restricted(tx, &mut netting)?;
     tx.put(netting);
     Ok(())
 }
@@ -246,8 +372,14 @@ pub(crate) fn settle_netting(
     if settlement.round != netting.round || !netting.is_open(tx.time_ms()) {
         return Err(ResultCode::NoSuchRound);
     }
-    if tx.freeze_at(netting.token, FreezeTarget::Token, tx.time_ms()).is_some() {
-        return Err(ResultCode::TokenFrozen);
+    for Party(party) in settlement.parties.iter().map(|one| one.party) {
+        check_may_settle(tx, &netting, party)?;
+        // A post needs the user's current keys. Consent alone could come from a stolen netting key
+        // after the user has replaced them.
+        let has_posted = netting.message_counts.get(usize::from(party)).is_some_and(|it| *it > 0);
+        if !has_posted || netting.excluded.contains(&party) {
+            return Err(ResultCode::NoConsent);
+        }
     }
     settlement.fits(&LedgerAccounts { tx, netting: id }).map_err(|error| match error {
         SettlementError::NoConsent => ResultCode::NoConsent,
@@ -256,7 +388,7 @@ pub(crate) fn settle_netting(
     let mut chains = settlement.chains.iter().peekable();
     for one in &settlement.parties {
         let mut account = netting_account(tx, id, one.party.0)?.clone();
-        account.balance = one.after;
+        (account.balance, account.opening) = (one.after, one.opening);
         // Both lists are sorted by payer.
         while let Some(chain) = chains.next_if(|chain| chain.payer == one.party) {
             let SettledPrefix { count, total } = chain.after;

@@ -29,7 +29,7 @@ fn all_scenarios_pass_and_cover_every_result_code() {
     let results = ResultCode::ALL.iter().filter(|code| !NOT_COVERED_BY_SCENARIOS.contains(code));
     let netting = ResultCode::UnknownNetting..ResultCode::QuotaExceeded;
     let zones = ResultCode::ZoneNotAllowed..=ResultCode::ForeignRefusal;
-    let pools = ResultCode::BridgeHalted..=ResultCode::EscrowWallet;
+    let pools = ResultCode::BridgeHalted..=ResultCode::BalanceNotProven;
     let elsewhere = |code: &ResultCode| zones.contains(code) || pools.contains(code);
     let results = results.filter(|code| !netting.contains(*code) && !elsewhere(code));
     let of_node = Refusal::Overloaded..Refusal::SignerSuspended;

@@ -131,7 +131,7 @@ fn here(tallies: Vec<SignedTally>) -> Body {
 }
 
 fn invalid_cover() -> Cover {
-    Cover { proof: Proof(vec![1; 672]), signature: [1; 64] }
+    Cover { proof: Proof(vec![1; 672]), opening: Default::default(), signature: [1; 64] }
 }
 
 #[test]

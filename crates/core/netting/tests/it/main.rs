@@ -7,5 +7,6 @@ mod harness;
 mod limits;
 mod network;
 mod privacy;
+mod recovery;
 mod rounds;
 mod vectors;

@@ -370,14 +370,13 @@ pub enum Operation {
         /// Time limits of each round.
         timeouts: NettingTimeouts,
     },
-    /// Deposits into a member's confidential balance. Signed by the member; a signer must own the
-    /// wallet.
+    /// Deposits into a member's confidential balance. Signed by the member.
     PayIntoNetting {
         /// The netting.
         netting: NettingId,
         /// Number of the member.
         member: u16,
-        /// Paying wallet.
+        /// Paying wallet, which must be that of the member's account.
         from: WalletId,
         /// The amount.
         amount: Amount,
@@ -388,7 +387,7 @@ pub enum Operation {
         netting: NettingId,
         /// Number of the member.
         member: u16,
-        /// Receiving wallet.
+        /// Receiving wallet, which must be that of the member's account.
         to: WalletId,
         /// The amount.
         amount: Amount,
@@ -608,6 +607,26 @@ pub enum Operation {
     RevokeAuthority {
         /// The user.
         user: UserId,
+    },
+    /// Ends a netting's rounds and deposits for good, so that its accounts can be closed. Signed by
+    /// the token's issuer.
+    WindDownNetting {
+        /// The netting.
+        netting: NettingId,
+    },
+    /// Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one.
+    /// Anyone may submit this with the blinding factor, or for the last open account. Otherwise the
+    /// issuer must sign, after [`crate::netting::CLOSING_PERIOD_MS`].
+    CloseNettingAccount {
+        /// The netting.
+        netting: NettingId,
+        /// Number of the member.
+        member: u16,
+        /// The member's balance, which can be zero.
+        amount: Amount,
+        /// The blinding factor with which `amount` opens the commitment to the balance.
+        #[serde(default)]
+        blinding: Option<Hash>,
     },
 }
 

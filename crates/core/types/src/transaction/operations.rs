@@ -311,6 +311,13 @@ operations! {
         creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
     }
 
+    Self::WindDownNetting { netting } | Self::CloseNettingAccount { netting, .. } => {
+        checks: [],
+        names: |who| who.is_member(*netting), discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
     Self::PostToNetting { netting, round, message, .. } => {
         checks: [check_message(message), check_number(*round, "round")],
         names: |who| who.is_member(*netting), discloses: Disclosure::Nothing,

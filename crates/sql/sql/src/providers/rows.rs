@@ -712,6 +712,11 @@ fn nettings() -> RowTable {
             Kind::Text,
             of!(Netting, netting => Value::hash(netting.settlement)),
         ),
+        optional(
+            "wound_down",
+            Kind::Time,
+            of!(Netting, netting => Value::option(netting.wound_down_ms, Value::Time)),
+        ),
     ];
     RowTable {
         name: "nettings",
@@ -744,6 +749,7 @@ fn netting_accounts() -> RowTable {
             Kind::Text,
             of!(NettingAccount, account => Value::json(&account.settled_obligations)),
         ),
+        column("wallet", Kind::Text, of!(NettingAccount, account => Value::text(account.wallet))),
     ];
     RowTable {
         name: "netting_accounts",

@@ -21,6 +21,8 @@ pub(super) enum Rule {
     Open,
     /// It applies to the zone wallet and to its home wallet.
     Both,
+    /// It cannot be applied to a hidden amount, so the movement is refused if it would apply.
+    Deny,
 }
 
 impl Rule {
@@ -28,7 +30,7 @@ impl Rule {
     pub(super) fn applies(self) -> bool {
         match self {
             Self::Yes | Self::Both => true,
-            Self::No | Self::Na | Self::Sign | Self::Held | Self::Open => false,
+            Self::No | Self::Na | Self::Sign | Self::Held | Self::Open | Self::Deny => false,
         }
     }
 }
@@ -116,9 +118,13 @@ reasons! {
     /// Seizure
     Seizure:           No   No   Yes  No   No   Na   Yes  No   No   No   No   No;
     /// Payment into a netting
-    IntoNetting:       Sign Yes  Na   Yes  No   Na   Na   Yes  No   No   Yes  Na;
-    /// Payment out of a netting
-    OutOfNetting:      Sign Na   Yes  No   Yes  Na   Yes  Na   No   No   Na   Yes;
+    IntoNetting:       Sign Yes  Na   Yes  No   Na   Na   Yes  Deny Deny Yes  Deny;
+    /// Settlement of a netting, in which each member is both payer and payee
+    NettingSettlement: Yes  No   No   Yes  Yes  Na   Yes  Yes  Deny Deny Na   Deny;
+    /// Payment out of a netting, to the member's own wallet
+    OutOfNetting:      Sign Na   Open No   Yes  Na   Yes  Na   No   No   Na   Yes;
+    /// Closing of an account in a wound-down netting, to the member's own wallet
+    NettingClosure:    No   Na   Open No   No   Na   No   Na   No   No   Na   No;
     /// Transfer into a bridge's escrow, or cover of its shortfall
     BridgeOutbound:    Sign Yes  Na   Yes  Yes  Na   No   Yes  Yes  Yes  Yes  No;
     /// Transfer that arrives over a bridge
@@ -176,6 +182,7 @@ mod tests {
             Rule::Held => "at hold",
             Rule::Open => "**reopens**",
             Rule::Both => "both",
+            Rule::Deny => "refused",
         }
     }
 

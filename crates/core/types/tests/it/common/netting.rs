@@ -56,6 +56,12 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         (who(), some_bytes()).prop_map(|((netting, member), settlement)| {
             Operation::SettleNetting { netting, member, settlement }
         }),
+        (who(), amount(), of(hash()), any::<bool>()).prop_map(
+            |((netting, member), amount, blinding, is_wind_down)| match is_wind_down {
+                true => Operation::WindDownNetting { netting },
+                false => Operation::CloseNettingAccount { netting, member, amount, blinding },
+            }
+        ),
         (token(), vec(schedule_id(), 0..3))
             .prop_map(|(token, schedules)| Operation::NetPayments { token, schedules }),
         (token(), wallet(), of(wallet()), of(amount())).prop_map(
@@ -70,8 +76,10 @@ pub fn record() -> impl Strategy<Value = Record> {
     let commitment = || bytes::<32>().prop_map(Commitment);
     let what = (token(), hash(), hash(), any::<u16>(), times(), amount());
     let progress = (any::<u64>(), any::<u64>(), some_bytes(), any::<u64>(), hash());
-    let netting_record = (netting(), links(), what, progress).prop_map(
-        |(id, links, (token, roster, context, members, times, held), progress)| {
+    let stops = (vec(any::<u16>(), 0..3), of(any::<u64>()));
+    let netting_record = (netting(), links(), what, progress, stops).prop_map(
+        |(id, links, (token, roster, context, members, times, held), progress, stops)| {
+            let (excluded, wound_down_ms) = stops;
             let (round, opened_ms, message_counts, settled, settlement) = progress;
             Record::Netting(Box::new(NettingRecord {
                 id,
@@ -87,18 +95,29 @@ pub fn record() -> impl Strategy<Value = Record> {
                 message_counts,
                 settled,
                 settlement,
+                excluded,
+                wound_down_ms,
             }))
         },
     );
     let owed = (any::<(u16, u64)>(), commitment())
         .prop_map(|((to, count), total)| SettledObligations { to, count, total });
     let account = (netting(), any::<u16>(), links(), member(), commitment(), vec(owed, 0..3));
-    let account =
-        account.prop_map(|(netting, number, links, member, balance, settled_obligations)| {
-            let account =
-                NettingAccount { netting, number, links, member, balance, settled_obligations };
-            Record::NettingAccount(Box::new(account))
-        });
+    let opening = (commitment(), any::<u64>(), bytes::<32>())
+        .prop_map(|(nonce, amount, blinding)| EncryptedOpening { nonce, amount, blinding });
+    let account = (account, wallet(), opening).prop_map(|(account, wallet, opening)| {
+        let (netting, number, links, member, balance, settled_obligations) = account;
+        Record::NettingAccount(Box::new(NettingAccount {
+            netting,
+            number,
+            links,
+            member,
+            balance,
+            settled_obligations,
+            wallet,
+            opening,
+        }))
+    });
     let limit = (token(), wallet(), of(wallet()), links(), of(amount()), amount());
     let limit = limit.prop_map(|(token, from, to, links, max_amount, remaining)| {
         Record::NettingLimit(Box::new(NettingLimit {

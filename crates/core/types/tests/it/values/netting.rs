@@ -49,6 +49,16 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         ("net payments", Operation::NetPayments { token: TOKEN, schedules: vec![schedule_id()] }),
         ("limit netting", limit(Some(ids().3), Some(amount))),
         ("lift limit", limit(None, None)),
+        ("wind down netting", Operation::WindDownNetting { netting }),
+        (
+            "close netting account",
+            Operation::CloseNettingAccount {
+                netting,
+                member,
+                amount,
+                blinding: Some(filled(0xdb)),
+            },
+        ),
     ]
 }
 
@@ -72,6 +82,8 @@ pub fn records() -> Vec<(&'static str, Record)> {
         message_counts: vec![2, 1],
         settled: 1,
         settlement: filled(0xd8),
+        excluded: vec![1],
+        wound_down_ms: Some(LATER_MS + 1),
     };
     let account = NettingAccount {
         netting: netting_id(),
@@ -84,6 +96,12 @@ pub fn records() -> Vec<(&'static str, Record)> {
             count: 12,
             total: Commitment([0xda; 32]),
         }],
+        wallet: ids().2,
+        opening: EncryptedOpening {
+            nonce: Commitment([0xdc; 32]),
+            amount: u64::MAX - 1,
+            blinding: [0xdd; 32],
+        },
     };
     let limit = NettingLimit {
         token: TOKEN,
