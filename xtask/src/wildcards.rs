@@ -32,7 +32,7 @@ const CORE_RECORDS: [&str; 5] = ["User", "Wallet", "Token", "WalletState", "Tran
 const EXEMPT: [(&str, &str); 2] = [
     // It reads back the payments that the service itself makes, and any other is an error.
     ("crates/services/wallets/src/http/payments.rs", "payment_of"),
-    // It reads the five operations that make up a netting's bulletin board.
+    // It reads the operations that make up a netting's bulletin board.
     ("crates/services/terminal/src/ledger.rs", "items"),
 ];
 

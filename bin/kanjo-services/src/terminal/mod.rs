@@ -58,7 +58,10 @@ pub enum TerminalCommand {
     /// Run a terminal.
     #[command(after_help = "Example:\n  kanjo terminal run --data ./asa\n\n\
         The terminal connects to those of the other banks, countersigns their obligations and\n\
-        has them countersign its own. Unsigned obligations are resent, even after a restart.")]
+        has them countersign its own. Unsigned obligations are resent, even after a restart.\n\n\
+        After the loss of a disk, run it with a backup, or with only terminal.key and\n\
+        arrangement.json. It recovers its balance from the ledger, and its obligations from the\n\
+        other banks.")]
     Run(RunArgs),
     /// Record an obligation to another bank.
     #[command(
@@ -510,7 +513,9 @@ fn shortfall(ledger: &control::LedgerStatus, position: i128) -> i128 {
 fn print_ledger_status(ledger: &control::LedgerStatus, position: i128, all: &Arrangement) {
     let amount = Amount(ledger.balance.unsigned_abs()).to_decimal(all.decimals);
     say!("  has {amount} {} in the netting; its wallet is {}", all.currency, ledger.wallet);
-    if shortfall(ledger, position) > 0 {
+    if ledger.wound_down {
+        say!("  the netting is wound down: settle the remaining obligations in another way");
+    } else if shortfall(ledger, position) > 0 {
         let shortfall = signed(shortfall(ledger, position), all);
         say!("  is short by {shortfall} {}: pay that in to settle all it owes", all.currency);
     }
@@ -520,10 +525,33 @@ fn print_ledger_status(ledger: &control::LedgerStatus, position: i128, all: &Arr
     if let Some(last) = &ledger.last_round {
         say!("  {last}");
     }
+    if let Some(why) = &ledger.exclusion {
+        say!("  {} {why}", red("The token's rules exclude this bank from"));
+    }
     if let Some(problem) = &ledger.error {
         say!("  {} {problem}", red("No rounds:"));
     }
     print_preferences(&ledger.preferences, all);
+}
+
+/// Returns what the table of positions does not show about one bank.
+fn notes_on(other: &BilateralPosition, all: &Arrangement) -> Vec<String> {
+    let BilateralPosition { bank, held, error, reconciled, dropped, .. } = other;
+    let mut notes = Vec::new();
+    if !reconciled {
+        notes.push(format!(
+            "the obligations with {bank} are not reconciled yet, and may be incomplete"
+        ));
+    }
+    notes.extend(error.iter().map(|why| format!("{bank} has not signed: {why}")));
+    if *held > 0 {
+        let held = Amount(*held).to_decimal(all.decimals);
+        notes.push(format!("{held} to {bank} is held until its settlement date"));
+    }
+    notes.extend(dropped.iter().map(|reference| {
+        format!("'{reference}' to {bank} was dropped: a restored obligation has this reference")
+    }));
+    notes
 }
 
 fn status(ctx: &Context, dir: &Path) -> CliResult {
@@ -553,6 +581,8 @@ fn status(ctx: &Context, dir: &Path) -> CliResult {
                 "not_signed_yet": one.unaccepted.to_string(),
                 "held": one.held.to_string(),
                 "error": one.error,
+                "reconciled": one.reconciled,
+                "dropped": one.dropped,
             })).collect::<Vec<_>>(),
         }));
         return Ok(());
@@ -567,14 +597,9 @@ fn status(ctx: &Context, dir: &Path) -> CliResult {
         ("not signed yet", Align::Right),
     ])
     .indented(2);
-    let mut notes = Vec::new();
-    for BilateralPosition { bank, connected, receivable, payable, unaccepted, held, error } in
-        counterparties
+    let notes: Vec<String> = counterparties.iter().flat_map(|one| notes_on(one, &all)).collect();
+    for BilateralPosition { bank, connected, receivable, payable, unaccepted, .. } in counterparties
     {
-        notes.extend(error.map(|why| format!("{bank} has not signed: {why}")));
-        if held > 0 {
-            notes.push(format!("{} to {bank} is held until its settlement date", amount(held)));
-        }
         let connected = if connected { "yes" } else { "no" }.to_owned();
         table.row([bank, connected, amount(receivable), amount(payable), amount(unaccepted)]);
     }

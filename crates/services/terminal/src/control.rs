@@ -110,6 +110,10 @@ pub struct LedgerStatus {
     pub last_round: Option<String>,
     /// The error that is blocking rounds, if any.
     pub error: Option<String>,
+    /// Why the token's rules exclude this bank from the latest round, if they do.
+    pub exclusion: Option<String>,
+    /// Whether the issuer has wound the netting down.
+    pub wound_down: bool,
     /// The bank's limits and priorities.
     pub preferences: PreferencesFile,
 }
@@ -131,6 +135,12 @@ pub struct BilateralPosition {
     pub held: u128,
     /// The error from the last delivery attempt, if any.
     pub error: Option<String>,
+    /// Whether this terminal has compared its obligations with that bank's and the ledger's since
+    /// it started. Until then it offers nothing, and the amounts may be incomplete.
+    pub reconciled: bool,
+    /// The references of instructions that were dropped, because a different obligation with the
+    /// same reference was restored.
+    pub dropped: Vec<String>,
 }
 
 /// An obligation in a listing.
@@ -435,6 +445,8 @@ fn ledger_status(service: &Service) -> Option<Box<LedgerStatus>> {
         phase: phase.map(str::to_owned),
         last_round: status.last,
         error: status.error,
+        exclusion: status.exclusion,
+        wound_down: rounds.is_wound_down(),
         preferences: service.preferences(),
     }))
 }
@@ -482,6 +494,7 @@ fn status(service: &Service) -> Response {
     let (position, positions) = service.positions();
     let counterparties = |(party, card): (Party, &PeerInfo)| {
         let amounts = positions.get(&party).copied().unwrap_or_default();
+        let is_stuck = amounts.unaccepted > 0 || service.chain_behind(party).is_some();
         BilateralPosition {
             bank: card.name.clone(),
             connected: service.is_connected(party),
@@ -489,7 +502,9 @@ fn status(service: &Service) -> Response {
             payable: amounts.payable,
             unaccepted: amounts.unaccepted,
             held: amounts.held,
-            error: service.last_error(party),
+            error: service.last_error(party).filter(|_| is_stuck),
+            reconciled: service.is_reconciled(party),
+            dropped: service.dropped(party),
         }
     };
     let others = (0..).map(Party).zip(&all.banks).filter(|(party, _)| *party != me);

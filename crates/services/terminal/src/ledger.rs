@@ -5,15 +5,16 @@
 //! timestamps.
 
 use crate::config::LedgerConfig;
+use crate::state_machine::AccountSnapshot;
 use kanjo_client::api::{RecordView, SubmitOutcome};
 use kanjo_client::{BuildError, Client, ClientError, Page, TransactionBuilder, VALID_FOR_DEFAULT};
-use kanjo_netting::settlement::{Books, Payout, SettledPrefix, Settlement};
+use kanjo_netting::settlement::{Books, Pair, Payout, SettledPrefix, Settlement};
 use kanjo_netting::{Party, Roster};
 use kanjo_types::netting::{NettingAccount, NettingRecord};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::SecretKey;
 use kanjo_types::{
-    Access, Amount, NettingId, Operation, ResultCode, TransactionId, UserId, WalletId, codec,
+    Access, Amount, Hash, NettingId, Operation, ResultCode, TransactionId, UserId, WalletId, codec,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,6 +44,9 @@ pub enum LedgerError {
             token's issuer must run 'kanjo netting create arrangement.json'"
     )]
     NettingNotFound,
+    /// The node has pruned versions of the netting's row that this terminal has not read.
+    #[error("the node no longer has the netting's history")]
+    Pruned,
     /// The node's response was not of the expected kind.
     #[error("unexpected response from the node: expected {0}")]
     UnexpectedResponse(&'static str),
@@ -55,6 +59,14 @@ impl LedgerError {
         match self {
             Self::Failed(code) => Some(*code),
             _ => None,
+        }
+    }
+
+    /// Returns whether the request needed history that the node has pruned.
+    pub(crate) fn is_pruned(&self) -> bool {
+        match self {
+            Self::Client(error) => error.code() == Some("dropped"),
+            other => matches!(other, Self::Pruned),
         }
     }
 }
@@ -72,6 +84,10 @@ pub enum BoardEvent {
     PaidOut(Amount),
     /// A settlement was applied.
     Settled(Box<Settlement>),
+    /// A member's account was closed after a wind-down.
+    Closed,
+    /// The token's rules exclude a member from the round.
+    Excluded,
 }
 
 /// An event on the bulletin board, with its author, time and position.
@@ -83,7 +99,7 @@ pub struct BoardEntry {
     pub time_ms: u64,
     /// The block height and the position within the block.
     pub at: (u64, u32),
-    /// The member that caused the event.
+    /// The member that caused the event, or that it concerns.
     pub author: Party,
     /// The event.
     pub event: BoardEvent,
@@ -223,6 +239,9 @@ impl LedgerClient {
         let wants = |view: &RecordView| view.record.version() > seen;
         let key = RowKey::item(self.netting.0);
         let versions = self.versions(Table::Nettings, key, limit.min(PAGE), wants)?;
+        if versions.last().is_none_or(|oldest| oldest.record.version() > seen + 1) {
+            return Err(LedgerError::Pruned);
+        }
         let versions: Vec<&RecordView> =
             versions.iter().filter(|view| view.record.version() <= upto).collect();
         let mut items = Vec::new();
@@ -245,6 +264,13 @@ impl LedgerClient {
     /// Appends the events that a version's transaction caused in this netting.
     fn items(&self, view: &RecordView, items: &mut Vec<BoardEntry>) -> Result<(), LedgerError> {
         let transaction = self.client.transaction(view.transaction_id)?;
+        let entry = |member, event| BoardEntry {
+            version: view.record.version(),
+            time_ms: view.time_ms,
+            at: (view.height, view.position),
+            author: Party(member),
+            event,
+        };
         for operation in transaction.transaction.body.operations {
             let (netting, member, event) = match operation {
                 Operation::OpenNettingRound { netting, member } => {
@@ -265,17 +291,17 @@ impl LedgerClient {
                         settlement.map_err(|_| LedgerError::UnexpectedResponse("a settlement"))?;
                     (netting, member, BoardEvent::Settled(Box::new(settlement)))
                 }
+                Operation::CloseNettingAccount { netting, member, .. } => {
+                    (netting, member, BoardEvent::Closed)
+                }
                 _ => continue,
             };
             if netting == self.netting {
-                items.push(BoardEntry {
-                    version: view.record.version(),
-                    time_ms: view.time_ms,
-                    at: (view.height, view.position),
-                    author: Party(member),
-                    event,
-                });
+                items.push(entry(member, event));
             }
+        }
+        if let Record::Netting(netting) = &view.record {
+            items.extend(netting.excluded.iter().map(|one| entry(*one, BoardEvent::Excluded)));
         }
         Ok(())
     }
@@ -289,13 +315,36 @@ impl LedgerClient {
         for party in self.roster.parties() {
             let account = self.account(party, at)?;
             balances.insert(party, account.balance);
-            let marks = account.settled_obligations.into_iter().map(|owed| {
-                let mark = SettledPrefix { count: owed.count, total: owed.total };
-                ((party, Party(owed.to)), mark)
-            });
-            settled.extend(marks);
+            settled.extend(settled_prefixes(&account));
         }
         Ok(Arc::new(Books::from_parts(self.roster.clone(), balances, settled)))
+    }
+
+    /// Returns this bank's account as of the version `netting`, from current rows alone, or `None`
+    /// if an account has changed since that version.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub fn snapshot(
+        &self,
+        netting: &NettingRecord,
+    ) -> Result<Option<AccountSnapshot>, LedgerError> {
+        let (mut own, mut settled) = (None, Vec::new());
+        for party in self.roster.parties() {
+            let key = RowKey::netting_account(self.netting, party.0);
+            let view = self.client.record(Table::NettingAccounts, key)?;
+            let Record::NettingAccount(account) = view.record else {
+                return Err(LedgerError::UnexpectedResponse("a netting account"));
+            };
+            let is_own = |(pair, _): &(Pair, _)| pair.0 == self.me || pair.1 == self.me;
+            settled.extend(settled_prefixes(&account).filter(is_own));
+            if party == self.me {
+                own = Some((account.balance, account.opening));
+            }
+        }
+        let (is_current, round) = (self.newest()? == *netting, netting.round);
+        let own = own.filter(|_| is_current);
+        Ok(own.map(|(balance, opening)| AccountSnapshot { round, balance, opening, settled }))
     }
 
     fn account(&self, party: Party, at: (u64, u32)) -> Result<NettingAccount, LedgerError> {
@@ -356,4 +405,21 @@ impl LedgerClient {
         let pay = Operation::PayOutOfNetting { netting, member, to, amount, proof };
         self.submit(vec![pay]).map(drop)
     }
+
+    /// Closes this bank's account in a wound-down netting, which pays its whole balance.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    pub fn close(&self, amount: Amount, blinding: Hash) -> Result<(), LedgerError> {
+        let (netting, member, blinding) = (self.netting, self.me.0, Some(blinding));
+        let close = Operation::CloseNettingAccount { netting, member, amount, blinding };
+        self.submit(vec![close]).map(drop)
+    }
+}
+
+fn settled_prefixes(account: &NettingAccount) -> impl Iterator<Item = (Pair, SettledPrefix)> {
+    account.settled_obligations.iter().map(|owed| {
+        let prefix = SettledPrefix { count: owed.count, total: owed.total };
+        ((Party(account.number), Party(owed.to)), prefix)
+    })
 }

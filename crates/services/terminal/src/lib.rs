@@ -15,12 +15,15 @@
 //!   ([`limits`]).
 //! - [`rings`]: the older ring protocol, which needs no ledger.
 //! - [`service`]: the running terminal.
+//! - [`recovery`]: the restoration of lost obligations from the other banks.
 //! - [`control`]: the local socket for commands.
 //! - [`files`]: import and export of obligations as CSV and ISO 20022.
 //!
 //! # Invariants
 //! - Every event is durable before any resulting message is sent or command is acknowledged. After
 //!   a crash, a terminal therefore repeats the same offers and signatures, never different ones.
+//! - A terminal cannot know whether its journal is the latest. After every start it offers a bank
+//!   nothing until it has read the ledger and has restored what that bank has signed with it.
 //! - An instruction is rejected if it reuses a UETR, or another reference for the same payee, so
 //!   importing a file twice has no further effect.
 //! - An instruction with a future settlement date is neither offered nor owed before that date.
@@ -36,6 +39,7 @@ pub mod files;
 pub mod journal;
 pub mod ledger;
 pub mod limits;
+pub mod recovery;
 pub mod rings;
 pub mod rounds;
 pub mod service;

@@ -8,7 +8,8 @@
 //! ```
 //! This module has no durable state: after a restart it rebuilds the round from the ledger. A
 //! settlement takes effect only once it is on the ledger. When a round has ended, the terminal
-//! leaves it; once all participants have, the ledger lets the next one open.
+//! leaves it; once all participants have, the ledger lets the next one open. After a
+//! wind-down, the terminal closes the bank's account.
 
 use crate::ledger::{BoardEntry, BoardEvent, LedgerClient, LedgerError};
 use crate::limits::PreferenceChange;
@@ -16,7 +17,7 @@ use crate::service::{Service, TerminalError};
 use crate::state_machine::BalanceChange;
 use kanjo_netting::round::{Message, MessageError, Phase, Round, Timeouts};
 use kanjo_netting::settlement::{Books, SettledChain, Settlement};
-use kanjo_netting::{LEAVE_MESSAGE, Party};
+use kanjo_netting::{LEAVE_MESSAGE, Party, RECHECK_MESSAGE};
 use kanjo_types::netting::{MESSAGES_MAX, NettingRecord};
 use kanjo_types::{Amount, Hash, ResultCode, codec};
 use parking_lot::Mutex;
@@ -57,6 +58,17 @@ pub enum RoundError {
     /// The balance does not cover the withdrawal.
     #[error("this bank's balance in the netting is too low")]
     InsufficientBalance,
+    /// The account of a wound-down netting could not be closed.
+    #[error(
+        "this bank could not close its account ({why}); anyone can, with 'kanjo netting close' \
+            and --blinding {blinding}"
+    )]
+    NotClosed {
+        /// The ledger's reason.
+        why: String,
+        /// The blinding factor of the balance.
+        blinding: Hash,
+    },
     /// The operating system's random number generator failed.
     #[error("the operating system's random number generator failed")]
     NoRandomness,
@@ -73,6 +85,8 @@ pub struct RoundStatus {
     pub last: Option<String>,
     /// The error from the last poll, if any.
     pub error: Option<String>,
+    /// Why the token's rules exclude this bank from the latest round, if they do.
+    pub exclusion: Option<String>,
     /// The latest time at which the current round ends.
     until: Option<Instant>,
     /// Whether the latest round has ended, but not all participants have left it.
@@ -83,6 +97,8 @@ pub struct RoundStatus {
 pub struct RoundDriver {
     ledger: LedgerClient,
     status: Mutex<RoundStatus>,
+    /// Whether the state machine has caught up with the ledger since the terminal started.
+    has_caught_up: AtomicBool,
     stop: AtomicBool,
 }
 
@@ -99,6 +115,10 @@ struct State {
     posted: Option<(ResponseSubject, Instant)>,
     /// The time at which all proofs were first seen.
     proven: Option<Instant>,
+    /// The latest round for which the reason of this bank's exclusion is known.
+    explained_round: Option<u64>,
+    /// The failure that the ledger recorded for closing the account. Retrying would not help.
+    closing_failure: Option<ResultCode>,
 }
 
 /// The subject of a response: the phase, this bank's consent digest, and whether it must defer
@@ -131,7 +151,19 @@ impl RoundDriver {
     /// Creates a driver that uses `ledger`.
     #[must_use]
     pub fn new(ledger: LedgerClient) -> Self {
-        Self { ledger, status: Mutex::default(), stop: AtomicBool::new(false) }
+        let (has_caught_up, stop) = (AtomicBool::new(false), AtomicBool::new(false));
+        Self { ledger, status: Mutex::default(), has_caught_up, stop }
+    }
+
+    /// Returns whether the terminal has learnt what the ledger settled before it started.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.has_caught_up.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the issuer has wound the netting down.
+    #[must_use]
+    pub fn is_wound_down(&self) -> bool {
+        self.status.lock().netting.as_ref().is_some_and(|netting| netting.wound_down_ms.is_some())
     }
 
     /// Returns the ledger client.
@@ -157,6 +189,9 @@ impl RoundDriver {
         while !self.stop.load(Ordering::Relaxed) {
             let Some(service) = service.upgrade() else { return };
             let polled = self.poll(&service, &mut state);
+            if matches!(polled, Err(RoundError::Ledger(LedgerError::NettingNotFound))) {
+                self.set_caught_up(&service);
+            }
             drop(service);
             let pause = if polled.is_ok() { POLL_INTERVAL } else { RETRY_DELAY };
             let trouble = polled.err().map(|error| error.to_string());
@@ -168,6 +203,83 @@ impl RoundDriver {
         }
     }
 
+    fn set_caught_up(&self, service: &Service) {
+        if !self.has_caught_up.swap(true, Ordering::Release) {
+            service.wake_deliveries();
+        }
+    }
+
+    /// Applies the versions of the netting's row up to `netting`. Returns `false` if the row has to
+    /// be read again.
+    fn catch_up(
+        &self,
+        service: &Service,
+        state: &mut State,
+        netting: &NettingRecord,
+    ) -> Result<bool, RoundError> {
+        let seen = *state.seen.get_or_insert_with(|| service.applied_version());
+        let version = netting.links.version;
+        if version > seen {
+            let items = self.ledger.entries_since(seen, netting).map_err(RoundError::from);
+            let applied = items.and_then(|items| {
+                let mut versions = items.chunk_by(|a, b| a.version == b.version);
+                versions.try_for_each(|items| self.apply_version(service, state, netting, items))
+            });
+            match applied {
+                Err(RoundError::Ledger(error)) if error.is_pruned() => {
+                    let Some(account) = self.ledger.snapshot(netting)? else { return Ok(false) };
+                    let snapshot = BalanceChange::Snapshot(Box::new(account));
+                    service.apply_ledger_changes(version, vec![snapshot])?;
+                    state.round = None;
+                }
+                applied => applied?,
+            }
+            state.seen = Some(version);
+        }
+        self.set_caught_up(service);
+        Ok(true)
+    }
+
+    /// Finds out why this bank is excluded from the latest round. The board does not say, but the
+    /// ledger rejects the bank's message with the code of the rule.
+    fn explain_exclusion(
+        &self,
+        state: &mut State,
+        netting: &NettingRecord,
+    ) -> Result<(), RoundError> {
+        const LIFTED: &str = "the restriction has since been lifted";
+        let round = netting.round;
+        if !netting.excluded.contains(&self.ledger.me.0) {
+            self.status.lock().exclusion = None;
+        } else if state.explained_round != Some(round) {
+            let why = match self.ledger.post(round, RECHECK_MESSAGE.to_vec()) {
+                Ok(()) => LIFTED.to_owned(),
+                Err(LedgerError::Failed(ResultCode::TooManyMessages | ResultCode::NoSuchRound)) => {
+                    LIFTED.to_owned()
+                }
+                Err(LedgerError::Failed(code)) => code.to_string(),
+                Err(LedgerError::Refused(why)) => why,
+                Err(error) => return Err(error.into()),
+            };
+            self.status.lock().exclusion = Some(format!("round {round}: {why}"));
+            state.explained_round = Some(round);
+        }
+        Ok(())
+    }
+
+    /// Withdraws the whole balance from a wound-down netting.
+    fn close_account(&self, service: &Service, state: &mut State) -> Result<(), RoundError> {
+        let Some((amount, blinding)) = service.opening() else { return Ok(()) };
+        let closed = match state.closing_failure {
+            Some(code) => Err(LedgerError::Failed(code)),
+            None => self.ledger.close(amount, blinding),
+        };
+        closed.map_err(|error| {
+            state.closing_failure = error.failed();
+            RoundError::NotClosed { why: error.to_string(), blinding }
+        })
+    }
+
     fn poll(&self, service: &Service, state: &mut State) -> Result<(), RoundError> {
         if !state.is_registered {
             self.ledger.register()?;
@@ -176,13 +288,8 @@ impl RoundDriver {
         // Read the time before the board, so that all events up to that time are included.
         let time_ms = self.ledger.time_ms()?;
         let netting = self.ledger.newest()?;
-        let seen = *state.seen.get_or_insert_with(|| service.applied_version());
-        if netting.links.version > seen {
-            let items = self.ledger.entries_since(seen, &netting)?;
-            for items in items.chunk_by(|a, b| a.version == b.version) {
-                self.apply_version(service, state, &netting, items)?;
-            }
-            state.seen = Some(netting.links.version);
+        if !self.catch_up(service, state, &netting)? {
+            return Ok(());
         }
         if let Some(round) = &mut state.round {
             round.tick(time_ms);
@@ -207,6 +314,10 @@ impl RoundDriver {
             status.is_closing = phase.is_none() && netting.message_counts.iter().any(is_present);
             status.netting = Some(netting.clone());
         }
+        if netting.wound_down_ms.is_some() {
+            return self.close_account(service, state);
+        }
+        self.explain_exclusion(state, &netting)?;
         // An expired phase ends only with the next block, which this bank's message may have to
         // trigger. So respond to the state that the round will have then.
         let mut advanced = state.round.clone();
@@ -294,6 +405,7 @@ impl RoundDriver {
             BoardEvent::Settled(all) => {
                 part_of(all, self.ledger.me).map(|own| BalanceChange::Settled(Box::new(own)))
             }
+            BoardEvent::Closed if item.author == self.ledger.me => Some(BalanceChange::Closed),
             _ => None,
         }
     }
@@ -333,6 +445,12 @@ impl RoundDriver {
                 }
             }
             BoardEvent::Settled(settlement) => self.settled(service, state, time_ms, settlement),
+            BoardEvent::Excluded => {
+                if let Some(round) = &mut state.round {
+                    round.restricted(by, time_ms);
+                }
+            }
+            BoardEvent::Closed => {}
         }
     }
 
@@ -393,9 +511,19 @@ impl RoundDriver {
             return Ok(());
         }
         match self.ledger.settle(settlement) {
-            // Another member submitted first, or an account has changed. The next poll will show
-            // which.
-            Err(LedgerError::Failed(_) | LedgerError::Refused(_)) => Ok(()),
+            // Another member submitted first, an account has changed, a party is excluded, or the
+            // round is over. The next poll will show which.
+            Err(
+                LedgerError::Failed(
+                    ResultCode::NettingBalanceChanged
+                    | ResultCode::NoConsent
+                    | ResultCode::NoSuchRound
+                    | ResultCode::NettingWoundDown,
+                )
+                | LedgerError::Refused(_),
+            ) => Ok(()),
+            // A rule has stopped a party since it posted. The next message excludes it.
+            Err(LedgerError::Failed(_)) => self.post(settlement.round, RECHECK_MESSAGE.to_vec()),
             done => Ok(done?),
         }
     }

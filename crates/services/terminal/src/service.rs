@@ -6,12 +6,14 @@
 //!                              ▲                                                              │
 //!                              └──────────── retry with back-off on failure ◀─────────────────┘
 //! ```
+//! Before its first offer, each task [restores](crate::recovery) what the journal may lack.
 
 use crate::config::{Arrangement, PeerInfo, SetupError, secret};
 use crate::control::{self, ControlSocket, ListedObligation};
 use crate::journal::{self, LockError};
 use crate::ledger::LedgerClient;
 use crate::limits::{PreferenceChange, PreferenceError, PreferencesFile};
+use crate::recovery::{PeerRequest, history_page};
 use crate::rings::Rings;
 use crate::rounds::{self, RoundDriver};
 use crate::state_machine::{
@@ -22,21 +24,23 @@ use bytes::Bytes;
 use kanjo_backoff::Backoff;
 use kanjo_client::Client;
 use kanjo_journal::{Journal, JournalError};
-use kanjo_netting::bilateral::{Acceptance, Offer};
+use kanjo_netting::bilateral::{Acceptance, AcceptedOffer, ChainError, ObligationChain, Offer};
+use kanjo_netting::commitment::Commitment;
 use kanjo_netting::obligation::REFERENCE_MAX;
 use kanjo_netting::round::{Message, Round};
-use kanjo_netting::settlement::Payout;
+use kanjo_netting::settlement::{Pair, Payout};
 use kanjo_netting::{Obligation, Party};
 use kanjo_store::disk::DiskLock;
 use kanjo_transport::mesh::Limits;
 use kanjo_transport::{
     BoxFuture, Bus, ConnectionError, Handler, Mesh, MeshConfig, Peer, Rejection, Topic,
 };
-use kanjo_types::codec;
+use kanjo_types::{Amount, Hash, codec};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
@@ -50,8 +54,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum size of an incoming offer, in bytes.
 const OFFER_BYTES_MAX: usize = 512 << 10;
-// Our own offers fit: the overhead is 16 bytes per obligation and 152 bytes per offer.
-const _: () = assert!(OFFER_BATCH_MAX * (REFERENCE_MAX + 16) + 152 <= OFFER_BYTES_MAX);
+// Our own offers fit: the overhead is 16 bytes per obligation and 153 bytes per offer.
+const _: () = assert!(OFFER_BATCH_MAX * (REFERENCE_MAX + 16) + 153 <= OFFER_BYTES_MAX);
 /// Maximum number of unsettled obligations stored per payer: about 250 MB.
 const UNSETTLED_MAX: u64 = 1_000_000;
 /// Maximum number of unsettled offers per payer. Each is verified and signed again at start-up,
@@ -116,6 +120,12 @@ pub enum TerminalError {
     /// A limit or priority could not be saved.
     #[error("{0}; nothing has changed")]
     SavePreferences(String),
+    /// The terminal does not know yet what the ledger has settled, so it signs nothing.
+    #[error("the terminal has not read the ledger since it started")]
+    LedgerUnread,
+    /// The netting is wound down, so a new obligation could never be settled.
+    #[error("the netting is wound down and settles nothing more: use a new arrangement")]
+    WoundDown,
     /// The terminal has stopped.
     #[error("the terminal has stopped: start it with 'kanjo terminal run'")]
     Stopped,
@@ -129,6 +139,8 @@ impl TerminalError {
             | Self::Halted(_)
             | Self::InvalidPreference(_)
             | Self::SavePreferences(_)
+            | Self::LedgerUnread
+            | Self::WoundDown
             | Self::Stopped => unavailable(),
         }
     }
@@ -173,14 +185,17 @@ struct PeerState {
     instructed: Notify,
     /// The error from the last delivery attempt.
     last_error: Mutex<Option<String>>,
-    /// A permit held while one of its offers is processed, which may outlast the request.
+    /// A permit held while one of its requests is processed, which may outlast the request.
     offer_permit: Arc<Semaphore>,
+    /// Whether it has sent all that it has signed with this bank, since this terminal started.
+    is_reconciled: AtomicBool,
 }
 
 impl PeerState {
     fn new() -> Self {
         let (instructed, last_error) = (Notify::new(), Mutex::default());
-        Self { instructed, last_error, offer_permit: Arc::new(Semaphore::new(1)) }
+        let (offer_permit, is_reconciled) = (Arc::new(Semaphore::new(1)), AtomicBool::new(false));
+        Self { instructed, last_error, offer_permit, is_reconciled }
     }
 }
 
@@ -215,7 +230,18 @@ impl Service {
     /// # Errors
     /// [`TerminalError`] if an instruction is invalid or the journal cannot be written.
     pub fn owe(&self, all: Vec<Booking>) -> Result<(), TerminalError> {
+        self.must_be_active()?;
         self.queue(|state| Ok(Some(state.instruct(all)?)))
+    }
+
+    fn must_be_active(&self) -> Result<(), TerminalError> {
+        let is_wound_down = self.rounds().is_some_and(RoundDriver::is_wound_down);
+        if is_wound_down { Err(TerminalError::WoundDown) } else { Ok(()) }
+    }
+
+    fn must_have_caught_up(&self) -> Result<(), TerminalError> {
+        let has_caught_up = self.rounds().is_none_or(RoundDriver::has_caught_up);
+        if has_caught_up { Ok(()) } else { Err(TerminalError::LedgerUnread) }
     }
 
     /// Returns the instructions that [`Self::owe`] would reject, by zero-based position.
@@ -223,6 +249,7 @@ impl Service {
         &self,
         all: &[Booking],
     ) -> Result<Vec<(usize, InstructionError)>, TerminalError> {
+        self.must_be_active()?;
         Ok(self.durable.lock().state()?.check(all))
     }
 
@@ -235,8 +262,12 @@ impl Service {
         let Some(event) = change(durable.state()?)? else { return Ok(()) };
         durable.persist(Some(&event))?;
         drop(durable);
-        self.counterparties.values().for_each(|other| other.instructed.notify_one());
+        self.wake_deliveries();
         Ok(())
+    }
+
+    pub(crate) fn wake_deliveries(&self) {
+        self.counterparties.values().for_each(|other| other.instructed.notify_one());
     }
 
     /// Queues held instructions on their dates, until the terminal halts or stops.
@@ -327,6 +358,65 @@ impl Service {
         Ok(durable.state()?.terminal().payout(amount, random))
     }
 
+    /// Returns the amount and blinding factor of the balance, or `None` if the account is empty.
+    pub(crate) fn opening(&self) -> Option<(Amount, Hash)> {
+        let durable = self.durable.lock();
+        let terminal = durable.state.terminal();
+        let amount = Amount(terminal.balance().unsigned_abs());
+        let is_open = terminal.commitment() != Commitment::ZERO;
+        is_open.then(|| (amount, Hash(terminal.opening().blinding())))
+    }
+
+    /// Returns the chains between this bank and `other`.
+    fn pairs_with(&self, other: Party) -> [Pair; 2] {
+        [(self.me, other), (other, self.me)]
+    }
+
+    /// Returns a chain with `other` that lacks obligations which the ledger has settled.
+    pub(crate) fn chain_behind(&self, other: Party) -> Option<Pair> {
+        let durable = self.durable.lock();
+        let chain = |pair: &Pair| durable.state.terminal().chain(*pair);
+        self.pairs_with(other)
+            .into_iter()
+            .find(|it| chain(it).is_some_and(ObligationChain::is_behind))
+    }
+
+    /// Returns whether this terminal has everything that `other` and the ledger know of the
+    /// obligations between the two banks.
+    #[must_use]
+    pub fn is_reconciled(&self, other: Party) -> bool {
+        let peer = self.counterparties.get(&other);
+        peer.is_some_and(|peer| peer.is_reconciled.load(Ordering::Relaxed))
+            && self.chain_behind(other).is_none()
+    }
+
+    /// Returns the references of the instructions to `payee` that were dropped because a different,
+    /// restored obligation has the same one.
+    pub(crate) fn dropped(&self, payee: Party) -> Vec<String> {
+        let durable = self.durable.lock();
+        let all = durable.state.dropped().iter().filter(|one| one.payee == payee);
+        all.map(|one| one.reference.clone()).collect()
+    }
+
+    /// Returns the number of obligations of a chain for which this terminal has both signatures.
+    fn signed_count(&self, pair: Pair) -> u64 {
+        let newest = self.durable.lock().state.terminal().chain(pair).and_then(|it| it.newest());
+        newest.map_or(0, |newest| newest.tally.count)
+    }
+
+    fn restore(&self, page: Vec<AcceptedOffer>) -> Result<(), TerminalError> {
+        let mut durable = self.durable.lock();
+        let (event, error) = durable.state()?.restore(page);
+        durable.persist(event.as_ref())?;
+        error.map_or(Ok(()), |error| Err(StateMachineError::from(error).into()))
+    }
+
+    fn history(&self, pair: Pair, after: u64) -> Result<Vec<AcceptedOffer>, TerminalError> {
+        let mut durable = self.durable.lock();
+        let chain = durable.state()?.terminal().chain(pair);
+        Ok(chain.map(|chain| history_page(chain, after)).unwrap_or_default())
+    }
+
     fn offer(&self, payee: Party) -> Result<Option<Offer>, TerminalError> {
         let mut durable = self.durable.lock();
         let Some((offer, event)) = durable.state()?.offer(payee)? else { return Ok(None) };
@@ -341,6 +431,7 @@ impl Service {
     }
 
     fn accept_offer(&self, from: Party, offer: &Offer) -> Result<Acceptance, TerminalError> {
+        self.must_have_caught_up()?;
         let mut durable = self.durable.lock();
         let state = durable.state()?;
         // Checked here rather than in the state machine, so that journal replay does not depend on
@@ -354,11 +445,20 @@ impl Service {
         Ok(answer)
     }
 
-    /// Handles an offer from another bank. An error is sent back to that bank.
-    fn handle_offer(&self, from: Party, body: &[u8]) -> Result<Bytes, Rejection> {
-        let offer: Offer = codec::from_bytes(body).map_err(Rejection::new)?;
-        let answer = self.accept_offer(from, &offer).map_err(|error| error.peer_message())?;
-        Ok(Bytes::from(codec::to_bytes(&answer)))
+    /// Handles a request from another bank. An error is sent back to that bank.
+    fn handle_request(&self, from: Party, body: &[u8]) -> Result<Bytes, Rejection> {
+        let answer = match codec::from_bytes(body).map_err(Rejection::new)? {
+            PeerRequest::Offer(offer) => {
+                self.accept_offer(from, &offer).map(|answer| codec::to_bytes(&answer))
+            }
+            PeerRequest::History { pair, after } if self.pairs_with(from).contains(&pair) => {
+                self.history(pair, after).map(|page| codec::to_bytes(&page))
+            }
+            PeerRequest::History { .. } => {
+                return Err(Rejection::new("a bank can ask only for its own obligations"));
+            }
+        };
+        answer.map(Bytes::from).map_err(|error| error.peer_message())
     }
 
     /// Returns the net position and the unsettled amounts for each counterparty.
@@ -432,23 +532,62 @@ impl Service {
                 Ok(false) => other.instructed.notified().await,
                 Err(why) => {
                     let name = self.arrangement.name_of(payee);
-                    tracing::info!(%why, "{name} has not accepted the offer yet; retrying");
-                    tokio::time::sleep(backoff.next_delay()).await;
+                    tracing::info!(%why, "the exchange with {name} has failed; retrying");
+                    let woken = other.instructed.notified();
+                    let _ = tokio::time::timeout(backoff.next_delay(), woken).await;
                 }
             }
         }
     }
 
+    /// Sends a request to another bank's terminal, and decodes the response.
+    async fn call<T: borsh::BorshDeserialize>(
+        &self,
+        other: Party,
+        request: &PeerRequest,
+    ) -> Result<T, DeliveryError> {
+        let mesh = self.mesh.get().ok_or(TerminalError::Stopped)?;
+        let body = Bytes::from(codec::to_bytes(request));
+        Ok(codec::from_bytes(&mesh.call(other.0, Topic::Netting, body, RESPONSE_TIMEOUT).await?)?)
+    }
+
+    /// Restores the offers that `other` has and this terminal lacks. Each page advances the chain
+    /// by offers that this bank has signed, so the other bank cannot prolong this.
+    async fn reconcile(self: &Arc<Self>, other: Party) -> Result<(), DeliveryError> {
+        self.must_have_caught_up()?;
+        for pair in self.pairs_with(other) {
+            loop {
+                let after = self.signed_count(pair);
+                let request = PeerRequest::History { pair, after };
+                let page: Vec<AcceptedOffer> = self.call(other, &request).await?;
+                if page.is_empty() {
+                    break;
+                }
+                let tallies = || page.iter().map(|one| one.offer.tally);
+                let is_asked = tallies().all(|it| (it.payer, it.payee) == pair && it.count > after);
+                if !is_asked || !tallies().is_sorted_by(|a, b| a.count < b.count) {
+                    return Err(DeliveryError::OtherHistory);
+                }
+                let service = self.clone();
+                blocking(move || service.restore(page)).await?;
+            }
+        }
+        match self.chain_behind(other) {
+            Some((payer, payee)) => Err(ChainError::Behind(payer, payee).into()),
+            None => Ok(()),
+        }
+    }
+
     /// Delivers the next offer. Returns `false` if there is nothing to deliver.
     async fn deliver_next(self: Arc<Self>, payee: Party) -> Result<bool, DeliveryError> {
+        if let Some(peer) = self.counterparties.get(&payee).filter(|_| !self.is_reconciled(payee)) {
+            self.reconcile(payee).await?;
+            peer.is_reconciled.store(true, Ordering::Relaxed);
+        }
         let service = self.clone();
-        let offer = blocking(move || service.offer(payee)).await?;
-        let (Some(offer), Some(mesh)) = (offer, self.mesh.get()) else { return Ok(false) };
-        let body = Bytes::from(codec::to_bytes(&offer));
-        let answer = mesh.call(payee.0, Topic::Netting, body, RESPONSE_TIMEOUT).await;
-        let answer = answer?;
-        let answer: Acceptance = codec::from_bytes(&answer)?;
+        let Some(offer) = blocking(move || service.offer(payee)).await? else { return Ok(false) };
         let asked = (self.me, payee, offer.tally.count);
+        let answer: Acceptance = self.call(payee, &PeerRequest::Offer(offer)).await?;
         if (answer.payer, answer.payee, answer.count) != asked {
             return Err(DeliveryError::Mismatch);
         }
@@ -466,6 +605,10 @@ enum DeliveryError {
     Malformed(#[from] codec::DecodeError),
     #[error("its acceptance does not match the offer")]
     Mismatch,
+    #[error("it has returned other offers than were asked for")]
+    OtherHistory,
+    #[error(transparent)]
+    Chain(#[from] ChainError),
     #[error(transparent)]
     Terminal(#[from] TerminalError),
     #[error(transparent)]
@@ -538,7 +681,7 @@ impl Handler for PeerHandler {
             })?;
             let work = move || {
                 let _permit = permit;
-                service.handle_offer(from, &body)
+                service.handle_request(from, &body)
             };
             tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(unavailable()))
         })

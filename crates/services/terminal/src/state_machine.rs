@@ -4,9 +4,10 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_bank_files::interbank::is_uetr;
-use kanjo_netting::bilateral::{Acceptance, ChainError, ObligationChain, Offer};
+use kanjo_netting::bilateral::{Acceptance, AcceptedOffer, ChainError, ObligationChain, Offer};
+use kanjo_netting::commitment::{Commitment, EncryptedOpening};
 use kanjo_netting::obligation::ObligationError;
-use kanjo_netting::settlement::{Pair, Settlement};
+use kanjo_netting::settlement::{Pair, SettledPrefix, Settlement};
 use kanjo_netting::terminal::{Preferences, StateMismatch, Terminal};
 use kanjo_netting::{Obligation, Party};
 use kanjo_types::invariant::narrow;
@@ -67,6 +68,8 @@ pub enum Event {
     },
     /// The instructions that were held until this date or an earlier one were queued.
     Released(String),
+    /// The other bank of a chain returned offers that this terminal had lost.
+    Restored(Vec<AcceptedOffer>),
 }
 
 /// A change to this bank's balance that is recorded on the ledger.
@@ -78,6 +81,23 @@ pub enum BalanceChange {
     PaidOut(u64),
     /// This bank's part of a settlement.
     Settled(Box<Settlement>),
+    /// The account was closed after a wind-down.
+    Closed,
+    /// The current account, in place of changes that the node has pruned.
+    Snapshot(Box<AccountSnapshot>),
+}
+
+/// What the ledger's current rows say about this bank.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct AccountSnapshot {
+    /// The latest round.
+    pub round: u64,
+    /// The commitment to the balance.
+    pub balance: Commitment,
+    /// Its encrypted opening.
+    pub opening: EncryptedOpening,
+    /// The settled prefixes of this bank's chains.
+    pub settled: Vec<(Pair, SettledPrefix)>,
 }
 
 /// The reason an instruction was rejected.
@@ -146,6 +166,8 @@ pub struct StateMachine {
     /// For each payee, the sum of the unsettled instructions, whether held, queued or offered.
     instructed: BTreeMap<Party, u128>,
     references: BTreeSet<Identity>,
+    /// The instructions that were dropped because a different, restored one has their reference.
+    dropped: Vec<Obligation>,
     /// For each chain, the number of settled obligations after each settlement, and its round.
     settlements: BTreeMap<Pair, Vec<(u64, u64)>>,
     /// For each payer, the chain index ranges of its unsettled offers, oldest first.
@@ -164,6 +186,7 @@ impl StateMachine {
             held: BTreeMap::new(),
             instructed: BTreeMap::new(),
             references: BTreeSet::new(),
+            dropped: Vec::new(),
             settlements: BTreeMap::new(),
             unsettled_offers: BTreeMap::new(),
             applied_version: 0,
@@ -312,6 +335,59 @@ impl StateMachine {
         Ok((acceptance, is_new.then(|| Event::OfferReceived(offer.clone()))))
     }
 
+    /// Restores lost offers, up to the first invalid one. Returns the event for those that were
+    /// valid, if any, and the error of the invalid one.
+    pub fn restore(&mut self, mut page: Vec<AcceptedOffer>) -> (Option<Event>, Option<ChainError>) {
+        let (me, mut error) = (self.terminal.me(), None);
+        let mut valid = 0;
+        let mut instructed = BTreeMap::new();
+        for lost in &page {
+            let (tally, obligations) = (lost.offer.tally, &lost.offer.obligations);
+            match self.terminal.restore(lost) {
+                Ok(true) if tally.payer == me => {
+                    instructed.extend(obligations.iter().map(|one| (identity(one), one)));
+                }
+                Ok(true) => {
+                    let offers = self.unsettled_offers.entry(tally.payer).or_default();
+                    offers.push_back(tally.previous_count..tally.count);
+                }
+                Ok(false) => {}
+                Err(invalid) => {
+                    error = Some(invalid);
+                    break;
+                }
+            }
+            valid += 1;
+        }
+        self.dequeue(instructed);
+        self.recount();
+        page.truncate(valid);
+        ((valid > 0).then_some(Event::Restored(page)), error)
+    }
+
+    /// Removes from the queues the instructions that turn out to have been offered already, so that
+    /// none is paid twice.
+    fn dequeue(&mut self, offered: BTreeMap<Identity, &Obligation>) {
+        let Self { waiting, held, dropped, references, .. } = self;
+        let mut is_new = |one: &Obligation| {
+            let Some(earlier) = offered.get(&identity(one)) else { return true };
+            if *earlier != one {
+                dropped.push(one.clone());
+            }
+            false
+        };
+        waiting.values_mut().for_each(|queue| queue.retain(&mut is_new));
+        held.values_mut().for_each(|due| due.retain(&mut is_new));
+        references.extend(offered.into_keys());
+    }
+
+    /// Returns the instructions that were dropped because a different, restored one has their
+    /// reference.
+    #[must_use]
+    pub fn dropped(&self) -> &[Obligation] {
+        &self.dropped
+    }
+
     /// Applies the balance changes from one version of the netting's row. Returns no event if there
     /// are none or the version was already applied.
     ///
@@ -330,6 +406,12 @@ impl StateMachine {
                 BalanceChange::PaidIn(amount) => self.terminal.paid_in(*amount),
                 BalanceChange::PaidOut(amount) => self.terminal.paid_out(*amount),
                 BalanceChange::Settled(settlement) => self.settle(settlement)?,
+                BalanceChange::Closed => self.terminal.closed(),
+                BalanceChange::Snapshot(account) => {
+                    let settled = || account.settled.iter().copied();
+                    self.terminal.load_account((&account.balance, &account.opening), settled())?;
+                    self.record_settled(account.round, settled());
+                }
             }
         }
         self.applied_version = version;
@@ -338,21 +420,27 @@ impl StateMachine {
 
     fn settle(&mut self, settlement: &Settlement) -> Result<(), StateMachineError> {
         self.terminal.settle(settlement)?;
-        let me = self.terminal.me();
-        for settled in &settlement.chains {
-            let (pair, count) = (settled.pair(), settled.after.count);
-            self.settlements.entry(pair).or_default().push((count, settlement.round));
-            if let Some(chain) = self.terminal.chain(pair).filter(|_| pair.0 == me) {
-                let sum = |count| chain.sum(count).unwrap_or(0).unsigned_abs();
-                let paid = sum(count).saturating_sub(sum(settled.before.count));
-                self.instructed.entry(pair.1).and_modify(|sum| *sum = sum.saturating_sub(paid));
-            }
+        let settled = settlement.chains.iter().map(|chain| (chain.pair(), chain.after));
+        self.record_settled(settlement.round, settled);
+        Ok(())
+    }
+
+    fn record_settled(&mut self, round: u64, settled: impl Iterator<Item = (Pair, SettledPrefix)>) {
+        for (pair, prefix) in settled {
+            self.settlements.entry(pair).or_default().push((prefix.count, round));
         }
+        self.recount();
+    }
+
+    /// Recomputes what is unsettled, which the limits on instructions and offers count.
+    fn recount(&mut self) {
+        let sum = |it: BilateralAmounts| it.payable + it.unaccepted + it.held;
+        self.instructed = self.positions().into_iter().map(|(to, it)| (to, sum(it))).collect();
+        let me = self.terminal.me();
         for (from, offers) in &mut self.unsettled_offers {
             let settled = self.terminal.chain((*from, me)).map_or(0, ObligationChain::settled);
             offers.retain(|range| range.end > settled);
         }
-        Ok(())
     }
 
     /// Returns the latest version of the netting's row that changed this bank's balance.
@@ -383,6 +471,7 @@ impl StateMachine {
             Event::LedgerChanged { version, changes } => {
                 self.apply_ledger_changes(version, changes).map(|_| ())
             }
+            Event::Restored(page) => self.restore(page).1.map_or(Ok(()), |error| Err(error.into())),
             Event::Released(today) => {
                 self.release(&today);
                 Ok(())

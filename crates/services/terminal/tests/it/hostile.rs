@@ -3,10 +3,11 @@
 use crate::banks::Banks;
 use bytes::Bytes;
 use kanjo_netting::Party;
-use kanjo_netting::bilateral::{Acceptance, Offer};
+use kanjo_netting::bilateral::{Acceptance, AcceptedOffer};
 use kanjo_netting::ring::protocol::{Invitation, Message, Payload};
 use kanjo_terminal::config::secret;
 use kanjo_terminal::control::Response;
+use kanjo_terminal::recovery::PeerRequest;
 use kanjo_terminal::rings::JoinPolicy;
 use kanjo_transport::Rejection;
 use kanjo_transport::mesh::Limits;
@@ -28,7 +29,9 @@ impl Handler for Botan {
         if topic == Topic::Ring {
             return Box::pin(async { Ok(Bytes::new()) });
         }
-        let offer: Offer = codec::from_bytes(&body).expect("Asa is honest");
+        let PeerRequest::Offer(offer) = codec::from_bytes(&body).expect("Asa is honest") else {
+            return Box::pin(async { Ok(codec::to_bytes(&Vec::<AcceptedOffer>::new()).into()) });
+        };
         let (payer, count) = (offer.tally.payer, offer.tally.count);
         let answer = Acceptance { payer, payee: Party(2), count, signature: [0; 64] };
         Box::pin(async move { Ok(Bytes::from(codec::to_bytes(&answer))) })
@@ -77,6 +80,9 @@ async fn a_bank_that_breaks_the_rules_is_refused_and_named() {
     assert!(why.contains("at most 524288 bytes"), "{why}");
     let why = refused(&botan, vec![0; 100]).await;
     assert!(why.contains("not a canonical encoding"), "{why}");
+    let with_cha = PeerRequest::History { pair: (Party(0), Party(2)), after: 0 };
+    let why = refused(&botan, codec::to_bytes(&with_cha)).await;
+    assert!(why.contains("only for its own obligations"), "{why}");
     assert_eq!(banks.owe("Asa", "Botan", 5, "rent"), Response::Done(1));
     banks.wait_for_error("Asa", "its acceptance does not match the offer").await;
     drop((asa, botan));

@@ -7,6 +7,8 @@ mod config;
 mod files;
 mod hostile;
 mod journals;
+mod recovery;
+mod restrictions;
 mod rings;
 mod rounds;
 mod terminals;

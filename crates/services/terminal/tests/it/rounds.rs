@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-const EUR: TokenId = TokenId(1);
+pub const EUR: TokenId = TokenId(1);
 /// No round reaches its timeout, so each must make way for the next by ending.
 const TIMES: NettingTimeouts =
     NettingTimeouts { gathering_ms: 3_000, proving_ms: 3_000, round_ms: 3_600_000 };
@@ -39,7 +39,7 @@ fn node(dir: &TempDir) -> (Genesis, RunningNode) {
         name: "euro".to_owned(),
         decimals: 2,
         issuer: "bank".to_owned(),
-        policy: Policy::default(),
+        policy: Policy { freezable: true, ..Policy::default() },
     };
     let genesis = Genesis {
         version: GENESIS_VERSION,
@@ -74,14 +74,14 @@ fn node(dir: &TempDir) -> (Genesis, RunningNode) {
     (genesis, kanjo_node::start(config).expect("the node starts"))
 }
 
-fn on_ledger(banks: &Banks, name: &str) -> control::LedgerStatus {
+pub fn on_ledger(banks: &Banks, name: &str) -> control::LedgerStatus {
     match banks.request(name, &Request::Status) {
         Response::Status { ledger: Some(ledger), .. } => *ledger,
         other => panic!("{other:?}"),
     }
 }
 
-async fn until(what: &str, is: impl Fn() -> bool) {
+pub async fn until(what: &str, is: impl Fn() -> bool) {
     let start = Instant::now();
     while !is() {
         assert!(start.elapsed() < Duration::from_secs(120), "{what}");
@@ -90,7 +90,7 @@ async fn until(what: &str, is: impl Fn() -> bool) {
 }
 
 /// Waits until this bank reports that `round` ended with an outcome containing `how`.
-async fn ended(banks: &Banks, name: &str, round: u64, how: &str) {
+pub async fn ended(banks: &Banks, name: &str, round: u64, how: &str) {
     let is = || {
         let last = on_ledger(banks, name).last_round.unwrap_or_default();
         last.starts_with(&format!("round {round} ")) && last.contains(how)
@@ -102,35 +102,68 @@ async fn ended(banks: &Banks, name: &str, round: u64, how: &str) {
     }
 }
 
-fn done(banks: &Banks, name: &str, request: &Request) {
+pub fn done(banks: &Banks, name: &str, request: &Request) {
     assert_eq!(banks.request(name, request), Response::Done(1), "{name}: {request:?}");
 }
 
-fn balance(client: &Client, wallet: WalletId) -> u128 {
+pub fn balance(client: &Client, wallet: WalletId) -> u128 {
     let view = client.wallet(wallet).expect("a wallet");
     view.balances.iter().find(|held| held.token == EUR).map_or(0, |held| held.balance.0)
 }
 
-/// Creates the netting on the ledger and issues 1,000 to each bank.
-fn arrange(banks: &Banks, genesis: &Genesis, client: &Client) {
-    let author = genesis.user_id("bank").expect("the issuer");
-    let submit = |operation: Operation| {
-        let signed = TransactionBuilder::new(genesis.chain_id(), author)
+/// A ledger with a netting of three banks, whose terminals run and whose wallets hold 1,000 each.
+pub struct Network {
+    pub banks: Banks,
+    pub running: Vec<RunningTerminal>,
+    pub client: Client,
+    pub wallets: [WalletId; 3],
+    pub node: RunningNode,
+    pub genesis: Genesis,
+    pub dir: TempDir,
+}
+
+impl Network {
+    /// Starts a network in which no phase times out, so a round must not wait for anybody.
+    pub async fn start() -> Self {
+        Self::with(NettingTimeouts { gathering_ms: 600_000, proving_ms: 600_000, ..TIMES }).await
+    }
+
+    async fn with(timeouts: NettingTimeouts) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (genesis, node) = node(&dir);
+        let client = Client::new(&format!("http://{}", node.address())).expect("an address");
+        let mut banks = Banks::new();
+        banks.node = Some(client.clone());
+        banks.all.ledger = Some(LedgerConfig { chain: genesis.chain_id(), token: EUR, timeouts });
+        banks.arrange(&banks.all);
+        let mut running = Vec::new();
+        for name in NAMES {
+            running.push(banks.run(name).await);
+        }
+        let wallets = NAMES.map(|name| on_ledger(&banks, name).wallet);
+        until("all register", || wallets.iter().all(|wallet| client.wallet(*wallet).is_ok())).await;
+        let (context, members) = (banks.all.context(), banks.all.members());
+        let network = Self { banks, running, client, wallets, node, genesis, dir };
+        for to in wallets {
+            network.as_issuer(Operation::Issue { token: EUR, to, amount: Amount(1_000) });
+        }
+        network.as_issuer(Operation::CreateNetting { token: EUR, context, members, timeouts });
+        network
+    }
+
+    /// Submits an operation of the issuer, who is also the operator, and asserts that it succeeds.
+    pub fn as_issuer(&self, operation: Operation) {
+        let author = self.genesis.user_id("bank").expect("the issuer");
+        let signed = TransactionBuilder::new(self.genesis.chain_id(), author)
             .operation(operation)
             .valid_for(std::time::Duration::from_secs(60))
             .sign(&issuer());
-        let outcome = client.submit(&signed.expect("a transaction")).expect("taken");
+        let outcome = self.client.submit(&signed.expect("a transaction")).expect("taken");
         assert!(format!("{outcome:?}").contains("Ok"), "{outcome:?}");
-    };
-    for name in NAMES {
-        let to = on_ledger(banks, name).wallet;
-        submit(Operation::Issue { token: EUR, to, amount: Amount(1_000) });
     }
-    let (context, members) = (banks.all.context(), banks.all.members());
-    submit(Operation::CreateNetting { token: EUR, context, members, timeouts: TIMES });
 }
 
-async fn owe(banks: &Banks, owed: &[(&str, &str, u64)]) {
+pub async fn owe(banks: &Banks, owed: &[(&str, &str, u64)]) {
     for (from, to, amount) in owed {
         let reference = format!("{from} {to} {amount}");
         assert_eq!(banks.owe(from, to, *amount, &reference), Response::Done(1));
@@ -163,22 +196,7 @@ async fn a_short_bank_is_told_and_settles_at_once_after_paying_in(banks: &Banks)
 
 #[tokio::test(flavor = "multi_thread")]
 async fn banks_settle_on_the_ledger_even_if_one_is_offline() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (genesis, node) = node(&dir);
-    let client = Client::new(&format!("http://{}", node.address())).expect("an address");
-    let mut banks = Banks::new();
-    banks.node = Some(client.clone());
-    banks.all.ledger =
-        Some(LedgerConfig { chain: genesis.chain_id(), token: EUR, timeouts: TIMES });
-    banks.arrange(&banks.all);
-    let mut running: Vec<RunningTerminal> = Vec::new();
-    for name in NAMES {
-        running.push(banks.run(name).await);
-    }
-    let wallets = NAMES.map(|name| on_ledger(&banks, name).wallet);
-    until("all register", || wallets.iter().all(|wallet| client.wallet(*wallet).is_ok())).await;
-    arrange(&banks, &genesis, &client);
-
+    let Network { banks, mut running, client, wallets, node, dir, .. } = Network::with(TIMES).await;
     done(&banks, "Asa", &Request::PayIn(500, false));
     done(&banks, "Botan", &Request::PayIn(200, false));
     owe(&banks, &[("Asa", "Botan", 500), ("Botan", "Cha", 600), ("Cha", "Asa", 100)]).await;
