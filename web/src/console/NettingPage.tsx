@@ -1,9 +1,9 @@
 /** Confidential nettings and their rounds. The ledger knows who takes part, but not the amounts. */
 
-import { useStatus } from "@/app/connection";
+import { useKanjo, useStatus } from "@/app/connection";
 import { formatDuration, formatNumber, shorten } from "@/app/format";
 import { useLanguage } from "@/app/i18n";
-import { useLedger } from "@/app/queries";
+import { refresh, useLedger } from "@/app/queries";
 import {
   Account,
   Amount,
@@ -19,12 +19,16 @@ import {
   Time,
 } from "@/components";
 import { type Kanjo, ledger, locate } from "@kanjo/sdk";
-import { Badge } from "@mantine/core";
+import { Badge, Button, Checkbox, Stack } from "@mantine/core";
+import { useMutation } from "@tanstack/react-query";
 import { GitMerge } from "lucide-react";
+import { useState } from "react";
 import { useParams } from "react-router";
 import { ScopedPage } from "./access";
+import { type Officer, submitAs } from "./approvals/Officer";
+import { Signing } from "./approvals/status";
 import { useT } from "./messages";
-import { loadRecords, type Options, type Row, useTokenChoice } from "./shared";
+import { Failure, loadRecords, type Options, type Row, useTokenChoice } from "./shared";
 
 type Netting = Row<"netting">;
 /** A round's last version, with the number of settlements during it. */
@@ -35,8 +39,10 @@ const FINISHED = 200;
 const ROUNDS_PER_PAGE = 10;
 const REQUESTS_PER_PAGE_MAX = 20;
 
-function Phase({ netting: { round, opened_ms, timeouts, message_counts: counts } }: { netting: Netting }) {
+function Phase({ netting }: { netting: Netting }) {
+  const { round, opened_ms, timeouts, message_counts: counts } = netting;
   const [t, nowMs] = [useT(), useStatus()?.clock.time_ms ?? Date.now()];
+  if (netting.wound_down_ms !== null) return <Badge color="orange">{t("netting.woundDown")}</Badge>;
   const isGathering = nowMs < opened_ms + timeouts.gathering_ms;
   const isFinished =
     counts.includes(FINISHED) && counts.every((count) => count === FINISHED || (count === 0 && !isGathering));
@@ -115,6 +121,28 @@ function MemberName({ netting, number }: { netting: string; number: number }) {
   return data?.record.table === "netting_account" ? <Account id={data.record.member.user} /> : `#${number}`;
 }
 
+/** Signs the wind-down of the netting in the page's address, which no node can substitute. */
+function WindDown({ officer }: { officer: Officer }) {
+  const [t, kanjo, { id = "" }, [isChecked, setChecked]] = [useT(), useKanjo(), useParams(), useState(false)];
+  const windDown = useMutation({
+    mutationFn: () => submitAs(kanjo, officer, { type: "wind_down_netting", netting: ledger.NettingId.parse(id) }),
+    onSettled: refresh,
+  });
+  return (
+    <Stack gap="sm" align="flex-start">
+      <Checkbox
+        label={t("netting.windDownChecked")}
+        checked={isChecked}
+        onChange={(event) => setChecked(event.target.checked)}
+      />
+      <Failure error={windDown.error} />
+      <Button color="red" disabled={!isChecked} loading={windDown.isPending} onClick={() => windDown.mutate()}>
+        {t("netting.windDownSign")}
+      </Button>
+    </Stack>
+  );
+}
+
 function Details({ netting }: { netting: Netting }) {
   const [t, language, { id, token }] = [useT(), useLanguage(), netting];
   const progress = (count: number) =>
@@ -124,7 +152,8 @@ function Details({ netting }: { netting: Netting }) {
     {
       header: t("netting.latestRound"),
       align: "end",
-      cell: ([, count]) => <span className="nowrap">{progress(count)}</span>,
+      cell: ([number, count]) =>
+        netting.excluded.includes(number) ? t("netting.excluded") : <span className="nowrap">{progress(count)}</span>,
     },
   ];
   const rounds: Column<Round>[] = [
@@ -133,7 +162,7 @@ function Details({ netting }: { netting: Netting }) {
     {
       header: t("netting.participants"),
       align: "end",
-      cell: (it) => `${it.message_counts.filter(Boolean).length} / ${it.members}`,
+      cell: (it) => `${it.message_counts.filter(Boolean).length - it.excluded.length} / ${it.members}`,
     },
     {
       header: t("netting.result"),
@@ -178,6 +207,11 @@ function Details({ netting }: { netting: Netting }) {
           />
         </Panel>
       </div>
+      {netting.wound_down_ms === null && (
+        <Panel title={t("netting.windDown")} description={t("netting.windDownText")}>
+          <Signing>{(officer) => <WindDown officer={officer} />}</Signing>
+        </Panel>
+      )}
     </>
   );
 }

@@ -90,6 +90,17 @@ test.describe("with the sample", () => {
     await button(page, "署名して承認").click();
     await expect(page.getByRole("region", { name: "承認状況" }).getByRole("status")).toHaveText("実行済み");
   });
+
+  test("the issuer winds a netting down", async ({ page, node }) => {
+    await page.goto("/#/console/netting");
+    await page.getByRole("link", { name: /^kjn1/ }).click();
+    await button(page, "Unlock signing key").click();
+    await page.getByLabel("Key file").setInputFiles(join(node.data, "home/keys/operator.json"));
+    await button(page, "Use key file").click();
+    await page.getByLabel("I understand that this cannot be undone").check();
+    await button(page, "Sign and wind down").click();
+    await expect(page.getByText("Wound down", { exact: true })).toBeVisible();
+  });
 });
 
 test("the cluster's picture is marked as old while the node is away, and recovers", async ({ page, node }) => {
