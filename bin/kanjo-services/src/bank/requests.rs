@@ -44,6 +44,14 @@ pub struct WaitArg {
     wait: Duration,
 }
 
+/// The idempotency key of a request.
+#[derive(Debug, Args)]
+pub struct KeyArg {
+    /// A unique value that makes the command safe to repeat [default: a random one].
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: Option<String>,
+}
+
 /// Options of `kanjo bank issue` and `kanjo bank redeem`.
 #[derive(Debug, Args)]
 pub struct ConvertArgs {
@@ -54,9 +62,8 @@ pub struct ConvertArgs {
     account: Option<String>,
     #[command(flatten)]
     of: CompanyArg,
-    /// A unique value that makes the command safe to repeat [default: a random one].
-    #[arg(long, value_name = "KEY")]
-    idempotency_key: Option<String>,
+    #[command(flatten)]
+    key: KeyArg,
     #[command(flatten)]
     wait: WaitArg,
 }
@@ -65,16 +72,20 @@ pub struct ConvertArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo bank import transfers.txt --dry-run\n  \
     kanjo bank import pain.001.xml\n\n\
-    The transfers are paid in tokens on their execution dates. The same file is paid only once.")]
+    The transfers are paid in tokens on their execution dates. A file that repeats a transfer is\n\
+    reported as a duplicate, and nothing of it is paid.")]
 pub struct ImportArgs {
     /// The file.
     file: PathBuf,
     /// Only check the file, and show what would be paid.
     #[arg(long)]
     dry_run: bool,
-    /// Accept transfers that equal an earlier one, of this file or another.
+    /// Pay transfers that equal an earlier one of this file or another, even if all do. A pain.001
+    /// needs a new MsgId.
     #[arg(long)]
     allow_duplicates: bool,
+    #[command(flatten)]
+    key: KeyArg,
     #[command(flatten)]
     of: CompanyArg,
     #[command(flatten)]
@@ -177,6 +188,19 @@ fn only<'a>(names: impl Iterator<Item = &'a str>, option: &str) -> CliResult<Str
     }
 }
 
+impl KeyArg {
+    /// Returns the key, and the hint for a call whose outcome is unknown.
+    fn choose(&self) -> CliResult<(String, String)> {
+        let random = getrandom::u64().map_err(|error| CliError::new("no_randomness", error))?;
+        let key = self.idempotency_key.clone().unwrap_or_else(|| format!("cli-{random:016x}"));
+        if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(CliError::usage("--idempotency-key must be visible ASCII characters"));
+        }
+        let hint = format!("repeat it with --idempotency-key {key}");
+        Ok((key, hint))
+    }
+}
+
 impl LinkArg {
     fn client(&self, ctx: &Context) -> CliResult<BankClient> {
         let (url, auth) = LINK.locate(ctx, self.bank.as_deref())?;
@@ -216,14 +240,9 @@ pub(super) fn convert(ctx: &Context, args: &ConvertArgs, send: Convert) -> CliRe
     let (client, company) = args.of.open(ctx, args.account.as_deref())?;
     let what =
         Conversion { account: account_of(&company, args.account.as_ref())?, amount: args.amount };
-    let random = getrandom::u64().map_err(|error| CliError::new("no_randomness", error))?;
-    let key = args.idempotency_key.clone().unwrap_or_else(|| format!("cli-{random:016x}"));
-    if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(CliError::usage("--idempotency-key must be visible ASCII characters"));
-    }
+    let (key, hint) = args.key.choose()?;
     let sent = send(&client, &company.name, &key, &what);
-    let request = sent
-        .map_err(|it| failed_or_unknown(it, &format!("repeat it with --idempotency-key {key}")))?;
+    let request = sent.map_err(|it| failed_or_unknown(it, &hint))?;
     follow(ctx, &client, request, &args.wait)
 }
 
@@ -237,10 +256,11 @@ pub(super) fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
             format!("it has more than {} MiB: split it", FILE_BYTES_MAX >> 20),
         ));
     }
-    let (client, company) = args.of.open(ctx, None)?;
+    let ((client, company), (key, hint)) = (args.of.open(ctx, None)?, args.key.choose()?);
     let send = |dry_run| {
         client.import(
             &company.name,
+            &key,
             &bytes,
             ImportOptions { dry_run, allow_duplicates: *allow_duplicates },
         )
@@ -252,9 +272,7 @@ pub(super) fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
             .filter(|report| report.request.is_none())
             .ok_or_else(|| failed(error))?,
         sent if *dry_run => sent.map_err(failed)?,
-        sent => sent.map_err(|it| {
-            failed_or_unknown(it, "import the file again, which pays it only once")
-        })?,
+        sent => sent.map_err(|it| failed_or_unknown(it, &hint))?,
     };
     match &report.request {
         Some(request) if *dry_run => ctx.output(request, || print_request(request)),
@@ -315,7 +333,8 @@ fn follow(ctx: &Context, client: &BankClient, sent: RequestView, wait: &WaitArg)
 fn item_state(item: &ItemView) -> String {
     let details: Vec<&str> =
         [&item.step, &item.reason, &item.delay].into_iter().flatten().map(|it| &**it).collect();
-    let state = item.state.name().replace('_', " ");
+    let mut state = item.state.name().replace('_', " ");
+    state.extend(item.duplicate_of.as_ref().map(|original| format!(" of {original}")));
     if details.is_empty() { state } else { format!("{state} ({})", details.join("; ")) }
 }
 
@@ -356,6 +375,10 @@ fn print_request(request: &RequestView) {
     }
     if account.is_none() {
         print_transfers(&request.items, id.is_empty());
+    }
+    if request.state == State::Duplicate {
+        say!("Nothing of this file was paid. Remove the duplicates, or pay them again with");
+        say!("--allow-duplicates; a pain.001 then needs a MsgId that has not been paid.");
     }
 }
 

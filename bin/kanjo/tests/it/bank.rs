@@ -94,7 +94,7 @@ fn assert_hidden_from_other_companies(rig: &Rig, file: &str) {
             vec![
                 dan.issue("asa", "k", &yen(1)).err(),
                 dan.redeem("asa", "k", &yen(1)).err(),
-                dan.import("asa", payments.as_bytes(), Default::default()).err(),
+                dan.import("asa", "k", payments.as_bytes(), Default::default()).err(),
                 dan.requests("asa", false, None).err(),
                 dan.statement("asa", ACCOUNT, &period).err(),
             ],
@@ -177,9 +177,6 @@ fn a_file_is_taken_whole_paid_once_and_reported_in_valid_messages() {
     let file = pain_001(0);
     assert_ends(import(file.as_bytes(), ""), "failed", Some("insufficient_funds"));
     rig.bank("aiko", "issue 2000");
-    let lines: Vec<&str> = file.lines().collect();
-    let repeated = [&lines[..23], &lines[12..23], &lines[28..]].concat().join("\n");
-    let repeated = repeated.replace(">2400<", ">3000<");
     for (faulty, lines) in [
         (file.replace("\"JPY\"", "\"EUR\""), json!([13, 24])),
         (file.replace("0076543", "0076544"), json!([13])),
@@ -187,7 +184,7 @@ fn a_file_is_taken_whole_paid_once_and_reported_in_valid_messages() {
         (file.replace("ASAAJPJT", "BOTNJPJT"), json!([8])),
         (file.replace(">900<", ">901<"), json!([6])),
         (file.replace("\"JPY\">", "\"JPY\">-"), json!([15, 26])),
-        (repeated, json!([24])),
+        (file.replace("Invoice", &"x".repeat(4_096)), json!([13])),
         (pain_001(-1), json!([8])),
         ("hello".to_owned(), json!([1])),
     ] {
@@ -201,13 +198,13 @@ fn a_file_is_taken_whole_paid_once_and_reported_in_valid_messages() {
     let (_, paid) = import(file.as_bytes(), "");
     assert_eq!(paid["state"], "partly_completed");
     rig.bank("aiko", "issue 8000");
-    assert_eq!(
-        id(&import(file.replace("M-7", "M-8").replace('\n', "\r\n").as_bytes(), "").1),
-        id(&paid)
-    );
+    let (exit, copy) = import(file.replace("M-7", "M-8").replace('\n', "\r\n").as_bytes(), "");
+    assert_eq!((exit, &copy["state"]), (1, &json!("duplicate")));
+    assert_eq!(copy["items"][0]["duplicate_of"], json!({ "request": id(&paid), "line": 13 }));
+    assert_eq!(copy["items"][1]["reason"], "file_has_duplicates");
     assert_refused(import(file.replace("E-2", "E-3").as_bytes(), ""), "idempotency_conflict");
     let overlapping = file.replace("M-7", "M-9").replace("E-2", "E-3");
-    assert_eq!(import(overlapping.as_bytes(), "").1["problems"][0]["line"], 13);
+    assert_eq!(import(overlapping.as_bytes(), "--dry-run").1["problems"][0]["line"], 13);
     let (_, later) = import(pain_001(2).replace("M-7", "M-10").as_bytes(), "");
     assert_eq!((later["state"].as_str(), rig.balances()[3]), (Some("scheduled"), 8_500));
 
@@ -216,15 +213,19 @@ fn a_file_is_taken_whole_paid_once_and_reported_in_valid_messages() {
             .to_vec();
     let today = rig.client("aiko").status().unwrap().today;
     zengin[54..58].copy_from_slice(today[5..].replace('-', "").as_bytes());
-    assert_ends(import(&zengin, ""), "completed", None);
+    let (_, bulk) = import(&zengin, "");
     let unbroken: Vec<u8> = zengin.iter().copied().filter(|byte| !b"\r\n".contains(byte)).collect();
     let (_, again) = import(&unbroken, "");
-    assert_eq!((&again["replayed"], rig.balances()[3]), (&json!(true), 6_100));
+    assert_eq!((&again["state"], rig.balances()[3]), (&json!("duplicate"), 6_100));
 
     let pain_002 = "pain001/pain002/schemas/pain.002.001.03";
-    for (request, part) in
-        [(&paid, "<Cd>AM04<"), (&later, "<GrpSts>PDNG<"), (&again, "<GrpSts>ACSC<")]
-    {
+    for (request, part) in [
+        (&paid, "<Cd>AM04<"),
+        (&later, "<GrpSts>PDNG<"),
+        (&bulk, "<GrpSts>ACSC<"),
+        (&again, "<GrpSts>RJCT<"),
+        (&copy, "<Cd>AM05<"),
+    ] {
         let report = valid_xml(&rig, &format!("show {} --format pain.002", id(request)), pain_002);
         assert!(report.contains(part), "{report}");
     }
@@ -234,13 +235,70 @@ fn a_file_is_taken_whole_paid_once_and_reported_in_valid_messages() {
             &format!("statement --format {format}"),
             &format!("camt053/xsd/{format}.001.08"),
         );
-        assert!(statement.contains(ACCOUNT) && statement.contains("E-1 Invoice 7"), "{statement}");
+        assert!(
+            statement.contains(ACCOUNT) && statement.contains("<EndToEndId>E-1<"),
+            "{statement}"
+        );
     }
     let zengin =
         rig.command("bank statement --format zengin --api-key-file aiko.key").output().unwrap();
     assert_eq!(zengin.stdout.len(), (5 + 3) * 202, "five entries");
     let own = rig.command("statement asa --token DJPY --format camt.053 --currency JPY").output();
     assert!(String::from_utf8(own.unwrap().stdout).unwrap().contains("<Ccy>JPY</Ccy>"));
+}
+
+#[test]
+fn transfers_that_differ_anywhere_are_all_paid_and_a_duplicate_only_on_request() {
+    let rig = Rig::start("");
+    rig.bank("aiko", "issue 30000");
+    // The sample's first transfer of 1,500 yen, once for each remittance.
+    let import = |message: &str, remittances: &[&str], options: &str| {
+        let sample = pain_001(0).replace("M-7", message).replace("E-1", "NOTPROVIDED");
+        let count = format!("<NbOfTxs>{}</NbOfTxs>", remittances.len());
+        let sample = sample.replace("<NbOfTxs>2</NbOfTxs><CtrlSum>2400</CtrlSum>", &count);
+        let lines: Vec<&str> = sample.split_inclusive('\n').collect();
+        let text = "<Ustrd>Invoice</Ustrd><Ustrd>7</Ustrd>";
+        let transfers = remittances.iter().map(|it| lines[12..23].concat().replace(text, it));
+        let file = [lines[..12].concat(), transfers.collect(), lines[28..].concat()].concat();
+        std::fs::write(rig.path("in"), file).unwrap();
+        let before = rig.balances()[3];
+        let (_, request) = rig.bank("aiko", &format!("import in {options}"));
+        (request, before - rig.balances()[3])
+    };
+    let [first, second] = ["RF18539007547034", "RF712348231"].map(|reference| {
+        let document = "<RfrdDocInf><Nb>2027/14</Nb></RfrdDocInf>";
+        format!("<Strd>{document}<CdtrRefInf><Ref>{reference}</Ref></CdtrRefInf></Strd>")
+    });
+    let [third, fourth] = [3, 4].map(|it| format!("<Ustrd>{} {it}</Ustrd>", "x".repeat(64)));
+    let (first, second, third, fourth) = (&*first, &*second, &*third, &*fourth);
+    let (allow, once) = ("--allow-duplicates", "--allow-duplicates --idempotency-key k");
+    for (message, remittances, options, state, paid) in [
+        ("M-1", &[first][..], "", "completed", 1_500),
+        ("M-2", &[second], "", "completed", 1_500),
+        ("M-3", &[third, third], "", "duplicate", 0),
+        ("M-3", &[third, fourth], "", "completed", 3_000),
+        ("M-1", &[first], "", "duplicate", 0),
+        ("M-1", &[first], allow, "duplicate", 0),
+        ("M-4", &[first], "", "duplicate", 0),
+        ("M-4", &[first], allow, "completed", 1_500),
+        ("M-5", &[first, first], once, "completed", 3_000),
+        ("M-5", &[first, first], once, "completed", 0),
+    ] {
+        let (request, found) = import(message, remittances, options);
+        let is_replayed = state == "completed" && paid == 0;
+        assert_eq!(
+            (&request["state"], &request["replayed"], found),
+            (&json!(state), &json!(is_replayed), paid),
+            "{message} {options}: {request}"
+        );
+    }
+    assert_eq!(import("M-6", &[first], once).0["error"]["code"], "idempotency_conflict");
+    let (checked, _) = import("M-6", &[second], "--allow-duplicates --dry-run");
+    assert_eq!(checked["items"][0]["reference"], "RF712348231 2027/14");
+    let statement = valid_xml(&rig, "statement --format camt.053", "camt053/xsd/camt.053.001.08");
+    for part in ["<CdtrRefInf><Ref>RF712348231<", "<Nb>2027/14<", fourth, "0076543</Id>"] {
+        assert!(statement.contains(part), "{part}: {statement}");
+    }
 }
 
 #[test]

@@ -39,7 +39,7 @@ impl Story {
             Self::File => {
                 let file = pain_001(0).replace("M-7", key).replace(">E-", &format!(">{key}-"));
                 client
-                    .import("asa", file.as_bytes(), Default::default())
+                    .import("asa", key, file.as_bytes(), Default::default())
                     .map(|it| it.request.unwrap())
             }
         };

@@ -2,7 +2,27 @@
 
 use crate::Decimal;
 use crate::iso20022::Agent;
+use borsh::{BorshDeserialize, BorshSerialize};
 use jiff::civil::Date;
+use kanjo_types::Hash;
+use kanjo_types::hash::Tag;
+
+pub(crate) const TAG_DETAILS: Tag = Tag(b"kanjo/bank-dt/1\0");
+
+/// The references by which the payer and the payee match a transfer. None is empty or shortened.
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct References {
+    /// `InstrId`: the id between the debtor and its bank.
+    pub instruction_id: Option<String>,
+    /// `EndToEndId`: the debtor's id of the transfer, which the payee sees too.
+    pub end_to_end_id: Option<String>,
+    /// The structured references that the payee has assigned, such as `RF18539007547034`.
+    pub creditor_references: Vec<String>,
+    /// The numbers of the invoices and other documents that it pays.
+    pub documents: Vec<String>,
+    /// The lines of text for the payee: remittance or EDI information, or customer codes.
+    pub text: Vec<String>,
+}
 
 /// A debtor or creditor, with its account.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,10 +50,11 @@ pub struct Transfer {
     pub amount: Decimal,
     /// The ISO 4217 code.
     pub currency: String,
-    /// The debtor's id of the transfer. Zengin has none.
-    pub end_to_end_id: Option<String>,
-    /// The text for the payee, or empty: remittance or EDI information, or customer codes.
-    pub remittance: String,
+    /// The references. A Zengin transfer has only text.
+    pub references: References,
+    /// A digest of all that the file states about the transfer besides its amount and the payee's
+    /// account, including the fields that are not read.
+    pub details: Hash,
 }
 
 /// The transfers from one account on one date.
@@ -47,6 +68,9 @@ pub struct Batch {
     pub debtor: Party,
     /// The requested execution date.
     pub date: Date,
+    /// A digest of all that the batch states about its transfers besides the date and the payer's
+    /// account. It leaves out `PmtInfId` and the totals, which only describe the file.
+    pub details: Hash,
     /// The transfers; at least one.
     pub transfers: Vec<Transfer>,
 }

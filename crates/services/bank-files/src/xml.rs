@@ -1,7 +1,10 @@
 //! XML element trees: a bounded parser that keeps line numbers, and a builder for output.
 
+use crate::order::TAG_DETAILS;
 use crate::text::LineCounter;
 use crate::{Fault, Problem, excerpt};
+use kanjo_types::Hash;
+use kanjo_types::hash::digest_of;
 use quick_xml::NsReader;
 use quick_xml::escape::{escape, resolve_xml_entity};
 use quick_xml::events::{BytesRef, BytesStart, Event};
@@ -126,6 +129,15 @@ impl Element {
             None => Ok(self.text.trim_end()),
             Some(child) => Err(Fault::value(&self.name, &child.name, "text").at(child.line)),
         }
+    }
+
+    /// Returns a digest of the content, without the children that are named in `except`. It does
+    /// not depend on the encoding, the indentation or the namespaces.
+    pub(crate) fn digest(&self, except: &[&str]) -> Hash {
+        let children = self.children.iter().filter(|child| !except.contains(&&*child.name));
+        let children: Vec<Hash> = children.map(|child| child.digest(&[])).collect();
+        let own = (&*self.name, self.currency.as_deref(), self.text.trim_end());
+        digest_of(TAG_DETAILS, &(own, children))
     }
 
     /// Parses the text. `expected` describes its form.

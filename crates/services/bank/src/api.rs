@@ -63,6 +63,8 @@ named! {
         /// Neither the deposit account nor the wallet took the money. It is in the bank's suspense
         /// account.
         InSuspense = "in_suspense",
+        /// The transfer repeats an earlier one, or the file has such a transfer. Nothing was paid.
+        Duplicate = "duplicate",
     }
 }
 
@@ -124,7 +126,7 @@ pub struct RequestView {
     pub cancelled_by: Option<String>,
     /// When it was made, in milliseconds since 1970-01-01 UTC.
     pub created_ms: u64,
-    /// Whether this response is about an earlier request with the same key or file.
+    /// Whether this response is about an earlier request with the same `Idempotency-Key`.
     pub replayed: bool,
     /// The number of items.
     pub item_count: usize,
@@ -148,8 +150,10 @@ pub struct ItemView {
     pub amount: String,
     /// The execution date.
     pub date: Option<String>,
-    /// The reference, which is public on the ledger.
+    /// The reference that is public on the ledger. It is shortened to 64 bytes.
     pub reference: Option<String>,
+    /// The transfer that a `duplicate` repeats.
+    pub duplicate_of: Option<Original>,
     /// The state.
     pub state: State,
     /// The step at which it is while it is `processing`, such as `debit`.
@@ -161,6 +165,24 @@ pub struct ItemView {
     /// The transaction that issued, redeemed or paid, or failed to.
     #[schema(value_type = Option<schema::TransactionId>)]
     pub transaction_id: Option<TransactionId>,
+}
+
+/// The place of an earlier transfer.
+#[derive(
+    Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, BorshSerialize, BorshDeserialize,
+)]
+pub struct Original {
+    /// The id of its request; null if it is in the same file.
+    pub request: Option<String>,
+    /// Its line, or its record in a Zengin file.
+    pub line: u32,
+}
+
+impl std::fmt::Display for Original {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "line {}", self.line)?;
+        self.request.as_ref().map_or(Ok(()), |id| write!(f, " of request {id}"))
+    }
 }
 
 /// A page of requests, newest first.
@@ -179,7 +201,7 @@ pub struct ImportOptions {
     /// Only check the file, and report what would be paid.
     #[serde(default)]
     pub dry_run: bool,
-    /// Accept transfers that equal an earlier one. The same file is still paid only once.
+    /// Pay transfers that equal an earlier one, even if all do. A `pain.001` needs a new `MsgId`.
     #[serde(default)]
     pub allow_duplicates: bool,
 }

@@ -175,7 +175,7 @@ impl Bank {
             kind,
             maker: None,
             key: None,
-            definition: None,
+            message: None,
             fingerprint: Hash::ZERO,
             created_ms: now_ms(),
             approvals_required: 0,
@@ -185,14 +185,13 @@ impl Bank {
 
     /// Returns the earlier request of which this one is a repeat, if there is one.
     pub(crate) fn replay(&self, shared: &Shared, request: &Request) -> Result<Option<RequestView>> {
-        let Some((position, case)) = shared.journal.state()?.earlier(request) else {
+        let Some((position, case)) = shared.journal.state()?.with_key_of(request) else {
             return Ok(None);
         };
         if case.request.fingerprint != request.fingerprint {
             let (key, id) = (excerpt(request.key.as_deref().unwrap_or_default()), &case.request.id);
             let detail = format!("'{key}' identifies request {id}, which differs; use a new one.");
-            let field = if request.kind == RequestKind::File { "body" } else { KEY_HEADER };
-            return Err(problem(problem::CONFLICT, detail).field(field));
+            return Err(problem(problem::CONFLICT, detail).field(KEY_HEADER));
         }
         Ok(Some(RequestView { replayed: true, ..self.view(shared, position)? }))
     }
@@ -208,6 +207,9 @@ impl Bank {
         let made = recent.filter(|case| case.request.maker.is_some()).map(|case| case.sagas.len());
         if made.sum::<usize>() + request.items.len() > RECENT_ITEMS_MAX {
             return Err(plain(problem::REQUEST_LIMIT).retry_after(3_600));
+        }
+        if request.has_duplicates() {
+            return Ok(());
         }
         let thresholds = company.thresholds.iter().map(|it| (self.units(it.above), it.approvals));
         request.approvals_required = book.approvals_for(request, &thresholds.collect::<Vec<_>>());

@@ -6,12 +6,12 @@
 //! - In any 24 hours, the requests with fewer approvals than a threshold demands move at most its
 //!   amount, however they are split or dated.
 
-use crate::api::RequestKind;
+use crate::api::{RequestKind, State};
 use crate::journal::StateMachine;
-use crate::request::{Case, Request, total};
+use crate::request::{Case, Item, Request, total};
 use crate::saga::{Input, Step};
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_types::{Amount, Hash, TokenId};
+use kanjo_types::{Amount, TokenId, TransactionId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The token, as it was proven when the journal was created.
@@ -45,10 +45,10 @@ pub(crate) struct Folder {
     pub open: BTreeSet<(bool, usize)>,
     /// Number of its transactions whose outcome is not known.
     pub in_doubt: usize,
-    /// The latest by whether it is a file, and by its key.
-    keys: HashMap<(bool, String), usize>,
-    /// The latest file by its fingerprint.
-    files: HashMap<Hash, usize>,
+    /// By idempotency key.
+    keys: HashMap<String, usize>,
+    /// The latest file without duplicates, by the id of its message.
+    messages: HashMap<String, usize>,
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +57,8 @@ pub(crate) struct Book {
     pub cases: Vec<Case>,
     pub folders: BTreeMap<String, Folder>,
     ids: HashMap<String, usize>,
+    /// The transfers that were paid, by their transactions.
+    paid: HashMap<TransactionId, ItemId>,
     /// What all sagas are known to have added to the control account, and to the supply.
     pub booked: i128,
     pub issued: i128,
@@ -95,15 +97,23 @@ impl Book {
         self.of(company).map(|(_, case)| case).filter(move |case| case.is_recent(now_ms))
     }
 
-    /// Returns the earlier request with the same key, or file with the same transfers. A file that
-    /// has paid nothing, and never will, does not count.
-    pub(crate) fn earlier(&self, request: &Request) -> Option<(usize, &Case)> {
-        let (folder, is_file) =
-            (self.folders.get(&request.company)?, request.kind == RequestKind::File);
-        let by_key = request.key.clone().and_then(|key| folder.keys.get(&(is_file, key)));
-        let found = [folder.files.get(&request.fingerprint).filter(|_| is_file), by_key];
-        let mut found = found.into_iter().filter_map(|position| self.at(*position?));
-        found.find(|(_, case)| !is_file || case.live_items().next().is_some())
+    /// Returns the earlier request with the same idempotency key.
+    pub(crate) fn with_key_of(&self, request: &Request) -> Option<(usize, &Case)> {
+        self.at(*self.folders.get(&request.company)?.keys.get(request.key.as_ref()?)?)
+    }
+
+    /// Returns the earlier file with the same message id. A file that has paid nothing, and never
+    /// will, does not count.
+    pub(crate) fn with_message_of(&self, request: &Request) -> Option<&Case> {
+        let (id, _) = request.message.as_ref()?;
+        let case = self.cases.get(*self.folders.get(&request.company)?.messages.get(id)?)?;
+        case.live_items().next().map(|_| case)
+    }
+
+    /// Returns the transfer that a transaction has paid.
+    pub(crate) fn paid_by(&self, transaction: TransactionId) -> Option<&Item> {
+        let (request, position) = *self.paid.get(&transaction)?;
+        self.cases.get(request)?.request.items.get(position)
     }
 
     /// Returns the number of approvals that a new request needs under `thresholds`, which are pairs
@@ -127,9 +137,11 @@ impl Book {
         let (position, is_file) = (self.cases.len(), request.kind == RequestKind::File);
         let folder = self.folders.entry(request.company.clone()).or_default();
         folder.all.push(position);
-        folder.open.insert((is_file, position));
-        folder.keys.extend(request.key.clone().map(|key| ((is_file, key), position)));
-        folder.files.extend(is_file.then_some((request.fingerprint, position)));
+        folder.keys.extend(request.key.clone().map(|key| (key, position)));
+        if !request.has_duplicates() {
+            folder.open.insert((is_file, position));
+            folder.messages.extend(request.message.clone().map(|(id, _)| (id, position)));
+        }
         self.ids.insert(request.id.clone(), position);
         self.cases.push(Case::new(request));
         Some(())
@@ -167,6 +179,9 @@ impl Book {
         folder.in_doubt += usize::from(matches!(saga.step, Step::Submit(_)));
         folder.in_doubt -= usize::from(matches!(before.step, Step::Submit(_)));
         case.updated_ms = case.updated_ms.max(time_ms);
+        if saga.step == Step::Done(State::Completed) && item.transfer().is_some() {
+            self.paid.extend(saga.transaction.map(|id| (id, (request, position))));
+        }
         if matches!(saga.step, Step::Done(_)) {
             case.open.remove(&(item.date().to_owned(), position));
         }
@@ -196,9 +211,9 @@ impl StateMachine for Book {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::{Item, Movement, WINDOW_MS};
+    use crate::request::{Movement, WINDOW_MS};
     use kanjo_client::TransactionBuilder;
-    use kanjo_types::{ClientId, SignedTransaction};
+    use kanjo_types::{ClientId, Hash, SignedTransaction};
     use proptest::prelude::*;
 
     const THRESHOLDS: [(u128, u8); 2] = [(100, 1), (250, 2)];
@@ -217,7 +232,7 @@ mod tests {
             kind: RequestKind::Issue,
             maker: Some("aiko".to_owned()),
             key: None,
-            definition: None,
+            message: None,
             fingerprint: Hash::ZERO,
             created_ms,
             approvals_required: 0,

@@ -57,12 +57,19 @@ impl BankClient {
         post_json(&self.0, &path, Some(key), what)
     }
 
-    /// Imports a Zengin bulk transfer file or a `pain.001` message.
-    pub fn import(&self, company: &str, file: &[u8], how: ImportOptions) -> Result<ImportReport> {
+    /// Imports a Zengin bulk transfer file or a `pain.001` message, at most once per idempotency
+    /// `key`.
+    pub fn import(
+        &self,
+        company: &str,
+        key: &str,
+        file: &[u8],
+        how: ImportOptions,
+    ) -> Result<ImportReport> {
         let ImportOptions { dry_run, allow_duplicates } = how;
         let query = format!("dry_run={dry_run}&allow_duplicates={allow_duplicates}");
         let path = format!("/v1/companies/{}/files?{query}", escape(company));
-        self.0.post(&path, None, ("application/octet-stream", file))
+        self.0.post(&path, Some(key), ("application/octet-stream", file))
     }
 
     /// Fetches a page of a company's requests, or of its open ones.

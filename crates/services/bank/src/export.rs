@@ -40,7 +40,11 @@ fn iso_reason(code: &str) -> &'static str {
 }
 
 fn status_of<'a>((item, saga): (&'a Item, &Saga)) -> Option<TransferStatus<'a>> {
+    let transfer = item.transfer()?;
     let status = match (&saga.step, &saga.reason) {
+        _ if let Some(original) = &transfer.duplicate_of => {
+            Status::Rejected { code: "AM05", detail: format!("duplicate of {original}") }
+        }
         (Step::Done(State::Completed), _) => Status::Settled,
         (Step::Done(_), Some(code)) => {
             Status::Rejected { code: iso_reason(code), detail: code.clone() }
@@ -48,11 +52,14 @@ fn status_of<'a>((item, saga): (&'a Item, &Saga)) -> Option<TransferStatus<'a>> 
         (Step::Done(_), None) => Status::Rejected { code: "DS02", detail: "cancelled".to_owned() },
         _ => Status::Pending,
     };
-    let transfer = item.transfer()?;
-    Some(TransferStatus {
-        batch: &transfer.batch,
-        end_to_end_id: transfer.end_to_end_id.as_deref(),
-        status,
+    Some(TransferStatus { batch: &transfer.batch, references: &transfer.references, status })
+}
+
+fn paid_transfer(item: &Item) -> Option<camt::PaidTransfer> {
+    item.transfer().map(|transfer| camt::PaidTransfer {
+        debtor_account: item.account.clone(),
+        creditor_account: transfer.payee.clone(),
+        references: transfer.references.clone(),
     })
 }
 
@@ -64,8 +71,10 @@ impl Bank {
         if transfers.is_empty() {
             return Err(problem(problem::UNKNOWN_REPORT, "Only a file has a status report."));
         }
-        let (id, definition) = (case.request.key.as_deref(), case.request.definition.as_deref());
-        let original = (id.unwrap_or(&case.request.id), definition.unwrap_or(ZENGIN_DEFINITION));
+        let original = match &case.request.message {
+            Some((id, definition)) => (id.as_str(), definition.as_str()),
+            None => (case.request.id.as_str(), ZENGIN_DEFINITION),
+        };
         with_header(|header| pain::write_status(header, original, &transfers)).map_err(unwritable)
     }
 
@@ -98,8 +107,15 @@ impl Bank {
         for line in proven.lines {
             statement.push(JournalEntry::new(line, &unit, &period.zone)).map_err(unwritable)?;
         }
+        let transfers = {
+            let shared = self.shared.lock();
+            let book = shared.journal.state()?;
+            let ids = statement.entries.iter().map(|entry| entry.transaction_id);
+            ids.filter_map(|id| Some((id, paid_transfer(book.paid_by(id)?)?))).collect()
+        };
+        let known = camt::Account { number: account, transfers };
         let camt = |report| {
-            with_header(|header| camt::write(report, header, &statement, Some(account), at.time_ms))
+            with_header(|header| camt::write(report, header, &statement, Some(&known), at.time_ms))
         };
         let file = match options.format {
             StatementFormat::Camt053 => camt(camt::Report::Statement).map(String::into_bytes),

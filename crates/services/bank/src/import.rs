@@ -2,9 +2,11 @@
 //!
 //! # Invariants
 //! - A file becomes one request, or nothing. Every account in it matches exactly one mapping.
-//! - A file is identified by its transfers, not by its bytes, name or order of lines.
+//! - A transfer is identified by its whole instruction, not by its file or its place in it.
+//! - A file with a duplicate pays nothing, and its request says so. Only an idempotency key leads
+//!   to an earlier request.
 
-use crate::api::{ImportOptions, ImportReport, LineProblem, RequestKind};
+use crate::api::{ImportOptions, ImportReport, LineProblem, Original, RequestKind};
 use crate::bank::{Bank, TAG_REQUEST};
 use crate::book::Book;
 use crate::config::{Company, Mapping};
@@ -14,15 +16,16 @@ use jiff::civil::Date;
 use kanjo_bank_files::iso20022::pain;
 use kanjo_bank_files::order::{self, Batch, Party};
 use kanjo_bank_files::{Fault, Problem, excerpt, zengin};
-use kanjo_types::Hash;
-use kanjo_types::hash::digest_of;
-use kanjo_types::transaction::REFERENCE_BYTES_MAX;
-use std::collections::hash_map::{Entry, HashMap};
+use kanjo_types::hash::{digest, digest_of};
+use kanjo_types::{Hash, codec};
+use std::collections::{HashMap, HashSet};
 
 /// Maximum size of a payment file, in bytes.
 pub const FILE_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of transfers in a file.
 const TRANSFERS_MAX: usize = 10_000;
+/// Maximum encoded size of a transfer's references, which the book keeps, in bytes.
+const REFERENCES_BYTES_MAX: usize = 4_096;
 /// How far ahead an execution date may be, in days.
 const DAYS_AHEAD_MAX: i64 = 366;
 /// Number of faults that the detail of a refusal lists.
@@ -47,8 +50,10 @@ enum LineError {
     Amount(kanjo_bank_files::Decimal, u8),
     #[error("the execution date {0} must be from today, {1}, to {DAYS_AHEAD_MAX} days ahead")]
     Date(Date, Date),
-    #[error("{0} has the same transfer: remove it here, or allow duplicates")]
-    Duplicate(String),
+    #[error("the references and remittance information exceed {REFERENCES_BYTES_MAX} bytes")]
+    References,
+    #[error("it is a duplicate of {0}")]
+    Duplicate(Original),
 }
 
 impl LineError {
@@ -58,7 +63,7 @@ impl LineError {
 }
 
 /// The batches of a file, with the id and definition of its message. A Zengin file has neither.
-type Contents = (Vec<Batch>, Option<[String; 2]>);
+type Contents = (Vec<Batch>, Option<(String, String)>);
 
 /// Reads a file of either format.
 fn parse(bytes: &[u8], today: Date) -> std::result::Result<Contents, Vec<Problem>> {
@@ -69,7 +74,7 @@ fn parse(bytes: &[u8], today: Date) -> std::result::Result<Contents, Vec<Problem
             let fault = Fault::MessageType { expected, found: "neither".into() };
             return Err(vec![Problem { line: 1, fault }]);
         }
-        _ => pain::read(bytes).map(|it| (it.batches, Some([it.id, it.definition])))?,
+        _ => pain::read(bytes).map(|it| (it.batches, Some((it.id, it.definition))))?,
     };
     if let Some(excess) = batches.iter().flat_map(|batch| &batch.transfers).nth(TRANSFERS_MAX) {
         let fault = Fault::Limit(TRANSFERS_MAX, "payments");
@@ -118,40 +123,46 @@ fn describe(party: &Party) -> String {
     format!("{}{}", excerpt(&account_of(party)), kind.unwrap_or_default())
 }
 
-/// Joins the ids of a transfer, as far as the ledger can hold them.
-fn reference_of(transfer: &order::Transfer) -> String {
-    let words = transfer.end_to_end_id.iter().chain([&transfer.remittance]);
-    let words = words.flat_map(|text| text.split(|it: char| it.is_whitespace() || it.is_control()));
-    let words: Vec<_> = words.filter(|word| !word.is_empty()).take(REFERENCE_BYTES_MAX).collect();
-    let text = words.join(" ");
-    text.split_at(text.floor_char_boundary(REFERENCE_BYTES_MAX)).0.to_owned()
-}
-
-/// Identifies what a transfer pays.
-fn identity(item: &Item) -> Hash {
-    let transfer = item.transfer().map(|it| (&it.date, &it.payee, &it.reference));
-    digest_of(TAG_REQUEST, &(&item.account, item.amount, transfer))
-}
-
-/// Returns the transfers that repeat an earlier line, or one that an earlier file of the company
-/// has paid or still can.
-fn duplicates(book: &Book, request: &Request, today: &str) -> Vec<LineProblem> {
-    let live = book.of(&request.company).flat_map(|(_, case)| {
-        let current = case.live_items().filter(|item| item.date() >= today);
-        current.map(|item| (identity(item), format!("request {}", case.request.id)))
-    });
-    let mut first: HashMap<_, _> = live.collect();
-    let duplicate = |item: &Item| {
-        let line = usize::try_from(item.transfer()?.line).ok()?;
-        match first.entry(identity(item)) {
-            Entry::Occupied(first) => Some(LineError::Duplicate(first.get().clone()).at(line)),
-            Entry::Vacant(entry) => {
-                entry.insert(format!("line {line}"));
-                None
-            }
-        }
+/// Returns whether an earlier file has the same message id, and refuses one with other transfers.
+fn is_resent(book: &Book, request: &Request) -> Result<bool> {
+    let Some((case, (id, _))) = book.with_message_of(request).zip(request.message.as_ref()) else {
+        return Ok(false);
     };
-    request.items.iter().filter_map(duplicate).collect()
+    let identities = |request: &Request| {
+        let mut all: Vec<Hash> = request.transfers().map(|it| it.identity).collect();
+        all.sort_unstable();
+        all
+    };
+    if identities(&case.request) == identities(request) {
+        return Ok(true);
+    }
+    let (id, earlier) = (excerpt(id), &case.request.id);
+    let detail = format!("'{id}' identifies request {earlier}, which differs; use a new one.");
+    Err(problem(problem::CONFLICT, detail).field("body"))
+}
+
+/// Marks the transfers that repeat an earlier line, or one that an earlier file of the company has
+/// paid or still can.
+fn mark_duplicates(book: &Book, request: &mut Request) {
+    let wanted: HashSet<Hash> = request.transfers().map(|it| it.identity).collect();
+    let mut originals = HashMap::new();
+    for (_, case) in book.of(&request.company) {
+        let live = case.live_items().filter_map(Item::transfer);
+        for Transfer { identity, line, .. } in live.filter(|it| wanted.contains(&it.identity)) {
+            let original = || Original { request: Some(case.request.id.clone()), line: *line };
+            originals.entry(*identity).or_insert_with(original);
+        }
+    }
+    for item in &mut request.items {
+        if let Movement::Transfer(it) = &mut item.movement {
+            it.duplicate_of = originals.get(&it.identity).cloned();
+            originals.entry(it.identity).or_insert(Original { request: None, line: it.line });
+        }
+    }
+}
+
+fn duplicate_problem(transfer: &Transfer) -> Option<LineProblem> {
+    Some(LineError::Duplicate(transfer.duplicate_of.clone()?).at(transfer.line as usize))
 }
 
 /// Translates the lines of one company's file.
@@ -211,14 +222,20 @@ impl<'a> Translator<'a> {
         if payee.wallet == debtor.wallet {
             return Err(LineError::SameWallet);
         }
+        if codec::length(&transfer.references) > REFERENCES_BYTES_MAX {
+            return Err(LineError::References);
+        }
+        let (date, details) = (batch.date.to_string(), (batch.details, transfer.details));
+        let instruction = (&debtor.account, &payee.account, amount, &date, details);
         let movement = Movement::Transfer(Box::new(Transfer {
             line: u32::try_from(transfer.line).unwrap_or(u32::MAX),
             batch: batch.id.clone(),
-            end_to_end_id: transfer.end_to_end_id.clone(),
-            date: batch.date.to_string(),
+            identity: digest_of(TAG_REQUEST, &instruction),
+            date,
             payee: payee.account.clone(),
             to: payee.wallet,
-            reference: reference_of(transfer),
+            references: transfer.references.clone(),
+            duplicate_of: None,
         }));
         Ok(Item { movement, account: debtor.account.clone(), wallet: debtor.wallet, amount })
     }
@@ -256,45 +273,45 @@ impl Bank {
     pub(crate) fn import(
         &self,
         (person, name): (&str, &str),
+        key: Option<String>,
         bytes: &[u8],
         options: ImportOptions,
     ) -> Result<ImportReport> {
         let (company, today) = (self.as_maker(person, name, RequestKind::File)?, self.today());
-        let (batches, message) = match parse(bytes, today) {
-            Ok(parsed) => parsed,
-            Err(all) => {
-                let shown =
-                    |it: Problem| LineProblem { line: it.line, message: it.fault.to_string() };
-                return refuse(all.into_iter().take(TRANSFERS_MAX).map(shown).collect(), options);
-            }
-        };
         let mut problems = Vec::new();
-        let items = Translator::new(self, company).items(&batches, &mut problems);
-        let mut identities: Vec<Hash> = items.iter().map(identity).collect();
-        identities.sort_unstable();
-        let (key, definition) = message.map(|[id, definition]| (id, definition)).unzip();
+        let (batches, message) = parse(bytes, today).unwrap_or_else(|all| {
+            let shown = |it: Problem| LineProblem { line: it.line, message: it.fault.to_string() };
+            problems.extend(all.into_iter().take(TRANSFERS_MAX).map(shown));
+            Contents::default()
+        });
+        let sent = (RequestKind::File, options.allow_duplicates, digest(TAG_REQUEST, &[bytes]));
         let mut request = Request {
             maker: Some(person.to_owned()),
             key,
-            definition,
-            fingerprint: digest_of(TAG_REQUEST, &identities),
-            items,
+            message,
+            fingerprint: digest_of(TAG_REQUEST, &sent),
+            items: Translator::new(self, company).items(&batches, &mut problems),
             ..self.draft(name, company, RequestKind::File)?
         };
         let accepted = |request| Ok(ImportReport { request: Some(request), problems: Vec::new() });
         let mut shared = self.shared.lock();
-        // Before the dates are checked, so that a repeat on a later day is recognised.
-        if problems.is_empty()
-            && let Some(earlier) = self.replay(&shared, &request)?
-        {
+        // First, because the settings or the date may have changed since.
+        if let Some(earlier) = self.replay(&shared, &request)? {
             return accepted(earlier);
         }
-        let last = today.saturating_add(jiff::Span::new().days(DAYS_AHEAD_MAX));
-        let untimely = batches.iter().filter(|batch| !(today..=last).contains(&batch.date));
-        problems.extend(untimely.map(|it| LineError::Date(it.date, today).at(it.line)));
         let book = shared.journal.state()?;
-        if !options.allow_duplicates {
-            problems.extend(duplicates(book, &request, &today.to_string()));
+        let is_resent = problems.is_empty() && is_resent(book, &request)?;
+        if is_resent || !options.allow_duplicates {
+            mark_duplicates(book, &mut request);
+        }
+        // A file that is sent again after its date is still reported as a duplicate.
+        if !request.has_duplicates() || !problems.is_empty() {
+            let last = today.saturating_add(jiff::Span::new().days(DAYS_AHEAD_MAX));
+            let untimely = batches.iter().filter(|batch| !(today..=last).contains(&batch.date));
+            problems.extend(untimely.map(|it| LineError::Date(it.date, today).at(it.line)));
+        }
+        if options.dry_run || !problems.is_empty() {
+            problems.extend(request.transfers().filter_map(duplicate_problem));
         }
         if !problems.is_empty() {
             return refuse(problems, options);

@@ -143,7 +143,7 @@ impl Ledger {
                 self.sign(&signers, Operation::Redeem { token, from, amount })
             }
             Movement::Transfer(it) => {
-                let (to, reference) = (it.to, it.reference.clone());
+                let (to, reference) = (it.to, it.ledger_reference());
                 self.sign(&[company], Operation::Transfer { token, from, to, amount, reference })
             }
             &Movement::Charge(client) => {

@@ -1,13 +1,18 @@
 //! A company's request as the journal holds it, with its approvals and the sagas of its items.
 
-use crate::api::{ItemView, RequestKind, RequestView, State};
+use crate::api::{ItemView, Original, RequestKind, RequestView, State};
 use crate::saga::{Flow, Saga, Step};
 use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_bank_files::order::References;
+use kanjo_types::transaction::REFERENCE_BYTES_MAX;
 use kanjo_types::{Amount, ClientId, Hash, UserId, WalletId};
 use std::collections::BTreeSet;
 
 /// The period of approval thresholds and of the limits on requests and charges.
 pub(crate) const WINDOW_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// The reason why the other transfers of a file with a duplicate are not paid.
+const FILE_HAS_DUPLICATES: &str = "file_has_duplicates";
 
 /// What an item does with its wallet.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -24,12 +29,33 @@ pub(crate) enum Movement {
 pub(crate) struct Transfer {
     pub line: u32,
     pub batch: String,
-    pub end_to_end_id: Option<String>,
+    /// A digest of the whole instruction. Transfers with the same identity are duplicates.
+    pub identity: Hash,
     /// The execution date, in a form that sorts: `2026-03-01`.
     pub date: String,
     pub payee: String,
     pub to: WalletId,
-    pub reference: String,
+    pub references: References,
+    pub duplicate_of: Option<Original>,
+}
+
+impl Transfer {
+    /// Joins the references, as far as the ledger can hold them. Only text is cut: a part of an id
+    /// could match another invoice.
+    pub(crate) fn ledger_reference(&self) -> String {
+        let References { end_to_end_id, creditor_references, documents, text, .. } =
+            &self.references;
+        let mut joined = String::new();
+        for id in creditor_references.iter().chain(documents).chain(end_to_end_id) {
+            if joined.len() + id.len() <= REFERENCE_BYTES_MAX {
+                joined.extend([id.as_str(), " "]);
+            }
+        }
+        let is_gap = |letter: char| letter.is_whitespace() || letter.is_control();
+        let words = text.iter().flat_map(|line| line.split(is_gap)).filter(|it| !it.is_empty());
+        joined.extend(words.flat_map(|word| [word, " "]));
+        joined.split_at(joined.floor_char_boundary(REFERENCE_BYTES_MAX)).0.trim_end().to_owned()
+    }
 }
 
 /// One movement of money. It holds what the settings said when it was requested and approved.
@@ -74,10 +100,10 @@ pub(crate) struct Request {
     pub user: UserId,
     pub kind: RequestKind,
     pub maker: Option<String>,
-    /// The idempotency key, or the id of a `pain.001` message.
+    /// The idempotency key.
     pub key: Option<String>,
-    /// The message definition of a `pain.001` message.
-    pub definition: Option<String>,
+    /// The id and the message definition of a `pain.001` message.
+    pub message: Option<(String, String)>,
     /// A digest of what the maker sent, to tell a repeat from another request.
     pub fingerprint: Hash,
     pub created_ms: u64,
@@ -88,6 +114,15 @@ pub(crate) struct Request {
 impl Request {
     pub(crate) fn amount(&self) -> u128 {
         total(self.items.iter())
+    }
+
+    pub(crate) fn transfers(&self) -> impl Iterator<Item = &Transfer> {
+        self.items.iter().filter_map(Item::transfer)
+    }
+
+    /// Returns whether it is a file with a duplicate. Such a request only records the refusal.
+    pub(crate) fn has_duplicates(&self) -> bool {
+        self.transfers().any(|transfer| transfer.duplicate_of.is_some())
     }
 }
 
@@ -110,11 +145,18 @@ pub(crate) struct Case {
 
 impl Case {
     pub(crate) fn new(request: Request) -> Self {
+        let is_refused = request.has_duplicates();
+        let saga = |item: &Item| match item.transfer().and_then(|it| it.duplicate_of.as_ref()) {
+            Some(_) => Saga::refused(State::Duplicate, None),
+            None if is_refused => Saga::refused(State::Failed, Some(FILE_HAS_DUPLICATES.into())),
+            None => Saga::NEW,
+        };
+        let open = request.items.iter().filter(|_| !is_refused);
         Self {
             approved_by: Vec::new(),
             cancelled_by: None,
-            sagas: vec![Saga::NEW; request.items.len()],
-            open: request.items.iter().map(|item| item.date().to_owned()).zip(0..).collect(),
+            sagas: request.items.iter().map(saga).collect(),
+            open: open.map(|item| item.date().to_owned()).zip(0..).collect(),
             updated_ms: request.created_ms,
             request,
         }
@@ -126,8 +168,9 @@ impl Case {
 
     /// Returns the items that have moved money, or still can.
     pub(crate) fn live_items(&self) -> impl Iterator<Item = &Item> {
-        let is_void =
-            |saga: &Saga| matches!(saga.step, Step::Done(State::Failed | State::Cancelled));
+        let is_void = |saga: &Saga| {
+            matches!(saga.step, Step::Done(State::Failed | State::Cancelled | State::Duplicate))
+        };
         self.items().filter(move |(_, saga)| !is_void(saga)).map(|(item, _)| item)
     }
 
@@ -157,6 +200,7 @@ impl Case {
             all if all == self.sagas.len() => State::Completed,
             1.. => State::PartlyCompleted,
             0 if count(State::InSuspense) > 0 => State::InSuspense,
+            0 if count(State::Duplicate) > 0 => State::Duplicate,
             0 if count(State::Failed) > 0 => State::Failed,
             0 => State::Cancelled,
         }
@@ -202,7 +246,8 @@ impl Case {
                 payee_wallet: transfer.map(|it| it.to),
                 amount: item.amount.to_decimal(format.decimals),
                 date: transfer.map(|it| it.date.clone()),
-                reference: transfer.map(|it| it.reference.clone()),
+                reference: transfer.map(Transfer::ledger_reference),
+                duplicate_of: transfer.and_then(|it| it.duplicate_of.clone()),
                 state,
                 step: (state == State::Processing).then(|| saga.step.name().to_owned()),
                 reason: saga.reason.clone(),

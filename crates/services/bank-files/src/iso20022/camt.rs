@@ -1,14 +1,18 @@
 //! Cash management: the writers of the statement `camt.053.001.08` and of the debit and credit
 //! notification `camt.054.001.08`.
 
-use super::{Currency, ID_CHARS_MAX, MessageHeader, REMITTANCE_CHARS_MAX, write_id};
+use super::{
+    Currency, ID_CHARS_MAX, MessageHeader, REMITTANCE_CHARS_MAX, write_id, write_optional_id,
+};
 use crate::WriteError;
+use crate::order::References;
 use crate::statement::BankStatement;
 use crate::xml::Markup;
 use jiff::ZonedDateTime;
 use kanjo_api::journal::{JournalEntry, Statement};
 use kanjo_types::journal::{PostingKind, Side};
-use kanjo_types::{SignedAmount, WalletId};
+use kanjo_types::{SignedAmount, TransactionId, WalletId};
+use std::collections::HashMap;
 
 /// The kind of message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,9 +23,28 @@ pub enum Report {
     Notification,
 }
 
+/// What a bank knows about a wallet beyond the ledger.
+#[derive(Debug, Clone, Default)]
+pub struct Account<'a> {
+    /// The number under which the reader knows the wallet: an IBAN, or at most 34 characters.
+    pub number: &'a str,
+    /// The transfers of payment files, by the transaction that paid each.
+    pub transfers: HashMap<TransactionId, PaidTransfer>,
+}
+
+/// A transfer as its payment file stated it. The ledger holds only a shortened reference.
+#[derive(Debug, Clone)]
+pub struct PaidTransfer {
+    /// The payer's account number.
+    pub debtor_account: String,
+    /// The payee's account number.
+    pub creditor_account: String,
+    /// The references.
+    pub references: References,
+}
+
 /// Writes the entries of a wallet's available balance. The statement must be complete up to the
-/// ledger time `as_of_ms`. `account` is the number under which the reader knows the wallet, if it
-/// has one: an IBAN, or at most 34 characters.
+/// ledger time `as_of_ms`.
 ///
 /// # Errors
 /// [`WriteError`] if the statement has more pages, or the schema cannot hold an amount or the
@@ -30,19 +53,19 @@ pub fn write(
     report: Report,
     header: MessageHeader<'_>,
     statement: &Statement,
-    account: Option<&str>,
+    account: Option<&Account<'_>>,
     as_of_ms: u64,
 ) -> Result<String, WriteError> {
     let currency = Currency::new(&statement.symbol, statement.decimals)?;
     let shown = BankStatement::new(statement, as_of_ms)?;
     let wallet = statement.wallet;
-    let id = account.map_or_else(|| account_id(wallet), account_number);
-    let account = [id, Markup::value("Ccy", currency.code), Markup::value("Nm", wallet)];
+    let id = account.map_or_else(|| account_id(wallet), |it| account_number(it.number));
+    let names = [id, Markup::value("Ccy", currency.code), Markup::value("Nm", wallet)];
     let mut parts = vec![
         write_id("Id", header.id)?,
         Markup::value("CreDtTm", format!("{:.3}", header.created)),
         Markup::nest("FrToDt", [time("FrDtTm", &shown.from), time("ToDtTm", &shown.to)]),
-        Markup::nest("Acct", account).line(),
+        Markup::nest("Acct", names).line(),
     ];
     if report == Report::Statement {
         parts.push(balance("OPBD", statement.opening_balance, &shown.from, currency)?);
@@ -59,7 +82,10 @@ pub fn write(
     ];
     parts.push(Markup::nest("TxsSummry", totals).line());
     for one in &shown.entries {
-        parts.push(entry(one, &shown.local(one.time_ms)?, currency)?);
+        let transfer = account.and_then(|it| it.transfers.get(&one.transaction_id));
+        // The fee of a transfer has the same transaction.
+        let transfer = transfer.filter(|_| one.kind == PostingKind::Payment);
+        parts.push(entry(one, transfer, &shown.local(one.time_ms)?, currency)?);
     }
     let (definition, message, name) = match report {
         Report::Statement => ("camt.053.001.08", "BkToCstmrStmt", "Stmt"),
@@ -104,31 +130,53 @@ fn balance(
     Ok(Markup::nest("Bal", parts).line())
 }
 
+fn remittance(references: &References) -> Markup {
+    let lines = references.text.iter().flat_map(|text| {
+        let text: Vec<char> = text.chars().filter(|it| super::is_printable(*it)).collect();
+        let lines = text.chunks(REMITTANCE_CHARS_MAX).map(String::from_iter);
+        lines.map(|line| Markup::value("Ustrd", line)).collect::<Vec<_>>()
+    });
+    let documents = references.documents.iter().map(|it| Markup::value("Strd/RfrdDocInf/Nb", it));
+    let assigned = references.creditor_references.iter();
+    let assigned = assigned.map(|it| Markup::value("Strd/CdtrRefInf/Ref", it));
+    let parts: Vec<_> = lines.chain(documents).chain(assigned).collect();
+    if parts.is_empty() { Markup::default() } else { Markup::nest("RmtInf", parts) }
+}
+
+/// Returns the references that the ledger holds for an entry.
+fn ledger_references(entry: &JournalEntry) -> References {
+    let external_id = entry.label.as_ref().and_then(|label| label.external_id.clone());
+    let end_to_end_id = external_id.filter(|id| super::is_id(id));
+    References { end_to_end_id, text: vec![entry.reference.clone()], ..References::default() }
+}
+
 fn entry(
     entry: &JournalEntry,
+    transfer: Option<&PaidTransfer>,
     booked: &ZonedDateTime,
     currency: Currency<'_>,
 ) -> Result<Markup, WriteError> {
-    let (letter, other_account) = match entry.direction {
-        Side::Debit => ('D', "RltdPties/CdtrAcct"),
-        Side::Credit => ('C', "RltdPties/DbtrAcct"),
+    let (letter, other_account, other_number) = match entry.direction {
+        Side::Debit => ('D', "RltdPties/CdtrAcct", transfer.map(|it| &it.creditor_account)),
+        Side::Credit => ('C', "RltdPties/DbtrAcct", transfer.map(|it| &it.debtor_account)),
     };
     // The same in every statement, so that an importer recognises an entry that it has seen.
     let id = format!("{}-{}-{}{letter}", entry.height, entry.position, entry.posting);
-    let counterparty = entry.counterparty.parse().ok().map(account_id);
-    let reference: Vec<char> =
-        entry.reference.chars().filter(|it| super::is_printable(*it)).collect();
-    let lines = reference
-        .chunks(REMITTANCE_CHARS_MAX)
-        .map(|line| Markup::value("Ustrd", String::from_iter(line)));
-    let external_id = entry.label.as_ref().and_then(|label| label.external_id.as_deref());
-    let end_to_end = external_id.and_then(|id| write_id("EndToEndId", id).ok());
+    let counterparty = other_number.map(|number| account_number(number));
+    let counterparty = counterparty.or_else(|| entry.counterparty.parse().ok().map(account_id));
+    let references = transfer.map_or_else(|| ledger_references(entry), |it| it.references.clone());
+    let own_id = references.instruction_id.as_deref().filter(|_| entry.direction == Side::Debit);
+    let ids = [
+        write_id("AcctSvcrRef", &id)?,
+        write_optional_id("InstrId", own_id)?,
+        write_optional_id("EndToEndId", references.end_to_end_id.as_deref())?,
+    ];
     let details = [
-        Markup::nest("Refs", [write_id("AcctSvcrRef", &id)?, end_to_end.unwrap_or_default()]),
+        Markup::nest("Refs", ids),
         currency.amount("Amt", entry.amount.0)?,
         indicator(entry.direction),
         counterparty.map(|id| Markup::nest(other_account, [id])).unwrap_or_default(),
-        if reference.is_empty() { Markup::default() } else { Markup::nest("RmtInf", lines) },
+        remittance(&references),
         Markup::value("AddtlTxInf", entry.transaction_id),
     ];
     let kind =

@@ -156,6 +156,10 @@ fn write_id(path: &str, id: &str) -> Result<Markup, WriteError> {
     Err(WriteError::value("id", id, "1 to 35 printable characters"))
 }
 
+fn write_optional_id(path: &str, id: Option<&str>) -> Result<Markup, WriteError> {
+    id.map_or(Ok(Markup::default()), |id| write_id(path, id))
+}
+
 /// A currency in which amounts are written.
 #[derive(Debug, Clone, Copy)]
 pub struct Currency<'a> {

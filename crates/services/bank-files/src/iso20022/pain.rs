@@ -3,9 +3,9 @@
 
 use super::envelope::{MessageTypes, definition, messages};
 use super::{Agent, MessageHeader, NOT_PROVIDED, is_id};
-use super::{check_count, check_sum, read_date, read_money, write_id};
+use super::{check_count, check_sum, read_date, read_money, write_id, write_optional_id};
 use crate::error::collect_all;
-use crate::order::{Batch, Party, Transfer};
+use crate::order::{Batch, Party, References, Transfer};
 use crate::xml::{self, Element, Markup};
 use crate::{Decimal, Fault, PAYMENTS_MAX, Problem, WriteError, excerpt, text};
 use jiff::civil::Date;
@@ -15,6 +15,20 @@ const TYPES: MessageTypes =
     MessageTypes { expected: "a pain.001 message", roots: &[("CstmrCdtTrfInitn", "pain.001")] };
 /// Maximum length of the explanation of a status, in characters.
 const DETAIL_CHARS_MAX: usize = 105;
+/// The children of a batch that are not among its [details](Batch::details).
+const BATCH_FIELDS: [&str; 9] = [
+    "PmtInfId",
+    "PmtMtd",
+    "BtchBookg",
+    "NbOfTxs",
+    "CtrlSum",
+    "ReqdExctnDt",
+    "DbtrAcct",
+    "DbtrAgt",
+    "CdtTrfTxInf",
+];
+/// The same for a [transfer](Transfer::details).
+const TRANSFER_FIELDS: [&str; 3] = ["Amt", "CdtrAgt", "CdtrAcct"];
 
 /// A `pain.001` message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,6 +98,7 @@ fn batch(element: &Element) -> Result<Batch, Vec<Problem>> {
         id: read_id(element.require("PmtInfId")?)?,
         debtor: party(element, "Dbtr")?,
         date: execution_date(element.require("ReqdExctnDt")?)?,
+        details: element.digest(&BATCH_FIELDS),
         transfers: collect_all(element.all("CdtTrfTxInf").map(transfer))?,
     };
     check_totals(element, std::slice::from_ref(&batch))?;
@@ -145,16 +160,39 @@ fn transfer(element: &Element) -> Result<Transfer, Problem> {
     if amount == Decimal::default() {
         return Err(Fault::value("InstdAmt", "0", "positive").at(element.line));
     }
-    let lines = element.find("RmtInf")?.into_iter().flat_map(|it| it.all("Ustrd"));
-    let end_to_end_id = element.find("PmtId/EndToEndId")?.map(read_id).transpose()?;
     Ok(Transfer {
         line: element.line,
         creditor: party(element, "Cdtr")?,
         amount,
         currency,
-        end_to_end_id: end_to_end_id.filter(|id| id != NOT_PROVIDED),
-        remittance: lines.map(Element::text).collect::<Result<Vec<_>, _>>()?.join(" "),
+        references: references(element)?,
+        details: element.digest(&TRANSFER_FIELDS),
     })
+}
+
+fn references(transfer: &Element) -> Result<References, Problem> {
+    let optional_id = |parent: &Element, path: &str| {
+        parent.find(path)?.filter(|it| it.text() != Ok("")).map(read_id).transpose()
+    };
+    let end_to_end_id = transfer.find("PmtId/EndToEndId")?.map(read_id).transpose()?;
+    let mut found = References {
+        instruction_id: optional_id(transfer, "PmtId/InstrId")?,
+        end_to_end_id: end_to_end_id.filter(|id| id != NOT_PROVIDED),
+        ..References::default()
+    };
+    let Some(remittance) = transfer.find("RmtInf")? else { return Ok(found) };
+    let mut lines: Vec<_> = remittance.all("Ustrd").collect();
+    for part in remittance.all("Strd") {
+        for document in part.all("RfrdDocInf") {
+            found.documents.extend(optional_id(document, "Nb")?);
+        }
+        found.creditor_references.extend(optional_id(part, "CdtrRefInf/Ref")?);
+        lines.extend(part.all("AddtlRmtInf"));
+    }
+    for line in lines {
+        found.text.extend(Some(line.text()?.to_owned()).filter(|text| !text.is_empty()));
+    }
+    Ok(found)
 }
 
 /// The outcome of a transfer.
@@ -182,7 +220,7 @@ impl Status {
         }
     }
 
-    fn markup(&self, end_to_end_id: Option<&str>) -> Result<Markup, WriteError> {
+    fn markup(&self, references: &References) -> Result<Markup, WriteError> {
         let reason = match self {
             Self::Rejected { code, .. } if !(1..=4).contains(&code.len()) => {
                 return Err(WriteError::value("reason code", code, "1 to 4 characters"));
@@ -193,8 +231,14 @@ impl Status {
             }
             Self::Settled | Self::Pending => Markup::default(),
         };
-        let id = write_id("OrgnlEndToEndId", end_to_end_id.unwrap_or(NOT_PROVIDED))?;
-        Ok(Markup::nest("TxInfAndSts", [id, Markup::value("TxSts", self.code()), reason]).line())
+        let References { instruction_id, end_to_end_id, .. } = references;
+        let parts = [
+            write_optional_id("OrgnlInstrId", instruction_id.as_deref())?,
+            write_id("OrgnlEndToEndId", end_to_end_id.as_deref().unwrap_or(NOT_PROVIDED))?,
+            Markup::value("TxSts", self.code()),
+            reason,
+        ];
+        Ok(Markup::nest("TxInfAndSts", parts).line())
     }
 }
 
@@ -203,8 +247,8 @@ impl Status {
 pub struct TransferStatus<'a> {
     /// The id of its batch.
     pub batch: &'a str,
-    /// The debtor's id of the transfer.
-    pub end_to_end_id: Option<&'a str>,
+    /// Its own ids.
+    pub references: &'a References,
     /// The outcome.
     pub status: Status,
 }
@@ -222,7 +266,7 @@ pub fn write_status(
     let mut batches = Vec::new();
     for batch in transfers.chunk_by(|one, next| one.batch == next.batch) {
         let id = batch.first().map(|first| write_id("OrgnlPmtInfId", first.batch));
-        let parts = id.into_iter().chain(batch.iter().map(|it| it.status.markup(it.end_to_end_id)));
+        let parts = id.into_iter().chain(batch.iter().map(|it| it.status.markup(it.references)));
         batches
             .push(Markup::nest("OrgnlPmtInfAndSts", parts.collect::<Result<Vec<_>, _>>()?).line());
     }

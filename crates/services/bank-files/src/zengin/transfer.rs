@@ -1,10 +1,11 @@
 //! The reader of bulk transfers (*sōgō furikomi*, type 21), whose records have 120 bytes.
 
 use crate::iso20022::Agent;
-use crate::order::{Batch, Party, Transfer};
+use crate::order::{Batch, Party, References, TAG_DETAILS, Transfer};
 use crate::{Decimal, Fault, PAYMENTS_MAX, Problem, text};
 use encoding_rs::SHIFT_JIS;
 use jiff::civil::Date;
+use kanjo_types::hash::digest_of;
 
 const RECORD_BYTES: usize = 120;
 /// The end-of-file mark that older systems append.
@@ -66,22 +67,27 @@ impl Record<'_> {
         self.value(("the character code", 1), "0 (JIS)", |code| (code == "0").then_some(()))?;
         let (id, name) = (self.digits("the client code", 10)?, self.text(40));
         let date = self.value(("the date", 4), "MMDD", |text| nearest_date(text, today))?;
+        let details = digest_of(TAG_DETAILS, &(&id, &name));
         let debtor = Party { name, ..self.party(0)? };
-        Ok(Batch { line: self.number, id, debtor, date, transfers: Vec::new() })
+        Ok(Batch { line: self.number, id, debtor, date, details, transfers: Vec::new() })
     }
 
     fn transfer(&mut self) -> Result<Transfer, Problem> {
         let (party, name) = (self.party(4)?, self.text(30));
         let positive = |text: &str| text::number(text).filter(|yen| *yen > 0).map(Decimal::whole);
         let amount = self.value(("the amount", 10), "digits and not zero", positive)?;
+        // This flag only says whether the payee is new.
         self.raw(1);
+        // The padding counts: it tells the first customer code from the second.
+        let details = digest_of(TAG_DETAILS, &(&name, self.rest));
+        let text = Vec::from_iter(Some(self.text(20)).filter(|text| !text.is_empty()));
         Ok(Transfer {
             line: self.number,
             creditor: Party { name, ..party },
             amount,
             currency: "JPY".to_owned(),
-            end_to_end_id: None,
-            remittance: self.text(20),
+            references: References { text, ..References::default() },
+            details,
         })
     }
 

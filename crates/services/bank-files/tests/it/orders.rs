@@ -3,6 +3,7 @@
 use crate::schema::{HEADER, assert_valid};
 use jiff::civil::date;
 use kanjo_bank_files::iso20022::pain::{self, Status};
+use kanjo_bank_files::order::Batch;
 use kanjo_bank_files::{Decimal, Problem, zengin};
 
 const PAIN_001: &str = include_str!("../cases/pain.001.xml");
@@ -18,7 +19,7 @@ fn a_bulk_transfer_is_read_with_or_without_line_breaks() {
         assert_eq!((&*batch.id, batch.date), ("0000012345", date(2027, 1, 5)));
         assert_eq!((&*batch.debtor.name, &*batch.debtor.account), ("ｶ)ｱｻｼﾖｳｼﾞ", "1234567"));
         let (first, payee) = (&batch.transfers[0], &batch.transfers[0].creditor);
-        assert_eq!((first.amount, &*first.remittance), (Decimal::whole(1_500), "INV-7"));
+        assert_eq!((first.amount, &*first.references.text[0]), (Decimal::whole(1_500), "INV-7"));
         assert_eq!((&*payee.name, &*payee.account), ("ﾔﾏﾀﾞ ﾀﾛｳ", "0076543"));
         assert_eq!(payee.bank.as_ref().and_then(|it| it.member_id.as_deref()), Some("0005"));
         assert_eq!((payee.branch.as_deref(), batch.transfers[1].line), (Some("123"), 3));
@@ -56,7 +57,8 @@ fn an_initiation_is_read_and_checked() {
         let batch = &pain::read(text.as_bytes()).expect("valid").batches[0];
         assert_eq!((batch.date, &*batch.debtor.account), (date(2027, 1, 5), "1234567"));
         let first = &batch.transfers[0];
-        assert_eq!((first.amount, &*first.remittance), (Decimal::whole(1_500), "Invoice 7"));
+        assert_eq!(first.amount, Decimal::whole(1_500));
+        assert_eq!(first.references.text, ["Invoice", "7"]);
         assert_eq!(
             (&*first.creditor.name, first.creditor.branch.as_deref()),
             ("山田", Some("123"))
@@ -83,6 +85,38 @@ fn an_initiation_is_read_and_checked() {
 }
 
 #[test]
+fn the_details_of_a_transfer_cover_every_field_but_not_its_spelling_or_its_file() {
+    let details = |batches: Vec<Batch>| (batches[0].details, batches[0].transfers[0].details);
+    let pain = |text: &str| details(pain::read(text.as_bytes()).expect("valid").batches);
+    let ultimate = "</DbtrAgt><UltmtDbtr><Nm>Asa East</Nm></UltmtDbtr>";
+    for (from, to, is_same) in [
+        ("M-7", "M-8", true),
+        ("B-1", "B-2", true),
+        ("\n", "\r\n\t", true),
+        (">1500<", ">1500.00<", true),
+        ("山", "&#x5c71;", true),
+        ("E-2", "E-3", true),
+        ("E-1", "E-3", false),
+        ("<PmtId>", "<PmtId><InstrId>I-1</InstrId>", false),
+        ("山田", "山本", false),
+        ("Invoice", "In voice", false),
+        ("</RmtInf>", "<Strd><TaxRmt><RefNb>1</RefNb></TaxRmt></Strd></RmtInf>", false),
+        ("</DbtrAgt>", ultimate, false),
+    ] {
+        assert_eq!(pain(&PAIN_001.replace(from, to)) == pain(PAIN_001), is_same, "{to}");
+    }
+    let zengin = |offset: usize, field: &[u8]| {
+        let mut bytes = BULK_TRANSFER.to_vec();
+        bytes[offset..][..field.len()].copy_from_slice(field);
+        details(zengin::transfer::read(&bytes, date(2026, 12, 28)).expect("valid"))
+    };
+    // The payer's name, the payee's name, and the first customer code moved to the second.
+    for (offset, field) in [(14, "1042"), (122 + 50, "X"), (122 + 91, "          INV-7")] {
+        assert_ne!(zengin(offset, field.as_bytes()), zengin(0, b""), "{field}");
+    }
+}
+
+#[test]
 fn every_faulty_transfer_is_reported() {
     let lines = |problems: Vec<Problem>| problems.iter().map(|it| it.line).collect::<Vec<_>>();
     let mut bytes = BULK_TRANSFER[..4 * 122].to_vec();
@@ -95,7 +129,8 @@ fn every_faulty_transfer_is_reported() {
 
 #[test]
 fn a_status_report_is_valid_and_names_each_transfer() {
-    let original = pain::read(PAIN_001.as_bytes()).expect("valid");
+    let original = PAIN_001.replace("<EndToEndId>E-1", "<InstrId>I-1</InstrId><EndToEndId>E-1");
+    let original = pain::read(original.as_bytes()).expect("valid");
     let rejected = Status::Rejected { code: "AM04", detail: "<&\n>".repeat(50) };
     for (statuses, group) in [
         ([Status::Settled, Status::Settled], "ACSC"),
@@ -104,16 +139,14 @@ fn a_status_report_is_valid_and_names_each_transfer() {
         ([rejected.clone(), rejected], "RJCT"),
     ] {
         let batch = &original.batches[0];
-        let transfers =
-            batch.transfers.iter().zip(statuses).map(|(it, status)| pain::TransferStatus {
-                batch: &batch.id,
-                end_to_end_id: it.end_to_end_id.as_deref(),
-                status,
-            });
+        let transfers = batch.transfers.iter().zip(statuses).map(|(it, status)| {
+            pain::TransferStatus { batch: &batch.id, references: &it.references, status }
+        });
         let message = (&*original.id, &*original.definition);
         let report = pain::write_status(HEADER, message, &transfers.collect::<Vec<_>>());
         let report = report.expect("valid");
         assert_valid(&report, "pain001/pain002/schemas/pain.002.001.03");
+        assert!(report.contains("<OrgnlInstrId>I-1<"), "{report}");
         assert!(
             report.contains(&format!("<GrpSts>{group}<")) && report.contains(">E-2<"),
             "{report}"

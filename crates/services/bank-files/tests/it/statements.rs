@@ -65,9 +65,9 @@ fn camt_messages_are_valid_and_show_the_available_balance() {
             assert_eq!(text.contains(closing), report == Report::Statement, "{text}");
         }
         let empty = Statement { entries: Vec::new(), ..statement("JPY", 0, "") };
+        let account = camt::Account { number: "DE89370400440532013000", ..Default::default() };
         assert_valid(
-            &camt::write(report, HEADER, &empty, Some("DE89370400440532013000"), u64::MAX)
-                .expect("valid"),
+            &camt::write(report, HEADER, &empty, Some(&account), u64::MAX).expect("valid"),
             &schema,
         );
     }

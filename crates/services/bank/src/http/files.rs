@@ -7,10 +7,11 @@ use crate::import::FILE_BYTES_MAX;
 use crate::problem::Result;
 use axum::Json;
 use axum::body::Body;
+use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use kanjo_api::schema::Binary;
-use kanjo_http::extract::{Path, Query, read_body};
+use kanjo_http::extract::{Path, Query, idempotency_key, read_body};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -30,10 +31,12 @@ pub(super) struct AccountPath {
 
 /// Imports a Zengin bulk transfer file or a `pain.001` message, whole or not at all.
 ///
-/// Each transfer is paid in tokens on its execution date. A file with the same transfers as an
-/// earlier one gets that request, unless it has paid nothing and never will.
+/// Each transfer is paid in tokens on its execution date. If one repeats an earlier line, or a
+/// transfer that an earlier file has paid or still can, nothing is paid and the request's state is
+/// `duplicate`.
 #[utoipa::path(post, path = "/v1/companies/{company}/files", tag = "files", operation_id = "import_file",
-    params(CompanyPath, ImportOptions),
+    params(CompanyPath, ImportOptions, ("Idempotency-Key" = Option<String>, Header, max_length = 255,
+        description = "A unique value. A repeat by anyone at the company, at any time, gets the first request.")),
     request_body(content = Binary, content_type = "application/octet-stream", description = "The file."),
     responses((status = 200, description = "The request, or the faults that a dry run has found.", body = ImportReport),
         (status = 404), (status = 422)))]
@@ -41,14 +44,16 @@ pub(super) async fn import(
     caller: Caller,
     Path(CompanyPath { company }): Path<CompanyPath>,
     Query(options): Query<ImportOptions>,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<Json<ImportReport>> {
+    let key = idempotency_key(&headers)?.map(str::to_owned);
     caller.api.bank.as_maker(&caller.person, &company, RequestKind::File)?;
     let permit = caller.api.files.clone().acquire_owned().await;
     let bytes = read_body(body, FILE_BYTES_MAX).await?;
     let imported = caller.run(move |bank, person| {
         let _permit = permit;
-        bank.import((person, &company), &bytes, options)
+        bank.import((person, &company), key, &bytes, options)
     });
     imported.await.map(Json)
 }

@@ -124,6 +124,11 @@ impl Saga {
         attempts: 0,
     };
 
+    /// Returns a saga that has ended before its first step.
+    pub(crate) fn refused(state: State, reason: Option<String>) -> Self {
+        Self { step: Step::Done(state), reason, ..Self::NEW }
+    }
+
     /// Returns what the current step's action does if it takes effect.
     pub(crate) fn pending_effect(&self, flow: Flow) -> Effect {
         let (control, supply) = match (&self.step, flow) {
