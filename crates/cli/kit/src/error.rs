@@ -229,8 +229,10 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
         "unknown_schedule" | "schedule_ended" | "not_schedule_owner" => {
             "check its status: kanjo schedule show SCHEDULE"
         }
-        "unknown_action" | "action_closed" | "action_expired" | "action_waiting"
-        | "action_not_ready" => "check its status: kanjo action show ACTION",
+        "unknown_action" => "check the id, and sign as a holder of the action's role: --as USER",
+        "action_closed" | "action_expired" | "action_waiting" | "action_not_ready" => {
+            "check its status: kanjo action show ACTION"
+        }
         "unknown_claim" | "claim_settled" => "list the claims: kanjo claim list WALLET",
         "claim_open" => {
             "list the wallet's claims: kanjo claim list WALLET; settle them: kanjo claim \

@@ -172,7 +172,7 @@ pub(crate) fn approve_action(
     action: ActionId,
     evidence: &[ReversalEvidence],
 ) -> OperationResult {
-    let mut record = action_record(tx, action)?;
+    let mut record = known_action(tx, action)?;
     let holders = RoleHolders::of(tx, &record.action).ok_or(ResultCode::NotHolder)?;
     let mut signing = holders.signing(tx);
     if signing.is_empty() {
@@ -220,7 +220,7 @@ fn record_approvals(
 }
 
 pub(crate) fn reject_action(tx: &mut Transaction<'_>, action: ActionId) -> OperationResult {
-    let mut record = action_record(tx, action)?;
+    let mut record = known_action(tx, action)?;
     let holders = RoleHolders::of(tx, &record.action);
     let may_reject = |user: &UserId| {
         *user == record.maker
@@ -237,7 +237,13 @@ pub(crate) fn reject_action(tx: &mut Transaction<'_>, action: ActionId) -> Opera
     Ok(())
 }
 
+/// Finishes an action for anyone, but tells only those who have a part in it why that fails.
 pub(crate) fn finish_action(tx: &mut Transaction<'_>, action: ActionId) -> OperationResult {
+    let is_known = known_action(tx, action).is_ok();
+    finish(tx, action).map_err(|code| if is_known { code } else { ResultCode::UnknownAction })
+}
+
+fn finish(tx: &mut Transaction<'_>, action: ActionId) -> OperationResult {
     let mut record = action_record(tx, action)?;
     match record.status {
         ActionStatus::Waiting(ready_ms) if ready_ms <= tx.time_ms() => {}
@@ -264,6 +270,20 @@ fn action_record(tx: &Transaction<'_>, action: ActionId) -> Result<ActionRecord,
     let mut record = tx.get::<ActionRecord>(key).ok_or(ResultCode::UnknownAction)?.clone();
     record.approved_by.retain(|user| !tx.is_revoked(*user, (Table::Actions, key)));
     Ok(record)
+}
+
+/// Returns an action if a signer has a part in it. To anyone else, such as the target of a proposed
+/// freeze, a result code must not show that it exists.
+fn known_action(tx: &Transaction<'_>, action: ActionId) -> Result<ActionRecord, ResultCode> {
+    let record = action_record(tx, action)?;
+    let holders = RoleHolders::of(tx, &record.action);
+    let has_part = |user: UserId| {
+        user == record.maker
+            || record.approved_by.contains(&user)
+            || record.action.scope() == Scope::User(user)
+            || holders.as_ref().is_some_and(|holders| holders.contains(&user))
+    };
+    if tx.signers().any(has_part) { Ok(record) } else { Err(ResultCode::UnknownAction) }
 }
 
 /// Stages a new version of an action, linked to the related records as they were before this

@@ -40,7 +40,9 @@ pub(crate) fn erase_attribute(
     }
     let key = RowKey::attribute(user, name);
     let Some(Record::Attribute(record)) = tx.auxiliary_record(Table::Attributes, key) else {
-        return Err(ResultCode::UnknownAttribute);
+        // Nobody but the user may learn which attributes it lacks.
+        let is_user = tx.signed_by(&user);
+        return Err(if is_user { ResultCode::UnknownAttribute } else { ResultCode::NotCustodian });
     };
     if !tx.signed_by(&record.custodian) && !tx.signed_by(&user) {
         return Err(ResultCode::NotCustodian);

@@ -166,7 +166,7 @@ fn several_issuers_agree_to_issue_and_redeem() {
     assert_eq!(code(&bench.run(&["cid"], approve(late.id))), ResultCode::ActionExpired);
     let withdrawn = action_of(&bench.order(&["bob"], issue.clone())).id;
     let reject = vec![Operation::RejectAction { action: withdrawn }];
-    assert_eq!(code(&bench.run(&["bank"], reject.clone())), ResultCode::NotHolder);
+    assert_eq!(code(&bench.run(&["bank"], reject.clone())), ResultCode::UnknownAction);
     assert_eq!(code(&bench.run(&["dee"], reject.clone())), ResultCode::Ok);
     assert_eq!(code(&bench.run(&["dee"], reject)), ResultCode::ActionClosed);
     // An approval by a former holder does not count.
@@ -213,11 +213,11 @@ fn guardians_recover_a_user_unless_it_objects() {
     let record = action_of(&bench.order(&["bob", "cid"], recover));
     assert_eq!(record.status, ActionStatus::Waiting(bench.time_ms + 50));
     let finish = |action| vec![Operation::FinishAction { action }];
-    assert_eq!(bench.run(&["dee"], finish(record.id)).result, ResultCode::ActionNotReady);
+    assert_eq!(bench.run(&["bob"], finish(record.id)).result, ResultCode::ActionNotReady);
     let approve = Operation::ApproveAction { action: record.id, evidence: vec![] };
     assert_eq!(bench.run(&["bob"], vec![approve]).result, ResultCode::ActionWaiting);
     bench.time_ms += 50;
-    assert_eq!(bench.run(&["dee"], finish(vetoed)).result, ResultCode::ActionClosed);
+    assert_eq!(bench.run(&["bob"], finish(vetoed)).result, ResultCode::ActionClosed);
     bench.run_ok(&["dee"], finish(record.id));
     let ann = bench.ledger.users().get(&bench.user("ann")).expect("known");
     assert_eq!((ann.version, &ann.access), (2, &eve));
