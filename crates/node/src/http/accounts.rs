@@ -36,7 +36,7 @@ use std::sync::Arc;
 type Id = [u8; 16];
 
 /// One more candidate than is examined shows whether there is a next page.
-pub(super) const CANDIDATES_MAX: usize = ACCOUNTS_PAGE_MAX + 1;
+const CANDIDATES_MAX: usize = ACCOUNTS_PAGE_MAX + 1;
 
 /// Where the candidates of a listing come from.
 enum Source<'a> {
@@ -66,7 +66,9 @@ impl<'a> Source<'a> {
         }
         let group = match (query.parent, &query.category, query.namespace) {
             (Some(owner), ..) if !is_user => Group::Owner(owner),
-            (_, Some(category), _) => Group::Category(kind, category),
+            // The Wallets Manager passes these cursors on, so they must name only its own accounts.
+            (_, Some(name), Some(namespace)) => Group::NamespaceCategory(kind, namespace, name),
+            (_, Some(category), None) => Group::Category(kind, category),
             (.., Some(namespace)) => Group::Namespace(kind, namespace),
             (Some(sponsor), ..) => Group::Sponsor(sponsor),
             (None, None, None) => return Self::All,

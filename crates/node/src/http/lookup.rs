@@ -18,12 +18,13 @@ use kanjo_api::{
     BlockPage, BlockSummary, BlockView, HistoryPage, PAGE_MAX, RecordView, RowCounts, Status,
     TokenRef, TokenView, UserView, WalletView, schema,
 };
+use kanjo_auth::Scope;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_limits::FairSemaphore;
 use kanjo_store::index::IndexError;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::outcome::Refusal;
-use kanjo_types::record::RowKey;
+use kanjo_types::record::{KeyVisibility, RowKey};
 use kanjo_types::stored::Location;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Genesis, Header, Table, TokenId, UserId, WalletId};
@@ -124,19 +125,25 @@ pub(super) fn unknown_state() -> ApiError {
     ApiError::not_found("unknown_state", message, "token")
 }
 
-/// Returns the status of the node and its ledger.
+/// Returns the status of the node and its ledger. Without the scope `read-all` or `monitor`, `rows`
+/// counts only public tables: the others are 0 or absent.
 #[utoipa::path(get, path = "/v1/status", tag = "ledger", operation_id = "get_status",
     responses((status = 200, body = Status, description = "The status.")))]
-pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
+pub(super) async fn status(State(api): State<Arc<Api>>, caller: Caller) -> ApiResult<Status> {
+    let counts_all = caller.reads_ledger() || caller.0.has(Scope::Monitor);
+    let is_counted =
+        |table: &Table| counts_all || table.descriptor().key_visibility == KeyVisibility::Public;
+    let count = |table, rows: usize| if is_counted(&table) { rows as u64 } else { 0 };
     let rows = {
         let ledger = api.reader.ledger.read();
         RowCounts {
-            users: ledger.users().len() as u64,
-            wallets: ledger.wallets().len() as u64,
-            tokens: ledger.tokens().len() as u64,
-            wallet_states: ledger.states().len() as u64,
+            users: count(Table::Users, ledger.users().len()),
+            wallets: count(Table::Wallets, ledger.wallets().len()),
+            tokens: count(Table::Tokens, ledger.tokens().len()),
+            wallet_states: count(Table::WalletStates, ledger.states().len()),
             auxiliary: Table::AUXILIARY
                 .into_iter()
+                .filter(is_counted)
                 .map(|table| (table.name().to_owned(), ledger.auxiliary(table).len() as u64))
                 .collect(),
         }

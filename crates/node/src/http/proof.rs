@@ -184,6 +184,7 @@ pub(super) async fn record(
         })
         .await;
     }
+    caller.check_neighbours(table)?;
     if !table.retires_items() {
         caller.check_key(&api, table, key)?;
         return row_proof(api, ProofTarget::Row(table, key)).await;

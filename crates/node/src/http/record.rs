@@ -28,6 +28,9 @@ use kanjo_types::{BridgeId, Hash, RelationId, TransactionId, UserId, WalletId};
 use serde::Deserialize;
 use std::sync::Arc;
 
+/// Maximum number of rows that one page examines if the client may no longer read some of them.
+const EXAMINED_MAX: usize = 4_096;
+
 /// Parses a table name.
 pub(super) fn parse_table(name: &str) -> Result<Table, ApiError> {
     Table::from_name(name).ok_or_else(|| {
@@ -145,7 +148,7 @@ pub(super) struct ListQuery {
     limit: Option<usize>,
 }
 
-/// Parses the user, wallet or token to list rows for, and checks that the client may list them.
+/// Parses the user, wallet or token to list rows for, and returns the client's list of them.
 /// Filtering the rows is not enough, because the cursors would show where others' rows are.
 fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subject, ApiError> {
     let permitted = |subject, is_permitted: bool| {
@@ -169,18 +172,24 @@ fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subje
     }
     if text.starts_with("kju1") {
         let user: UserId = parse(text, "of")?;
+        if caller.reads_ledger() {
+            return Ok(index_keys::user(user));
+        }
+        if caller.0.viewer().may_read_user(user) {
+            return Ok(index_keys::own_user(table, user));
+        }
         // Guardians must find the recoveries that await their approval.
         let guardians = RowKey::authority(Scope::User(user), Role::Guardian);
-        let is_guardian = || caller.check_key(api, Table::Authorities, guardians).is_ok();
-        let is_own = caller.0.viewer().may_read_user(user);
-        return permitted(
-            index_keys::user(user),
-            is_own || table == Table::Actions && is_guardian(),
-        );
+        let is_guardian = caller.check_key(api, Table::Authorities, guardians).is_ok();
+        return permitted(index_keys::recoveries(user), table == Table::Actions && is_guardian);
     }
     if text.starts_with("kjw1") {
         let wallet: WalletId = parse(text, "of")?;
-        return permitted(index_keys::wallet(wallet), caller.check_wallet(api, wallet).is_ok());
+        if caller.reads_ledger() {
+            return Ok(index_keys::wallet(wallet));
+        }
+        let is_own = caller.check_wallet(api, wallet).is_ok();
+        return permitted(index_keys::own_wallet(table, wallet), is_own);
     }
     let message = "Specify a user (kju1…), a wallet (kjw1…), a bridge (kjg1…), an address (0x…) or a \
         token (its number or symbol).";
@@ -239,20 +248,25 @@ pub(super) async fn records(
     // Each row costs at most one block read.
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
     wait_indexed(&api).await?;
-    let (api_, number) = (api.clone(), table as u8);
+    // A former guardian, custodian or labeller stays a subject of a row that it no longer reads.
+    let has_stale = table.descriptor().subjects_can_change && !caller.reads_ledger();
+    let (api_, examined) = (api.clone(), if has_stale { EXAMINED_MAX } else { limit + 1 });
     let found = blocking(move || {
-        let found = api_.reader.store.index.rows_of(&subject, number, limit + 1, after);
+        let found = api_.reader.store.index.rows_of(&subject, table as u8, examined, after);
         found.map_err(|error| index_error(&error))
     });
     let mut found = found.await?;
-    let more = found.len() > limit;
-    found.truncate(limit);
-    let mut last = found.last().map(|(place, _)| *place).filter(|_| more);
-    let mut keys: Vec<RowKey> = found.into_iter().map(|(_, key)| RowKey(Hash(key))).collect();
+    let mut last = found.last().map(|(place, _)| *place).filter(|_| found.len() == examined);
     // An item may be retired, so its version decides who may read it.
     let by_content = table.retires_items();
-    caller
-        .ask(&api, |it, rows| keys.retain(|key| by_content || it.may_read_key(rows, table, *key)));
+    caller.ask(&api, |it, rows| {
+        found.retain(|(_, key)| by_content || it.may_read_key(rows, table, RowKey(Hash(*key))));
+    });
+    if found.len() > limit {
+        found.truncate(limit);
+        last = found.last().map(|(place, _)| *place);
+    }
+    let keys = found.into_iter().map(|(_, key)| RowKey(Hash(key))).collect();
     let mut records = newest_versions(api.clone(), table, keys).await?;
     caller
         .ask(&api, |it, rows| records.retain(|row| !by_content || it.may_read(rows, &row.record)));

@@ -1,12 +1,12 @@
 //! Zones: the light clients, the packets in flight, and the bindings.
 
 use super::access::{Caller, forbidden};
-use super::accounts::{CANDIDATES_MAX, keys_after};
 use super::error::ApiError;
 use super::extract::{Path, Query};
-use super::lookup::{page_limit, unknown_cursor, wait_final};
+use super::lookup::{blocking, index_error, page_limit, unknown_cursor, wait_final, wait_indexed};
 use super::{Api, ApiResult};
-use crate::query::rows::{LedgerRows, key_of_hex};
+use crate::persist::index_keys::Group;
+use crate::query::rows::{LedgerRows, key_of_hex, split_key};
 use crate::query::zones::{ZoneReader, client_named, clients};
 use axum::Json;
 use axum::extract::State;
@@ -17,7 +17,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
 use kanjo_types::zone::binding::mirror_user;
 use kanjo_types::zone::client::ClientRecord;
-use kanjo_types::{Record, Table, TokenId, UserId};
+use kanjo_types::{ClientId, Record, Table, TokenId, UserId};
 use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -163,20 +163,24 @@ pub(super) async fn bindings(
     Path(zone): Path<String>,
     Query(query): Query<BindingQuery>,
 ) -> ApiResult<BindingPage> {
+    let (client, (keys, next_cursor)) = if let Some(owner) = query.owner {
+        let ledger = api.reader.ledger.read();
+        let client = find_zone(&ledger, &zone)?;
+        (client.id, (keys_of_owner(&ledger, client, owner), None))
+    } else {
+        let client = readable_zone(&api.reader.ledger.read(), &caller, &zone)?.id;
+        wait_indexed(&api).await?;
+        let (api, limit) = (api.clone(), page_limit(query.limit));
+        let page = move || page_of_keys(&api, client, query.cursor.as_deref(), limit);
+        (client, blocking(page).await?)
+    };
     respond(&api, |reader| {
         let ledger = reader.ledger;
-        let (client, (keys, next_cursor)) = if let Some(owner) = query.owner {
-            let client = find_zone(ledger, &zone)?;
-            (client, (keys_of_owner(ledger, client, owner), None))
-        } else {
-            let (client, limit) = (readable_zone(ledger, &caller, &zone)?, page_limit(query.limit));
-            (client, page_of_keys(reader, client, query.cursor.as_deref(), limit)?)
-        };
         let mut bindings = Vec::new();
         for (table, key) in keys {
             let is_readable = |it: &&Record| caller.0.viewer().may_read(&LedgerRows(ledger), it);
             if let Some(record) = reader.record(table, key).filter(is_readable) {
-                bindings.extend(reader.bindings(client.id, record));
+                bindings.extend(reader.bindings(client, record));
             }
         }
         Ok(BindingPage { bindings, next_cursor })
@@ -197,10 +201,10 @@ fn keys_of_owner(ledger: &Ledger, client: &ClientRecord, owner: UserId) -> Keys 
 }
 
 /// Returns the keys of a page and its cursor. Two ledgers can be each other's financial zone, so
-/// the listing runs through the client's bindings (`b`) and then through all mirrors (`m`).
+/// the listing runs through the client's bindings (`b`) and then through its mirrors (`m`).
 fn page_of_keys(
-    reader: &mut ZoneReader<'_>,
-    client: &ClientRecord,
+    api: &Api,
+    client: ClientId,
     cursor: Option<&str>,
     limit: usize,
 ) -> Result<(Keys, Option<String>), ApiError> {
@@ -214,9 +218,10 @@ fn page_of_keys(
     let cursor_of = |part, keys: &Keys| keys.last().map(|(_, key)| format!("{part}{}", key.0));
     let (mut keys, mut mirrors_after) = (Keys::new(), after);
     if part == "b" {
-        let bound = |byte, token| RowKey::binding(client.id, UserId([byte; 16]), TokenId(token));
+        let bound = |byte, token| RowKey::binding(client, UserId([byte; 16]), TokenId(token));
         let (first, last) = (bound(0, 0), bound(u8::MAX, u32::MAX));
-        let later = binding_keys(reader.ledger, after.clamp(first, last), last);
+        let ledger = api.reader.ledger.read();
+        let later = binding_keys(&ledger, after.clamp(first, last), last);
         keys.extend(later.filter(|key| *key > after).take(limit).map(|key| (Table::Bindings, key)));
         if keys.len() == limit {
             let cursor = cursor_of("b", &keys);
@@ -224,13 +229,10 @@ fn page_of_keys(
         }
         mirrors_after = RowKey::MIN;
     }
-    if reader.mirror_tokens(client.id).is_empty() {
-        return Ok((keys, None));
-    }
-    let wanted = (limit - keys.len()).min(CANDIDATES_MAX);
-    let full = keys.len() + wanted;
-    let mirrors = keys_after(reader.ledger.auxiliary(Table::Mirrors), mirrors_after);
-    keys.extend(mirrors.take(wanted).map(|key| (Table::Mirrors, key)));
-    let cursor = cursor_of("m", &keys).filter(|_| keys.len() == full);
+    let (group, after) = (Group::Mirrors(client).id(), Some(split_key(mirrors_after).0));
+    let mirrors = api.reader.store.index.members_of(&group, limit - keys.len(), after);
+    let mirrors = mirrors.map_err(|error| index_error(&error))?.into_iter();
+    keys.extend(mirrors.map(|user| (Table::Mirrors, RowKey::user(UserId(user)))));
+    let cursor = cursor_of("m", &keys).filter(|_| keys.len() == limit);
     Ok((keys, cursor))
 }

@@ -1,13 +1,20 @@
 //! Secondary index keys: the users, wallets and tokens under which rows of the auxiliary tables are
 //! indexed, and the groups in which users and wallets are listed.
+//!
+//! # Invariants
+//! - A list that a customer can page through holds no row that was never readable to it. Filtering
+//!   a page afterwards would show such a row in the page's length and cursor.
 
 use kanjo_api::zones::order_payload;
+use kanjo_auth::policy::{Reach, Rows, Viewer};
 use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation, Subject};
 use kanjo_types::label::{LabelKind, LabelSubject};
-use kanjo_types::record::{IndexSubject, Table, TransactionRecord, WalletStateRecord};
+use kanjo_types::money::Scope;
+use kanjo_types::record::{IndexSubject, RowKey, Table, TransactionRecord, WalletStateRecord};
 use kanjo_types::stored::Location;
 use kanjo_types::{Address, BridgeId, ClientId, OrderId, Record, TokenId, UserId, WalletId, codec};
 use sha2::{Digest as _, Sha256};
+use std::borrow::Cow;
 
 const USER: u8 = 0;
 const WALLET: u8 = 1;
@@ -20,7 +27,14 @@ const PROPOSALS: u8 = 16;
 const ADDRESS: u8 = 20;
 const BRIDGE: u8 = 21;
 const ALL: u8 = 22;
+const OWN_USER: u8 = 32;
+const OWN_WALLET: u8 = 33;
+const RECOVERIES: u8 = 34;
 const GAP: u8 = 255;
+
+/// The tables in which a row can be hidden from a user or wallet that it is listed under. Each such
+/// subject has a second list, of the rows that its owner may read.
+const PARTLY_HIDDEN: [Table; 3] = [Table::Actions, Table::Reversals, Table::NettingLimits];
 
 /// The versions of a wallet state whose numbers are multiples of this are indexed.
 pub(crate) const VERSION_STRIDE: u64 = 64;
@@ -37,6 +51,10 @@ pub(crate) enum Group<'a> {
     Namespace(LabelKind, UserId),
     /// The users or wallets of a category.
     Category(LabelKind, &'a str),
+    /// Those of a category that a user has labelled.
+    NamespaceCategory(LabelKind, UserId, &'a str),
+    /// The mirror users of a zone.
+    Mirrors(ClientId),
 }
 
 impl Group<'_> {
@@ -51,6 +69,10 @@ impl Group<'_> {
             Self::Sponsor(sponsor) => digest([0, 0], &sponsor.0),
             Self::Namespace(kind, namespace) => digest([1, kind as u8], &namespace.0),
             Self::Category(kind, name) => digest([2, kind as u8], name.as_bytes()),
+            Self::NamespaceCategory(kind, namespace, name) => {
+                digest([3, kind as u8], &[&namespace.0, name.as_bytes()].concat())
+            }
+            Self::Mirrors(client) => digest([4, 0], &client.0),
         }
     }
 }
@@ -68,6 +90,21 @@ pub(crate) fn user(id: UserId) -> Subject {
 
 pub(crate) fn wallet(id: WalletId) -> Subject {
     subject(WALLET, &id.0)
+}
+
+/// Returns the subject of the rows of `table` that involve a user, and that this user may read.
+pub(crate) fn own_user(table: Table, id: UserId) -> Subject {
+    subject(if PARTLY_HIDDEN.contains(&table) { OWN_USER } else { USER }, &id.0)
+}
+
+/// Returns the subject of the rows of `table` that involve a wallet, and that its owner may read.
+pub(crate) fn own_wallet(table: Table, id: WalletId) -> Subject {
+    subject(if PARTLY_HIDDEN.contains(&table) { OWN_WALLET } else { WALLET }, &id.0)
+}
+
+/// Returns the subject of the actions on a user that its guardians decide.
+pub(crate) fn recoveries(id: UserId) -> Subject {
+    subject(RECOVERIES, &id.0)
 }
 
 pub(crate) fn token(id: TokenId) -> Subject {
@@ -266,11 +303,50 @@ fn group_items(record: &Record, index_items: &mut Vec<IndexEntry>) {
                 label.subject
             {
                 join(Group::Namespace(kind, label.namespace), id);
-                label.category.iter().for_each(|name| join(Group::Category(kind, name), id));
+                if let Some(name) = &label.category {
+                    join(Group::Category(kind, name), id);
+                    join(Group::NamespaceCategory(kind, label.namespace, name), id);
+                }
             }
         }
         _ => {}
     }
+}
+
+/// The rows of a ledger in which one user owns at most one wallet, and nobody has a role.
+struct SoleOwner(UserId, Option<WalletId>);
+
+impl SoleOwner {
+    fn may_read(&self, record: &Record) -> bool {
+        Viewer { reach: Reach::Own, users: &[self.0], zones: &[] }.may_read(self, record)
+    }
+}
+
+impl Rows for SoleOwner {
+    fn owner(&self, wallet: WalletId) -> Option<UserId> {
+        (self.1 == Some(wallet)).then_some(self.0)
+    }
+
+    fn record(&self, _: Table, _: RowKey) -> Option<Cow<'_, Record>> {
+        None
+    }
+}
+
+/// Returns the lists of customers that a version of a row of a [`PARTLY_HIDDEN`] table belongs in.
+fn own_subjects(table: Table, record: &Record) -> Vec<Subject> {
+    let own = |subject| match subject {
+        IndexSubject::User(id) => SoleOwner(id, None).may_read(record).then(|| own_user(table, id)),
+        // No user has the id zero.
+        IndexSubject::Wallet(id) => {
+            SoleOwner(UserId::default(), Some(id)).may_read(record).then(|| own_wallet(table, id))
+        }
+        _ => None,
+    };
+    let ward = match record {
+        Record::Action(it) if let Scope::User(user) = it.action.scope() => Some(user),
+        _ => None,
+    };
+    record.subjects().into_iter().filter_map(own).chain(ward.map(recoveries)).collect()
 }
 
 fn version_items(
@@ -287,20 +363,26 @@ fn version_items(
     order_items(record, position, row, index_items);
     group_items(record, index_items);
     let Some((table, key)) = record.table_and_key() else { return };
-    let may_repeat = table.descriptor().subjects_can_change;
-    if record.version() > 1 && !may_repeat && !is_first_seen {
-        return;
+    let is_first = record.version() <= 1 || is_first_seen;
+    if is_first && let Record::Mirror(it) = record {
+        let group = Group::Mirrors(it.client).id();
+        index_items.push(IndexEntry::GroupMember { group, member: it.user.0 });
     }
-    let mut subjects: Vec<Subject> = record.subjects().into_iter().map(encode).collect();
-    subjects.sort_unstable();
-    subjects.dedup();
-    let index_entry = |subject| IndexEntry::RowOfSubject {
-        subject,
-        table: table as u8,
-        key: key.0.0,
-        position,
-        row,
-        may_repeat,
+    let mut list = |mut subjects: Vec<Subject>, may_repeat| {
+        subjects.sort_unstable();
+        subjects.dedup();
+        let (table, key) = (table as u8, key.0.0);
+        let entry =
+            |subject| IndexEntry::RowOfSubject { subject, table, key, position, row, may_repeat };
+        index_items.extend(subjects.into_iter().map(entry));
     };
-    index_items.extend(subjects.into_iter().map(index_entry));
+    let may_repeat = table.descriptor().subjects_can_change;
+    if is_first || may_repeat {
+        list(record.subjects().into_iter().map(encode).collect(), may_repeat);
+    }
+    // An action that was proposed enters its target's list with the version that executes it.
+    let may_repeat = may_repeat || table == Table::Actions;
+    if (is_first || may_repeat) && PARTLY_HIDDEN.contains(&table) {
+        list(own_subjects(table, record), may_repeat);
+    }
 }

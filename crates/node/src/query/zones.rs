@@ -62,7 +62,7 @@ impl<'a> ZoneReader<'a> {
     }
 
     /// Returns the tokens that mirror those of a client's peer.
-    pub(crate) fn mirror_tokens(&mut self, client: ClientId) -> Vec<&'a MirrorTokenRecord> {
+    fn mirror_tokens(&mut self, client: ClientId) -> Vec<&'a MirrorTokenRecord> {
         let all = [1, u32::MAX].map(|token| RowKey::token(TokenId(token)));
         let records = self.range(Table::MirrorTokens, all, usize::MAX).into_iter();
         let of_client = |record: &'a Record| match record {

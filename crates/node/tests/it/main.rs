@@ -42,6 +42,7 @@ mod passkeys;
 mod quotas;
 mod records;
 mod retirement;
+mod side_channels;
 mod slow_lane;
 mod statistics;
 mod sub_chains;

@@ -49,23 +49,29 @@ fn relay(from: &Bank, to: &Bank) {
     to.run(0, vec![Operation::RelayPackets { client, evidence }]);
 }
 
+/// Registers each ledger with the other, and mirrors users 1 to 3 under a name and a symbol.
+fn connect(financial: &Bank, business: &Bank, [name, symbol]: [&str; 2], slots: u32) -> ZonePair {
+    let pair = ZonePair { financial: financial.ledger.chain, business: business.ledger.chain };
+    financial.run(0, vec![register("retail", pair.business, trust(business))]);
+    financial.run(0, vec![pair.allow(JPY, true)]);
+    let (name, peer, trust) = (name.to_owned(), pair.financial, trust(financial).into());
+    business.run(0, vec![Operation::RegisterZone { name, peer, trust, slots: Some(slots) }]);
+    business.run(0, vec![pair.mirror_token(JPY, symbol, "Yen", 0, 10)]);
+    let TestLedger { users, wallets, .. } = &financial.ledger;
+    (1..4).for_each(|user| _ = financial.run(user, vec![pair.bind(JPY, wallets[user])]));
+    financial.run(1, vec![pair.charge(JPY, users[1], Amount(CHARGE))]);
+    let bindings = users[1..].iter().map(|&owner| BindingId { owner, token: JPY }).collect();
+    let sync = ZoneOperation::Sync { client: pair.business_client(), bindings };
+    financial.run(0, vec![Operation::Zone { operation: sync.into() }]);
+    relay(financial, business);
+    relay(business, financial);
+    pair
+}
+
 impl Zones {
     fn start(slots: u32) -> Self {
         let [financial, business] = ["bank", "retail"].map(|it| Bank::of(TestLedger::named(it, 4)));
-        let pair = ZonePair { financial: financial.ledger.chain, business: business.ledger.chain };
-        financial.run(0, vec![register("retail", pair.business, trust(&business))]);
-        financial.run(0, vec![pair.allow(JPY, true)]);
-        let (name, peer, trust) = ("bank".to_owned(), pair.financial, trust(&financial).into());
-        business.run(0, vec![Operation::RegisterZone { name, peer, trust, slots: Some(slots) }]);
-        business.run(0, vec![pair.mirror_token(JPY, "DJPY", "Yen", 0, 10)]);
-        let TestLedger { users, wallets, .. } = &financial.ledger;
-        (1..4).for_each(|user| _ = financial.run(user, vec![pair.bind(JPY, wallets[user])]));
-        financial.run(1, vec![pair.charge(JPY, users[1], Amount(CHARGE))]);
-        let bindings = users[1..].iter().map(|&owner| BindingId { owner, token: JPY }).collect();
-        let sync = ZoneOperation::Sync { client: pair.business_client(), bindings };
-        financial.run(0, vec![Operation::Zone { operation: sync.into() }]);
-        relay(&financial, &business);
-        relay(&business, &financial);
+        let pair = connect(&financial, &business, ["bank", "DJPY"], slots);
         Self { financial, business, pair }
     }
 
@@ -375,5 +381,23 @@ fn only_its_parties_and_its_zone_read_an_order_and_only_the_zone_reads_its_slot(
         assert!(relayer.proof_of_ranges(&state(bound, TokenId(1))).is_err());
         assert!(relayer.proof_of_ranges(&state(side.ledger.wallets[1], JPY)).is_err());
     }
+    zones.stop();
+}
+
+#[test]
+fn the_pages_of_a_zone_do_not_change_with_the_mirrors_of_another() {
+    let zones = Zones::start(8);
+    let relayer = client_with(&zones.business, "relayer", |it| it.zones = vec!["bank".into()]);
+    let pages = || {
+        let page = |cursor: Option<&str>| relayer.bindings("bank", None, cursor, 1).unwrap();
+        let all = std::iter::successors(Some(page(None)), |it| {
+            it.next_cursor.as_deref().map(|cursor| page(Some(cursor)))
+        });
+        all.map(|it| (it.bindings.len(), it.next_cursor)).collect::<Vec<_>>()
+    };
+    let (before, other) = (pages(), Bank::of(TestLedger::named("other", 4)));
+    connect(&other, &zones.business, ["other", "OJPY"], 8);
+    assert_eq!((before.len(), before), (4, pages()));
+    other.node.stop().unwrap();
     zones.stop();
 }

@@ -29,6 +29,8 @@ function Figures({ status, activity, period }: { status?: ledger.Status; activit
   const rate = sum(samples, (it) => it.payments) / (samples.length * interval_s);
   const finalityMs = sum(samples, (it) => it.submissions * (it.finality_mean_us ?? 0)) / submissions / 1000;
   const count = (value?: number) => (value === undefined ? "—" : formatNumber(value));
+  // A ledger always has a user, so 0 means that the credential may not count them.
+  const rows = status?.rows.users ? status.rows : undefined;
   const mean = t("overview.mean", { period });
   return (
     <Columns min={160}>
@@ -38,8 +40,8 @@ function Figures({ status, activity, period }: { status?: ledger.Status; activit
       >
         {count(status?.height)}
       </Stat>
-      <Stat label={t("wallets.title")} note={status && t("overview.users", { number: count(status.rows.users) })}>
-        {count(status?.rows.wallets)}
+      <Stat label={t("wallets.title")} note={rows && t("overview.users", { number: count(rows.users) })}>
+        {count(rows?.wallets)}
       </Stat>
       <Stat label={t("overview.rate")} note={mean}>
         {samples.length > 0 ? rate.toLocaleString(language, { maximumFractionDigits: 1 }) : "—"}

@@ -39,6 +39,10 @@ pub fn status(ctx: &Context) -> CliResult {
         }
         say!("  transactions  {}", grouped(status.transactions));
         let rows = &status.rows;
+        // A ledger always has a user, so 0 means that the credential may not count them.
+        if rows.users == 0 {
+            return;
+        }
         say!(
             "  holds         {} users, {} wallets, {} tokens, {} balances",
             grouped(rows.users),

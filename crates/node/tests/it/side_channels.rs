@@ -1,0 +1,140 @@
+//! Rows that a customer may not read change none of its lists, cursors, counts and codes.
+
+use crate::access::Bank;
+use crate::common::money::{self, EUR, action, pay, signed, sorted};
+use crate::common::{admin, request};
+use kanjo_auth::{ApiKey, Scope};
+use kanjo_types::label::LabelTarget;
+use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Grant, Role};
+use kanjo_types::record::RowKey;
+use kanjo_types::{ActionId, Operation, Table, TransactionId};
+use serde_json::{Value, json};
+
+const SUSPECT: usize = 3;
+const GUARDIAN: usize = 4;
+
+/// Starts a ledger in which users 1 and 2 freeze together.
+fn start() -> Bank {
+    let (ledger, _, node) = money::start(5);
+    let bank = Bank { admin: admin(&ledger.data()), ledger, node };
+    let ledger = &bank.ledger;
+    let freezers = Grant { role: Role::Freezer, holders: sorted(ledger, &[1, 2]), threshold: 2 };
+    money::create_token(ledger, &bank.admin, money::policy(ledger), vec![freezers]);
+    name_guardian(&bank, SUSPECT, GUARDIAN);
+    bank
+}
+
+fn run(bank: &Bank, author: usize, operation: Operation) -> TransactionId {
+    money::submit_ok(&bank.admin, &signed(&bank.ledger, author, vec![operation]))
+}
+
+fn name_guardian(bank: &Bank, ward: usize, guardian: usize) {
+    let holders = vec![bank.ledger.users[guardian]];
+    let grant = Grant { role: Role::Guardian, holders, threshold: 1 };
+    run(bank, ward, Operation::SetGuardians { grant, delay_ms: 1_000 });
+}
+
+fn propose_freeze(bank: &Bank, target: FreezeTarget) -> ActionId {
+    let direction = Direction::Both;
+    let freeze = AdminAction::Freeze { token: EUR, target, direction, until_ms: None };
+    ActionId::derive(run(bank, 1, action(freeze, Vec::new())), 0, 0)
+}
+
+/// Returns the first page of one row of every list of the suspect, as the client sees it.
+fn lists(bank: &Bank, key: &ApiKey) -> Vec<(String, Value)> {
+    let ledger = &bank.ledger;
+    let subjects = [ledger.users[SUSPECT].to_string(), ledger.wallets[SUSPECT].to_string()];
+    let paths = Table::AUXILIARY.into_iter().flat_map(|table| {
+        subjects.iter().map(move |of| format!("/v1/records/{}?of={of}&limit=1", table.name()))
+    });
+    let page = |path: String| {
+        let page = bank.send(Some(key), "GET", &path).json();
+        (path, page)
+    };
+    let counts = bank.send(Some(key), "GET", "/v1/status").json()["rows"].take();
+    paths.map(page).chain([("counts".to_owned(), counts)]).collect()
+}
+
+#[track_caller]
+fn assert_same(before: &[(String, Value)], after: &[(String, Value)]) {
+    before.iter().zip(after).for_each(|(before, after)| assert_eq!(before, after));
+}
+
+#[test]
+fn a_freeze_shows_to_its_target_only_once_it_is_done_and_never_to_a_guardian() {
+    let bank = start();
+    let (user, wallet) = (bank.ledger.users[SUSPECT], bank.ledger.wallets[SUSPECT]);
+    let suspect = bank.key("suspect", &[Scope::ReadOwn], SUSPECT);
+    let guardian = bank.key("guardian", &[Scope::ReadOwn], GUARDIAN);
+    let guardian_before = lists(&bank, &guardian);
+    let actions = |key: &ApiKey, of: &str| {
+        let page = bank.send(Some(key), "GET", &format!("/v1/records/actions?of={of}")).json();
+        let id = |view: &Value| view["record"]["id"].as_str().unwrap().parse().unwrap();
+        page["records"].as_array().unwrap().iter().map(id).collect::<Vec<ActionId>>()
+    };
+    let all = bank.key("all", &[Scope::ReadAll], 0);
+    for (target, of) in [
+        (FreezeTarget::Wallet(wallet), wallet.to_string()),
+        (FreezeTarget::User(user), user.to_string()),
+    ] {
+        let before = lists(&bank, &suspect);
+        let [rejected, done] = [0, 1].map(|_| propose_freeze(&bank, target));
+        run(&bank, 2, Operation::RejectAction { action: rejected });
+        assert_same(&before, &lists(&bank, &suspect));
+        run(&bank, 2, Operation::ApproveAction { action: done, evidence: Vec::new() });
+        assert_eq!(actions(&suspect, &of), [done]);
+        assert_eq!(actions(&all, &of), [done, rejected]);
+    }
+    assert_same(&guardian_before, &lists(&bank, &guardian));
+
+    // The keys next to its own would name others who are frozen or suspended.
+    let status = |key, path: String| bank.send(Some(key), "GET", &path).status;
+    let (freeze, own) = (RowKey::freeze(EUR, FreezeTarget::User(user)).0, RowKey::user(user).0);
+    for (path, expected) in [
+        (format!("/v1/proofs/records/freezes/{freeze}"), 403),
+        (format!("/v1/proofs/records/freezes/{freeze}?version=1"), 200),
+        (format!("/v1/proofs/records/suspensions/{user}"), 403),
+        (format!("/v1/proofs/ranges?of=attributes.{own}.{own}"), 403),
+    ] {
+        assert_eq!([status(&suspect, path.clone()), status(&all, path)], [expected, 200]);
+    }
+    bank.node.stop().unwrap();
+}
+
+#[test]
+fn reversals_that_name_third_parties_and_former_wards_leave_no_gaps_in_a_list() {
+    let bank = start();
+    let (ledger, key) = (&bank.ledger, bank.key("suspect", &[Scope::ReadOwn], SUSPECT));
+    let all = bank.key("all", &[Scope::ReadAll], 0);
+    let payments = [1, 2].map(|from| run(&bank, from, pay(ledger, EUR, from, SUSPECT, 100)));
+    let before = lists(&bank, &key);
+    for original in payments {
+        // With its fee, a payment moves money between three wallets.
+        let path = format!("/v1/transactions/{original}/reversal-evidence");
+        let evidence = serde_json::from_value(bank.send(Some(&all), "GET", &path).json()).unwrap();
+        let reverse = AdminAction::Reverse { token: EUR, originals: vec![original], trail: vec![] };
+        run(&bank, 0, action(reverse, vec![evidence]));
+    }
+    for (ward, guardian) in [(1, SUSPECT), (2, SUSPECT), (1, 0), (2, 0)] {
+        name_guardian(&bank, ward, guardian);
+    }
+    assert_same(&before, &lists(&bank, &key));
+    bank.node.stop().unwrap();
+}
+
+#[test]
+fn the_cursors_of_a_namespace_name_no_account_of_another() {
+    let bank = start();
+    let users = &bank.ledger.users;
+    for (author, user) in users.iter().enumerate() {
+        let (target, category) = (LabelTarget::User(*user), Some("gold".to_owned()));
+        let metadata = Default::default();
+        run(&bank, author, Operation::Label { target, external_id: None, category, metadata });
+    }
+    for user in users {
+        let path = format!("/v1/users?namespace={user}&category=gold&limit=1");
+        let page = request(bank.node.address(), "GET", &path, &[], b"").json();
+        assert_eq!((&page["users"][0]["id"], &page["next_cursor"]), (&json!(user), &Value::Null));
+    }
+    bank.node.stop().unwrap();
+}
