@@ -235,6 +235,7 @@ mod tests {
         let option = |name| Arg::new(name).long(name);
         let serve = ConfigArg::augment_args(Command::new("serve"))
             .arg(option("data").value_parser(clap::value_parser!(PathBuf)))
+            .arg(option("signer").value_name("URL=FILE").action(clap::ArgAction::Append))
             .arg(option("key").value_name("FILE").required(true));
         let tree = Command::new("kanjo")
             .arg(option("node").global(true))
@@ -260,6 +261,15 @@ mod tests {
         assert_eq!(appended(file, &[], &["--node=b"]).expect("valid"), ["--key=DIR/k"]);
         let variables = [("KANJO_NODE", "b"), ("KANJO_BANK_SERVE_KEY", "l")];
         assert_eq!(appended(file, &variables, &[]).expect("valid"), ["--key=l"]);
+    }
+
+    #[test]
+    fn a_relative_path_after_an_equals_sign_starts_at_the_file() {
+        let file = "key = '/k'\nsigner = ['http://a=a.key', 'http://b=/b.key']";
+        assert_eq!(
+            appended(file, &[], &[]).expect("valid"),
+            ["--signer=http://a=DIR/a.key", "--signer=http://b=/b.key", "--key=/k"]
+        );
     }
 
     #[test]

@@ -82,7 +82,7 @@ pub(crate) fn from_file(server: &Server<'_>, file: &Path) -> Result<Values> {
         let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
         SettingsError::invalid(&source, format!("line {line}: {}", error.message()), None)
     })?;
-    let mut settings = Values::new();
+    let (mut settings, dir) = (Values::new(), file.parent().unwrap_or(Path::new("")));
     for (name, item) in document.iter() {
         let (key, option) = find(server, &source, name, str::to_owned)?;
         let invalid = |why: &str| SettingsError::invalid(&source, format!("'{key}' {why}"), None);
@@ -100,7 +100,13 @@ pub(crate) fn from_file(server: &Server<'_>, file: &Path) -> Result<Values> {
                 Value::String(path)
                     if takes_path(option) || (server.is_path)(option, path.value()) =>
                 {
-                    file.parent().unwrap_or(Path::new("")).join(path.value()).into()
+                    dir.join(path.value()).into()
+                }
+                Value::String(text)
+                    if ends_with_path(option)
+                        && let Some((name, path)) = text.value().split_once('=') =>
+                {
+                    OsString::from_iter([name.as_ref(), "=".as_ref(), dir.join(path).as_os_str()])
                 }
                 Value::String(text) => text.value().into(),
                 Value::Integer(number) => number.value().to_string().into(),
@@ -119,6 +125,11 @@ pub(crate) fn from_file(server: &Server<'_>, file: &Path) -> Result<Values> {
 fn takes_path(option: &Arg) -> bool {
     option.get_value_parser().type_id() == TypeId::of::<PathBuf>()
         || option.get_value_names().is_some_and(|names| names.iter().any(|name| name == "FILE"))
+}
+
+/// Returns whether the values of `option` have a form such as `URL=FILE`.
+fn ends_with_path(option: &Arg) -> bool {
+    option.get_value_names().is_some_and(|names| names.iter().any(|name| name.ends_with("=FILE")))
 }
 
 /// Returns the option that `source` calls `name`, given how it spells an option's long name.
