@@ -106,9 +106,19 @@ fn only_a_release_that_the_given_key_has_signed_is_accepted() {
     }
 }
 
+fn new_services_are_installed_without_a_restart(site: &Site) {
+    site.sh("cp -r old fix; echo 'exit 1' > fix/kanjo/bin/kanjo-services");
+    site.sh("chmod +x fix/kanjo/bin/kanjo-services; $SIGN fix 9.0.0");
+    assert_eq!(site.upgrade("fix", &[]), "error command", "they cannot run");
+    site.sh("cmp {a,old/kanjo}/bin/kanjo-services");
+    site.sh("echo 'exit 0' > fix/kanjo/bin/kanjo-services; $SIGN fix 9.0.0");
+    assert_eq!(site.upgrade("fix", &[]), "upgraded");
+    site.sh("for name in a b c; do cmp {$name,fix/kanjo}/bin/kanjo-services; done");
+    assert!(site.restarts().is_empty());
+    site.assert_runs("old");
+}
+
 fn refusals_restart_nothing(site: &Site) {
-    site.sh("cp -r old fix; echo > fix/kanjo/bin/kanjo-services; $SIGN fix 9.0.0");
-    assert_eq!(site.upgrade("fix", &[]), "error command", "only the services differ");
     site.sh("cp -r old same; echo > same/kanjo/bin/kanjo-sentinel; $SIGN same 9.0.0");
     assert_eq!(site.upgrade("same", &[]), "error command", "only the sentinel differs");
     site.sh("mv same foreign; echo 'exit 1' > foreign/kanjo/bin/kanjo; $SIGN foreign 0.0.1");
@@ -167,6 +177,7 @@ fn no_payment_fails_during_an_upgrade_or_its_rollback() {
 
     std::thread::scope(|scope| {
         let operator = scope.spawn(|| {
+            new_services_are_installed_without_a_restart(&site);
             refusals_restart_nothing(&site);
             a_member_that_does_not_rejoin_causes_a_rollback(&site);
             an_interrupted_upgrade_continues(&site);

@@ -8,6 +8,17 @@ umask 022
 fail() { echo "$1" >&2; exit 1; }
 hash_of() { sha256sum < "$1" | cut -c 1-64; }
 link() { ln -sfn "$1" "$2.new"; mv -T "$2.new" "$2"; sync -f "$releases"; }
+# Unpacks the archive on standard input into $work/$new.
+unpack() {
+    mkdir -p "$releases"
+    work=$(mktemp -d "$releases/.staging.XXXXXX")
+    trap 'rm -rf "$work"' EXIT
+    cat > "$work/archive"
+    [ "$(hash_of "$work/archive")" = "$archive" ] || fail "the archive was damaged in transit"
+    mkdir "$work/$new"
+    tar -xzf "$work/archive" -C "$work/$new" --strip-components 1 --no-same-owner
+    chmod -R go-w,a-s "$work/$new"
+}
 
 [ "${dir#/}" != "$dir" ] || fail "$dir is not an absolute path"
 [ -f "$dir/bin/kanjo" ] || fail "$dir/bin/kanjo does not exist"
@@ -24,28 +35,34 @@ check)
     done
     [ "$current" != "$new" ] || [ "$(hash_of "$dir/bin/kanjo-sentinel")" = "$sentinel" ] ||
         fail "only the sentinel differs, but releases are told apart by bin/kanjo: build a new version"
-    [ "$current" != "$new" ] || [ "$(hash_of "$dir/bin/kanjo-services")" = "$services" ] ||
-        fail "bin/kanjo is unchanged, so no member needs an upgrade: install bin/kanjo-services where services run"
     echo "$current"
     # An interrupted upgrade may have switched the link without restarting the node.
     [ "$current" != "$new" ] || [ ! -e "$previous" ] || hash_of "$previous/bin/kanjo"
     ;;
 stage)
     [ "$current" != "$new" ] || exit 0
-    mkdir -p "$releases"
-    work=$(mktemp -d "$releases/.staging.XXXXXX")
-    trap 'rm -rf "$work"' EXIT
-    cat > "$work/archive"
-    [ "$(hash_of "$work/archive")" = "$archive" ] || fail "the archive was damaged in transit"
-    mkdir "$work/$new"
-    tar -xzf "$work/archive" -C "$work/$new" --strip-components 1 --no-same-owner
-    chmod -R go-w,a-s "$work/$new"
+    unpack
     # Finds another architecture or a missing library while the node still runs.
     "$work/$new/bin/kanjo" --version || fail "the new bin/kanjo does not run on this host"
     rm -rf "${releases:?}/$new"
     mv "$work/$new" "$releases"
     [ ! -e /sys/fs/selinux/enforce ] || restorecon -R "$releases/$new"
     sync -f "$releases"
+    ;;
+services)
+    # No member runs this program, so a release with the same bin/kanjo needs no restart.
+    file=$dir/bin/kanjo-services
+    [ "$current" = "$new" ] || fail "$dir/bin/kanjo is not that of the release"
+    [ ! -f "$file" ] || [ "$(hash_of "$file")" != "$services" ] || exit 0
+    unpack
+    "$work/$new/bin/kanjo-services" --version >&2 ||
+        fail "the new bin/kanjo-services does not run on this host"
+    mv "$work/$new/bin/kanjo-services" "$file.new"
+    sync -f "$file.new"
+    mv -T "$file.new" "$file"
+    [ ! -e /sys/fs/selinux/enforce ] || restorecon "$file"
+    sync -f "$file"
+    echo replaced
     ;;
 install | restore)
     # A lost connection must not leave the node stopped, and a timed-out step may still be running.

@@ -41,6 +41,11 @@ pub(super) struct Hosts<'a> {
 }
 
 impl Hosts<'_> {
+    fn archive(&self) -> CliResult<Stdio> {
+        let path = self.release.archive();
+        Ok(File::open(&path).map_err(|error| CliError::file(&path, error))?.into())
+    }
+
     fn step(&self, step: &str, target: &Target, input: Stdio) -> CliResult<String> {
         let HostArgs { shell, install_dir, restart } = self.args;
         let [shell, dir, restart] = [shell, install_dir, restart]
@@ -52,7 +57,8 @@ impl Hosts<'_> {
         let remote = format!("sh -c {script} sh {step} {dir} {hashes} {restart}");
         let mut command = Command::new("sh");
         command.args(["-c", &format!("exec {shell} \"$1\""), "sh", &remote]).stdin(input);
-        run(&format!("{step} the release on {}", target.name), &mut command, self.timeout)
+        let verb = if step == "services" { "install the services of" } else { step };
+        run(&format!("{verb} the release on {}", target.name), &mut command, self.timeout)
     }
 }
 
@@ -73,13 +79,21 @@ impl Platform for Hosts<'_> {
 
     fn stage(&self, target: &Target) -> CliResult {
         note(&format!("copying the release to {}", target.name));
-        let path = self.release.archive();
-        let archive = File::open(&path).map_err(|error| CliError::file(&path, error))?;
-        self.step("stage", target, archive.into()).map(drop)
+        self.step("stage", target, self.archive()?).map(drop)
     }
 
     fn install(&self, target: &Target) -> CliResult {
         self.step("install", target, Stdio::null()).map(drop)
+    }
+
+    fn install_services(&self, target: &Target) -> CliResult {
+        if self.step("services", target, self.archive()?)?.ends_with("replaced") {
+            note(&format!(
+                "replaced kanjo-services on {}: restart the services there",
+                target.name
+            ));
+        }
+        Ok(())
     }
 
     fn restore(&self, target: &Target) -> CliResult {

@@ -157,6 +157,7 @@ impl Upgrade<'_> {
             return Err(self.abort(&failure, before));
         }
         rollout.platform.finish()?;
+        rollout.targets.iter().try_for_each(|target| rollout.platform.install_services(target))?;
         let others = before.measurements.iter().map(|it| it.binary_hash);
         let others = others.filter(|it| *it != binary_hash && !self.args.keep_old);
         let retire: Vec<_> =

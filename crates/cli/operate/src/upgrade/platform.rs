@@ -62,6 +62,12 @@ pub(super) trait Platform {
     /// Restarts a member with the new release.
     fn install(&self, target: &Target) -> CliResult;
 
+    /// Replaces `kanjo-services` beside a member that already runs the release's `kanjo`, if it
+    /// differs. Restarts nothing.
+    fn install_services(&self, _target: &Target) -> CliResult {
+        Ok(())
+    }
+
     /// Prepares for [`Self::restore`], without restarting a member.
     fn revert(&self) -> CliResult {
         Ok(())
