@@ -4,6 +4,7 @@
 mod clients;
 mod contracts;
 mod economy;
+mod matrix;
 mod money;
 mod orders;
 mod packets;

@@ -88,8 +88,8 @@ impl Transaction<'_> {
             return Err(ResultCode::TargetFrozen);
         }
         let is_frozen = |Delegate { user, wallet }| {
-            stops_outgoing(FreezeTarget::User(user))
-                || wallet.map(FreezeTarget::Wallet).is_some_and(stops_outgoing)
+            let wallet = wallet.unwrap_or_else(|| WalletId::derive(self.chain(), user, 0));
+            stops_outgoing(FreezeTarget::User(user)) || stops_outgoing(FreezeTarget::Wallet(wallet))
         };
         if delegate.is_some_and(is_frozen) {
             return Err(ResultCode::DelegateFrozen);

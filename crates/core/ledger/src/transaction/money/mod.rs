@@ -34,7 +34,8 @@ pub(crate) struct FeeCharge {
 #[derive(Clone, Copy)]
 pub(crate) struct Delegate {
     pub user: UserId,
-    /// The wallet in whose name it acts, such as that of a spender's address.
+    /// The wallet in whose name it acts, such as that of a spender's address. By default, the
+    /// user's wallet number 0.
     pub wallet: Option<WalletId>,
 }
 

@@ -118,7 +118,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
     ];
     let actions = prop_oneof![
         1 => Just(Kind::SetAttribute), 2 => Just(Kind::EraseAttribute),
-        1 => Just(Kind::Guardians), 1 => Just(Kind::Recover), 2 => Just(Kind::Freeze),
+        2 => Just(Kind::Guardians), 3 => Just(Kind::Recover), 2 => Just(Kind::Freeze),
         3 => Just(Kind::Unfreeze), 3 => Just(Kind::Terms), 1 => Just(Kind::SetPolicy),
         2 => Just(Kind::SetRole), 7 => Just(Kind::Reverse), 2 => Just(Kind::Order),
         6 => Just(Kind::Approve), 1 => Just(Kind::Reject), 3 => Just(Kind::Finish),

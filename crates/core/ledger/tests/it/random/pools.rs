@@ -26,7 +26,10 @@ impl Run {
             let members = (0..MEMBERS).map(member).collect();
             let timeouts = NettingTimeouts { gathering_ms: 1, proving_ms: 1, round_ms: SECOND_MS };
             let (token, context) = (NETTED, Hash::ZERO);
-            return (Operation::CreateNetting { token, context, members, timeouts }, vec![self.user(0)]);
+            return (
+                Operation::CreateNetting { token, context, members, timeouts },
+                vec![self.user(0)],
+            );
         };
         let (user, amount) = (plan.from % MEMBERS, Amount(plan.amount));
         let (netting, member, from) = (netting.id, user.into(), self.wallet(user, plan.pick));
@@ -42,11 +45,13 @@ impl Run {
             return (register.into(), vec![self.user(0)]);
         };
         let bridge = bridge.id;
-        if ledger.auxiliary(Table::BridgeTokens).get(&RowKey::bridge_token(bridge, token)).is_none() {
+        if ledger.auxiliary(Table::BridgeTokens).get(&RowKey::bridge_token(bridge, token)).is_none()
+        {
             let limits = BridgeLimits { daily: Amount(200), minimum: Amount(1) };
             return (BridgeOperation::Allow { bridge, token, limits }.into(), vec![self.user(0)]);
         }
-        let (from, to, amount) = (self.wallet(plan.from, plan.pick), Address([3; 20]), Amount(plan.amount));
+        let (from, to, amount) =
+            (self.wallet(plan.from, plan.pick), Address([3; 20]), Amount(plan.amount));
         let send = BridgeOperation::Send { bridge, token, from, to, amount, timeout_s: 60 };
         (send.into(), vec![self.user(plan.from)])
     }

@@ -1,0 +1,341 @@
+//! Every rule on every path. The tables of `docs/reference/money-rules.md` generate the cases.
+//!
+//! A [path](paths) makes the movement of one row with real operations, and a [probe](probes) puts
+//! one of its parties under the rule of one column. The cell says what must then happen. A row
+//! without a path fails, and so does a column without a probe. The ledger's own tests keep the
+//! first table equal to its code, so a new path or rule cannot be left out.
+
+mod bridge;
+mod netting;
+mod paths;
+mod probes;
+
+use crate::economy::{
+    Business, Economy, FEE, FUNDS, Financial, HOLDERS, MAKER, Side, TICKET, YEN, action, reversal,
+    terms,
+};
+use kanjo_types::journal::{Posting, PostingKind};
+use kanjo_types::money::{AdminAction, Grant, Role};
+use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
+use kanjo_types::stored::Entry;
+use kanjo_types::{Amount, Operation, Policy, ResultCode, TokenId, WalletId};
+use kanjo_zone_sim::Chain;
+use kanjo_zone_sim::fixtures::{GOVERNOR, RELAYER, genesis};
+use paths::Path;
+use probes::Probe;
+
+const PAGE: &str = include_str!("../../../../../docs/reference/money-rules.md");
+/// What most paths move.
+const AMOUNT: u128 = 100;
+/// The outcomes of netting payments of which a rule stops one.
+const NOT_NETTED: [&str; 2] = ["policy_forbids", "nothing_settles"];
+/// The business zone's second user.
+const SHOP: &str = "shop";
+
+/// Two zones, each with one token under `charter`, in which no rule stops anyone yet.
+struct World {
+    zones: Economy,
+    charter: Policy,
+}
+
+/// Someone in a movement, and its wallets. They differ only for a zone wallet.
+#[derive(Clone, Copy)]
+struct Party {
+    name: &'static str,
+    wallet: WalletId,
+    home: WalletId,
+}
+
+/// The code of a result or of a refusal.
+type Outcome = String;
+
+/// A movement that lacks only its last step.
+struct Movement {
+    side: Side,
+    token: TokenId,
+    payer: Option<Party>,
+    payee: Option<Party>,
+    delegate: Option<Party>,
+    /// It nets payments, which the ledger refuses to do in a token with fees, limits or reversals.
+    is_netted: bool,
+    finish: Box<dyn FnOnce(&mut Economy) -> Outcome>,
+}
+
+/// What the last step of a movement did.
+struct Effect {
+    outcome: Outcome,
+    postings: Vec<Posting>,
+    /// The transaction that moved the money, or else the last one.
+    entry: Option<Entry>,
+}
+
+impl World {
+    fn new(extend: fn(&mut Policy, &Chain)) -> Self {
+        let mut fz = Chain::new(genesis("financial", 1, "PLAIN", &HOLDERS.map(|it| (it, 0))));
+        let mut bz = Chain::new(genesis("retail", 1, "GOODS", &[(MAKER, 0), (SHOP, 0)]));
+        fz.register(&bz, None);
+        bz.register(&fz, None);
+        let charter = |chain: &Chain| {
+            let reversal = ReversalRule { window_ms: 86_400_000, clawback: ClawbackPolicy::Claim };
+            let mut charter = Policy { reversal: Some(reversal), ..Policy::default() };
+            (charter.freezable, charter.seizable) = (true, true);
+            extend(&mut charter, chain);
+            charter
+        };
+        let (financial, business) = (charter(&fz), charter(&bz));
+        let mut world = Self { zones: Economy { fz, bz }, charter: financial.clone() };
+        assert_eq!(world.create_token(Financial, "YEN", financial), YEN);
+        assert_eq!(world.create_token(Business, "TICKET", business), TICKET);
+        world
+    }
+
+    /// Creates a token, and gives everyone [`FUNDS`].
+    fn create_token(&mut self, side: Side, symbol: &str, charter: Policy) -> TokenId {
+        let token = crate::economy::create_token(&mut self.zones[side], symbol, charter, &[]);
+        let wallets = self.admit_everyone(side, token);
+        let issue = |to| Operation::Issue { token, to, amount: Amount(FUNDS) };
+        self.govern(side, wallets.into_iter().map(issue).collect());
+        token
+    }
+
+    /// Waives a new token's fee, and puts all wallets on its allow list. Returns those wallets.
+    fn admit_everyone(&mut self, side: Side, token: TokenId) -> Vec<WalletId> {
+        let chain = &self.zones[side];
+        let wallets: Vec<_> = chain.genesis.users.iter().map(|it| chain.wallet(&it.name)).collect();
+        let charter = self.charter_of(side, token);
+        let approved = wallets.iter().filter(|_| charter.allow_list);
+        let mut operations: Vec<_> = approved.map(|it| terms(token, *it, true, 0)).collect();
+        let policy = Box::new(Policy { fee: None, ..charter });
+        operations.push(action(AdminAction::SetPolicy { token, policy }));
+        self.govern(side, operations);
+        wallets
+    }
+
+    fn charter_of(&self, side: Side, token: TokenId) -> Policy {
+        let rules = &self.zones[side].ledger.tokens().get(&token).unwrap().record.rules;
+        rules.as_ref().map(|it| it.charter.clone()).unwrap_or_default()
+    }
+
+    #[track_caller]
+    fn govern(&mut self, side: Side, operations: Vec<Operation>) {
+        assert_eq!(self.zones[side].run(&[GOVERNOR], operations).unwrap().result, ResultCode::Ok);
+    }
+
+    /// Gives a role to `holders`, of whom `threshold` must sign.
+    fn assign(
+        &mut self,
+        (side, token): (Side, TokenId),
+        role: Role,
+        names: &[&str],
+        threshold: u8,
+    ) {
+        let mut holders: Vec<_> = names.iter().map(|it| self.zones[side].user(it)).collect();
+        holders.sort_unstable();
+        let grant = Grant { role, holders, threshold };
+        let assignment = action(AdminAction::SetRole { token, grant });
+        self.zones.ok(side, &[GOVERNOR, RELAYER], assignment);
+    }
+
+    fn party(&self, side: Side, name: &'static str) -> Party {
+        let is_mirror = side == Business && HOLDERS.contains(&name);
+        let wallet =
+            if is_mirror { self.zones.mirror_wallet(name) } else { self.zones[side].wallet(name) };
+        Party { name, wallet, home: wallet }
+    }
+
+    fn finish(&mut self, movement: Movement) -> Effect {
+        let (side, token) = (movement.side, movement.token);
+        let start = self.zones[side].blocks.len();
+        let outcome = (movement.finish)(&mut self.zones);
+        let entries = || self.zones[side].blocks[start..].iter().flat_map(|block| &block.entries);
+        let postings_of = |entry: &Entry| {
+            entry.postings().unwrap().into_iter().filter(|it| it.token == token).collect::<Vec<_>>()
+        };
+        let moving = entries().find(|entry| !postings_of(entry).is_empty());
+        let entry = moving.or(entries().next_back()).cloned();
+        Effect { outcome, postings: entries().flat_map(postings_of).collect(), entry }
+    }
+}
+
+/// Submits one operation, and returns the code of its result or refusal.
+fn submit(zones: &mut Economy, side: Side, names: &[&str], operation: Operation) -> Outcome {
+    let outcome = zones.run(side, names, operation);
+    outcome.map_or_else(|it| it.refusal.code(), |entry| entry.result.code()).to_owned()
+}
+
+/// A table of the page, without the first column's heading.
+struct Table {
+    columns: Vec<&'static str>,
+    /// Each movement's name, which is its description up to the first comma, and its cells.
+    rows: Vec<(&'static str, Vec<&'static str>)>,
+}
+
+impl Table {
+    /// Reads the table whose second heading is `heading`.
+    fn with(heading: &str) -> Self {
+        let cells = |line: &'static str| {
+            line.trim_matches('|').split('|').map(|cell| cell.trim().trim_matches('*'))
+        };
+        let start = format!("| movement | {heading} |");
+        let mut lines = PAGE.lines().skip_while(|line| !line.starts_with(&start));
+        let columns = cells(lines.next().unwrap()).skip(1).collect();
+        let row = |line| {
+            let mut cells = cells(line);
+            (cells.next().unwrap().split(',').next().unwrap(), cells.collect())
+        };
+        Self { columns, rows: lines.skip(1).take_while(|it| !it.is_empty()).map(row).collect() }
+    }
+
+    fn names(&self) -> Vec<&str> {
+        self.rows.iter().map(|(name, _)| *name).collect()
+    }
+}
+
+/// Puts a path under a probe, and returns a complaint if the outcome contradicts `cell`. Returns
+/// `None` if the probe cannot be applied to the path.
+fn try_cell(path: Path, probe: &Probe, cell: &str) -> Option<Result<(), String>> {
+    let mut world = World::new(probe.charter);
+    let movement = path(&mut world);
+    let is_applied = matches!(cell, "yes" | "both" | "signer" | "refused");
+    if (probe.is_for_home && cell != "both") || !(probe.impose)(&mut world, &movement) {
+        return None;
+    }
+    let (side, payee, is_netted) = (movement.side, movement.payee, movement.is_netted);
+    let Effect { outcome, postings, .. } = world.finish(movement);
+    let is_fee = |it: &Posting| {
+        it.kind == PostingKind::Fee || (it.kind == PostingKind::Hold && it.amount.0 == AMOUNT + FEE)
+    };
+    // A fee is the one rule that stops nothing.
+    let outcome = if outcome == "ok" && postings.iter().any(is_fee) { "fee" } else { &outcome };
+    let is_stopped = postings.is_empty() || outcome == "fee";
+    let is_closed = |it: Party| world.zones[side].ledger.is_closed(it.home);
+    let is_right = match cell {
+        "signer" => outcome == "signer_suspended" && is_stopped,
+        "refused" => outcome == "policy_forbids" && is_stopped,
+        "reopens" => outcome == "ok" && !payee.is_some_and(is_closed),
+        _ if is_applied => {
+            is_stopped
+                && (probe.codes.contains(&outcome) || (is_netted && NOT_NETTED.contains(&outcome)))
+        }
+        // Only an empty wallet can be closed, so there may be nothing to move.
+        "exempt" | "at hold" if probe.codes == ["wallet_closed"] => outcome != "wallet_closed",
+        "exempt" | "at hold" => outcome == "ok",
+        _ => panic!("the page does not define the entry {cell}"),
+    };
+    Some(if is_right { Ok(()) } else { Err(format!("{outcome} with {} postings", postings.len())) })
+}
+
+/// Checks one column of the table of rules against every path.
+fn check_column(column: &str) {
+    let table = Table::with("payer suspended");
+    let index = table.columns.iter().position(|it| *it == column).unwrap();
+    let mut faults = Vec::new();
+    let mut above = "";
+    for (name, cells) in &table.rows {
+        let cell = cells[index];
+        let was_applied = matches!(std::mem::replace(&mut above, cell), "yes" | "signer");
+        if cell == "at hold" && !was_applied {
+            faults.push(format!("{name}: the hold in the row above does not apply the rule"));
+        }
+        if cell == "–" {
+            continue;
+        }
+        let mut tried = 0;
+        for (way, path) in paths::of(name).into_iter().enumerate() {
+            for probe in probes::of(column) {
+                let Some(result) = try_cell(path, &probe, cell) else { continue };
+                tried += 1;
+                let fault = |found| format!("{name} ({way}), {}: {found}, not {cell}", probe.name);
+                faults.extend(result.err().map(fault));
+            }
+        }
+        if tried == 0 && !matches!(cell, "exempt" | "at hold") {
+            faults.push(format!("{name}: no probe tests the entry {cell}"));
+        }
+    }
+    assert!(faults.is_empty(), "{column}:\n{}", faults.join("\n"));
+}
+
+macro_rules! columns {
+    ($($test:ident: $column:literal,)+) => {
+        $(#[test]
+        fn $test() {
+            check_column($column);
+        })+
+
+        #[test]
+        fn every_column_has_a_test() {
+            assert_eq!(Table::with("payer suspended").columns, [$($column),+]);
+        }
+    };
+}
+
+columns! {
+    payer_suspended: "payer suspended",
+    payer_closed: "payer closed",
+    payee_closed: "payee closed",
+    payer_frozen: "payer frozen",
+    payee_frozen: "payee frozen",
+    delegate_stopped: "agent or spender frozen or suspended",
+    allow_list: "allow list",
+    open_claims: "open claims",
+    payment_limits: "payment limits",
+    fee: "fee",
+    floor: "floor and credit",
+    balance_limit: "balance limit",
+}
+
+#[test]
+fn only_the_acts_of_a_role_wait_for_its_second_approval() {
+    let table = Table::with("role");
+    assert_eq!(table.names(), Table::with("payer suspended").names());
+    for (name, cells) in &table.rows {
+        // The first path of a row is the movement that the row is named after.
+        let path = paths::of(name)[0];
+        let moves_with = |role: Option<Role>| {
+            let mut world = World::new(|_, _| {});
+            let movement = path(&mut world);
+            let has_roles = world.charter_of(movement.side, movement.token).freezable;
+            if let Some(role) = role.filter(|_| has_roles) {
+                let holders = if movement.side == Financial { "ann" } else { MAKER };
+                // A guest token's issuer is its bridge, for good.
+                if movement.token.0 <= YEN.0 || role != Role::Issuer {
+                    let scope = (movement.side, movement.token);
+                    world.assign(scope, role, &[GOVERNOR, RELAYER, holders], 3);
+                }
+            }
+            let effect = world.finish(movement);
+            (effect.outcome, effect.postings.len())
+        };
+        let free = moves_with(None);
+        assert_eq!(free.0, "ok", "{name}");
+        for role in [Role::Issuer, Role::Reverser] {
+            let found = moves_with(Some(role));
+            let is_right = if cells[0] == role.name() { found.1 == 0 } else { found == free };
+            assert!(is_right, "{name}: {found:?} if the {} needs three approvals", role.name());
+        }
+    }
+}
+
+#[test]
+fn a_reversal_undoes_the_movements_that_the_page_names() {
+    let mut faults = Vec::new();
+    for (name, cells) in &Table::with("role").rows {
+        for (way, path) in paths::of(name).into_iter().enumerate() {
+            let mut world = World::new(|_, _| {});
+            let movement = path(&mut world);
+            let (side, token, is_netted) = (movement.side, movement.token, movement.is_netted);
+            let Effect { outcome, entry, .. } = world.finish(movement);
+            let reversal = reversal(&world.zones[side], token, &entry.unwrap());
+            let found = submit(&mut world.zones, side, &[GOVERNOR], reversal);
+            let expected: &[&str] = match cells[1] {
+                "yes" if !is_netted => &["ok"],
+                _ => &["not_reversible", "policy_forbids"],
+            };
+            if outcome != "ok" || !expected.contains(&found.as_str()) {
+                faults.push(format!("{name} ({way}): {outcome}, then {found}"));
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
