@@ -65,7 +65,7 @@ export const ResultCodeMessages = {
   payment_limit: "The amount exceeds the per-payment limit of the wallet's class.",
   day_limit: "The payment would exceed the daily limit of the wallet's class.",
   below_floor: "The paying wallet would fall below its floor.",
-  balance_limit: "The receiving wallet would exceed the balance limit of its class.",
+  balance_limit: "A receiving wallet would exceed the balance limit of its class. If several operations pay other users, the first of them is named.",
   supply_cap: "The amount in circulation would exceed the token's supply cap.",
   nothing_issued: "The total redeemed would exceed the total issued.",
   nothing_to_pay: "There is nothing to pay: no interest is due, or the debtor has no funds.",
@@ -179,10 +179,24 @@ export const ResultCodeMessages = {
   not_bridged: "The token is not allowed on this bridge; ask its issuer.",
   bridge_limit: "The amount is below the bridge's minimum or above what its daily limit now allows, or the token is paused.",
   bad_attestation: "The batch is not signed by enough of the bridge's current signers, for this ledger, chain and contract.",
-  bridge_sequence: "The batch skips a packet or acknowledgement, or acknowledges a packet that was not sent.",
-  foreign_fork: "The signers have attested another block with this number; the governors must replace the signers.",
-  escrow_exceeded: "The packet returns more than has left over this bridge.",
+  bridge_sequence: "The batch skips a packet or acknowledgement, or acknowledges a packet that was not sent, or was attested before the bridge's newest block or epoch; or the rewind is out of range.",
+  foreign_fork: "The two chains disagree about this transfer: a fork has erased it, or another packet has its number.",
+  escrow_exceeded: "The bridge's escrow does not hold enough to pay this packet or refund.",
   foreign_refusal: "The foreign chain refused the transfer: the token is not listed there, is over its limit, or did not pay.",
+  delegate_frozen: "The agent or spender who moves the payer's money is frozen.",
+  caller_frozen: "The contract would move a token in which its caller is frozen.",
+  shared_key: "Two of the approving users have a key in common, so they count as one; another user must approve.",
+  authority_revoked: "The payer has revoked what its earlier keys authorised. Such a hold is captured only if the payer or an operator signs too.",
+  second_signer_needed: "The user holds a role in a token or is a member of a netting; another operator, a governor or another holder of its role must sign too.",
+  reversal_exceeds_payment: "One of the transactions did not move this amount between the named wallets, apart from what was already refunded or reversed.",
+  bridge_halted: "The bridge is halted until its governors resume it.",
+  bridge_not_halted: "The bridge is not halted.",
+  nothing_owed: "The transfer has no unclaimed refund, or the amount exceeds the token's shortfall.",
+  escrow_wallet: "The escrow of a bridge holds other people's money; pause the token on the bridge instead.",
+  not_member_wallet: "A member of a netting pays in and out only through the wallet of its account.",
+  netting_wound_down: "The netting is wound down; its accounts can only be closed.",
+  netting_active: "An account can be closed only after the issuer has wound the netting down.",
+  balance_not_proven: "The amount is not proven to be the member's balance; give its blinding factor, or close the other accounts first.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -209,7 +223,7 @@ export const RefusalMessages = {
   invalid_schedule: "An interval must be at least one minute, 1 to 3,660 days, or 1 to 120 months; 'times' requires 'every'.",
   invalid_reason: "A reason code must have 1 to 16 characters of A-Z, 0-9 and _.",
   invalid_terms: "The class must be 0 to 7, and a wallet may have a credit limit or a floor, but not both.",
-  invalid_reversal: "A reversal must list 1 to 256 distinct transactions, with a proof for each.",
+  invalid_reversal: "A reversal must list 1 to 256 distinct transactions, with a proof for each; a partial one also lists the wallets that the money passed through.",
   invalid_attribute: "An attribute name must have 1 to 32 characters of a-z, 0-9 and _.",
   invalid_interest: "An interest payment needs 1 to 1,000 wallets, a rate, a number of days, and a year of 360, 365 or 366 days.",
   invalid_member: "Name, address and API URL must have 1 to 128 bytes without control characters, and all keys must be valid.",
@@ -241,7 +255,7 @@ export const RefusalMessages = {
   invalid_ethereum: "This ledger does not accept this Ethereum transaction; see the field.",
   nonce_too_low: "The sender has already used this nonce.",
   nonce_too_high: "The sender's earlier nonces are not used yet; send those transactions first.",
-  invalid_bridge: "A bridge needs a name like a zone's, and 1 to 16 signers in ascending order of whom a majority must sign; a transfer needs a foreign address and a timeout of 1 second to 7 days; a send or a relay must be the only operation.",
+  invalid_bridge: "A bridge needs a name like a zone's, and 1 to 16 signers in ascending order of whom a majority must sign; a transfer needs a foreign address and a timeout of 1 second to 7 days; a send or a relay must be the only operation, and the others can be combined only with operations on bridges.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -292,8 +306,8 @@ export type ClassLimits = { max_balance?: Amount | null; max_payment?: Amount | 
 export const ClassLimits: c.Codec<ClassLimits> = c.strict({ max_balance: c.option(Amount), max_payment: c.option(Amount), max_day: c.option(Amount) });
 
 /** The features and limits of a token. The default permits only issuing, redeeming and paying. */
-export type Policy = { supply_cap?: Amount | null; freezable?: boolean; reversal?: ReversalRule | null; fee?: Fee | null; allow_list?: boolean; credit?: boolean; floors?: boolean; classes?: ClassLimits[]; notice_ms?: number };
-export const Policy: c.Codec<Policy> = c.strict({ supply_cap: c.option(Amount), freezable: c.or(c.bool, false), reversal: c.option(ReversalRule), fee: c.option(Fee), allow_list: c.or(c.bool, false), credit: c.or(c.bool, false), floors: c.or(c.bool, false), classes: c.or(c.list(ClassLimits), []), notice_ms: c.or(c.u64, 0) });
+export type Policy = { supply_cap?: Amount | null; freezable?: boolean; reversal?: ReversalRule | null; fee?: Fee | null; allow_list?: boolean; credit?: boolean; floors?: boolean; classes?: ClassLimits[]; notice_ms?: number; seizable?: boolean; limits_per_user?: boolean };
+export const Policy: c.Codec<Policy> = c.strict({ supply_cap: c.option(Amount), freezable: c.or(c.bool, false), reversal: c.option(ReversalRule), fee: c.option(Fee), allow_list: c.or(c.bool, false), credit: c.or(c.bool, false), floors: c.or(c.bool, false), classes: c.or(c.list(ClassLimits), []), notice_ms: c.or(c.u64, 0), seizable: c.or(c.bool, false), limits_per_user: c.or(c.bool, false) });
 
 /** A set of permissions over a token or over another user. */
 export type Role = "issuer" | "freezer" | "reverser" | "approver" | "auditor" | "governor" | "guardian";
@@ -386,7 +400,9 @@ export type AdminAction =
   | { type: "set_policy"; token: TokenId; policy: Policy }
   | { type: "set_role"; token: TokenId; grant: Grant }
   | { type: "recover"; user: UserId; access: Access }
-  | { type: "audit"; token: TokenId; height: number; header: Hash };
+  | { type: "audit"; token: TokenId; height: number; header: Hash }
+  | { type: "seize"; token: TokenId; from: WalletId; to: WalletId; amount: Amount }
+  | { type: "reverse_part"; token: TokenId; transactions: TransactionId[]; wallets: WalletId[]; amount: Amount };
 export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
   ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
   ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
@@ -397,7 +413,9 @@ export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
   ["set_policy", c.strict({ token: TokenId, policy: Policy })],
   ["set_role", c.strict({ token: TokenId, grant: Grant })],
   ["recover", c.strict({ user: UserId, access: Access })],
-  ["audit", c.strict({ token: TokenId, height: c.u64, header: Hash })]);
+  ["audit", c.strict({ token: TokenId, height: c.u64, header: Hash })],
+  ["seize", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount })],
+  ["reverse_part", c.strict({ token: TokenId, transactions: c.list(TransactionId), wallets: c.list(WalletId), amount: Amount })]);
 
 /** The justification of an administrative action. */
 export type Reason = { code: string; reference?: string };
@@ -532,14 +550,14 @@ export type FreezeRecord = { token: TokenId; target: FreezeTarget; links: Links;
 export const FreezeRecord: c.Codec<FreezeRecord> = c.struct({ token: TokenId, target: FreezeTarget, links: Links, freeze: c.option(Freeze), action: ActionId, reason: Reason });
 
 /** The part that a transaction played in a reversal. */
-export type ReversalKind = "reversed" | "followed";
-export const ReversalKind: c.Codec<ReversalKind> = c.union(["reversed", null], ["followed", null]);
+export type ReversalKind = "reversed" | "followed" | "partial";
+export const ReversalKind: c.Codec<ReversalKind> = c.union(["reversed", null], ["followed", null], ["partial", null]);
 
 /** The effect on one wallet of reversing one transaction. */
 export type ReversalMove = { wallet: WalletId; undone: Hash; taken: Amount; given: Amount };
 export const ReversalMove: c.Codec<ReversalMove> = c.struct({ wallet: WalletId, undone: Hash, taken: Amount, given: Amount });
 
-/** The reversal or clawback of a transaction in one token. There is at most one per transaction and token. */
+/** The reversal or clawback of a transaction in one token. There is at most one per transaction and token, and each further reversal of the transaction adds to it. */
 export type ReversalRecord = { original: TransactionId; token: TokenId; links: Links; kind: ReversalKind; original_record: Hash; token_record: Hash; action: ActionId; moves: ReversalMove[] };
 export const ReversalRecord: c.Codec<ReversalRecord> = c.struct({ original: TransactionId, token: TokenId, links: Links, kind: ReversalKind, original_record: Hash, token_record: Hash, action: ActionId, moves: c.list(ReversalMove) });
 
@@ -756,8 +774,8 @@ export type NettingTimeouts = { gathering_ms: number; proving_ms: number; round_
 export const NettingTimeouts: c.Codec<NettingTimeouts> = c.strict({ gathering_ms: c.u64, proving_ms: c.u64, round_ms: c.u64 });
 
 /** A netting and its latest round. */
-export type NettingRecord = { id: NettingId; links: Links; token: TokenId; roster: Hash; context: Hash; members: number; timeouts: NettingTimeouts; held: Amount; round: number; opened_ms: number; message_counts: number[]; settled: number; settlement: Hash };
-export const NettingRecord: c.Codec<NettingRecord> = c.struct({ id: NettingId, links: Links, token: TokenId, roster: Hash, context: Hash, members: c.u16, timeouts: NettingTimeouts, held: Amount, round: c.u64, opened_ms: c.u64, message_counts: c.list(c.u8), settled: c.u64, settlement: Hash });
+export type NettingRecord = { id: NettingId; links: Links; token: TokenId; roster: Hash; context: Hash; members: number; timeouts: NettingTimeouts; held: Amount; round: number; opened_ms: number; message_counts: number[]; settled: number; settlement: Hash; excluded: number[]; wound_down_ms: number | null };
+export const NettingRecord: c.Codec<NettingRecord> = c.struct({ id: NettingId, links: Links, token: TokenId, roster: Hash, context: Hash, members: c.u16, timeouts: NettingTimeouts, held: Amount, round: c.u64, opened_ms: c.u64, message_counts: c.list(c.u8), settled: c.u64, settlement: Hash, excluded: c.list(c.u16), wound_down_ms: c.option(c.u64) });
 
 /** A member of a netting. Its index in the member list is its number. */
 export type NettingMember = { user: UserId; key: PublicKey; agreement_key: string };
@@ -771,9 +789,13 @@ export const Commitment: c.Codec<Commitment> = c.fixed(32);
 export type SettledObligations = { to: number; count: number; total: Commitment };
 export const SettledObligations: c.Codec<SettledObligations> = c.struct({ to: c.u16, count: c.u64, total: Commitment });
 
+/** The amount and blinding factor of a member's balance, encrypted with the member's own key, so that it can recover them from the ledger. */
+export type EncryptedOpening = { nonce: Commitment; amount: bigint; blinding: string };
+export const EncryptedOpening: c.Codec<EncryptedOpening> = c.struct({ nonce: Commitment, amount: c.wide_u64, blinding: c.fixed(32) });
+
 /** A member's account in a netting. */
-export type NettingAccount = { netting: NettingId; number: number; links: Links; member: NettingMember; balance: Commitment; settled_obligations: SettledObligations[] };
-export const NettingAccount: c.Codec<NettingAccount> = c.struct({ netting: NettingId, number: c.u16, links: Links, member: NettingMember, balance: Commitment, settled_obligations: c.list(SettledObligations) });
+export type NettingAccount = { netting: NettingId; number: number; links: Links; member: NettingMember; balance: Commitment; settled_obligations: SettledObligations[]; wallet: WalletId; opening: EncryptedOpening };
+export const NettingAccount: c.Codec<NettingAccount> = c.struct({ netting: NettingId, number: c.u16, links: Links, member: NettingMember, balance: Commitment, settled_obligations: c.list(SettledObligations), wallet: WalletId, opening: EncryptedOpening });
 
 /** A cap on a wallet's net outflow through the netting of queued payments, cumulative since it was set. */
 export type NettingLimit = { token: TokenId; from: WalletId; to: WalletId | null; links: Links; max_amount: Amount | null; remaining: Amount };
@@ -884,8 +906,8 @@ export type MirrorBalance = { token: TokenId; origin: TokenId; sequence: number;
 export const MirrorBalance: c.Codec<MirrorBalance> = c.struct({ token: TokenId, origin: TokenId, sequence: c.u64, totals: ZoneTotals, shortfall: Amount });
 
 /** A mirror user. A row of the business zone. */
-export type MirrorRecord = { user: UserId; links: Links; client: ClientId; owner: UserId; wallet: WalletId; suspended: boolean; balances: MirrorBalance[] };
-export const MirrorRecord: c.Codec<MirrorRecord> = c.struct({ user: UserId, links: Links, client: ClientId, owner: UserId, wallet: WalletId, suspended: c.bool, balances: c.list(MirrorBalance) });
+export type MirrorRecord = { user: UserId; links: Links; client: ClientId; owner: UserId; wallet: WalletId; suspended: boolean; balances: MirrorBalance[]; revocations: number };
+export const MirrorRecord: c.Codec<MirrorRecord> = c.struct({ user: UserId, links: Links, client: ClientId, owner: UserId, wallet: WalletId, suspended: c.bool, balances: c.list(MirrorBalance), revocations: c.u64 });
 
 /** An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55. */
 export type Address = string;
@@ -931,9 +953,17 @@ export const ForeignBlock: c.Codec<ForeignBlock> = c.struct({ number: c.u64, has
 export type BridgeCounters = { sent: number; received: number; finished: number };
 export const BridgeCounters: c.Codec<BridgeCounters> = c.struct({ sent: c.u64, received: c.u64, finished: c.u64 });
 
+/** Why a bridge has halted. */
+export type BridgeHaltReason = "foreign_fork" | "wrong_packet" | "governors";
+export const BridgeHaltReason: c.Codec<BridgeHaltReason> = c.union(["foreign_fork", null], ["wrong_packet", null], ["governors", null]);
+
+/** The halt of a bridge. Nothing crosses until the governors resume it. */
+export type BridgeHalt = { reason: BridgeHaltReason; since_ms: number };
+export const BridgeHalt: c.Codec<BridgeHalt> = c.struct({ reason: BridgeHaltReason, since_ms: c.u64 });
+
 /** A bridge. Its versions are the attested history of the foreign chain. */
-export type BridgeRecord = { id: BridgeId; links: Links; name: string; chain_id: number; contract: Address; escrow: WalletId; signers: BridgeSigners; head: ForeignBlock | null; counters: BridgeCounters; guests: TokenId[] };
-export const BridgeRecord: c.Codec<BridgeRecord> = c.struct({ id: BridgeId, links: Links, name: c.string, chain_id: c.u64, contract: Address, escrow: WalletId, signers: BridgeSigners, head: c.option(ForeignBlock), counters: BridgeCounters, guests: c.list(TokenId) });
+export type BridgeRecord = { id: BridgeId; links: Links; name: string; chain_id: number; contract: Address; escrow: WalletId; signers: BridgeSigners; head: ForeignBlock | null; counters: BridgeCounters; guests: TokenId[]; epoch: number; halt: BridgeHalt | null };
+export const BridgeRecord: c.Codec<BridgeRecord> = c.struct({ id: BridgeId, links: Links, name: c.string, chain_id: c.u64, contract: Address, escrow: WalletId, signers: BridgeSigners, head: c.option(ForeignBlock), counters: BridgeCounters, guests: c.list(TokenId), epoch: c.u64, halt: c.option(BridgeHalt) });
 
 /** The limits of one token on one bridge. */
 export type BridgeLimits = { daily: Amount; minimum?: Amount };
@@ -943,17 +973,25 @@ export const BridgeLimits: c.Codec<BridgeLimits> = c.strict({ daily: Amount, min
 export type BridgeUsage = { used: Amount; at_ms: number };
 export const BridgeUsage: c.Codec<BridgeUsage> = c.struct({ used: Amount, at_ms: c.u64 });
 
+/** A deposit that the ledger has paid and a fork has erased. If the new branch repeats it, it is not paid again. */
+export type ErasedDeposit = { hash: Hash; timeout_s: number };
+export const ErasedDeposit: c.Codec<ErasedDeposit> = c.struct({ hash: Hash, timeout_s: c.u64 });
+
 /** A token that may cross a bridge. */
-export type BridgeTokenRecord = { bridge: BridgeId; token: TokenId; links: Links; guest: Address | null; limits: BridgeLimits; outbound: BridgeUsage; inbound: BridgeUsage; in_flight: Amount };
-export const BridgeTokenRecord: c.Codec<BridgeTokenRecord> = c.struct({ bridge: BridgeId, token: TokenId, links: Links, guest: c.option(Address), limits: BridgeLimits, outbound: BridgeUsage, inbound: BridgeUsage, in_flight: Amount });
+export type BridgeTokenRecord = { bridge: BridgeId; token: TokenId; links: Links; guest: Address | null; limits: BridgeLimits; outbound: BridgeUsage; inbound: BridgeUsage; in_flight: Amount; unclaimed: Amount; shortfall: Amount; erased: ErasedDeposit[] };
+export const BridgeTokenRecord: c.Codec<BridgeTokenRecord> = c.struct({ bridge: BridgeId, token: TokenId, links: Links, guest: c.option(Address), limits: BridgeLimits, outbound: BridgeUsage, inbound: BridgeUsage, in_flight: Amount, unclaimed: Amount, shortfall: Amount, erased: c.list(ErasedDeposit) });
 
 /** The direction of a transfer. */
 export type BridgeDirection = "outbound" | "inbound";
 export const BridgeDirection: c.Codec<BridgeDirection> = c.union(["outbound", null], ["inbound", null]);
 
 /** A transfer over a bridge. Of a refused inbound packet, it keeps what could be understood. */
-export type BridgeTransferRecord = { bridge: BridgeId; direction: BridgeDirection; sequence: number; links: Links; denom: string; token: TokenId | null; wallet: WalletId | null; address: Address; amount: Amount; timeout_s: number; result: ResultCode | null };
-export const BridgeTransferRecord: c.Codec<BridgeTransferRecord> = c.struct({ bridge: BridgeId, direction: BridgeDirection, sequence: c.u64, links: Links, denom: c.string, token: c.option(TokenId), wallet: c.option(WalletId), address: Address, amount: Amount, timeout_s: c.u64, result: c.option(ResultCode) });
+export type BridgeTransferRecord = { bridge: BridgeId; direction: BridgeDirection; sequence: number; links: Links; denom: string; token: TokenId | null; wallet: WalletId | null; address: Address; amount: Amount; timeout_s: number; result: ResultCode | null; unclaimed: boolean; packet_hash: Hash; head: ForeignBlock | null };
+export const BridgeTransferRecord: c.Codec<BridgeTransferRecord> = c.struct({ bridge: BridgeId, direction: BridgeDirection, sequence: c.u64, links: Links, denom: c.string, token: c.option(TokenId), wallet: c.option(WalletId), address: Address, amount: Amount, timeout_s: c.u64, result: c.option(ResultCode), unclaimed: c.bool, packet_hash: Hash, head: c.option(ForeignBlock) });
+
+/** The latest revocation of a user's standing authority, after its keys were compromised. Whatever the user authorised in an earlier transaction is void. A user who never revoked has no such record, and the version counts the revocations. */
+export type RevocationRecord = { user: UserId; links: Links; revoked_ms: number };
+export const RevocationRecord: c.Codec<RevocationRecord> = c.struct({ user: UserId, links: Links, revoked_ms: c.u64 });
 
 /** A version of a row of any table. */
 export type Record =
@@ -997,7 +1035,8 @@ export type Record =
   | ({ table: "evm_receipt" } & EvmReceiptRecord)
   | ({ table: "bridge" } & BridgeRecord)
   | ({ table: "bridge_token" } & BridgeTokenRecord)
-  | ({ table: "bridge_transfer" } & BridgeTransferRecord);
+  | ({ table: "bridge_transfer" } & BridgeTransferRecord)
+  | ({ table: "revocation" } & RevocationRecord);
 export const Record: c.Codec<Record> = c.tagged("table",
   ["user", UserRecord],
   ["wallet", WalletRecord],
@@ -1039,7 +1078,8 @@ export const Record: c.Codec<Record> = c.tagged("table",
   ["evm_receipt", EvmReceiptRecord],
   ["bridge", BridgeRecord],
   ["bridge_token", BridgeTokenRecord],
-  ["bridge_transfer", BridgeTransferRecord]);
+  ["bridge_transfer", BridgeTransferRecord],
+  ["revocation", RevocationRecord]);
 
 /** Inclusion proof of a transaction's effects, verifiable against its block's header hash. A reversal carries one for each transaction. */
 export type ReversalEvidence = { header: Header; record: TransactionRecord; receipt: Receipt; path: Hash[]; rows: Record[]; before: Record[] };
@@ -1158,16 +1198,26 @@ export type BridgeOperation =
   | { type: "register"; name: string; chain_id: number; contract: Address; signers: BridgeSigners }
   | { type: "set_signers"; bridge: BridgeId; signers: BridgeSigners }
   | { type: "allow"; bridge: BridgeId; token: TokenId; limits: BridgeLimits }
-  | { type: "list_guest"; bridge: BridgeId; contract: Address; symbol: string; name: string; decimals: number; limits: BridgeLimits }
+  | { type: "list_guest"; bridge: BridgeId; contract: Address; symbol: string; name: string; decimals: number; limits: BridgeLimits; policy?: Policy; grants?: Grant[] }
   | { type: "send"; bridge: BridgeId; token: TokenId; from: WalletId; to: Address; amount: Amount; timeout_s: number }
-  | { type: "relay"; bridge: BridgeId; batch: string; signatures: string };
+  | { type: "relay"; bridge: BridgeId; batch: string; signatures: string }
+  | { type: "halt"; bridge: BridgeId }
+  | { type: "rewind"; bridge: BridgeId; received: number; finished: number }
+  | { type: "resume"; bridge: BridgeId; head: ForeignBlock }
+  | { type: "cover"; bridge: BridgeId; token: TokenId; from: WalletId; amount: Amount }
+  | { type: "claim"; bridge: BridgeId; sequence: number };
 export const BridgeOperation: c.Codec<BridgeOperation> = c.tagged("type",
   ["register", c.strict({ name: c.string, chain_id: c.u64, contract: Address, signers: BridgeSigners })],
   ["set_signers", c.strict({ bridge: BridgeId, signers: BridgeSigners })],
   ["allow", c.strict({ bridge: BridgeId, token: TokenId, limits: BridgeLimits })],
-  ["list_guest", c.strict({ bridge: BridgeId, contract: Address, symbol: c.string, name: c.string, decimals: c.u8, limits: BridgeLimits })],
+  ["list_guest", c.strict({ bridge: BridgeId, contract: Address, symbol: c.string, name: c.string, decimals: c.u8, limits: BridgeLimits, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), grants: c.or(c.list(Grant), []) })],
   ["send", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, to: Address, amount: Amount, timeout_s: c.u32 })],
-  ["relay", c.strict({ bridge: BridgeId, batch: c.bytes, signatures: c.bytes })]);
+  ["relay", c.strict({ bridge: BridgeId, batch: c.bytes, signatures: c.bytes })],
+  ["halt", c.strict({ bridge: BridgeId })],
+  ["rewind", c.strict({ bridge: BridgeId, received: c.u64, finished: c.u64 })],
+  ["resume", c.strict({ bridge: BridgeId, head: ForeignBlock })],
+  ["cover", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, amount: Amount })],
+  ["claim", c.strict({ bridge: BridgeId, sequence: c.u64 })]);
 
 /** One operation of a transaction. */
 export type Operation =
@@ -1227,11 +1277,14 @@ export type Operation =
   | { type: "report_misbehaviour"; client: ClientId; evidence: string }
   | { type: "zone"; operation: ZoneOperation }
   | { type: "contract"; operation: ContractOperation }
-  | { type: "bridge"; operation: BridgeOperation };
+  | { type: "bridge"; operation: BridgeOperation }
+  | { type: "revoke_authority"; user: UserId }
+  | { type: "wind_down_netting"; netting: NettingId }
+  | { type: "close_netting_account"; netting: NettingId; member: number; amount: Amount; blinding?: Hash | null };
 export const Operation: c.Codec<Operation> = c.tagged("type",
   ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
   ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
-  ["create_token", c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"notice_ms":0,"reversal":null,"supply_cap":null}), grants: c.or(c.list(Grant), []) })],
+  ["create_token", c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), grants: c.or(c.list(Grant), []) })],
   ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
   ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
   ["transfer", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, "") })],
@@ -1285,7 +1338,10 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["report_misbehaviour", c.strict({ client: ClientId, evidence: c.bytes })],
   ["zone", c.strict({ operation: ZoneOperation })],
   ["contract", c.strict({ operation: ContractOperation })],
-  ["bridge", c.strict({ operation: BridgeOperation })]);
+  ["bridge", c.strict({ operation: BridgeOperation })],
+  ["revoke_authority", c.strict({ user: UserId })],
+  ["wind_down_netting", c.strict({ netting: NettingId })],
+  ["close_netting_account", c.strict({ netting: NettingId, member: c.u16, amount: Amount, blinding: c.option(Hash) })]);
 
 /** The signed part of a transaction. */
 export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
@@ -1333,7 +1389,7 @@ export const GenesisUser: c.Codec<GenesisUser> = c.strict({ name: c.string, acce
 
 /** A token created by the genesis. Tokens are numbered from 1 in file order. */
 export type GenesisToken = { symbol: string; name: string; decimals: number; issuer: string; policy: Policy };
-export const GenesisToken: c.Codec<GenesisToken> = c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: c.string, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"notice_ms":0,"reversal":null,"supply_cap":null}) });
+export const GenesisToken: c.Codec<GenesisToken> = c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: c.string, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}) });
 
 /** A wallet created by the genesis, with its initial balances. */
 export type GenesisWallet = { owner: string; number: bigint; balances: { [key: string]: Amount } };
@@ -1356,8 +1412,8 @@ export type MembershipProof = { at: SignedHeader; membership: Membership; index:
 export const MembershipProof: c.Codec<MembershipProof> = c.struct({ at: SignedHeader, membership: Membership, index: c.u32, path: c.list(Hash), receipt: ProvenReceipt });
 
 /** A table of the ledger that has a state tree. */
-export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers";
-export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null]);
+export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations";
+export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null]);
 
 /** The location of a leaf and the sibling digests on its path to the state root. */
 export type StatePath = { table: Table; partition: number; slot: number; leaves: number; siblings: Hash[]; partitions: Hash[] };
@@ -1446,8 +1502,8 @@ export const StatementAnchor: c.Codec<StatementAnchor> = c.tagged("kind",
   ["version", VersionProof]);
 
 /** The rule by which money moved. */
-export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge";
-export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null]);
+export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure";
+export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null]);
 
 /** An account of the journal, in one token. */
 export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing";
@@ -1735,7 +1791,7 @@ export type TokenView = {
   /** The active freeze of the whole token, if any. */
   frozen: Freeze | null;
 };
-export const TokenView: c.Codec<TokenView> = c.struct({ id: TokenId, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued: Amount, redeemed: Amount, supply: Amount, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"notice_ms":0,"reversal":null,"supply_cap":null}), charter: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"notice_ms":0,"reversal":null,"supply_cap":null}), scheduled_policy: c.option(ScheduledPolicy), authorities: c.or(c.list(AuthorityView), []), frozen: c.option(Freeze) });
+export const TokenView: c.Codec<TokenView> = c.struct({ id: TokenId, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued: Amount, redeemed: Amount, supply: Amount, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), charter: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), scheduled_policy: c.option(ScheduledPolicy), authorities: c.or(c.list(AuthorityView), []), frozen: c.option(Freeze) });
 
 /** A record version with its hash and its location in the ledger. */
 export type RecordView = {

@@ -14,7 +14,7 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven"]  # Result of a recorded transaction.
 
 Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
@@ -71,6 +71,8 @@ class Policy:
     floors: bool = False  # Whether the approver may set minimum balances.
     classes: List[ClassLimits] = ()  # Limits by wallet class. A wallet is in class 0 unless the approver assigns another. A class without an entry has no limits.
     notice_ms: int = 0  # Notice period before a stricter policy takes effect, in milliseconds. Fixed at creation.
+    seizable: bool = False  # Whether the reverser may seize an amount from any wallet, without naming a payment.
+    limits_per_user: bool = False  # Whether the balance limit and the daily limit of a wallet's class count all wallets of its owner together. Requires `classes`.
 
 Role: TypeAlias = Literal["issuer", "freezer", "reverser", "approver", "auditor", "governor", "guardian"]  # A set of permissions over a token or over another user.
 
@@ -267,7 +269,23 @@ class AdminActionAudit:
     height: int  # Height of the block.
     header: Hash  # The header hash that the auditor found.
 
-AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit  # An administrative action, which requires a role.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionSeize:
+    "Takes an amount from a wallet, and releases the wallet's holds if its balance is too small. Requires the reverser role and a seizable token."
+    token: TokenId  # The token.
+    from_: WalletId  # The wallet that the money is taken from.
+    to: WalletId  # The receiving wallet.
+    amount: Amount  # The amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionReversePart:
+    "Undoes an amount of a payment, or of each payment in a trail that passed it on. The last wallet returns the amount to the first. The operation must carry the transactions' inclusion proofs. Requires the reverser role."
+    token: TokenId  # The token.
+    transactions: List[TransactionId]  # The transactions, oldest first.
+    wallets: List[WalletId]  # The payer in the first transaction, and then the payee in each. Each payee but the last is the payer in the next transaction.
+    amount: Amount  # The amount.
+
+AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit | AdminActionSeize | AdminActionReversePart  # An administrative action, which requires a role.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Reason:
@@ -579,7 +597,7 @@ class FreezeRecord:
     action: ActionId  # The action that created this version.
     reason: Reason  # The justification, copied from the action.
 
-ReversalKind: TypeAlias = Literal["reversed", "followed"]  # The part that a transaction played in a reversal.
+ReversalKind: TypeAlias = Literal["reversed", "followed", "partial"]  # The part that a transaction played in a reversal.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReversalMove:
@@ -591,15 +609,15 @@ class ReversalMove:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReversalRecord:
-    "The reversal or clawback of a transaction in one token. There is at most one per transaction and token."
+    "The reversal or clawback of a transaction in one token. There is at most one per transaction and token, and each further reversal of the transaction adds to it."
     original: TransactionId  # The original transaction.
     token: TokenId  # The token.
     links: Links  # Version and hash links.
-    kind: ReversalKind  # Whether the transaction was undone or followed.
+    kind: ReversalKind  # What the latest reversal did with the transaction.
     original_record: Hash  # Hash of the original transaction's record.
     token_record: Hash  # Hash of the token record, with its policy, before the reversal.
-    action: ActionId  # The action that ordered the reversal, which records the authority and the reason.
-    moves: List[ReversalMove]  # The effect on each wallet. For a followed transaction, the amounts that it had passed on.
+    action: ActionId  # The action that ordered the latest reversal, which records the authority and the reason.
+    moves: List[ReversalMove]  # The effect of all reversals on each wallet. Following adds the amounts that were passed on.
 ClaimId: TypeAlias = str  # The id of a claim that a reversal left on a wallet. Text form `kjc1…`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1134,6 +1152,8 @@ class NettingRecord:
     message_counts: List[int]  # Number of messages that each member has posted in the latest round.
     settled: int  # Number of settlements so far.
     settlement: Hash  # Root over the content of the latest settlement; zero if there is none.
+    excluded: List[int]  # The members that the token's rules have excluded from the latest round, in ascending order.
+    wound_down_ms: int | None = None  # Ledger time at which the issuer wound the netting down, if it has.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NettingMember:
@@ -1151,6 +1171,13 @@ class SettledObligations:
     total: Commitment  # Commitment to their sum.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class EncryptedOpening:
+    "The amount and blinding factor of a member's balance, encrypted with the member's own key, so that it can recover them from the ledger."
+    nonce: Commitment  # The balance after the member's latest settlement. Zero before the first one, when nothing is encrypted.
+    amount: int  # The amount plus a key stream, modulo 2⁶⁴. The ledger adds deposits and subtracts withdrawals.
+    blinding: bytes  # The blinding factor XOR a key stream. JSON form: 64 hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class NettingAccount:
     "A member's account in a netting."
     netting: NettingId  # The netting.
@@ -1159,6 +1186,8 @@ class NettingAccount:
     member: NettingMember  # The member's user and keys.
     balance: Commitment  # Commitment to the member's balance.
     settled_obligations: List[SettledObligations]  # The member's settled obligations, in ascending order of creditor.
+    wallet: WalletId  # The only wallet that the member pays in from and out to: its user's wallet number 0. The token's rules for this wallet apply to the hidden balance too.
+    opening: EncryptedOpening  # The opening of `balance`, which only the member can decrypt.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NettingLimit:
@@ -1421,6 +1450,7 @@ class MirrorRecord:
     wallet: WalletId  # The mirror wallet.
     suspended: bool  # Whether the user is suspended in the financial zone.
     balances: List[MirrorBalance]  # One entry per bound token, in order of first sync.
+    revocations: int  # How often the user has revoked its standing authority in the financial zone.
 Address: TypeAlias = str  # An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1497,6 +1527,14 @@ class BridgeCounters:
     received: int  # Number of the other side's packets that were received.
     finished: int  # Number of sent packets whose acknowledgement has arrived.
 
+BridgeHaltReason: TypeAlias = Literal["foreign_fork", "wrong_packet", "governors"]  # Why a bridge has halted.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeHalt:
+    "The halt of a bridge. Nothing crosses until the governors resume it."
+    reason: BridgeHaltReason  # The reason.
+    since_ms: int  # Ledger time at which it began.
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BridgeRecord:
     "A bridge. Its versions are the attested history of the foreign chain."
@@ -1510,6 +1548,8 @@ class BridgeRecord:
     head: ForeignBlock | None = None  # The newest block that they have attested.
     counters: BridgeCounters  # This side's counters.
     guests: List[TokenId]  # The guest tokens, in order of listing.
+    epoch: int  # The number of halts and resumptions. An attestation is valid for one epoch.
+    halt: BridgeHalt | None = None  # Present while the bridge is halted, which is when the epoch is odd.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BridgeLimits:
@@ -1524,6 +1564,12 @@ class BridgeUsage:
     at_ms: int  # Ledger time of the last transfer.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class ErasedDeposit:
+    "A deposit that the ledger has paid and a fork has erased. If the new branch repeats it, it is not paid again."
+    hash: Hash  # The digest of its sender, receiver, amount and timeout.
+    timeout_s: int  # Its timeout, in seconds since 1970-01-01 UTC.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class BridgeTokenRecord:
     "A token that may cross a bridge."
     bridge: BridgeId  # The bridge.
@@ -1533,7 +1579,10 @@ class BridgeTokenRecord:
     limits: BridgeLimits  # The limits.
     outbound: BridgeUsage  # The use of the outbound limit.
     inbound: BridgeUsage  # The use of the inbound limit.
-    in_flight: Amount  # The part of the escrow that belongs to outbound transfers in flight.
+    in_flight: Amount  # The part of the escrow that belongs to outbound transfers in flight, and to their unclaimed refunds.
+    unclaimed: Amount  # The sum of the unclaimed refunds.
+    shortfall: Amount  # What forks have left without backing, and nobody has covered.
+    erased: List[ErasedDeposit]  # The newest erased deposits, oldest first.
 
 BridgeDirection: TypeAlias = Literal["outbound", "inbound"]  # The direction of a transfer.
 
@@ -1550,9 +1599,19 @@ class BridgeTransferRecord:
     address: Address  # The receiver or sender on the foreign chain.
     amount: Amount  # The amount.
     timeout_s: int  # The receiving chain's time from which it is refused, in seconds since 1970-01-01 UTC.
-    result: ResultCode | None = None  # Absent while in flight; then `ok`, or the reason why the sender is refunded.
+    result: ResultCode | None = None  # Absent while in flight; then `ok`, or the reason why the sender is refunded. A deposit that was paid and then erased has `foreign_fork`, until another packet takes its number.
+    unclaimed: bool  # Whether its refund could not be paid, and waits in the escrow for a `claim`.
+    packet_hash: Hash  # The Keccak-256 hash of the packet, which its acknowledgement repeats.
+    head: ForeignBlock | None = None  # The foreign block with which the packet or its acknowledgement was attested.
 
-Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord  # A version of a row of any table.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RevocationRecord:
+    "The latest revocation of a user's standing authority, after its keys were compromised. Whatever the user authorised in an earlier transaction is void. A user who never revoked has no such record, and the version counts the revocations."
+    user: UserId  # The user.
+    links: Links  # Version and hash links.
+    revoked_ms: int  # Ledger time of the revocation.
+
+Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord  # A version of a row of any table.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReversalEvidence:
@@ -1889,7 +1948,7 @@ class BridgeOperationRegister:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BridgeOperationSetSigners:
-    "Replaces the signers, and forgets the block that they attested. Signed like `register`."
+    "Replaces the signers. Signed like `register`."
     bridge: BridgeId  # The bridge.
     signers: BridgeSigners  # The new signers.
 
@@ -1902,13 +1961,15 @@ class BridgeOperationAllow:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BridgeOperationListGuest:
-    "Creates the token that stands for a foreign ERC-20 or ERC-223 token. Only the bridge issues it. Signed like `register`."
+    "Creates the token that stands for a foreign ERC-20 or ERC-223 token. Only the bridge issues and redeems it. Signed like `register`."
     bridge: BridgeId  # The bridge.
     contract: Address  # The token's contract on the foreign chain.
     symbol: str  # Short name that is unique in this ledger.
     name: str  # Long name.
     decimals: int  # Decimal places, which must be those of the original.
     limits: BridgeLimits  # The limits.
+    policy: Policy = dataclasses.field(default_factory=Policy)  # The token's charter, which is permanent. It can have neither credit nor a supply cap.
+    grants: List[Grant] = ()  # The holders of roles other than issuer, in ascending order of role. Nobody holds a role that is not granted.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BridgeOperationSend:
@@ -1927,7 +1988,39 @@ class BridgeOperationRelay:
     batch: bytes  # The ABI-encoded batch. JSON form: hexadecimal digits.
     signatures: bytes  # The signers' attestations, concatenated. JSON form: hexadecimal digits.
 
-BridgeOperation: TypeAlias = BridgeOperationRegister | BridgeOperationSetSigners | BridgeOperationAllow | BridgeOperationListGuest | BridgeOperationSend | BridgeOperationRelay  # An operation on a bridge.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationHalt:
+    "Stops all transfers, as a fork of the foreign chain does. Signed like `register`."
+    bridge: BridgeId  # The bridge.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationRewind:
+    "Lowers the counters of a halted bridge to the history that both sides share, by at most 128 each. Later deposits count as erased, and later acknowledgements are awaited again. Signed like `register`."
+    bridge: BridgeId  # The bridge.
+    received: int  # The number of inbound packets that stay received.
+    finished: int  # The number of outbound packets that stay finished.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationResume:
+    "Ends a halt. Signed like `register`."
+    bridge: BridgeId  # The bridge.
+    head: ForeignBlock  # The final block of the foreign chain from which all later ones must descend.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationCover:
+    "Makes good a shortfall: pays into the escrow, or redeems a guest token. Signed by the owner of the wallet, who gets nothing in return."
+    bridge: BridgeId  # The bridge.
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    amount: Amount  # The amount, which is at most the shortfall.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationClaim:
+    "Pays the unclaimed refund of an outbound transfer to its sender. Anyone may submit this."
+    bridge: BridgeId  # The bridge.
+    sequence: int  # The number of the transfer.
+
+BridgeOperation: TypeAlias = BridgeOperationRegister | BridgeOperationSetSigners | BridgeOperationAllow | BridgeOperationListGuest | BridgeOperationSend | BridgeOperationRelay | BridgeOperationHalt | BridgeOperationRewind | BridgeOperationResume | BridgeOperationCover | BridgeOperationClaim  # An operation on a bridge.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationCreateUser:
@@ -2151,10 +2244,10 @@ class OperationCreateNetting:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationPayIntoNetting:
-    "Deposits into a member's confidential balance. Signed by the member; a signer must own the wallet."
+    "Deposits into a member's confidential balance. Signed by the member."
     netting: NettingId  # The netting.
     member: int  # Number of the member.
-    from_: WalletId  # Paying wallet.
+    from_: WalletId  # Paying wallet, which must be that of the member's account.
     amount: Amount  # The amount.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2162,7 +2255,7 @@ class OperationPayOutOfNetting:
     "Withdraws from a member's confidential balance. Signed by the member."
     netting: NettingId  # The netting.
     member: int  # Number of the member.
-    to: WalletId  # Receiving wallet.
+    to: WalletId  # Receiving wallet, which must be that of the member's account.
     amount: Amount  # The amount.
     proof: bytes  # Zero-knowledge proof that the balance covers the amount. JSON form: hexadecimal digits.
 
@@ -2308,7 +2401,25 @@ class OperationBridge:
     "Sets up or uses a bridge to an EVM chain (`docs/concepts/bridge.md`)."
     operation: BridgeOperation  # The operation.
 
-Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge  # One operation of a transaction.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRevokeAuthority:
+    "Ends all standing authority that a user has given so far: its schedules, allowances, guardians, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs."
+    user: UserId  # The user.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationWindDownNetting:
+    "Ends a netting's rounds and deposits for good, so that its accounts can be closed. Signed by the token's issuer."
+    netting: NettingId  # The netting.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCloseNettingAccount:
+    "Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `crate::netting::CLOSING_PERIOD_MS`."
+    netting: NettingId  # The netting.
+    member: int  # Number of the member.
+    amount: Amount  # The member's balance, which can be zero.
+    blinding: Hash | None = None  # The blinding factor with which `amount` opens the commitment to the balance.
+
+Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount  # One operation of a transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TransactionBody:
@@ -2446,7 +2557,7 @@ class MembershipProof:
     path: List[Hash]  # RFC 6962 path to the receipt's rows root, lowest first.
     receipt: ProvenReceipt  # Receipt of the transaction that created the row.
 
-Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers"]  # A table of the ledger that has a state tree.
+Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations"]  # A table of the ledger that has a state tree.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StatePath:
@@ -2597,7 +2708,7 @@ class RangesProof:
 
 StatementAnchor: TypeAlias = StateProof | AbsenceProof | VersionProof  # The proof of the last version in a `StatementProof`.
 
-PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge"]  # The rule by which money moved.
+PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure"]  # The rule by which money moved.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccountBalance:
