@@ -1,9 +1,9 @@
 /** Confidential nettings and their rounds. The ledger knows who takes part, but not the amounts. */
 
-import { useKanjo, useStatus } from "@/app/connection";
+import { useStatus } from "@/app/connection";
 import { formatDuration, formatNumber, shorten } from "@/app/format";
 import { useLanguage } from "@/app/i18n";
-import { refresh, useLedger } from "@/app/queries";
+import { useLedger } from "@/app/queries";
 import {
   Account,
   Amount,
@@ -19,16 +19,13 @@ import {
   Time,
 } from "@/components";
 import { type Kanjo, ledger, locate } from "@kanjo/sdk";
-import { Badge, Button, Checkbox, Stack } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
+import { Badge } from "@mantine/core";
 import { GitMerge } from "lucide-react";
-import { useState } from "react";
 import { useParams } from "react-router";
 import { ScopedPage } from "./access";
-import { type Officer, submitAs } from "./approvals/Officer";
-import { Signing } from "./approvals/status";
+import { SignedAct } from "./approvals/status";
 import { useT } from "./messages";
-import { Failure, loadRecords, type Options, type Row, useTokenChoice } from "./shared";
+import { loadRecords, type Options, type Row, useTokenChoice } from "./shared";
 
 type Netting = Row<"netting">;
 /** A round's last version, with the number of settlements during it. */
@@ -121,30 +118,9 @@ function MemberName({ netting, number }: { netting: string; number: number }) {
   return data?.record.table === "netting_account" ? <Account id={data.record.member.user} /> : `#${number}`;
 }
 
-/** Signs the wind-down of the netting in the page's address, which no node can substitute. */
-function WindDown({ officer }: { officer: Officer }) {
-  const [t, kanjo, { id = "" }, [isChecked, setChecked]] = [useT(), useKanjo(), useParams(), useState(false)];
-  const windDown = useMutation({
-    mutationFn: () => submitAs(kanjo, officer, { type: "wind_down_netting", netting: ledger.NettingId.parse(id) }),
-    onSettled: refresh,
-  });
-  return (
-    <Stack gap="sm" align="flex-start">
-      <Checkbox
-        label={t("netting.windDownChecked")}
-        checked={isChecked}
-        onChange={(event) => setChecked(event.target.checked)}
-      />
-      <Failure error={windDown.error} />
-      <Button color="red" disabled={!isChecked} loading={windDown.isPending} onClick={() => windDown.mutate()}>
-        {t("netting.windDownSign")}
-      </Button>
-    </Stack>
-  );
-}
-
 function Details({ netting }: { netting: Netting }) {
   const [t, language, { id, token }] = [useT(), useLanguage(), netting];
+  const { id: requested = "" } = useParams();
   const progress = (count: number) =>
     count === FINISHED ? t("netting.finished") : count === 0 ? t("netting.absent") : t("netting.messages", { count });
   const members: Column<[number, number]>[] = [
@@ -209,7 +185,11 @@ function Details({ netting }: { netting: Netting }) {
       </div>
       {netting.wound_down_ms === null && (
         <Panel title={t("netting.windDown")} description={t("netting.windDownText")}>
-          <Signing>{(officer) => <WindDown officer={officer} />}</Signing>
+          <SignedAct
+            operation={{ type: "wind_down_netting", netting: requested }}
+            confirmation={t("netting.windDownChecked")}
+            label={t("netting.windDownSign")}
+          />
         </Panel>
       )}
     </>

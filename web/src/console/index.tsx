@@ -5,7 +5,17 @@ import "./console.css";
 import { Connected } from "@/app/Connected";
 import { Shell } from "@/app/Shell";
 import { Empty, Loading, Page } from "@/components";
-import { ArrowLeftRight, GitMerge, KeyRound, Network, Scale, ScrollText, SquareTerminal, Stamp } from "lucide-react";
+import {
+  ArrowLeftRight,
+  Cable,
+  GitMerge,
+  KeyRound,
+  Network,
+  Scale,
+  ScrollText,
+  SquareTerminal,
+  Stamp,
+} from "lucide-react";
 import { lazy, Suspense } from "react";
 import { Route, Routes } from "react-router";
 import { ApiKeysPage } from "./ApiKeysPage";
@@ -14,6 +24,7 @@ import { InboxPage } from "./approvals/InboxPage";
 import { OfficerProvider } from "./approvals/Officer";
 import { ProposalPage } from "./approvals/ProposalPage";
 import { AuditPage } from "./AuditPage";
+import { BridgesPage } from "./BridgesPage";
 import { ClusterPage } from "./cluster/ClusterPage";
 import { useT } from "./messages";
 import { NettingPage, NettingsPage } from "./NettingPage";
@@ -30,6 +41,7 @@ export default function Console() {
     { to: "/console/approvals", label: t("inbox.title"), icon: Stamp },
     { to: "/console/zones", label: t("zones.title"), icon: ArrowLeftRight },
     { to: "/console/netting", label: t("netting.title"), icon: GitMerge },
+    { to: "/console/bridges", label: t("bridges.title"), icon: Cable },
     { to: "/console/trial-balance", label: t("trial.title"), icon: Scale },
     { to: "/console/sql", label: t("sql.title"), icon: SquareTerminal },
     { to: "/console/keys", label: t("keys.title"), icon: KeyRound },
@@ -53,6 +65,7 @@ export default function Console() {
               <Route path="zones" element={<ZonesPage />} />
               <Route path="netting" element={<NettingsPage />} />
               <Route path="netting/:id" element={<NettingPage />} />
+              <Route path="bridges" element={<BridgesPage />} />
               <Route path="trial-balance" element={<TrialBalancePage />} />
               <Route path="sql" element={<SqlPage />} />
               <Route path="keys" element={<ApiKeysPage />} />

@@ -103,6 +103,20 @@ test.describe("with the sample", () => {
   });
 });
 
+test("a governor halts a bridge", async ({ page, node }) => {
+  const [contract, signers] = [`0x${"ab".repeat(20)}`, { addresses: [`0x${"1".repeat(40)}`], threshold: 1 }];
+  const operation = { type: "register", name: "sepolia", chain_id: 11155111, contract, signers } as const;
+  await node.operator.transaction().add({ type: "bridge", operation }).submit();
+  await page.goto("/#/console/bridges");
+  await button(page, "Unlock signing key").click();
+  await page.getByLabel("Key file").setInputFiles(join(node.data, "home/keys/operator.json"));
+  await button(page, "Use key file").click();
+  await page.getByLabel("I understand that transfers wait").check();
+  await inspect(page, "console-bridges");
+  await button(page, "Sign and halt").click();
+  await expect(page.getByRole("alert")).toContainText("kanjo bridge resume sepolia");
+});
+
 test("the cluster's picture is marked as old while the node is away, and recovers", async ({ page, node }) => {
   await page.goto("/#/console");
   const alerts = page.getByRole("region", { name: "Alerts" });
