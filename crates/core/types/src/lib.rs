@@ -30,12 +30,13 @@
 //! | `field`, `row_key` | checks of single fields; row keys and version links |
 //! | `relation` + `row` + `expression` | user tables; a definition holds values, which have types |
 //! | `policy`, `label`, `netting`, `contract` | token policies, labels, netting and the EVM |
+//! | `posting` | single movements of money |
 //! | `block` + `sub_chain` | headers, which hold sub-blocks and determine the next ones |
 //! | `membership` + `quorum` | the cluster; a membership holds quorums, which count its members |
 //! | `money` + `calendar` + `quota` + `zone` + `bridge` + `record` | tables; see below |
 //! | `transaction` | operations, their stateless aspects, and transactions |
 //! | `genesis`, `governors` | the first state, and the governors' certificates |
-//! | `journal` + `stored` | postings and stored blocks; each is rebuilt from the other |
+//! | `journal` + `stored` | the journal and stored blocks; each is rebuilt from the other |
 //!
 //! The layer of [`Record`] is one because [`money::ReversalEvidence`] holds records of any table,
 //! and those hold the types of `money`.
@@ -75,6 +76,7 @@ pub mod netting;
 pub mod outcome;
 pub mod passkey;
 pub mod policy;
+mod posting;
 pub mod quorum;
 pub mod quota;
 pub mod record;

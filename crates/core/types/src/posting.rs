@@ -1,0 +1,273 @@
+//! Postings: single movements of money between two accounts. The [journal](crate::journal) orders
+//! them and commits to them, and re-exports these types.
+
+use crate::amount::Amount;
+use crate::contract::Address;
+use crate::id::{
+    ActionId, BridgeId, BundleId, ClaimId, NettingId, OrderId, PaymentId, PendingId, ScheduleId,
+    TokenId, WalletId,
+};
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+use std::fmt;
+
+/// An account of the journal, in one token.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Account {
+    /// A wallet's balance less its overdraft.
+    Balance(WalletId),
+    /// A wallet's held funds.
+    Reserved(WalletId),
+    /// The source of issued and the destination of redeemed money. Its balance is minus the supply.
+    Issuance,
+    /// The funds that a netting holds for its members.
+    Netting(NettingId),
+    /// The other side in a reversal that has no single payer. It is zero after every operation.
+    Clearing,
+}
+
+impl Account {
+    /// Returns the wallet that the account belongs to, if any.
+    #[must_use]
+    pub fn wallet(self) -> Option<WalletId> {
+        match self {
+            Self::Balance(wallet) | Self::Reserved(wallet) => Some(wallet),
+            Self::Issuance | Self::Netting(_) | Self::Clearing => None,
+        }
+    }
+
+    /// Returns `balance`, `reserved`, `issuance`, `netting` or `clearing`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Balance(_) => "balance",
+            Self::Reserved(_) => "reserved",
+            Self::Issuance => "issuance",
+            Self::Netting(_) => "netting",
+            Self::Clearing => "clearing",
+        }
+    }
+}
+
+/// Displays the id of the wallet or netting, or else the name.
+impl fmt::Display for Account {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Balance(wallet) | Self::Reserved(wallet) => wallet.fmt(f),
+            Self::Issuance | Self::Clearing => f.pad(self.name()),
+            Self::Netting(netting) => netting.fmt(f),
+        }
+    }
+}
+
+/// The rule by which money moved.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum PostingKind {
+    /// An issuance, or a balance of the genesis.
+    Issue,
+    /// A redemption.
+    Redeem,
+    /// A transfer.
+    Payment,
+    /// The fee for the preceding posting.
+    Fee,
+    /// A hold of an amount and its fee.
+    Hold,
+    /// The captured part of a hold.
+    Capture,
+    /// The return of a released hold, or of the part that was not captured.
+    Release,
+    /// The return of an expired hold.
+    Expiry,
+    /// Interest.
+    Interest,
+    /// A scheduled payment.
+    Schedule,
+    /// A leg of a bundle.
+    Bundle,
+    /// Money that a reversal took back.
+    Reversal,
+    /// The settlement of a claim.
+    Claim,
+    /// A refund.
+    Refund,
+    /// A queued payment that was settled by netting.
+    Netting,
+    /// A payment into a netting.
+    PayIn,
+    /// A payment out of a netting.
+    PayOut,
+    /// A move from a home wallet to its zone wallet.
+    Charge,
+    /// A move from a zone wallet to its home wallet.
+    Recall,
+    /// The settlement of an order, or the delivery of its mirror money or goods.
+    Order,
+    /// Mirror money that is issued or redeemed to follow a zone wallet.
+    Sync,
+    /// Money that enters or leaves the escrow of a bridge, or a guest token that it issues.
+    Bridge,
+    /// Money that the token's reverser seized.
+    Seizure,
+}
+
+impl PostingKind {
+    /// Returns whether a posting of this kind is a payment, which has a [`PaymentId`] and can be
+    /// refunded.
+    #[must_use]
+    pub fn is_payment(self) -> bool {
+        matches!(
+            self,
+            Self::Payment
+                | Self::Capture
+                | Self::Schedule
+                | Self::Bundle
+                | Self::Netting
+                | Self::Order
+        )
+    }
+
+    /// Returns the name that JSON uses.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Issue => "issue",
+            Self::Redeem => "redeem",
+            Self::Payment => "payment",
+            Self::Fee => "fee",
+            Self::Hold => "hold",
+            Self::Capture => "capture",
+            Self::Release => "release",
+            Self::Expiry => "expiry",
+            Self::Interest => "interest",
+            Self::Schedule => "schedule",
+            Self::Bundle => "bundle",
+            Self::Reversal => "reversal",
+            Self::Claim => "claim",
+            Self::Refund => "refund",
+            Self::Netting => "netting",
+            Self::PayIn => "pay_in",
+            Self::PayOut => "pay_out",
+            Self::Charge => "charge",
+            Self::Recall => "recall",
+            Self::Order => "order",
+            Self::Sync => "sync",
+            Self::Bridge => "bridge",
+            Self::Seizure => "seizure",
+        }
+    }
+}
+
+/// The object that caused a posting.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Item {
+    /// A hold.
+    Pending(PendingId),
+    /// A bundle.
+    Bundle(BundleId),
+    /// A schedule.
+    Schedule(ScheduleId),
+    /// An administrative action.
+    Action(ActionId),
+    /// A claim.
+    Claim(ClaimId),
+    /// The payment that is refunded.
+    Payment(PaymentId),
+    /// An order.
+    Order(OrderId),
+    /// The contract that the operation called or deployed.
+    Contract(Address),
+    /// A bridge.
+    Bridge(BridgeId),
+}
+
+/// Displays the item's id.
+impl fmt::Display for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pending(id) => id.fmt(f),
+            Self::Bundle(id) => id.fmt(f),
+            Self::Schedule(id) => id.fmt(f),
+            Self::Action(id) => id.fmt(f),
+            Self::Claim(id) => id.fmt(f),
+            Self::Payment(id) => id.fmt(f),
+            Self::Order(id) => id.fmt(f),
+            Self::Contract(address) => address.fmt(f),
+            Self::Bridge(id) => id.fmt(f),
+        }
+    }
+}
+
+/// A movement of money from one account to another. A transaction numbers its postings from 0, in
+/// order of execution.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct Posting {
+    /// Zero-based index of the operation that caused the posting.
+    pub operation: u32,
+    /// The rule that moved the money.
+    pub kind: PostingKind,
+    /// The token.
+    pub token: TokenId,
+    /// The account that is debited.
+    pub from: Account,
+    /// The account that is credited.
+    pub to: Account,
+    /// The amount; never zero.
+    pub amount: Amount,
+    /// The payment's reference, or empty.
+    pub reference: String,
+    /// The object that caused the posting, if any.
+    pub item: Option<Item>,
+}
+
+/// The postings of a transaction. A simple transfer has one.
+pub type Postings = SmallVec<[Posting; 1]>;
+
+impl Posting {
+    /// Returns a posting of operation 0, without reference or item.
+    #[must_use]
+    pub fn new(
+        kind: PostingKind,
+        token: TokenId,
+        (from, to): (Account, Account),
+        amount: Amount,
+    ) -> Self {
+        Self { operation: 0, kind, token, from, to, amount, reference: String::new(), item: None }
+    }
+
+    /// Sets the reference.
+    #[must_use]
+    pub fn with_reference(self, reference: &str) -> Self {
+        Self { reference: reference.to_owned(), ..self }
+    }
+
+    /// Sets the item.
+    #[must_use]
+    pub fn with_item(self, item: Item) -> Self {
+        Self { item: Some(item), ..self }
+    }
+
+    /// Returns whether this is a posting that [`Posting::implied_by`] returns.
+    #[must_use]
+    pub fn is_implied(&self) -> bool {
+        matches!(self.kind, PostingKind::Issue | PostingKind::Redeem | PostingKind::Payment)
+            && self.item.is_none()
+    }
+
+    /// Returns the keys of the distinct wallet states that the posting changes.
+    pub fn states(&self) -> impl Iterator<Item = (WalletId, TokenId)> + use<> {
+        let (from, token) = (self.from.wallet(), self.token);
+        let to = self.to.wallet().filter(|to| Some(*to) != from);
+        [from, to].into_iter().flatten().map(move |wallet| (wallet, token))
+    }
+}
