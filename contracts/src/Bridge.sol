@@ -110,6 +110,7 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
     error MalformedPacket();
     error NothingToClaim();
     error NotSelf();
+    error PayoutPossible();
     error SequenceGap(uint64 expected, uint64 found);
     /// @notice The batch was attested before the ledger's last halt or resumption.
     error StaleEpoch(uint64 current);
@@ -246,10 +247,23 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
     }
 
     /// @notice Pays a refund. Only `relay` can call it.
-    /// @dev An `eth_call` from this contract's address shows whether a token would pay.
     function pay(address token, address to, uint256 amount) external {
         require(msg.sender == address(this), NotSelf());
         _payInFull(token, to, amount);
+    }
+
+    /// @notice Shows, in an `eth_call`, whether a token would pay. It always reverts: with
+    /// `PayoutPossible` if the token has paid, and otherwise with the reason.
+    function tryPayout(address token, address to, uint256 amount) external {
+        try this.pay{gas: TRANSFER_GAS}(token, to, amount) {
+            revert PayoutPossible();
+        } catch (bytes memory reason) {
+            // A token must not be able to pass its refusal off as a success.
+            require(bytes4(reason) != PayoutPossible.selector, BalanceMismatch(token));
+            assembly ("memory-safe") {
+                revert(add(reason, 32), mload(reason))
+            }
+        }
     }
 
     /// @notice Returns how many packets were sent, received, and acknowledged by the ledger.

@@ -283,7 +283,7 @@ test("a deposit counts only if all of it arrives", async () => {
 for (const mode of MODES.slice(1, -1)) {
   test(`a hostile token (${mode}) ends in an error acknowledgement and a claim`, async () => {
     for (const token of [hostile, hostile, guest]) await send(token, 100);
-    const simulate = () => bridge.connect(provider).pay.staticCall(hostile, bob, 10, { from: bridge.target });
+    const simulate = () => reverts(bridge.tryPayout.staticCall(hostile, bob, 10), "PayoutPossible");
     await simulate();
     await setMode(mode);
     await assert.rejects(simulate());

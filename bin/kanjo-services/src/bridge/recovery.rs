@@ -8,10 +8,12 @@ use kanjo_cli_commands::ethereum::RpcArgs;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::governors::GovernArgs;
+use kanjo_cli_kit::output::text::utc;
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SignArgs, print_sent, send_cosigned};
 use kanjo_types::bridge::{BridgeOperation, BridgeRecord, REWIND_MAX};
+use kanjo_types::record::{Record, RowKey, Table};
 use serde_json::json;
 
 /// Options of `kanjo bridge halt`.
@@ -95,8 +97,8 @@ pub(super) fn resume(ctx: &Context, args: &RecoverArgs) -> CliResult {
 /// Options of `kanjo bridge cover`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo bridge cover ethereum bank 100 --token JPY\n\n\
-    The money is not returned. Wait until the erased deposits have timed out: one that the new\n\
-    branch repeats lowers the shortfall by itself.")]
+    The money is not returned. A deposit that the new branch repeats lowers the shortfall by\n\
+    itself, so the command is refused until the erased deposits have timed out.")]
 pub struct CoverArgs {
     /// The bridge.
     bridge: String,
@@ -107,6 +109,9 @@ pub struct CoverArgs {
     /// The token's symbol or number on this ledger.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
+    /// Pay although an erased deposit can still be repeated. The payment is then lost.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -115,6 +120,16 @@ pub(super) fn cover(ctx: &Context, args: &CoverArgs) -> CliResult {
     let (session, bridge) = find(ctx, &args.bridge)?;
     let (token, from) = (session.token(&args.token)?, session.book.wallet(&args.from)?);
     let amount = parse_amount(&args.amount, token.decimals)?;
+    let row =
+        session.proven.record(Table::BridgeTokens, RowKey::bridge_token(bridge.id, token.id))?;
+    if let Some(Record::BridgeToken(bridged)) = row.filter(|_| !args.force) {
+        let last_ms = bridged.erased.iter().map(|it| it.timeout_s.saturating_mul(1_000)).max();
+        if let Some(last_ms) = last_ms.filter(|last_ms| *last_ms > kanjo_client::now_ms()) {
+            let message = format!("an erased deposit can be repeated until {}", utc(last_ms));
+            return Err(CliError::new("deposit_may_repeat", message)
+                .hint("wait until then, with a relayer running, or risk the payment: --force"));
+        }
+    }
     let operation = BridgeOperation::Cover { bridge: bridge.id, token: token.id, from, amount };
     let owner = wallet::find(&session, from)?.owner;
     let sent = send_cosigned(ctx, &session, &[owner], vec![operation.into()], &args.sign)?;

@@ -158,16 +158,7 @@ pub(super) fn allow(ctx: &Context, args: &AllowArgs) -> CliResult {
     let operation = BridgeOperation::Allow { bridge: bridge.id, token: token.id, limits }.into();
     let sent = match bridge.guests.contains(&token.id) {
         true => args.govern.send_as_zone_governors(ctx, &session, operation)?,
-        false => {
-            args.govern.send_as(ctx, &session, issuers(&token), operation).map_err(|error| {
-                match &*error.code {
-                    "approval_needed" => {
-                        error.hint("have enough issuers sign: repeat --as, or use --draft")
-                    }
-                    _ => error,
-                }
-            })?
-        }
+        false => args.govern.send_as(ctx, &session, issuers(&token), operation)?,
     };
     let done = format!("{} {} a day may cross {}.", args.limits.daily, token.symbol, bridge.name);
     print_sent(ctx, json!({ "token": token.id, "limits": limits }), &sent, &done, LIST_NEXT)

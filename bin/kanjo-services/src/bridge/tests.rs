@@ -12,7 +12,7 @@ use kanjo_ethereum::contracts::IBridge;
 use kanjo_evm::bridge::{Batch, FungibleTokenPacketData, Packet};
 use kanjo_evm::to_alloy;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
-use kanjo_types::bridge::{BridgeCounters, BridgeLimits, BridgeOperation};
+use kanjo_types::bridge::{BridgeCounters, BridgeLimits, BridgeOperation, BridgeSigners};
 use kanjo_types::{Amount, WalletId};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -291,6 +291,13 @@ fn the_check_fails_whatever_keeps_a_holder_from_a_guest_token() {
             set_code(code);
             assert_problems(bed, problems);
         }
+        // It refuses a transfer whose caller is not the transaction's sender, and otherwise runs
+        // the honest code.
+        let copy = "c0".repeat(20);
+        anvil(bed, "anvil_setCode", json!([format!("0x{copy}"), honest]));
+        let guard = "366044143233141516156010575f5ffd5b";
+        set_code(&format!("0x{guard}365f5f375f5f365f73{copy}5af4503d5f5f3e3d5ff3"));
+        assert_problems(bed, &stuck);
         set_code(honest.as_str().unwrap());
         assert_problems(bed, &[]);
 
@@ -312,5 +319,8 @@ fn the_check_fails_whatever_keeps_a_holder_from_a_guest_token() {
         let (bridge, limits) = (bed.ledger.bridge, BridgeLimits { daily: Amount::ZERO, ..LIMITS });
         bed.ledger.run(BridgeOperation::Allow { bridge, token: guest.id, limits }).unwrap();
         assert_problems(bed, &["USDX is paused"]);
+        let signers = BridgeSigners { addresses: vec![bed.holder.address()], threshold: 1 };
+        bed.ledger.run(BridgeOperation::SetSigners { bridge, signers }).unwrap();
+        assert_problems(bed, &["different signers", "USDX is paused"]);
     });
 }

@@ -13,7 +13,8 @@ sol! {
         function wrapped(string symbol) view returns (address);
         function epoch() view returns (uint64);
         function listingOf(address token) view returns (uint256 escrow, uint256 unclaimed, uint256 dailyLimit);
-        function pay(address token, address to, uint256 amount);
+        error PayoutPossible();
+        function tryPayout(address token, address to, uint256 amount);
         function claim(address token, address to);
         function setAnchor(address anchor);
         function setSigners(address[] addresses, uint8 threshold);

@@ -230,6 +230,11 @@ impl BridgeOperation {
             {
                 "signers"
             }
+            Self::ListGuest { limits, .. } | Self::Allow { limits, .. }
+                if (1..limits.minimum.0).contains(&limits.daily.0) =>
+            {
+                "limits"
+            }
             Self::ListGuest { symbol, name, decimals, .. } => {
                 return Ok(check_token(symbol, name, *decimals)?);
             }

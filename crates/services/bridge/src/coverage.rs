@@ -13,7 +13,7 @@ use kanjo_ethereum::EthereumError;
 use kanjo_ethereum::contracts::IBridge;
 use kanjo_evm::bridge::Head;
 use kanjo_evm::facade::IKanjoToken;
-use kanjo_evm::to_alloy;
+use kanjo_evm::{from_alloy, to_alloy};
 use kanjo_types::bridge::{BridgeCounters, BridgeRecord, BridgeTokenRecord};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Address, Amount, TokenId};
@@ -119,6 +119,12 @@ fn history_problems(
     if there.received > here.sent || there.finished > here.received {
         problems.push("the contract has acted on something that the ledger did not send".into());
     }
+    let set = foreign.client.call(bridge.contract, &IBridge::signersCall)?;
+    let mut addresses: Vec<_> = set.addresses.into_iter().map(from_alloy).collect();
+    addresses.sort_unstable();
+    if (addresses, set.threshold) != (bridge.signers.addresses.clone(), bridge.signers.threshold) {
+        problems.push("the contract and the ledger have different signers".into());
+    }
     let epoch = foreign.client.call(bridge.contract, &IBridge::epochCall)?;
     if epoch != bridge.epoch {
         problems
@@ -154,6 +160,11 @@ pub fn check_coverage(
                     "the escrow does not cover the {} that circulates",
                     token.symbol
                 ));
+            }
+            let is_frozen = ledger.client.token(bridged.token)?.frozen.is_some();
+            if is_frozen && token.circulating > Amount::ZERO {
+                let symbol = &token.symbol;
+                problems.push(format!("{symbol} is frozen, so what circulates cannot return"));
             }
             let receiver = receiver.unwrap_or(STRANGER);
             problems.extend(token_problems((foreign, &latest), (token, bridged), receiver)?);

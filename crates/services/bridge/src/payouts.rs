@@ -5,7 +5,7 @@
 
 use crate::{EthereumAdapter, LedgerAdapter, Result, TokenCoverage};
 use alloy_primitives::{Bytes, U64, U256};
-use alloy_sol_types::SolCall as _;
+use alloy_sol_types::{SolCall as _, SolError as _};
 use kanjo_ethereum::EthereumError;
 use kanjo_ethereum::contracts::IBridge;
 use kanjo_evm::bridge::Head;
@@ -16,8 +16,10 @@ use kanjo_types::bridge::{BridgeCounters, BridgeRecord, BridgeTokenRecord};
 use kanjo_types::{Address, Amount, ResultCode};
 use serde_json::json;
 
-/// The contract's `TRANSFER_GAS`, and the intrinsic gas of a transaction.
-const PAYOUT_GAS: u64 = 400_000 + 22_000;
+/// More than the contract's `TRANSFER_GAS`, which is all that it lets a token use.
+const PAYOUT_GAS: u64 = 500_000;
+/// The sender of a simulated payout. Like a relayer, it is not the bridge.
+const SIMULATOR: Address = Address(*b"kanjo bridge check 2");
 /// The number of open transfers in each direction whose timeouts are read.
 const OPEN_MAX: u64 = 256;
 
@@ -28,12 +30,17 @@ fn refusal(
     amount: U256,
     at: &Head,
 ) -> Result<Option<EthereumError>> {
-    let call = IBridge::payCall { token: to_alloy(token), to: to_alloy(receiver), amount };
+    let call = IBridge::tryPayoutCall { token: to_alloy(token), to: to_alloy(receiver), amount };
     let (bridge, data) = (foreign.domain.contract, Bytes::from(call.abi_encode()));
-    let call = json!({ "from": bridge, "to": bridge, "data": data, "gas": U64::from(PAYOUT_GAS) });
+    let call =
+        json!({ "from": SIMULATOR, "to": bridge, "data": data, "gas": U64::from(PAYOUT_GAS) });
     match foreign.client.request::<Bytes>("eth_call", json!([call, { "blockHash": at.hash }])) {
         Err(error @ EthereumError::Unreachable(_)) => Err(error.into()),
-        result => Ok(result.err()),
+        Err(EthereumError::Reverted(data)) if data[..] == IBridge::PayoutPossible::SELECTOR => {
+            Ok(None)
+        }
+        Err(error) => Ok(Some(error)),
+        Ok(_) => Ok(Some(EthereumError::NoContract(bridge))),
     }
 }
 

@@ -160,8 +160,9 @@ impl TransactionBody {
             }
             _ => false,
         };
+        let count = self.operations.len() - usize::from(!self.parties().is_empty());
         let on_bridges = self.operations.iter().filter(|it| matches!(it, Operation::Bridge { .. }));
-        let is_mixed = (1..self.operations.len()).contains(&on_bridges.count());
+        let is_mixed = (1..count).contains(&on_bridges.count());
         if is_mixed || (self.operations.len() > 1 && self.operations.iter().any(crosses)) {
             return Err(RefusalError::new(Refusal::InvalidBridge, "operations"));
         }

@@ -125,3 +125,20 @@ pub fn guest_redemption(world: &mut World) -> Movement {
     let movement = ann_to_bob(world, |zones| acknowledge(zones, ResultCode::Ok));
     Movement { token, payee: None, ..movement }
 }
+
+#[test]
+fn two_issuers_allow_a_token_together_but_not_with_limits_that_stop_everything() {
+    let mut world = World::new(|_, _| {});
+    register(&mut world);
+    world.assign((Financial, YEN), Role::Issuer, &["ann", "bob"], 2);
+    let (bridge, impossible) =
+        (id(&world.zones), BridgeLimits { minimum: Amount(u128::MAX), ..LIMITS });
+    for (signers, limits, outcome) in [
+        (&["ann"][..], LIMITS, "approval_needed"),
+        (&["ann", "bob"], impossible, "invalid_bridge"),
+        (&["ann", "bob"], LIMITS, "ok"),
+    ] {
+        let allow = BridgeOperation::Allow { bridge, token: YEN, limits }.into();
+        assert_eq!(submit(&mut world.zones, Financial, signers, allow), outcome);
+    }
+}
