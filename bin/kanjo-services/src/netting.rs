@@ -2,13 +2,14 @@
 //! arrangements on the ledger.
 
 use clap::{Args, Subcommand};
+use kanjo_cli_commands::money::token::issuers;
 use kanjo_cli_devnet::demo::netting::Banks;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, grouped};
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SignArgs, send_cosigned};
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signers, send_cosigned};
 use kanjo_netting::obligation::{Saving, example, positions};
 use kanjo_netting::ring::{self, NettingTransaction};
 use kanjo_netting::round::Timeouts;
@@ -70,9 +71,10 @@ pub struct CloseArgs {
 pub struct NettingArgs {
     /// The file written by 'kanjo terminal arrange --token'.
     arrangement: PathBuf,
-    /// The signer. Default: the token's issuer.
+    /// The signer; repeat for users who sign together. Default: enough holders of the token's
+    /// issuer role.
     #[arg(long = "as", value_name = "USER")]
-    author: Option<String>,
+    signers: Vec<String>,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -93,7 +95,7 @@ struct Target {
     ledger: LedgerConfig,
     netting: NettingId,
     session: Session,
-    signer: UserId,
+    signers: Vec<UserId>,
 }
 
 fn target(ctx: &Context, args: &NettingArgs) -> CliResult<Target> {
@@ -108,45 +110,35 @@ fn target(ctx: &Context, args: &NettingArgs) -> CliResult<Target> {
     if ledger.chain != session.status.chain {
         return Err(CliError::new("wrong_chain", "the arrangement is for another ledger"));
     }
-    let signer = match &args.author {
-        Some(name) => session.book.user(name)?,
-        None => {
-            let tokens = session.client.tokens()?;
-            let token = tokens.iter().find(|token| token.id == ledger.token);
-            token.ok_or_else(|| CliError::new("unknown_token", "there is no such token"))?.issuer
-        }
-    };
+    let issuers = issuers(&session.client.token(ledger.token)?);
+    let signers = pick_signers(ctx, &session, issuers, &args.signers, &args.sign)?;
     let netting = NettingId::derive(arrangement.roster().id(), ledger.token);
-    Ok(Target { arrangement, ledger, netting, session, signer })
+    Ok(Target { arrangement, ledger, netting, session, signers })
 }
 
 fn create(ctx: &Context, args: &NettingArgs) -> CliResult {
-    let Target { arrangement, ledger, netting, session, signer } = target(ctx, args)?;
+    let Target { arrangement, ledger, netting, session, signers } = target(ctx, args)?;
     let create = Operation::CreateNetting {
         token: ledger.token,
         context: arrangement.context(),
         members: arrangement.members(),
         timeouts: ledger.timeouts,
     };
-    let sent = send_cosigned(ctx, &session, &[signer], vec![create], &args.sign)?;
-    ctx.output(&json!({ "netting": netting, "transaction": sent }), || {
-        say!("{} {} banks can settle in netting {netting}", green("✓"), arrangement.banks.len());
-        say!("  {}", dim(&sent.summary()));
-    })
+    let sent = send_cosigned(ctx, &session, &signers, vec![create], &args.sign)?;
+    let done = format!("{} banks can settle in netting {netting}", arrangement.banks.len());
+    report(ctx, &json!({ "netting": netting, "transaction": sent }), &sent, &done)
 }
 
 fn wind_down(ctx: &Context, args: &NettingArgs) -> CliResult {
-    let Target { netting, session, signer, .. } = target(ctx, args)?;
+    let Target { netting, session, signers, .. } = target(ctx, args)?;
     let wind_down = Operation::WindDownNetting { netting };
-    let sent = send_cosigned(ctx, &session, &[signer], vec![wind_down], &args.sign)?;
-    ctx.output(&json!({ "netting": netting, "transaction": sent }), || {
-        say!("{} netting {netting} is wound down", green("✓"));
-        say!("  {}", dim(&sent.summary()));
-    })
+    let sent = send_cosigned(ctx, &session, &signers, vec![wind_down], &args.sign)?;
+    let done = format!("netting {netting} is wound down");
+    report(ctx, &json!({ "netting": netting, "transaction": sent }), &sent, &done)
 }
 
 fn close(ctx: &Context, args: &CloseArgs) -> CliResult {
-    let Target { arrangement, netting, session, signer, .. } = target(ctx, &args.netting)?;
+    let Target { arrangement, netting, session, signers, .. } = target(ctx, &args.netting)?;
     let (bank, decimals) = (&args.bank, arrangement.decimals);
     let member = (0..).zip(&arrangement.banks).find(|(_, card)| card.name == *bank);
     let (member, _) =
@@ -156,10 +148,18 @@ fn close(ctx: &Context, args: &CloseArgs) -> CliResult {
         None => held_for_last(&session, netting, member)?,
     };
     let close = Operation::CloseNettingAccount { netting, member, amount, blinding: args.blinding };
-    let sent = send_cosigned(ctx, &session, &[signer], vec![close], &args.netting.sign)?;
-    ctx.output(&json!({ "netting": netting, "amount": amount, "transaction": sent }), || {
-        let (amount, currency) = (amount.to_decimal(decimals), &arrangement.currency);
-        say!("{} paid {amount} {currency} to {bank} and closed its account", green("✓"));
+    let sent = send_cosigned(ctx, &session, &signers, vec![close], &args.netting.sign)?;
+    let money = format!("{} {}", amount.to_decimal(decimals), arrangement.currency);
+    let done = format!("paid {money} to {bank} and closed its account");
+    report(ctx, &json!({ "netting": netting, "amount": amount, "transaction": sent }), &sent, &done)
+}
+
+/// Prints what was `done`, unless the transaction was only drafted.
+fn report(ctx: &Context, json: &Value, sent: &SendOutcome, done: &str) -> CliResult {
+    ctx.output(json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            say!("{} {done}", green("✓"));
+        }
         say!("  {}", dim(&sent.summary()));
     })
 }

@@ -179,6 +179,17 @@ fn fetch(args: &ListArgs) -> CliResult<(Arrangement, Vec<ListedObligation>)> {
     let Response::List(mut listed) = call_terminal(&args.at.data, &all, &Request::List)? else {
         return Err(CliError::new("terminal", "unexpected response from the terminal"));
     };
+    if let Response::Status { counterparties, .. } =
+        call_terminal(&args.at.data, &all, &Request::Status)?
+    {
+        for other in counterparties.iter().filter(|other| !other.reconciled) {
+            note(&format!(
+                "warning: the obligations with {} are not reconciled yet; some may be missing, or \
+                shown as unsettled although they were paid",
+                other.bank
+            ));
+        }
+    }
     listed.retain(|one| match args.only {
         Some(Selection::Settled) => one.settled_in.is_some(),
         Some(Selection::Unsettled) => one.settled_in.is_none(),

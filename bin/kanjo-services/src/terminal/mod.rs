@@ -6,6 +6,7 @@ mod ring;
 
 use clap::{Args, Subcommand, ValueEnum};
 use files::{ExportArgs, ImportArgs, ListArgs, export, import, list};
+use kanjo_cli_commands::accounts::key::save_key;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::print_json;
@@ -16,6 +17,7 @@ use kanjo_cli_kit::parse::millis;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::log_to_stderr;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_client::keys::KeyFile;
 use kanjo_client::now_ms;
 use kanjo_settings::ConfigArg;
 use kanjo_terminal::config::{self, Arrangement, LedgerConfig, PeerInfo, SetupError};
@@ -27,6 +29,7 @@ use kanjo_terminal::rings::JoinPolicy;
 use kanjo_terminal::service;
 use kanjo_types::Amount;
 use kanjo_types::netting::NettingTimeouts;
+use kanjo_types::signature::KeyKind;
 use ring::{RingArgs, print_ring_status, ring};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -94,6 +97,12 @@ pub enum TerminalCommand {
     /// Withdraw funds from the netting into the bank's ledger wallet.
     #[command(after_help = "Example:\n  kanjo terminal pay-out --data ./asa 100000")]
     PayOut(MoneyArgs),
+    /// Store the key of the bank's ledger user, so that other commands can sign for it.
+    #[command(after_help = "Example:\n  kanjo terminal key --data ./asa asa\n  \
+        kanjo pay WALLET treasury 100000 --token JPY\n\n\
+        'kanjo terminal status' shows the wallet. The key also signs the bank's obligations, so\n\
+        protect it like terminal.key.")]
+    Key(KeyArgs),
     /// Open a netting round, in which all banks with running terminals settle their obligations.
     #[command(after_help = "Example:\n  kanjo terminal net --data ./asa\n\n\
         'kanjo terminal status' shows the result.")]
@@ -284,6 +293,7 @@ pub fn terminal(ctx: &Context, command: &TerminalCommand) -> CliResult {
         TerminalCommand::Export(args) => export(ctx, args),
         TerminalCommand::PayIn(args) => pay(ctx, args, Request::PayIn),
         TerminalCommand::PayOut(args) => pay(ctx, args, Request::PayOut),
+        TerminalCommand::Key(args) => store_key(ctx, args),
         TerminalCommand::Net(args) => net(ctx, &args.data),
         TerminalCommand::Limit(args) => limit(ctx, args),
         TerminalCommand::Priority(args) => {
@@ -301,6 +311,29 @@ fn setup_error(error: SetupError) -> CliError {
 
 fn load_arrangement(dir: &Path) -> CliResult<Arrangement> {
     Arrangement::read(dir).map_err(setup_error)
+}
+
+/// Options of `kanjo terminal key`.
+#[derive(Debug, Args)]
+pub struct KeyArgs {
+    #[command(flatten)]
+    at: TerminalDirArgs,
+    /// Local name of the key.
+    name: String,
+    /// Store the key unencrypted.
+    #[arg(long)]
+    no_passphrase: bool,
+}
+
+fn store_key(ctx: &Context, KeyArgs { at, name, no_passphrase }: &KeyArgs) -> CliResult {
+    let seed = config::secret(&at.data).map_err(setup_error)?.signing_seed();
+    let (key, path) = save_key(ctx, name, *no_passphrase, |protection| {
+        KeyFile::from_seed(name, KeyKind::Ed25519, &seed, protection)
+    })?;
+    ctx.output(&json!({ "name": name, "public_key": key.public(), "path": path }), || {
+        say!("{} stored the bank's key as {}", green("✓"), bold(name));
+        say!("  file   {}", path.display());
+    })
 }
 
 fn new(ctx: &Context, args: &NewArgs) -> CliResult {

@@ -307,12 +307,18 @@ impl MasterSecret {
         Zeroizing::new(blake3::derive_key(context, self.0.as_slice()))
     }
 
+    /// Derives the Ed25519 seed of [`Self::signing`].
+    #[must_use]
+    pub fn signing_seed(&self) -> Zeroizing<[u8; 32]> {
+        self.derive(SIGNING)
+    }
+
     /// Derives the key that signs obligations and the bank's ledger transactions.
     ///
     /// # Errors
     /// [`SetupError::Content`], which cannot occur since every seed is a valid key.
     pub fn signing(&self) -> Result<SecretKey, SetupError> {
-        SecretKey::from_seed(KeyKind::Ed25519, *self.derive(SIGNING)).map_err(|error| {
+        SecretKey::from_seed(KeyKind::Ed25519, *self.signing_seed()).map_err(|error| {
             SetupError::Content { path: PathBuf::from("terminal.key"), why: error.to_string() }
         })
     }

@@ -146,6 +146,16 @@ pub fn new_key(
     kind: KeyKind,
     no_passphrase: bool,
 ) -> CliResult<(KeyFile, PathBuf)> {
+    save_key(ctx, name, no_passphrase, |protection| KeyFile::generate(name, kind, protection))
+}
+
+/// Stores the key that `make` returns under a new name, and returns it with its path.
+pub fn save_key(
+    ctx: &Context,
+    name: &str,
+    no_passphrase: bool,
+    make: impl FnOnce(Protection<'_>) -> Result<KeyFile, kanjo_client::keys::KeyError>,
+) -> CliResult<(KeyFile, PathBuf)> {
     let store = ctx.home.keys();
     if store.path(name)?.exists() {
         return Err(kanjo_client::keys::KeyError::Exists(name.to_owned()).into());
@@ -155,10 +165,10 @@ pub fn new_key(
             "warning: the key '{name}' is stored unencrypted; anyone who can read its file \
                 can use it"
         ));
-        KeyFile::generate(name, kind, Protection::Plain)?
+        make(Protection::Plain)?
     } else {
         let passphrase = ctx.new_passphrase(name)?;
-        KeyFile::generate(name, kind, Protection::Passphrase(&passphrase, KdfCost::default()))?
+        make(Protection::Passphrase(&passphrase, KdfCost::default()))?
     };
     let path = store.save(&key)?;
     Ok((key, path))
