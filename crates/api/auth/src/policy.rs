@@ -222,7 +222,8 @@ impl Viewer<'_> {
         is_permitted && (self.reads_ledger() || is_signer() || operation.names(&audience))
     }
 
-    /// Returns whether the client may read all rows in the evidence for a reversal.
+    /// Returns whether the client may read all rows in the evidence for a reversal. The postings
+    /// are those of the wallet states among them.
     #[must_use]
     pub fn may_read_evidence(self, rows: &dyn Rows, evidence: &ReversalEvidence) -> bool {
         evidence.rows.iter().chain(&evidence.before).all(|record| self.may_read(rows, record))

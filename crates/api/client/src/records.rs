@@ -272,7 +272,15 @@ mod tests {
             rows_root: Hash::ZERO,
             rows: 0,
         };
-        ReversalEvidence { header, record, receipt, path: vec![], rows: vec![], before: vec![] }
+        ReversalEvidence {
+            header,
+            record,
+            receipt,
+            path: vec![],
+            rows: vec![],
+            before: vec![],
+            postings: vec![],
+        }
     }
 
     #[test]

@@ -29,9 +29,10 @@ pub(crate) fn write_external_id(f: &mut Formatter<'_>, id: &ExternalIdRecord) ->
 }
 
 pub(crate) fn write_refund(f: &mut Formatter<'_>, refund: &RefundRecord) -> fmt::Result {
-    let RefundRecord { payment, token, payer, payee, paid, refunded, .. } = refund;
+    let RefundRecord { payment, token, payer, payee, paid, refunded, reversed, .. } = refund;
     write!(f, "payment {payment} of {paid} of token {token} from {payer} to {payee}: ")?;
-    write!(f, "{refunded} refunded")
+    write!(f, "{refunded} refunded")?;
+    if reversed.0 > 0 { write!(f, ", {reversed} reversed") } else { Ok(()) }
 }
 
 pub(crate) fn write_closure(f: &mut Formatter<'_>, closure: &ClosureRecord) -> fmt::Result {

@@ -12,6 +12,7 @@ use crate::hash::{self, Hash, TAG_ATTRIBUTE};
 use crate::id::{RelationId, TokenId, TransactionId, UserId, WalletId};
 use crate::outcome::Refusal;
 use crate::policy::{CLASSES_MAX, Policy};
+use crate::posting::Posting;
 use crate::record::{Record, TransactionRecord};
 use crate::row_key::RowKey;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -484,7 +485,7 @@ pub enum AdminAction {
     },
     /// Undoes an amount of a payment, or of each payment in a trail that passed it on. The last
     /// wallet returns the amount to the first. The operation must carry the transactions'
-    /// inclusion proofs. Requires the reverser role.
+    /// inclusion proofs. Requires the reverser role, and for a trail the clawback policy `follow`.
     ReversePart {
         /// The token.
         token: TokenId,
@@ -741,6 +742,8 @@ pub struct ReversalEvidence {
     /// The previous versions of the wallet states, claims and refunds in `rows` that have one, in
     /// the same order.
     pub before: Vec<Record>,
+    /// All postings of the transaction, in order. The wallet states in `rows` commit to them.
+    pub postings: Vec<Posting>,
 }
 
 crate::compiled_once!(ReversalEvidence);

@@ -279,12 +279,12 @@ codes! {
             limit, or did not pay.";
         DelegateFrozen = 180, "delegate_frozen", "The agent or spender who moves the payer's money is frozen.";
         CallerFrozen = 181, "caller_frozen", "The contract would move a token in which its caller is frozen.";
-        SharedKey = 182, "shared_key", "Two of the approving users have a key in common, so they count as one; another user \
-            must approve.";
+        SharedKey = 182, "shared_key", "Two of the users who must approve separately have a key in common; name another \
+            user, or give one of them new keys.";
         AuthorityRevoked = 183, "authority_revoked", "The payer has revoked what its earlier keys authorised. Such a hold is \
             captured only if the payer or an operator signs too.";
         SecondSignerNeeded = 184, "second_signer_needed", "The user holds a role in a token or is a member of a netting; another \
-            operator, a governor or another holder of its role must sign too.";
+            operator, a governor, or a colleague in each of its roles and nettings must sign too.";
         ReversalExceedsPayment = 185, "reversal_exceeds_payment", "One of the transactions did not move this amount between the \
             named wallets, apart from what was already refunded or reversed.";
         BridgeHalted = 186, "bridge_halted", "The bridge is halted until its governors resume it.";
@@ -297,6 +297,8 @@ codes! {
         NettingActive = 192, "netting_active", "An account can be closed only after the issuer has wound the netting down.";
         BalanceNotProven = 193, "balance_not_proven", "The amount is not proven to be the member's balance; give its blinding \
             factor, or close the other accounts first.";
+        ReasonWithheld = 194, "reason_withheld", "This operation depends on the funds of a user who did not sign, and it or a \
+            later one failed; submit each alone to learn why.";
     }
 }
 

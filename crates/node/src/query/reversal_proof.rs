@@ -101,6 +101,7 @@ pub(crate) fn reversal_proof(
         path,
         rows: entry.rows.iter().map(|row| row.record.clone()).collect(),
         before: previous_versions(log, entry)?,
+        postings: entry.postings().map_err(|_| missing())?.into_vec(),
     })
 }
 

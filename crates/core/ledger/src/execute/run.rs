@@ -54,7 +54,7 @@ impl State {
         if failure.is_none() && !tx.writes.relations.is_untouched() {
             failure = finish_relations(&mut tx).err();
         }
-        failure = failure.or_else(|| tx.deferred_failure());
+        failure = tx.disclosed_failure(&body.operations, failure);
         if let Some(trace) = tx.writes.trace.take() {
             failure = finish_calls(&mut tx, *trace, failure);
         }

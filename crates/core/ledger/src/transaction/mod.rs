@@ -27,6 +27,7 @@ use crate::transaction::money::limits::DeferredLimit;
 use crate::transaction::write_set::WriteSet;
 use crate::work::ROW_SCANNED;
 use kanjo_expression::WorkBudget;
+use kanjo_types::money::Grant;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Access, ChainId, Hash, Operation, TransactionId, UserId};
@@ -62,6 +63,8 @@ pub(crate) struct Transaction<'a> {
     /// Whether [`Transaction::move_netted`] is running, which checks the funds at its end.
     defers_funds_check: bool,
     deferred_limit: Option<DeferredLimit>,
+    /// The first operation whose outcome depends on the funds of a user who did not sign.
+    first_with_hidden_funds: Option<u32>,
     /// Borrowed, so that consecutive transactions reuse its allocations.
     pub writes: &'a mut WriteSet,
 }
@@ -77,6 +80,7 @@ impl<'a> Transaction<'a> {
             operation: 0,
             defers_funds_check: false,
             deferred_limit: None,
+            first_with_hidden_funds: None,
             writes,
         }
     }
@@ -214,11 +218,26 @@ impl<'a> Transaction<'a> {
         earlier: &[UserId],
         new: &[UserId],
     ) -> OperationResult {
-        let keys = |user: &UserId| self.keys_of(*user).map_or(&[][..], Access::keys);
+        // The keys that signed count, whatever this transaction has replaced them with.
+        let keys = |user: &UserId| {
+            let signing = self.committed().user(*user).map(|row| &row.access);
+            signing
+                .into_iter()
+                .chain(self.keys_of(*user))
+                .flat_map(Access::keys)
+                .collect::<BTreeSet<_>>()
+        };
         let mut seen: BTreeSet<_> = earlier.iter().flat_map(keys).collect();
         self.work().add(ROW_SCANNED * (earlier.len() + new.len()));
         let are_separate = new.iter().flat_map(keys).all(|key| seen.insert(key));
         if are_separate { Ok(()) } else { Err(ResultCode::SharedKey) }
+    }
+
+    /// Checks that the holders of a role exist and, if several must approve, that no two have a key
+    /// in common. A check at the approval alone would not do, because that key can replace itself.
+    pub(crate) fn check_holders(&self, grant: &Grant) -> OperationResult {
+        self.check_users_known(&grant.holders)?;
+        if grant.threshold > 1 { self.check_separate_keys(&[], &grant.holders) } else { Ok(()) }
     }
 
     /// Returns the first signer who is an operator.

@@ -31,3 +31,21 @@ fn a_transaction_that_cannot_succeed_does_not_probe_a_balance() {
         }
     }
 }
+
+#[test]
+fn a_transaction_that_cannot_succeed_does_not_probe_what_another_user_can_pay() {
+    let debts = [
+        ("proposes to spy until 60: 50 JPY victim > spy as b", "agrees to b"),
+        ("schedules 50 JPY to spy at 1 or waits as s", "nets s in JPY"),
+    ];
+    // With the spy's payment of 30, the victim can pay from a balance of 20.
+    for ((debt, collection), balance) in debts.into_iter().flat_map(|it| [(it, 19), (it, 20)]) {
+        let mut state = ScenarioState::new();
+        state.line(&format!(
+            "start: bank operates, bank issues JPY, spy holds 90 JPY, victim holds {balance} JPY"
+        ));
+        state.line(&format!("| 0 | victim | {debt} | ok |"));
+        let probe = format!("pays 30 JPY to victim; {collection}; requires time from 999");
+        state.line(&format!("| 2 | spy | {probe} | reason_withheld in 2 |"));
+    }
+}

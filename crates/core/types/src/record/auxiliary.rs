@@ -400,7 +400,8 @@ pub struct AttributeRecord {
     pub erased_ms: Option<u64>,
 }
 
-/// The refunds of one payment. A payment that was never refunded has no such record.
+/// What refunds and partial reversals have returned of one payment. A payment without either has no
+/// such record.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct RefundRecord {
     /// The payment.
@@ -415,8 +416,10 @@ pub struct RefundRecord {
     pub payee: WalletId,
     /// The amount of the payment, without its fee.
     pub paid: Amount,
-    /// The sum of its refunds, without those that were reversed. At most `paid`.
+    /// The sum of its refunds, without those that were reversed.
     pub refunded: Amount,
+    /// The sum of its partial reversals. Together with `refunded`, at most `paid`.
+    pub reversed: Amount,
 }
 
 /// The closure of a wallet. A wallet that was never closed has no such record.

@@ -691,7 +691,14 @@ impl ActionRecord {
             AdminAction::SetTerms { wallet, .. } | AdminAction::Seize { from: wallet, .. } => {
                 Some(FreezeTarget::Wallet(wallet))
             }
-            _ => None,
+            AdminAction::Issue { .. }
+            | AdminAction::Redeem { .. }
+            | AdminAction::Reverse { .. }
+            | AdminAction::ReversePart { .. }
+            | AdminAction::SetPolicy { .. }
+            | AdminAction::SetRole { .. }
+            | AdminAction::Recover { .. }
+            | AdminAction::Audit { .. } => None,
         }
     }
 

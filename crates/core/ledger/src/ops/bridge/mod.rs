@@ -100,7 +100,15 @@ pub(crate) fn check_bridge_backing(tx: &Transaction<'_>, action: &AdminAction) -
         }
         AdminAction::SetRole { grant, .. } => grant.role == Role::Issuer,
         AdminAction::SetPolicy { policy, .. } => !suits_guest(policy),
-        _ => false,
+        AdminAction::Freeze { target: FreezeTarget::Token, .. }
+        | AdminAction::Issue { .. }
+        | AdminAction::Redeem { .. }
+        | AdminAction::Unfreeze { .. }
+        | AdminAction::SetTerms { .. }
+        | AdminAction::Reverse { .. }
+        | AdminAction::ReversePart { .. }
+        | AdminAction::Recover { .. }
+        | AdminAction::Audit { .. } => false,
     };
     match action.scope() {
         Scope::Token(token) if changes_supply && tx.is_guest_token(token) => {
@@ -269,7 +277,7 @@ fn list_guest(
     let issuer = escrow_owner(tx.chain(), bridge.chain_id, bridge.contract);
     let token = tx.stage_new_token(description, issuer, charter)?;
     for grant in grants {
-        tx.check_users_known(&grant.holders)?;
+        tx.check_holders(grant)?;
         stage_grant(tx, Scope::Token(token), grant, 0);
     }
     let record = BridgeTokenRecord { guest: Some(contract), ..new_token(id, token, limits) };

@@ -1,6 +1,7 @@
 //! Users, their keys and quotas, and the opening of wallets.
 
 use crate::ops::governance::admin::replace_keys;
+use crate::ops::governance::suspension::check_second_signer;
 use crate::transaction::write_set::{UserWrite, WalletWrite};
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::outcome::ResultCode;
@@ -81,10 +82,14 @@ pub(crate) fn set_quota(
     limit: Option<u64>,
 ) -> OperationResult {
     tx.check_users_known(&[user])?;
-    tx.signing_operator().ok_or(ResultCode::NotPermitted)?;
+    let operator = tx.signing_operator().ok_or(ResultCode::NotPermitted)?;
+    let default = tx.settings().default_quotas.get(resource);
     let overrides = tx.quota_overrides(user).ok_or(ResultCode::ProtectedUser)?;
+    let before = overrides.iter().find(|one| one.resource == resource).map(|one| one.limit);
     overrides.retain(|one| one.resource != resource);
     overrides.extend(limit.map(|limit| QuotaOverride { resource, limit }));
     overrides.sort_unstable_by_key(|one| one.resource);
-    Ok(())
+    // A quota of zero would stop a role holder as surely as a suspension.
+    let is_lower = limit.unwrap_or(default) < before.unwrap_or(default);
+    if is_lower { check_second_signer(tx, operator, user) } else { Ok(()) }
 }

@@ -46,7 +46,7 @@ pub(crate) fn check_references(tx: &Transaction<'_>, action: &AdminAction) -> Op
             tx.check_not_zone_wallet(*wallet)
         }
         AdminAction::SetPolicy { policy, .. } => check_fee_receiver(tx, policy),
-        AdminAction::SetRole { grant, .. } => tx.check_users_known(&grant.holders),
+        AdminAction::SetRole { grant, .. } => tx.check_holders(grant),
         AdminAction::Seize { from, to, .. } => {
             check_wallet(tx, *from, ResultCode::UnknownSourceWallet)?;
             check_wallet(tx, *to, ResultCode::UnknownTargetWallet)
@@ -262,7 +262,9 @@ fn permits(policy: &Policy, action: &AdminAction) -> bool {
         AdminAction::Reverse { trail, .. } => policy
             .reversal
             .is_some_and(|rule| trail.is_empty() || rule.clawback == ClawbackPolicy::Follow),
-        AdminAction::ReversePart { .. } => policy.reversal.is_some(),
+        AdminAction::ReversePart { transactions, .. } => policy
+            .reversal
+            .is_some_and(|rule| transactions.len() == 1 || rule.clawback == ClawbackPolicy::Follow),
         AdminAction::Seize { .. } => policy.seizable,
         // Unfreezing is always permitted, even if the policy has changed since the freeze.
         AdminAction::Unfreeze { .. }

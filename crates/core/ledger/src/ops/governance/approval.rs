@@ -110,7 +110,7 @@ pub(crate) fn set_guardians(
     grant: &Grant,
     delay_ms: u64,
 ) -> OperationResult {
-    tx.check_users_known(&grant.holders)?;
+    tx.check_holders(grant)?;
     check_not_mirror_user(tx, tx.author())?;
     if grant.holders.contains(&tx.author()) {
         return Err(ResultCode::NotPermitted);

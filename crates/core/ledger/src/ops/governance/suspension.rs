@@ -19,7 +19,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::quota::SuspensionRecord;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{AuxiliaryRecord as _, Table};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Suspends or resumes a user, from the next transaction on.
 pub(crate) fn set_suspended(
@@ -53,46 +53,49 @@ pub(crate) fn set_suspended(
     touch_bindings_of(tx, user)
 }
 
-/// Checks that a second person signs for the suspension or resumption of a user who holds a role in
-/// a token or is a member of a netting: another operator, a governor, or another holder of that
-/// role. If there is no such person, the operator acts alone.
-fn check_second_signer(tx: &Transaction<'_>, operator: UserId, user: UserId) -> OperationResult {
+/// Checks that `operator` does not act alone against a user who holds a role in a token or is a
+/// member of a netting. Another operator or a governor must sign too, or else a colleague from each
+/// of these groups, because the operator could form a group of its own with a second identity.
+/// A group with nobody else who could sign is no obstacle.
+pub(crate) fn check_second_signer(
+    tx: &Transaction<'_>,
+    operator: UserId,
+    user: UserId,
+) -> OperationResult {
     let settings = tx.settings();
-    let Some(colleagues) = colleagues_of(tx, user) else { return Ok(()) };
-    // Where anyone can create a token, a flooder could name a colleague who never signs.
-    let colleagues = colleagues.into_iter().filter(|_| !settings.open_tokens);
-    let others = settings.operators().chain(settings.governors.iter().copied()).chain(colleagues);
-    let others: BTreeSet<UserId> = others.filter(|it| ![operator, user].contains(it)).collect();
-    match others.iter().find(|other| tx.signed_by(other)) {
-        Some(second) => tx.check_separate_keys(&[operator], &[*second]),
-        None if others.is_empty() => Ok(()),
-        None => Err(ResultCode::SecondSignerNeeded),
+    let officers: Vec<_> = settings.operators().chain(settings.governors.iter().copied()).collect();
+    for group in groups_of(tx, user) {
+        let others = officers.iter().chain(&group).filter(|it| ![operator, user].contains(it));
+        match others.clone().find(|other| tx.signed_by(other)) {
+            Some(second) => tx.check_separate_keys(&[operator], &[*second])?,
+            None if others.count() == 0 => {}
+            None => return Err(ResultCode::SecondSignerNeeded),
+        }
     }
+    Ok(())
 }
 
-/// Returns the holders of the roles that `user` holds, or `None` if it holds none and is in no
-/// netting. If there are too many tokens to search, every user is assumed to hold a role.
-fn colleagues_of(tx: &Transaction<'_>, user: UserId) -> Option<Vec<UserId>> {
+/// Returns the holders of each role that `user` holds, and the members of each of its nettings. If
+/// there are too many to search, the user is assumed to hold a further role alone.
+fn groups_of(tx: &Transaction<'_>, user: UserId) -> BTreeSet<Vec<UserId>> {
     let can_search = || {
         tx.work().add(ROW_SCANNED);
         tx.work().spent() < TRANSACTION_WORK_MAX / 2
     };
-    let mut colleagues = Vec::new();
-    for row in tx.committed().tokens() {
-        for role in Role::TOKEN_ROLES {
-            if !can_search() {
-                return Some(colleagues);
-            }
-            let holders = role_assignment(tx, Scope::Token(row.record.id), role);
-            let holders = holders.filter(|holders| holders.users.contains(&user));
-            colleagues.extend(holders.iter().flat_map(|holders| holders.users));
-        }
+    let mut nettings = BTreeMap::<_, Vec<_>>::new();
+    let accounts = tx.committed().all(Table::NettingAccounts).take_while(|_| can_search());
+    for account in accounts.filter_map(|row| NettingAccount::from_record(&row.record)) {
+        nettings.entry(account.netting).or_default().push(account.member.user);
     }
-    let accounts = tx.committed().all(Table::NettingAccounts);
-    let mut accounts = accounts.filter_map(|row| NettingAccount::from_record(&row.record));
-    let is_member =
-        !colleagues.is_empty() || accounts.any(|it| it.member.user == user || !can_search());
-    is_member.then_some(colleagues)
+    let scopes = tx.committed().tokens().map(|row| Scope::Token(row.record.id));
+    let roles = scopes.flat_map(|it| Role::TOKEN_ROLES.map(|role| (it, role)));
+    let roles = roles.take_while(|_| can_search());
+    let holders =
+        roles.filter_map(|(it, role)| Some(role_assignment(tx, it, role)?.users.to_vec()));
+    let mut groups: BTreeSet<_> =
+        nettings.into_values().chain(holders).filter(|group| group.contains(&user)).collect();
+    groups.extend((!can_search()).then(Vec::new));
+    groups
 }
 
 /// Checks that the user has been able to veto a recovery of its keys for all of the last

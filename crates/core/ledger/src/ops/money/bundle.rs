@@ -146,6 +146,7 @@ fn open_bundle(tx: &Transaction<'_>, id: BundleId) -> Result<BundleRecord, Resul
 /// in order.
 fn pay_when_agreed(tx: &mut Transaction<'_>, mut bundle: BundleRecord) -> OperationResult {
     if bundle.parties.iter().all(|party| party.agreed) {
+        tx.depend_on_funds_of(bundle.parties.iter().map(|party| party.user));
         let steps = bundle.conditions.len() + bundle.legs.len();
         tx.charge_work(OPERATION * steps)?;
         for condition in &bundle.conditions {

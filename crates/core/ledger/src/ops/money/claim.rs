@@ -28,6 +28,7 @@ pub(crate) fn settle_claim(tx: &mut Transaction<'_>, claim: ClaimId) -> Operatio
         return Err(ResultCode::ClaimSettled);
     }
     let (token, debtor, creditor) = (record.token, record.debtor, record.creditor);
+    tx.depend_on_funds_of(tx.owner_of(debtor));
     let (balance, _) = tx.current_state(debtor, token);
     let paid = Amount(balance.0.min(outstanding));
     if paid == Amount::ZERO {

@@ -77,6 +77,7 @@ pub(crate) fn net_payments(
         return Err(ResultCode::PolicyForbids);
     }
     let mut waiting = waiting_payments(tx, token, schedules)?;
+    tx.depend_on_funds_of(waiting.iter().map(|one| one.payer));
     waiting.sort_unstable_by_key(|one| (one.first_ms, one.id));
     let queued = |one: &ScheduleRecord| {
         let (payer, payee, amount) = (one.from, one.to, one.amount.0);

@@ -15,11 +15,11 @@ use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
 use borsh::BorshDeserialize;
 use kanjo_proof::payment::PaymentEvidence;
-use kanjo_types::journal::{Item, PostingKind};
+use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{Links, RefundRecord, ReversalKind, ReversalRecord};
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
-use kanjo_types::{Amount, Header, Operation, PaymentId, TokenId, TransactionId, codec};
+use kanjo_types::{Amount, Header, Operation, PaymentId, TokenId, TransactionId, WalletId, codec};
 
 /// Returns the height of the header with which the evidence for a refund starts.
 pub(crate) fn evidence_height(mut evidence: &[u8]) -> Option<u64> {
@@ -55,26 +55,98 @@ pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) ->
     let refund = Payment::now(tx, token, from, to, amount)?;
     refund.check_signed(tx)?;
     let paid = proven_amount(tx, (payment, evidence), &refund)?;
+    let mut record = returns_of(tx, payment, (token, to, from), paid);
     let reversal = tx.get::<ReversalRecord>(RowKey::reversal(payment.transaction, token));
-    let mut moves = reversal.into_iter().flat_map(|reversal| &reversal.moves);
-    let taken = moves.find(|it| it.wallet == from).map_or(Amount::ZERO, |it| it.taken);
-    let earlier = refunds_of(tx, payment).map_or(Amount::ZERO, |record| record.refunded);
-    let is_rest_taken = taken.0 > 0 && taken.0.saturating_add(earlier.0) >= paid.0;
-    if is_rest_taken || reversal.is_some_and(|it| it.kind == ReversalKind::Reversed) {
+    let left = left_of(&record).saturating_sub(followed_from(tx, reversal, from)?);
+    if reversal.is_some_and(|it| left == 0 || it.kind == ReversalKind::Reversed) {
         return Err(ResultCode::AlreadyReversed);
     }
-    let refunded = earlier.checked_add(amount).filter(|refunded| refunded.0 <= paid.0 - taken.0);
-    let refunded = refunded.ok_or(ResultCode::RefundExceedsPayment)?;
+    if amount.0 > left {
+        return Err(ResultCode::RefundExceedsPayment);
+    }
     let posting = refund.posting(PostingKind::Refund).with_reference(reference);
     tx.move_money(Movement::new(MoveReason::Refund, posting.with_item(Item::Payment(payment))))?;
-    let links = Links::default();
-    let record = RefundRecord { payment, links, token, payer: to, payee: from, paid, refunded };
+    record.refunded.0 += amount.0;
     tx.put(record);
     Ok(())
 }
 
 fn refunds_of<'t>(tx: &'t Transaction<'_>, payment: PaymentId) -> Option<&'t RefundRecord> {
     tx.get(RowKey::refund(payment))
+}
+
+/// Returns what has gone back of a payment from `payer` to `payee`, which may be nothing.
+fn returns_of(
+    tx: &Transaction<'_>,
+    payment: PaymentId,
+    (token, payer, payee): (TokenId, WalletId, WalletId),
+    paid: Amount,
+) -> RefundRecord {
+    let (links, refunded, reversed) = (Links::default(), Amount::ZERO, Amount::ZERO);
+    let untouched = RefundRecord { payment, links, token, payer, payee, paid, refunded, reversed };
+    refunds_of(tx, payment).cloned().unwrap_or(untouched)
+}
+
+fn left_of(record: &RefundRecord) -> u128 {
+    record.paid.0.saturating_sub(record.refunded.0).saturating_sub(record.reversed.0)
+}
+
+/// Returns what reversals that followed a transaction have taken from a wallet. They do not say
+/// from which of its payments, so each of those can return that much less.
+fn followed_from(
+    tx: &Transaction<'_>,
+    reversal: Option<&ReversalRecord>,
+    wallet: WalletId,
+) -> Result<u128, ResultCode> {
+    let Some(reversal) = reversal else { return Ok(0) };
+    let taken = reversal.moves.iter().find(|it| it.wallet == wallet).map_or(0, |it| it.taken.0);
+    let returns = refunds_of_transaction(tx, reversal.original, reversal.token)?;
+    let in_part = returns.into_iter().filter(|it| it.payee == wallet);
+    Ok(in_part.fold(taken, |rest, it| rest.saturating_sub(it.reversed.0)))
+}
+
+/// Counts `amount` as reversed among a transaction's postings from `payer` to `payee`, in order.
+///
+/// # Errors
+/// [`ResultCode::ReversalExceedsPayment`] if less than that is left of them.
+pub(crate) fn reverse_postings(
+    tx: &mut Transaction<'_>,
+    postings: &[(PaymentId, Posting)],
+    [payer, payee]: [WalletId; 2],
+    amount: Amount,
+) -> OperationResult {
+    tx.charge_work(ROW_SCANNED * postings.len())?;
+    // The settlement of a claim completes a reversal, which cannot be undone.
+    let is_between = |it: &Posting| {
+        it.kind != PostingKind::Claim
+            && [it.from, it.to].map(Account::wallet) == [Some(payer), Some(payee)]
+    };
+    let postings: Vec<_> = postings.iter().filter(|(_, it)| is_between(it)).collect();
+    let (first, posting) = postings.first().ok_or(ResultCode::ReversalExceedsPayment)?;
+    let reversal = tx.get(RowKey::reversal(first.transaction, posting.token));
+    let (mut followed, mut missing) = (followed_from(tx, reversal, payee)?, amount.0);
+    for (id, posting) in postings {
+        let mut record = returns_of(tx, *id, (posting.token, payer, payee), posting.amount);
+        let part = missing.min(left_of(&record).saturating_sub(followed));
+        followed = followed.saturating_sub(left_of(&record));
+        if part > 0 {
+            (missing, record.reversed.0) = (missing - part, record.reversed.0 + part);
+            tx.put(record);
+            cancel_refund(tx, posting, part)?;
+        }
+    }
+    if missing == 0 { Ok(()) } else { Err(ResultCode::ReversalExceedsPayment) }
+}
+
+/// Makes payments refundable again, because the transaction that refunded them is being reversed.
+pub(crate) fn cancel_refunds(
+    tx: &mut Transaction<'_>,
+    postings: &[(PaymentId, Posting)],
+) -> OperationResult {
+    for (id, posting) in postings.iter().filter(|(_, it)| it.kind == PostingKind::Refund) {
+        cancel_refund(tx, posting, refunds_of(tx, *id).map_or(posting.amount.0, left_of))?;
+    }
+    Ok(())
 }
 
 /// Returns the refunds of all of a transaction's payments in `token`, including pending writes.
@@ -97,14 +169,11 @@ pub(crate) fn refunds_of_transaction<'t>(
     Ok(refunds)
 }
 
-/// Makes `amount` of a payment refundable again, because its refund is being reversed.
-pub(crate) fn cancel_refund(
-    tx: &mut Transaction<'_>,
-    payment: PaymentId,
-    amount: Amount,
-) -> OperationResult {
+/// If a posting is a refund, makes `amount` of its payment refundable again.
+fn cancel_refund(tx: &mut Transaction<'_>, posting: &Posting, amount: u128) -> OperationResult {
+    let Some(Item::Payment(payment)) = posting.item else { return Ok(()) };
     let mut record = refunds_of(tx, payment).ok_or(ResultCode::BadEvidence)?.clone();
-    record.refunded = record.refunded.checked_sub(amount).ok_or(ResultCode::BadEvidence)?;
+    record.refunded = record.refunded.checked_sub(Amount(amount)).ok_or(ResultCode::BadEvidence)?;
     tx.put(record);
     Ok(())
 }

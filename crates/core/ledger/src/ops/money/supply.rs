@@ -62,10 +62,8 @@ pub(crate) fn create_token(tx: &mut Transaction<'_>, operation: &Operation) -> O
     if !tx.settings().open_tokens && !tx.settings().is_operator(&tx.author()) {
         return Err(ResultCode::NotPermitted);
     }
-    let mut users = grants.iter().flat_map(|grant| &grant.holders).chain([issuer]);
-    if users.any(|user| !tx.user_known(user)) {
-        return Err(ResultCode::UnknownUser);
-    }
+    tx.check_users_known(&[*issuer])?;
+    grants.iter().try_for_each(|grant| tx.check_holders(grant))?;
     check_fee_receiver(tx, policy)?;
     let id = tx.stage_new_token((symbol, name, *decimals), *issuer, policy)?;
     tx.use_quota(tx.author(), Resource::Tokens, 1);

@@ -2,8 +2,9 @@
 //!
 //! # Invariant
 //! A transaction that fails for another reason does not show whether a payment fits under the
-//! balance limit of a user who did not sign. Otherwise a payment followed by a false condition
-//! would answer "is the balance above x?" for free, and a bisection would find the balance.
+//! balance limit of a user who did not sign, or whether such a user has enough to pay. Otherwise a
+//! payment followed by a false condition would answer "is the balance above x?" for free, and a
+//! bisection would find the balance.
 
 use crate::transaction::money::Actor;
 use crate::transaction::money::balance::day_of;
@@ -14,7 +15,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::Policy;
 use kanjo_types::record::StateExtra;
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{Amount, TokenId, WalletId};
+use kanjo_types::{Amount, Operation, TokenId, UserId, WalletId};
 
 /// The checks of other users' balance limits, whose result is reported when the transaction ends.
 #[derive(Clone, Copy)]
@@ -83,11 +84,24 @@ impl Transaction<'_> {
         if is_exceeded && !is_deferred { Err(ResultCode::BalanceLimit) } else { Ok(()) }
     }
 
-    /// Returns the failure of a transaction in which nothing else has failed, if it exceeds a
-    /// balance limit.
-    pub(crate) fn deferred_failure(&self) -> Option<(ResultCode, u32)> {
+    /// Notes that the outcome of the current operation depends on the balances of `owners`.
+    pub(crate) fn depend_on_funds_of(&mut self, owners: impl IntoIterator<Item = UserId>) {
+        if owners.into_iter().any(|owner| !self.signed_by(&owner)) {
+            self.first_with_hidden_funds.get_or_insert(self.operation);
+        }
+    }
+
+    /// Returns the result of a transaction with `operations`, given its first `failure`.
+    pub(crate) fn disclosed_failure(
+        &self,
+        operations: &[Operation],
+        failure: Option<(ResultCode, u32)>,
+    ) -> Option<(ResultCode, u32)> {
         let exceeded = self.deferred_limit.filter(|limit| limit.is_exceeded);
-        exceeded.map(|limit| (ResultCode::BalanceLimit, limit.operation))
+        let failure = failure.or(exceeded.map(|it| (ResultCode::BalanceLimit, it.operation)))?;
+        let mut steps = operations.iter().filter(|it| !matches!(it, Operation::Parties { .. }));
+        let hidden = self.first_with_hidden_funds.filter(|_| steps.nth(1).is_some());
+        Some(hidden.map_or(failure, |operation| (ResultCode::ReasonWithheld, operation)))
     }
 
     /// Returns the states of the other wallets that count towards the limits of `wallet`.

@@ -163,7 +163,7 @@ pub fn check(ledger: &Ledger) {
         reserved.values().chain(owed.values()).all(|sum| *sum == 0),
         "every reservation and claim has a wallet state"
     );
-    let is_within = |it: &Record| matches!(it, Record::Refund(it) if it.refunded <= it.paid);
+    let is_within = |it: &Record| matches!(it, Record::Refund(it) if it.refunded.0 + it.reversed.0 <= it.paid.0);
     assert!(records(ledger, Table::Refunds).all(is_within), "no more is refunded than was paid");
     check_chains(ledger);
     check_quotas(ledger);

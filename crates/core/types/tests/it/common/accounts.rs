@@ -62,9 +62,10 @@ pub fn record() -> impl Strategy<Value = Record> {
                 }))
             }
         ),
-        (payment(), links(), token(), wallet(), wallet(), amount(), amount()).prop_map(
-            |(payment, links, token, payer, payee, paid, refunded)| {
-                let record = RefundRecord { payment, links, token, payer, payee, paid, refunded };
+        (payment(), links(), token(), wallet(), wallet(), amount(), amount(), amount()).prop_map(
+            |(payment, links, token, payer, payee, paid, refunded, reversed)| {
+                let record =
+                    RefundRecord { payment, links, token, payer, payee, paid, refunded, reversed };
                 Record::Refund(Box::new(record))
             }
         ),

@@ -218,6 +218,7 @@ pub fn evidence() -> impl Strategy<Value = ReversalEvidence> {
             path,
             rows,
             before,
+            postings: Vec::new(),
         },
     )
 }

@@ -394,7 +394,15 @@ pub fn evidence() -> ReversalEvidence {
         rows_root: zero,
         rows: 0,
     };
-    ReversalEvidence { header, record, receipt, path: vec![], rows: vec![], before: vec![] }
+    ReversalEvidence {
+        header,
+        record,
+        receipt,
+        path: vec![],
+        rows: vec![],
+        before: vec![],
+        postings: vec![],
+    }
 }
 
 fn with_evidence(operation: Operation, count: usize) -> Operation {

@@ -80,7 +80,8 @@ pub fn records() -> Vec<(&'static str, Record)> {
         Record::ExternalId(Box::new(ExternalIdRecord { namespace, external_id, links, subject }))
     };
     let (payment, paid, refunded) = (payment_id(), Amount(1_250), Amount(250));
-    let refund = RefundRecord { payment, links, token: TokenId(1), payer, payee, paid, refunded };
+    let (token, reversed) = (TokenId(1), Amount::ZERO);
+    let refund = RefundRecord { payment, links, token, payer, payee, paid, refunded, reversed };
     let closure = ClosureRecord { wallet: payer, links, closed: true, since_ms: LATER_MS };
     let operation = LabelSubject::Payment { transaction: payment.transaction, operation: 0 };
     vec![

@@ -1,6 +1,7 @@
 //! Fixed test values: the money and governance operations and their payloads.
 
 use super::*;
+use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::money::{
     ActionRequest, AdminAction, Condition, Direction, FreezeTarget, Grant, Leg,
     OnInsufficientFunds, Reason, Recurrence, ReversalEvidence, Role, attribute_commitment,
@@ -163,6 +164,12 @@ pub fn evidence() -> ReversalEvidence {
         path: vec![filled(0xe1), filled(0xe2)],
         rows: vec![of("later wallet state")],
         before: vec![of("first wallet state")],
+        postings: vec![Posting::new(
+            PostingKind::Issue,
+            TokenId(1),
+            (Account::Issuance, Account::Balance(WalletId([0xe3; 16]))),
+            Amount(5),
+        )],
     }
 }
 

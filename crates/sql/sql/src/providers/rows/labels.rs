@@ -71,6 +71,7 @@ pub(super) fn refunds() -> RowTable {
         column("payee", Kind::Text, of!(Refund, it => Value::text(it.payee))),
         column("paid", Kind::Units, of!(Refund, it => Value::units(it.paid))),
         column("refunded", Kind::Units, of!(Refund, it => Value::units(it.refunded))),
+        column("reversed", Kind::Units, of!(Refund, it => Value::units(it.reversed))),
     ];
     RowTable {
         name: "refunds",

@@ -4,7 +4,7 @@
 //! ```text
 //! header hash (known to the ledger) → header → receipts root → path → receipt
 //! receipt → transaction record (id, height, position)
-//!         → rows root → every record version it produced → the previous wallet states
+//!   → rows root → every record version it produced → the previous wallet states, and the postings
 //! ```
 //! The ledger state holds no history, so a reversal's proposer supplies the proof. Nothing in
 //! it is trusted unless it follows from the header hash.
@@ -12,7 +12,7 @@
 use crate::receipts::{receipt_hashes, rows_root};
 use kanjo_proof::merkle;
 use kanjo_types::block::Header;
-use kanjo_types::journal::Balances;
+use kanjo_types::journal::{Balances, Posting, PostingIndex, StateJournal};
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::ClaimRecord;
@@ -20,7 +20,7 @@ use kanjo_types::record::{Record, WalletStateRecord};
 use kanjo_types::stored::{Entry, Location, Row};
 use kanjo_types::zone::payload::ZonePayload;
 use kanjo_types::{Amount, Hash, PaymentId, SignedAmount, TokenId, TransactionId, WalletId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Builds the reversal proof for the transaction at `position` from its block's header and entries.
 ///
@@ -51,6 +51,7 @@ pub fn build(
         path: merkle::inclusion(&receipts, index)?,
         rows: entry.rows.iter().map(|row| row.record.clone()).collect(),
         before: earlier,
+        postings: entry.postings().ok()?.into_vec(),
     })
 }
 
@@ -72,8 +73,6 @@ pub(crate) struct Change {
     pub delta: SignedAmount,
 }
 
-type Refunds = Vec<(PaymentId, Amount)>;
-
 /// The proven effects of a transaction in one token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProvenEffects {
@@ -85,8 +84,8 @@ pub(crate) struct ProvenEffects {
     pub result: ResultCode,
     /// The wallets whose state changed, in row order.
     pub changes: Vec<Change>,
-    /// The earlier payments that the transaction refunded, with the amounts.
-    pub refunds: Refunds,
+    /// Its postings in this token, with their ids.
+    pub postings: Vec<(PaymentId, Posting)>,
     /// Whether the transaction was itself a reversal in this token. Settling a claim does not count
     /// as one and is excluded from `changes`, so nobody can make a payment irreversible by settling
     /// a claim in the same transaction.
@@ -123,21 +122,37 @@ pub(crate) fn check(
     if !is_consistent || merkle::verify_inclusion(leaf, index, size, path, root).is_err() {
         return None;
     }
-    let (changes, refunds) = effects(evidence, token, &hashes)?;
     Some(ProvenEffects {
         id,
         record: hash,
         at: Location { height: record.height, position: record.position },
         time_ms: header.time_ms,
         result: receipt.result,
-        changes,
-        refunds,
+        changes: changes(evidence, token, &hashes)?,
+        postings: postings(evidence, token)?,
         is_reversal: rows.iter().any(|row| is_reversal_record(row, token)),
         is_order_batch: rows.iter().filter(|row| is_settled_order(row, token)).nth(1).is_some(),
         crosses_bridge: rows
             .iter()
             .any(|row| matches!(row, Record::BridgeTransfer(_) | Record::BridgeToken(_))),
     })
+}
+
+/// Returns the postings in `token`, provided that the wallet states commit to exactly these.
+fn postings(evidence: &ReversalEvidence, token: TokenId) -> Option<Vec<(PaymentId, Posting)>> {
+    let (index, mut states) = (PostingIndex::new(&evidence.postings), BTreeSet::new());
+    for row in evidence.rows.iter().filter_map(state).filter(|it| it.token == token) {
+        if StateJournal::new(&evidence.record, &index, row.key()).hash() != row.journal {
+            return None;
+        }
+        states.insert(row.key());
+    }
+    let id = |posting| PaymentId { transaction: evidence.record.id, posting };
+    let in_token = (0..).zip(&evidence.postings).filter(|(_, it)| it.token == token);
+    let proven = |(number, posting): (u32, &Posting)| {
+        posting.states().all(|it| states.contains(&it)).then(|| (id(number), posting.clone()))
+    };
+    in_token.map(proven).collect()
 }
 
 fn is_reversal_record(record: &Record, token: TokenId) -> bool {
@@ -155,14 +170,10 @@ fn is_settled_order(record: &Record, token: TokenId) -> bool {
 type ClaimSettlements = BTreeMap<WalletId, SignedAmount>;
 
 /// Pairs the rows with their previous versions, rejecting missing or surplus ones. Returns the
-/// changes in `token`, excluding claim settlements, and the refunds.
-fn effects(
-    evidence: &ReversalEvidence,
-    token: TokenId,
-    hashes: &[Hash],
-) -> Option<(Vec<Change>, Refunds)> {
+/// changes in `token`, excluding claim settlements.
+fn changes(evidence: &ReversalEvidence, token: TokenId, hashes: &[Hash]) -> Option<Vec<Change>> {
     let mut earlier = evidence.before.iter();
-    let (mut changes, mut refunds) = (Vec::new(), Refunds::new());
+    let mut changes = Vec::new();
     let mut settled = ClaimSettlements::new();
     for (record, hash) in evidence.rows.iter().zip(hashes) {
         let before = if needs_before(record) { Some(earlier.next()?) } else { None };
@@ -172,14 +183,6 @@ fn effects(
         match record {
             Record::Claim(after) if after.token == token => {
                 add_settlement(&mut settled, before, after)?
-            }
-            Record::Refund(after) if after.token == token => {
-                let earlier = match before {
-                    Some(Record::Refund(before)) => before.refunded,
-                    _ => Amount::ZERO,
-                };
-                // Only a reversal lowers the sum, and it cannot be reversed.
-                refunds.extend(after.refunded.checked_sub(earlier).map(|it| (after.payment, it)));
             }
             Record::WalletState(after) if after.token == token => {
                 let before = match before {
@@ -196,7 +199,7 @@ fn effects(
         let settled = settled.get(&change.wallet).copied().unwrap_or_default();
         change.delta = change.delta.checked_add(settled.negated())?;
     }
-    earlier.next().is_none().then_some((changes, refunds))
+    earlier.next().is_none().then_some(changes)
 }
 
 /// Returns the change in a wallet's net worth (balance + reserved − overdraft), or `None` if it is

@@ -18,7 +18,7 @@
 
 use crate::ops::money::claim::{Debt, create_claims};
 use crate::ops::money::hold::{recoverable_funds, release_to_cover};
-use crate::ops::money::refund::{cancel_refund, refunds_of_transaction};
+use crate::ops::money::refund::{cancel_refunds, refunds_of_transaction, reverse_postings};
 use crate::ops::money::reversal::inclusion::{Change, ProvenEffects};
 use crate::state::table::Row as _;
 use crate::transaction::money::Movement;
@@ -60,9 +60,7 @@ pub(crate) fn reverse(
     for original in &mut originals {
         deduct_returned(tx, token, original)?;
         check_original(tx, token, rule, original)?;
-        for (payment, amount) in &original.refunds {
-            cancel_refund(tx, *payment, *amount)?;
-        }
+        cancel_refunds(tx, &original.postings)?;
     }
     for followed in &mut trail {
         deduct_returned(tx, token, followed)?;
@@ -101,14 +99,13 @@ pub(crate) fn reverse_part(
         return Err(ResultCode::BadEvidence);
     }
     let mut net = NetPositions::new();
-    for (mut payment, [payer, payee]) in proven.into_iter().zip(wallets.array_windows()) {
-        deduct_returned(tx, token, &mut payment)?;
+    for (payment, parties) in proven.into_iter().zip(wallets.array_windows()) {
         check_window(tx, rule, &payment)?;
         check_reversible(tx, token, &payment)?;
-        let change_of = |wallet| payment.changes.iter().find(|change| change.wallet == wallet);
-        let paid = change_of(*payer).filter(|change| change.delta.loss() >= amount.0);
-        let received = change_of(*payee).filter(|change| change.delta.gain() >= amount.0);
-        let (paid, received) = paid.zip(received).ok_or(ResultCode::ReversalExceedsPayment)?;
+        reverse_postings(tx, &payment.postings, *parties, amount)?;
+        let [paid, received] =
+            parties.map(|it| payment.changes.iter().find(|one| one.wallet == it));
+        let (paid, received) = paid.zip(received).ok_or(ResultCode::BadEvidence)?;
         let gain = SignedAmount::from(amount);
         let part = [Change { delta: gain.negated(), ..*paid }, Change { delta: gain, ..*received }];
         part.iter().try_for_each(|change| add_to(&mut net, change.wallet, change.delta))?;
