@@ -1,7 +1,7 @@
 //! Shared helpers for paginated listings of the rows that concern a wallet, a user or a token.
 
 use clap::Args;
-use kanjo_api::RecordPage;
+use kanjo_api::{RecordPage, RecordView};
 use kanjo_cli_kit::args::resolve_subject;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -91,4 +91,12 @@ pub fn record(session: &Session, table: Table, key: RowKey, what: &str) -> CliRe
 /// Returns the error for a response that contains the wrong type of record.
 pub fn unexpected_record() -> CliError {
     CliError::new("bad_response", "the node returned an unexpected type of record")
+}
+
+/// Fetches a user's latest revocation of its standing authority, if there is one.
+pub fn revocation(session: &Session, user: kanjo_types::UserId) -> CliResult<Option<RecordView>> {
+    match session.client.record(Table::Revocations, RowKey::user(user)) {
+        Err(error) if error.is_not_found() => Ok(None),
+        view => Ok(Some(view?)),
+    }
 }

@@ -242,8 +242,11 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
             "see who holds the role: kanjo token show SYMBOL; sign as one of them: --as USER"
         }
         "approval_needed" => {
-            "propose it with --reason CODE; the other holders then run 'kanjo action approve'"
+            "have enough issuers sign together: repeat --as, or use --draft; 'kanjo token issue' \
+            and 'redeem' can instead be proposed with --reason CODE"
         }
+        "second_signer_needed" => "have both sign: repeat --as, or use --draft",
+        "work_limit" => "split the transaction; reverse or seize a smaller amount at a time",
         "policy_forbids" => "see what the token permits: kanjo token show SYMBOL",
         "against_charter" => "see the limits set by the charter: kanjo token show SYMBOL",
         "already_frozen" | "not_frozen" | "token_frozen" | "source_frozen" | "target_frozen" => {

@@ -79,7 +79,7 @@ pub enum UserCommand {
     ///
     /// The user's schedules stop as they fall due. It keeps its money and can still be paid.
     /// Operators and governors cannot be suspended. For a holder of a token's role or a member of a
-    /// netting, another operator, a governor or another holder of that role must sign too.
+    /// netting, another operator, a governor or a colleague there must sign too.
     #[command(after_help = "Example:\n  kanjo user suspend mallory --reason FLOODING")]
     Suspend(SuspensionArgs),
     /// End the suspension of a user. An operator signs.
@@ -303,6 +303,7 @@ fn explain_closed_registration(fail: CliError, args: &CreateArgs) -> CliError {
 fn show(ctx: &Context, user: &str) -> CliResult {
     let session = ctx.session()?;
     let id = session.book.user(user)?;
+    let revocation = crate::listing::revocation(&session, id)?;
     let view = session.client.user(id)?;
     ctx.output(&view, || {
         say!("User {}", bold(&session.user_label(id)));
@@ -325,6 +326,9 @@ fn show(ctx: &Context, user: &str) -> CliResult {
                 "  label     {}",
                 label_text(it.external_id.as_ref(), it.category.as_ref(), &it.metadata)
             );
+        }
+        if let Some(revocation) = &revocation {
+            say!("  revoked   all standing authority given before {}", utc(revocation.time_ms));
         }
         if let Some(suspension) = &view.suspension {
             let (since, by) = (utc(suspension.since_ms), session.user_label(suspension.operator));

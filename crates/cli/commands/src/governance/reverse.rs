@@ -33,8 +33,8 @@ pub struct ReverseArgs {
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// A later payment that passed the funds on. Can be repeated. Without --amount, the policy must
-    /// allow following them.
+    /// A later payment that passed the funds on. Can be repeated. The policy must allow
+    /// following them.
     #[arg(long, value_name = "TX")]
     follow: Vec<TransactionId>,
     /// Reverse only this amount of one payment, in tokens. With --follow, it is taken from the last

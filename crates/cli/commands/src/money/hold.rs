@@ -4,6 +4,7 @@ use crate::accounts::label::LabelArgs;
 use crate::accounts::wallet;
 use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
+use kanjo_api::RecordView;
 use kanjo_cli_kit::args::{LegArg, parse_leg};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
@@ -224,7 +225,7 @@ fn settle(ctx: &Context, args: &SettleArgs, capture: Option<Option<&str>>) -> Cl
     let status = after.as_ref().map(|record| record.status);
     ctx.output(&json!({ "pending": args.hold, "status": status, "sent": sent }), || {
         if let Some(record) = &after {
-            say!("{}: {}.", bold("Done"), status_text(record, &labels));
+            say!("{}: {}.", bold("Done"), status_text(record, None, &labels));
             if !record.members.is_empty() {
                 say!("  with {} linked to it", record.members.len());
             }
@@ -233,8 +234,9 @@ fn settle(ctx: &Context, args: &SettleArgs, capture: Option<Option<&str>>) -> Cl
     })
 }
 
-fn status_text(record: &PendingRecord, labels: &Labels<'_>) -> String {
+fn status_text(record: &PendingRecord, is_disputed: Option<bool>, labels: &Labels<'_>) -> String {
     match record.status {
+        PendingStatus::Open if is_disputed == Some(true) => "open, disputed".to_owned(),
         PendingStatus::Open => "open".to_owned(),
         PendingStatus::Posted(amount) => format!("captured {}", labels.money(record.token, amount)),
         PendingStatus::Voided => "released".to_owned(),
@@ -242,14 +244,40 @@ fn status_text(record: &PendingRecord, labels: &Labels<'_>) -> String {
     }
 }
 
+/// The JSON output of `kanjo hold show`.
+#[derive(serde::Serialize)]
+struct Shown<'a> {
+    #[serde(flatten)]
+    record: &'a PendingRecord,
+    /// `null` if the credential may not read the payer's rows.
+    disputed: Option<bool>,
+}
+
+/// Returns whether a hold is open, and its payer has revoked its standing authority since. Returns
+/// `None` if the credential may not read that.
+fn is_disputed(session: &Session, hold: &RecordView) -> CliResult<Option<bool>> {
+    let Record::Pending(record) = &hold.record else { return Err(listing::unexpected_record()) };
+    if record.status != PendingStatus::Open {
+        return Ok(Some(false));
+    }
+    let payer = match session.client.wallet(record.from) {
+        Err(error) if error.is_not_found() => return Ok(None),
+        wallet => wallet?.owner,
+    };
+    let is_later = |it: RecordView| (it.height, it.position) > (hold.height, hold.position);
+    Ok(Some(listing::revocation(session, payer)?.is_some_and(is_later)))
+}
+
 fn show(ctx: &Context, id: PendingId) -> CliResult {
     let session = ctx.session()?;
     let record = read(&session, id)?;
     let labels = Labels::of(&session);
     let agents = agents(&session, &record)?;
-    ctx.output(&record, || {
+    let view = session.client.record(LedgerTable::PendingPayments, RowKey::item(id.0))?;
+    let is_disputed = is_disputed(&session, &view)?;
+    ctx.output(&json!(Shown { record: &record, disputed: is_disputed }), || {
         say!("Hold {}", bold(&id.to_string()));
-        say!("  status   {}", status_text(&record, &labels));
+        say!("  status   {}", status_text(&record, is_disputed, &labels));
         say!("  from     {}", session.wallet_label(record.from));
         say!("  to       {}", session.wallet_label(record.to));
         say!("  amount   {}", labels.money(record.token, record.amount));
@@ -284,10 +312,15 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
         ("amount", Align::Right),
         ("until", Align::Left),
     ]);
+    let mut disputed = std::collections::BTreeMap::new();
+    for view in page.records.iter().filter(|_| !ctx.json) {
+        disputed.insert(view.record.table_and_key(), is_disputed(&session, view)?);
+    }
+    let is_disputed = |record: &Record| disputed.get(&record.table_and_key()).copied().flatten();
     listing::print_page(ctx, &page, table, |record| match record {
         Record::Pending(one) => Some(vec![
             one.id.to_string(),
-            status_text(one, &labels),
+            status_text(one, is_disputed(record), &labels),
             session.wallet_label(one.from),
             session.wallet_label(one.to),
             labels.money(one.token, one.amount),
