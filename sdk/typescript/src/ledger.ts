@@ -185,9 +185,9 @@ export const ResultCodeMessages = {
   foreign_refusal: "The foreign chain refused the transfer: the token is not listed there, is over its limit, or did not pay.",
   delegate_frozen: "The agent or spender who moves the payer's money is frozen.",
   caller_frozen: "The contract would move a token in which its caller is frozen.",
-  shared_key: "Two of the approving users have a key in common, so they count as one; another user must approve.",
+  shared_key: "Two of the users who must approve separately have a key in common; name another user, or give one of them new keys.",
   authority_revoked: "The payer has revoked what its earlier keys authorised. Such a hold is captured only if the payer or an operator signs too.",
-  second_signer_needed: "The user holds a role in a token or is a member of a netting; another operator, a governor or another holder of its role must sign too.",
+  second_signer_needed: "The user holds a role in a token or is a member of a netting; another operator, a governor, or a colleague in each of its roles and nettings must sign too.",
   reversal_exceeds_payment: "One of the transactions did not move this amount between the named wallets, apart from what was already refunded or reversed.",
   bridge_halted: "The bridge is halted until its governors resume it.",
   bridge_not_halted: "The bridge is not halted.",
@@ -197,6 +197,7 @@ export const ResultCodeMessages = {
   netting_wound_down: "The netting is wound down; its accounts can only be closed.",
   netting_active: "An account can be closed only after the issuer has wound the netting down.",
   balance_not_proven: "The amount is not proven to be the member's balance; give its blinding factor, or close the other accounts first.",
+  reason_withheld: "This operation depends on the funds of a user who did not sign, and it or a later one failed; submit each alone to learn why.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -837,9 +838,9 @@ export const ExternalIdRecord: c.Codec<ExternalIdRecord> = c.struct({ namespace:
 export type PaymentId = string;
 export const PaymentId: c.Codec<PaymentId> = c.paymentId;
 
-/** The refunds of one payment. A payment that was never refunded has no such record. */
-export type RefundRecord = { payment: PaymentId; links: Links; token: TokenId; payer: WalletId; payee: WalletId; paid: Amount; refunded: Amount };
-export const RefundRecord: c.Codec<RefundRecord> = c.struct({ payment: PaymentId, links: Links, token: TokenId, payer: WalletId, payee: WalletId, paid: Amount, refunded: Amount });
+/** What refunds and partial reversals have returned of one payment. A payment without either has no such record. */
+export type RefundRecord = { payment: PaymentId; links: Links; token: TokenId; payer: WalletId; payee: WalletId; paid: Amount; refunded: Amount; reversed: Amount };
+export const RefundRecord: c.Codec<RefundRecord> = c.struct({ payment: PaymentId, links: Links, token: TokenId, payer: WalletId, payee: WalletId, paid: Amount, refunded: Amount, reversed: Amount });
 
 /** The closure of a wallet. A wallet that was never closed has no such record. */
 export type ClosureRecord = { wallet: WalletId; links: Links; closed: boolean; since_ms: number };
@@ -1081,9 +1082,29 @@ export const Record: c.Codec<Record> = c.tagged("table",
   ["bridge_transfer", BridgeTransferRecord],
   ["revocation", RevocationRecord]);
 
+/** The rule by which money moved. */
+export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure";
+export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null]);
+
+/** An account of the journal, in one token. */
+export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing";
+export const Account: c.Codec<Account> = c.union(["balance", WalletId], ["reserved", WalletId], ["issuance", null], ["netting", NettingId], ["clearing", null]);
+
+/** The id of a payment order in a business zone. Text form `kjo1…`. */
+export type OrderId = string;
+export const OrderId: c.Codec<OrderId> = c.id("kjo");
+
+/** The object that caused a posting. */
+export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId };
+export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId]);
+
+/** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
+export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null };
+export const Posting: c.Codec<Posting> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: Account, to: Account, amount: Amount, reference: c.string, item: c.option(Item) });
+
 /** Inclusion proof of a transaction's effects, verifiable against its block's header hash. A reversal carries one for each transaction. */
-export type ReversalEvidence = { header: Header; record: TransactionRecord; receipt: Receipt; path: Hash[]; rows: Record[]; before: Record[] };
-export const ReversalEvidence: c.Codec<ReversalEvidence> = c.strict({ header: Header, record: TransactionRecord, receipt: Receipt, path: c.list(Hash), rows: c.list(Record), before: c.list(Record) });
+export type ReversalEvidence = { header: Header; record: TransactionRecord; receipt: Receipt; path: Hash[]; rows: Record[]; before: Record[]; postings: Posting[] };
+export const ReversalEvidence: c.Codec<ReversalEvidence> = c.strict({ header: Header, record: TransactionRecord, receipt: Receipt, path: c.list(Hash), rows: c.list(Record), before: c.list(Record), postings: c.list(Posting) });
 
 /** A membership change that the governors order. */
 export type MembershipChange =
@@ -1500,26 +1521,6 @@ export const StatementAnchor: c.Codec<StatementAnchor> = c.tagged("kind",
   ["state", StateProof],
   ["absence", AbsenceProof],
   ["version", VersionProof]);
-
-/** The rule by which money moved. */
-export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure";
-export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null]);
-
-/** An account of the journal, in one token. */
-export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing";
-export const Account: c.Codec<Account> = c.union(["balance", WalletId], ["reserved", WalletId], ["issuance", null], ["netting", NettingId], ["clearing", null]);
-
-/** The id of a payment order in a business zone. Text form `kjo1…`. */
-export type OrderId = string;
-export const OrderId: c.Codec<OrderId> = c.id("kjo");
-
-/** The object that caused a posting. */
-export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId };
-export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId]);
-
-/** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
-export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null };
-export const Posting: c.Codec<Posting> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: Account, to: Account, amount: Amount, reference: c.string, item: c.option(Item) });
 
 /** A posting with its number in its transaction. */
 export type NumberedPosting = { number: number; posting: Posting };

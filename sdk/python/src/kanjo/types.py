@@ -14,7 +14,7 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld"]  # Result of a recorded transaction.
 
 Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
@@ -279,7 +279,7 @@ class AdminActionSeize:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionReversePart:
-    "Undoes an amount of a payment, or of each payment in a trail that passed it on. The last wallet returns the amount to the first. The operation must carry the transactions' inclusion proofs. Requires the reverser role."
+    "Undoes an amount of a payment, or of each payment in a trail that passed it on. The last wallet returns the amount to the first. The operation must carry the transactions' inclusion proofs. Requires the reverser role, and for a trail the clawback policy `follow`."
     token: TokenId  # The token.
     transactions: List[TransactionId]  # The transactions, oldest first.
     wallets: List[WalletId]  # The payer in the first transaction, and then the payee in each. Each payee but the last is the payer in the next transaction.
@@ -1278,14 +1278,15 @@ PaymentId: TypeAlias = str  # The id of a payment: a posting of a transaction. T
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RefundRecord:
-    "The refunds of one payment. A payment that was never refunded has no such record."
+    "What refunds and partial reversals have returned of one payment. A payment without either has no such record."
     payment: PaymentId  # The payment.
     links: Links  # Version and hash links.
     token: TokenId  # The token.
     payer: WalletId  # The wallet that made the payment.
     payee: WalletId  # The wallet that received the payment.
     paid: Amount  # The amount of the payment, without its fee.
-    refunded: Amount  # The sum of its refunds, without those that were reversed. At most `paid`.
+    refunded: Amount  # The sum of its refunds, without those that were reversed.
+    reversed: Amount  # The sum of its partial reversals. Together with `refunded`, at most `paid`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClosureRecord:
@@ -1613,6 +1614,85 @@ class RevocationRecord:
 
 Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord  # A version of a row of any table.
 
+PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure"]  # The rule by which money moved.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccountBalance:
+    "A wallet's balance less its overdraft."
+    value: WalletId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccountReserved:
+    "A wallet's held funds."
+    value: WalletId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccountNetting:
+    "The funds that a netting holds for its members."
+    value: NettingId
+
+Account: TypeAlias = Literal["issuance", "clearing"] | AccountBalance | AccountReserved | AccountNetting  # An account of the journal, in one token.
+OrderId: TypeAlias = str  # The id of a payment order in a business zone. Text form `kjo1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemPending:
+    "A hold."
+    value: PendingId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemBundle:
+    "A bundle."
+    value: BundleId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemSchedule:
+    "A schedule."
+    value: ScheduleId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemAction:
+    "An administrative action."
+    value: ActionId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemClaim:
+    "A claim."
+    value: ClaimId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemPayment:
+    "The payment that is refunded."
+    value: PaymentId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemOrder:
+    "An order."
+    value: OrderId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemContract:
+    "The contract that the operation called or deployed."
+    value: Address
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemBridge:
+    "A bridge."
+    value: BridgeId
+
+Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge  # The object that caused a posting.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Posting:
+    "A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution."
+    operation: int  # Zero-based index of the operation that caused the posting.
+    kind: PostingKind  # The rule that moved the money.
+    token: TokenId  # The token.
+    from_: Account  # The account that is debited.
+    to: Account  # The account that is credited.
+    amount: Amount  # The amount; never zero.
+    reference: str  # The payment's reference, or empty.
+    item: Item | None = None  # The object that caused the posting, if any.
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReversalEvidence:
     "Inclusion proof of a transaction's effects, verifiable against its block's header hash. A reversal carries one for each transaction."
@@ -1622,6 +1702,7 @@ class ReversalEvidence:
     path: List[Hash]  # RFC 6962 path of the receipt, lowest first. The tree has one leaf per transaction of the block.
     rows: List[Record]  # All record versions that the transaction created, in order.
     before: List[Record]  # The previous versions of the wallet states, claims and refunds in `rows` that have one, in the same order.
+    postings: List[Posting]  # All postings of the transaction, in order. The wallet states in `rows` commit to them.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MembershipChangeAdmit:
@@ -2707,85 +2788,6 @@ class RangesProof:
     ranges: List[ProvenRange]  # The ranges.
 
 StatementAnchor: TypeAlias = StateProof | AbsenceProof | VersionProof  # The proof of the last version in a `StatementProof`.
-
-PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure"]  # The rule by which money moved.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class AccountBalance:
-    "A wallet's balance less its overdraft."
-    value: WalletId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class AccountReserved:
-    "A wallet's held funds."
-    value: WalletId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class AccountNetting:
-    "The funds that a netting holds for its members."
-    value: NettingId
-
-Account: TypeAlias = Literal["issuance", "clearing"] | AccountBalance | AccountReserved | AccountNetting  # An account of the journal, in one token.
-OrderId: TypeAlias = str  # The id of a payment order in a business zone. Text form `kjo1…`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemPending:
-    "A hold."
-    value: PendingId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemBundle:
-    "A bundle."
-    value: BundleId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemSchedule:
-    "A schedule."
-    value: ScheduleId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemAction:
-    "An administrative action."
-    value: ActionId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemClaim:
-    "A claim."
-    value: ClaimId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemPayment:
-    "The payment that is refunded."
-    value: PaymentId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemOrder:
-    "An order."
-    value: OrderId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemContract:
-    "The contract that the operation called or deployed."
-    value: Address
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemBridge:
-    "A bridge."
-    value: BridgeId
-
-Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge  # The object that caused a posting.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Posting:
-    "A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution."
-    operation: int  # Zero-based index of the operation that caused the posting.
-    kind: PostingKind  # The rule that moved the money.
-    token: TokenId  # The token.
-    from_: Account  # The account that is debited.
-    to: Account  # The account that is credited.
-    amount: Amount  # The amount; never zero.
-    reference: str  # The payment's reference, or empty.
-    item: Item | None = None  # The object that caused the posting, if any.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NumberedPosting:
