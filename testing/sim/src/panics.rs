@@ -4,7 +4,8 @@ use std::cell::RefCell;
 use std::sync::Once;
 
 thread_local! {
-    static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    /// `None` outside a run, so that a test's own assertions are printed as usual.
+    static PANICS: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
 /// Maximum number of panics recorded per run.
@@ -19,19 +20,20 @@ pub(crate) fn start_capture() {
             let text = info.to_string();
             let recorded = PANICS.try_with(|panics| {
                 let mut panics = panics.borrow_mut();
-                if panics.len() < PANICS_MAX {
+                if let Some(panics) = panics.as_mut().filter(|it| it.len() < PANICS_MAX) {
                     panics.push(text);
                 }
+                panics.is_some()
             });
-            if recorded.is_err() {
+            if recorded != Ok(true) {
                 before(info);
             }
         }));
     });
-    drop(take());
+    PANICS.set(Some(Vec::new()));
 }
 
-/// Returns and clears the panics recorded on this thread.
+/// Stops recording, and returns the panics of this thread.
 pub(crate) fn take() -> Vec<String> {
-    PANICS.with(|panics| std::mem::take(&mut *panics.borrow_mut()))
+    PANICS.take().unwrap_or_default()
 }

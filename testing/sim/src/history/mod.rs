@@ -44,9 +44,11 @@ struct Chain {
 }
 
 static CHAIN: LazyLock<Chain> = LazyLock::new(|| {
-    let mut report =
-        simulate(1, Options { faults_ms: Some(3_000), skips_outage: true, ..Options::default() });
-    assert!(report.chain.len() >= CHAIN_BLOCKS_MAX / 2, "too few blocks: {}", report.chain.len());
+    let options = Options { faults_ms: Some(3_000), skips_outage: true, ..Options::default() };
+    // How many blocks a seed yields changes with the workload.
+    let mut reports = (1..8).map(|seed| simulate(seed, options));
+    let report = reports.find(|report| report.chain.len() >= CHAIN_BLOCKS_MAX / 2);
+    let mut report = kanjo_types::invariant::guaranteed(report, "some run makes enough blocks");
     report.chain.truncate(CHAIN_BLOCKS_MAX);
     Chain { genesis: report.plan.genesis(), blocks: report.chain }
 });
