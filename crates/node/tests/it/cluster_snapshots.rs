@@ -336,9 +336,9 @@ fn a_pruned_leader_brings_up_a_follower_that_is_behind_its_first_block() {
     assert_joins(&mut cluster, 2);
     assert_keeps_its_first_blocks(&mut cluster);
     pay(&mut cluster, 2, 3);
-    // Pruning leaves the index complete, but that of a joiner has a gap.
+    // The index of a joiner has a gap at once. The others prune theirs in the background.
     let unknown = format!("/v1/transactions/{}", cluster.transaction(0, 1, 1).body.id());
-    assert_eq!([0, 2].map(|n| status_of(&cluster, n, &unknown).0), [404, 410]);
+    assert_eq!(status_of(&cluster, 2, &unknown).0, 410);
     cluster.assert_agree(TIMEOUT);
     let balances = cluster.balances(0);
     cluster.stop_all();
