@@ -177,7 +177,7 @@ fn a_policy_is_set_at_creation_and_never_gets_harsher() {
     );
     fixture.refused(
         &format!("action approve {} --as operator", id(&proposal, "action")),
-        "not_holder",
+        "unknown_action",
     );
     assert!(
         fixture

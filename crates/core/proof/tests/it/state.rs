@@ -69,7 +69,7 @@ fn a_leaf(number: u64) -> Leaf {
 fn the_empty_state_is_pinned() {
     let empty = StateTree::new();
     assert_eq!(empty.root(), naive_root(&BTreeMap::new()));
-    let pinned = "45fe76c8233fa88124109c7c980821bc5419354cd2938ebead2fd8d88f2fd957";
+    let pinned = "752c4ef189002a8eb2b5a34af7ba5ec65c4dc2e82fd5bc7653241fe804ea7887";
     assert_eq!(empty.root().to_string(), pinned);
 }
 
@@ -81,7 +81,7 @@ fn a_fixed_sequence_is_pinned() {
     ledger.put((0..300).map(|number| balance(number, 1, 7, zero)).collect());
     ledger.put((100..700).map(|number| balance(number, 1, 8, zero)).collect());
     assert_eq!(ledger.tree.root(), naive_root(&ledger.leaves));
-    let pinned = "848a19766a15a6958ede635b37f0b860a081278372a60acfd78b013799056e7c";
+    let pinned = "240bbb2d178a87e526a90ac28557f4e7d2215fe9c245fa78d06d2639749a19f2";
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 

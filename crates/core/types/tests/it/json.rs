@@ -124,7 +124,9 @@ fn objects(value: &Value, path: &str, found: &mut Vec<String>) {
 /// Returns whether `path` is in ledger data embedded in a reversal proof. Like all records, that
 /// data tolerates unknown fields.
 fn is_embedded_record(path: &str) -> bool {
-    ["/header", "/record", "/receipt", "/rows/", "/before/"].iter().any(|part| path.contains(part))
+    ["/header", "/record", "/receipt", "/rows/", "/before/", "/postings/"]
+        .iter()
+        .any(|part| path.contains(part))
         && path.contains("/evidence/")
 }
 

@@ -299,7 +299,7 @@ fn fixtures() -> Vec<Fixture> {
 
 /// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
 /// format.
-const PINNED: &str = "3161ba2533fb2c64776893626fff7cfce85fd66460385dc523e471ba44053ace";
+const PINNED: &str = "6ffc75828fd91d700612ab3075e8f2ce2fb73b8be1a87efd8e64c2000846ace2";
 
 #[test]
 #[ignore = "writes spec/vectors/blocks.json"]

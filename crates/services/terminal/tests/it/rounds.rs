@@ -13,7 +13,8 @@ use kanjo_types::genesis::{
 use kanjo_types::netting::NettingTimeouts;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
-    Access, Amount, Genesis, NettingId, Operation, Policy, PublicKey, TokenId, WalletId,
+    Access, Amount, Genesis, KeySignature, NettingId, Operation, Policy, PublicKey, TokenId,
+    WalletId,
 };
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,11 +30,17 @@ fn issuer() -> SecretKey {
     SecretKey::from_seed(KeyKind::Ed25519, [1; 32]).expect("any seed is a key")
 }
 
+fn second_operator() -> SecretKey {
+    SecretKey::from_seed(KeyKind::Ed25519, [3; 32]).expect("any seed is a key")
+}
+
 /// Starts a single-node ledger with open registration.
 fn node(dir: &TempDir) -> (Genesis, RunningNode) {
     let vote = SecretKey::from_seed(KeyKind::Ed25519, [2; 32]).expect("any seed is a key");
     let PublicKey::Ed25519(vote) = vote.public() else { panic!("an Ed25519 key") };
     let issuer = GenesisUser { name: "bank".to_owned(), access: Access::Single(issuer().public()) };
+    let access = Access::Single(second_operator().public());
+    let clerk = GenesisUser { name: "clerk".to_owned(), access };
     let token = GenesisToken {
         symbol: "EUR".to_owned(),
         name: "euro".to_owned(),
@@ -52,12 +59,12 @@ fn node(dir: &TempDir) -> (Genesis, RunningNode) {
             open_registration: true,
             open_tokens: false,
             contracts: None,
-            operators: vec!["bank".to_owned()],
+            operators: vec!["bank".to_owned(), "clerk".to_owned()],
             quotas: kanjo_types::quota::Quotas::DEFAULT,
         },
         voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),
-        users: vec![issuer],
+        users: vec![issuer, clerk],
         tokens: vec![token],
         wallets: vec![GenesisWallet {
             owner: "bank".to_owned(),
@@ -151,14 +158,17 @@ impl Network {
         network
     }
 
-    /// Submits an operation of the issuer, who is also the operator, and asserts that it succeeds.
+    /// Submits an operation of the issuer, who is also an operator, and asserts that it succeeds.
+    /// The second operator signs too, as the suspension of a member requires.
     pub fn as_issuer(&self, operation: Operation) {
-        let author = self.genesis.user_id("bank").expect("the issuer");
-        let signed = TransactionBuilder::new(self.genesis.chain_id(), author)
-            .operation(operation)
+        let [author, clerk] = ["bank", "clerk"].map(|it| self.genesis.user_id(it).expect("a user"));
+        let mut signed = TransactionBuilder::new(self.genesis.chain_id(), author)
+            .operations([Operation::Parties { users: vec![clerk] }, operation])
             .valid_for(std::time::Duration::from_secs(60))
-            .sign(&issuer());
-        let outcome = self.client.submit(&signed.expect("a transaction")).expect("taken");
+            .sign(&issuer())
+            .expect("a transaction");
+        signed.signatures.push(KeySignature::new(1, second_operator().sign(&signed.body.id().0)));
+        let outcome = self.client.submit(&signed).expect("taken");
         assert!(format!("{outcome:?}").contains("Ok"), "{outcome:?}");
     }
 }

@@ -53,7 +53,9 @@ fn suspension(select: Select) -> Probe {
         let side = if HOLDERS.contains(&party.name) { Financial } else { it.side };
         let user = world.zones[side].user(party.name);
         let suspension = Operation::SuspendUser { user, reason: reason() };
-        submit(&mut world.zones, side, &[GOVERNOR, RELAYER], suspension) == "ok"
+        // A colleague in a role or a netting must sign too.
+        let signers = if side == Financial { &[GOVERNOR, RELAYER, "cat"][..] } else { &[GOVERNOR] };
+        submit(&mut world.zones, side, signers, suspension) == "ok"
     })
 }
 
