@@ -195,17 +195,18 @@ fn a_policy_is_set_at_creation_and_never_gets_harsher() {
     fixture.refused("pay alice bob 50.01 --token EUR", "day_limit");
 
     // A change within the charter applies at once or after the notice period. One beyond it is
-    // rejected.
-    let kinder = fixture.json("token policy set EUR --fee-bp 50 --drop freezable");
+    // rejected. The issuer role needs two approvals, and so does the policy.
+    let both = "--as operator --as alice";
+    let kinder = fixture.json(&format!("token policy set EUR --fee-bp 50 --drop freezable {both}"));
     assert_eq!(
         (kinder["status"].as_str(), &kinder["scheduled_policy"]),
         (Some("done"), &Value::Null)
     );
-    let back = fixture.json("token policy set EUR --fee-bp 60");
+    let back = fixture.json(&format!("token policy set EUR --fee-bp 60 {both}"));
     assert_eq!(back["policy"]["fee"]["basis_points"], 50);
     assert_eq!(back["scheduled_policy"]["policy"]["fee"]["basis_points"], 60);
     assert!(fixture.run_ok("token show EUR").contains("scheduled"));
-    fixture.refused("token policy set EUR --fee-bp 200", "against_charter");
+    fixture.refused(&format!("token policy set EUR --fee-bp 200 {both}"), "against_charter");
     fixture.refused("token policy set VSM --freezable", "against_charter");
     fixture.refused("token policy set EUR --fee-bp 50", "nothing_changed");
     fixture.usage("token policy set EUR --clawback claim");
