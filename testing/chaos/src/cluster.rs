@@ -28,7 +28,7 @@ const SEGMENT_BYTES: &str = "1048576";
 const TAIL_LINES: usize = 12;
 
 /// Log filter for nodes, unless `KANJO_LOG` is set.
-const LOG_FILTER: &str = "warn,kanjo_node=info";
+const LOG_FILTER: &str = "warn,kanjo_node=info,kanjo_replica=info";
 /// The log message of a node that rolls back uncommitted blocks in memory.
 const ROLLBACK_MESSAGE: &str = "rolled back blocks in memory";
 
