@@ -256,7 +256,7 @@ export const RefusalMessages = {
   invalid_ethereum: "This ledger does not accept this Ethereum transaction; see the field.",
   nonce_too_low: "The sender has already used this nonce.",
   nonce_too_high: "The sender's earlier nonces are not used yet; send those transactions first.",
-  invalid_bridge: "A bridge needs a name like a zone's, and 1 to 16 signers in ascending order of whom a majority must sign; a transfer needs a foreign address and a timeout of 1 second to 7 days; a send or a relay must be the only operation, and the others can be combined only with operations on bridges.",
+  invalid_bridge: "A bridge needs a name like a zone's, and 1 to 16 signers in ascending order of whom a majority must sign; a minimum cannot exceed the daily limit; a transfer needs a foreign address and a timeout of 1 second to 7 days; a send or a relay must be the only operation, and the others can be combined only with operations on bridges.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
