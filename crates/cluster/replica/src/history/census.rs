@@ -21,7 +21,7 @@ pub struct Census {
     pub lost: Heights,
     /// The blocks that no live member holds, and that are not known to be lost.
     pub unreachable: Heights,
-    /// The blocks that are damaged on this member's disk.
+    /// The blocks that are damaged on this member's disk, from `first_available` on.
     pub damaged: Heights,
     /// The number of blocks that this member has yet to copy.
     pub to_fetch: u64,

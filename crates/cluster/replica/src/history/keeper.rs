@@ -392,6 +392,9 @@ impl Keeper {
         let unwanted_below =
             if is_sharded { sharded_below } else { own.wanted.first().unwrap_or(0) };
         let in_logs = protected.within(self.history.logs.heights().start..u64::MAX);
+        let first_available = Heights::from(0..expired_below).without(&held).end();
+        let damaged =
+            self.scrubber.damaged_in(&[Store::Entries, Store::Certificates, Store::Ranges]);
         let census = Census {
             copies: match is_sharded {
                 true => round.copies_needed(),
@@ -399,14 +402,11 @@ impl Keeper {
             },
             copies_min: levels.iter().take_while(|it| retained.without(it).is_empty()).count(),
             expired_below,
-            first_available: Heights::from(0..expired_below).without(&held).end(),
+            first_available,
             unreachable: unheld.without(&lost),
             lost,
-            damaged: self.scrubber.damaged_in(&[
-                Store::Entries,
-                Store::Certificates,
-                Store::Ranges,
-            ]),
+            // A pruned block has no copy to repair it from, and goes when its file is pruned.
+            damaged: damaged.within(first_available..u64::MAX),
             to_fetch: to_fetch.len(),
             repairs: self.scrubber.repairs,
             scrubs: self.scrubber.passes,
