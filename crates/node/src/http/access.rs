@@ -116,10 +116,13 @@ impl Caller {
     }
 
     /// Checks that the client may get a proof of the state of `table`, which shows the keys of
-    /// neighbouring rows. Those of some tables say who is frozen or suspended, or has an attribute.
+    /// neighbouring rows. Those of some tables say who is frozen or suspended, had its keys stolen,
+    /// or has an attribute.
     pub(super) fn check_neighbours(&self, table: Table) -> Result<(), ApiError> {
-        let has_secret_keys =
-            matches!(table, Table::Freezes | Table::Suspensions | Table::Attributes);
+        let has_secret_keys = matches!(
+            table,
+            Table::Freezes | Table::Suspensions | Table::Revocations | Table::Attributes
+        );
         if has_secret_keys && !self.reads_ledger() {
             return Err(forbidden(
                 "A proof of this table's state names other users, and needs the scope read-all. \

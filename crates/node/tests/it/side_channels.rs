@@ -94,6 +94,7 @@ fn a_freeze_shows_to_its_target_only_once_it_is_done_and_never_to_a_guardian() {
         (format!("/v1/proofs/records/freezes/{freeze}"), 403),
         (format!("/v1/proofs/records/freezes/{freeze}?version=1"), 200),
         (format!("/v1/proofs/records/suspensions/{user}"), 403),
+        (format!("/v1/proofs/records/revocations/{user}"), 403),
         (format!("/v1/proofs/ranges?of=attributes.{own}.{own}"), 403),
     ] {
         assert_eq!([status(&suspect, path.clone()), status(&all, path)], [expected, 200]);
