@@ -1,38 +1,50 @@
-//! Administration of a running server's credentials, on behalf of a client.
+//! Changes to a running server's credentials: by a client, by another server, and by the server
+//! itself for the members of its cluster.
 //!
 //! # Invariants
-//! - No privilege escalation: a new key has only scopes and users whose rights its creator has,
-//!   and does not outlive its creator's credential.
-//! - The credentials of members and gateways are neither created nor revoked here.
-//! - The file always keeps room to record the revocation of every key in it.
-//! - A change takes the same lock as `kanjo api-key`, so neither loses the other's changes.
+//! - No privilege escalation: a new key has only scopes, users and zones whose rights its creator
+//!   has, and it expires or is revoked no later than its creator's credential.
+//! - No client creates or revokes the credential of a member or a gateway.
 
-use crate::files::FILE_BYTES_MAX;
-use crate::{AuthError, Credential, Credentials, Gate, Principal, Scope, now_ms};
-use std::fs::File;
+use crate::credentials::is_name;
+use crate::store::{Changes, Cursor, Index, SET_BYTES_MAX};
+use crate::{ApiKey, AuthError, Credential, Gate, Principal, Scope, Scopes, now_ms};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-/// The size of the file, in bytes, from which no key is added to it here.
-const FULL_BYTES: u64 = FILE_BYTES_MAX / 4;
+/// The size of the credentials, in bytes, from which no client adds a key. The rest is for the
+/// operators of nodes.
+const FULL_BYTES: usize = SET_BYTES_MAX / 2;
 
 /// The reason why a server's credentials were not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     /// The new key would have this scope, which its creator lacks or cannot pass on.
-    #[error("This credential cannot grant the scope '{}'; use 'kanjo api-key create'.", .0.name())]
+    #[error("This credential cannot grant the scope '{}'; use 'kanjo api-key create --data'.", .0.name())]
     Scope(Scope),
     /// The new key would read the private tables of a user for whom its creator does not read.
     #[error(
         "A key for other users than the credential's own needs the scope 'replicate' to create."
     )]
     User,
+    /// The new key would read a zone that its creator does not read.
+    #[error(
+        "A key for other zones than the credential's own needs the scope 'read-all' to create."
+    )]
+    Zone,
+    /// The client's own credential was revoked while its request was under way.
+    #[error("The credential that makes this request has been revoked.")]
+    Revoked,
     /// The new key would be valid for longer than its creator's credential.
     #[error("A key cannot be valid for longer than the credential that creates it.")]
     Lifetime,
     /// The credential belongs to a member or a gateway.
-    #[error("A member or gateway uses this credential; revoke it with 'kanjo api-key revoke'.")]
+    #[error(
+        "A member or gateway uses this credential; revoke it with 'kanjo api-key revoke --data'."
+    )]
     Service,
     /// No credential has the name.
-    #[error("This server has no credential of this name.")]
+    #[error("There is no credential of this name.")]
     Unknown,
     /// The new key would never be valid.
     #[error("The time of expiry has passed already.")]
@@ -42,16 +54,36 @@ pub enum AdminError {
     File(#[from] AuthError),
 }
 
+/// Returns the credential of `client`, or `None` for one of the node's own keys.
+fn own<'a>(index: &'a Index, client: &Principal) -> Result<Option<&'a Credential>, AdminError> {
+    if client.is_local() {
+        return Ok(None);
+    }
+    let own = client.name().and_then(|name| index.set.named(name));
+    own.filter(|it| it.revoked_ms.is_none()).map(Some).ok_or(AdminError::Revoked)
+}
+
+/// Every method that changes the credentials blocks on the file system.
 impl Gate {
-    /// Adds a credential that `creator` has asked for. Blocks on the file system.
+    fn update<E: From<AuthError>>(
+        &self,
+        origin: Option<&str>,
+        change: impl FnOnce(&Index) -> Result<Vec<Credential>, E>,
+    ) -> Result<[Arc<Index>; 2], E> {
+        let _ = self.credentials();
+        let origin = origin.map(|name| format!(", from {name}")).unwrap_or_default();
+        self.store.update(change, |line| self.record_change(line + &origin))
+    }
+
+    /// Adds a credential that `creator` has asked for, and returns it.
     ///
     /// # Errors
-    /// Returns [`AdminError`]; nothing has changed.
+    /// Returns [`AdminError`].
     pub fn create_credential(
         &self,
         creator: &Principal,
-        new: Credential,
-    ) -> Result<(), AdminError> {
+        mut new: Credential,
+    ) -> Result<Credential, AdminError> {
         let is_denied = |scope: &Scope| *scope == Scope::Proxy || !creator.has(*scope);
         if let Some(scope) = Vec::from(new.scopes).into_iter().find(is_denied) {
             return Err(AdminError::Scope(scope));
@@ -61,62 +93,129 @@ impl Gate {
         {
             return Err(AdminError::User);
         }
+        if !creator.has(Scope::ReadAll)
+            && !new.zones.iter().all(|it| creator.viewer().zones.contains(it))
+        {
+            return Err(AdminError::Zone);
+        }
         if new.status(now_ms()) != "active" {
             return Err(AdminError::Expired);
         }
-        self.edit_credentials(|file| {
-            // The creator may have been revoked while it was sending the request's body.
-            let own = creator.name().and_then(|name| file.named(name));
-            let outlasts_new = |own: &Credential| {
-                own.revoked_ms.is_none()
-                    && own.expires_ms.is_none_or(|end| new.expires_ms.is_some_and(|it| it <= end))
-            };
-            if !creator.is_local() && !own.is_some_and(outlasts_new) {
+        self.update(None, |index| {
+            let own = own(index, creator)?;
+            let end_ms = own.and_then(|own| own.expires_ms);
+            if end_ms.is_some_and(|end_ms| new.expires_ms.is_none_or(|it| it > end_ms)) {
                 return Err(AdminError::Lifetime);
             }
-            let size = self.credentials_path().and_then(|path| path.metadata().ok());
-            if size.is_some_and(|it| it.len() >= FULL_BYTES) {
-                let problem = "the credentials file is too large; remove revoked keys from it";
-                return Err(AuthError::Credential { name: new.name, problem }.into());
+            if index.bytes >= FULL_BYTES {
+                return Err(AuthError::TooManyCredentials.into());
             }
-            Ok(file.add(new)?)
-        })
+            new.created_by = own.map(|own| own.name.clone());
+            index.set.check_new(&new)?;
+            Ok(vec![new.clone()])
+        })?;
+        Ok(new)
     }
 
-    /// Revokes a client's credential, unless it is revoked already, and returns it. Blocks on the
-    /// file system.
+    /// Revokes a client's credential and all that it has created, at the request of `client`.
+    /// Returns it, and the names of the others that were not revoked before.
     ///
     /// # Errors
-    /// Returns [`AdminError`]; nothing has changed.
-    pub fn revoke_credential(&self, name: &str) -> Result<Credential, AdminError> {
-        self.edit_credentials(|file| {
-            if file.named(name).is_some_and(|it| it.scopes.has(Scope::Proxy)) {
-                return Err(AdminError::Service);
+    /// Returns [`AdminError`]. If the file cannot be written, the revocation holds until a restart.
+    pub fn revoke_credential(
+        &self,
+        client: &Principal,
+        name: &str,
+    ) -> Result<(Credential, Vec<String>), AdminError> {
+        let [before, after] = self.update(None, |index| {
+            own(index, client)?;
+            match index.set.named(name).ok_or(AdminError::Unknown)? {
+                found if found.scopes.has(Scope::Proxy) => Err(AdminError::Service),
+                found => Ok(vec![found.revoked(now_ms())]),
             }
-            file.revoke(name, now_ms());
-            file.named(name).cloned().ok_or(AdminError::Unknown)
-        })
+        })?;
+        let revoked = after.set.named(name).cloned().ok_or(AdminError::Unknown)?;
+        Ok((revoked, after.set.revoked_besides(name, &before.set)))
     }
 
-    fn edit_credentials<T>(
+    /// Returns a page of the credentials that have changed after `cursor`.
+    #[must_use]
+    pub fn credential_changes(&self, cursor: Cursor) -> Changes {
+        let _ = self.credentials();
+        self.store.changes(cursor)
+    }
+
+    /// Merges the copies that the server `origin` has sent.
+    ///
+    /// # Errors
+    /// Returns [`AuthError`] if one is invalid, the set is full, or it cannot be saved. In the last
+    /// two cases, their revocations are in effect.
+    pub fn merge_credentials(
         &self,
-        edit: impl FnOnce(&mut Credentials) -> Result<T, AdminError>,
-    ) -> Result<T, AdminError> {
-        let path = self.credentials_path().ok_or(AdminError::Unknown)?;
-        // Replacing a link would detach this server from a file that it shares with others.
-        let path = path
-            .canonicalize()
-            .or_else(|_| std::path::absolute(path))
-            .map_err(AuthError::io(path))?;
-        let parent = path.parent().unwrap_or(&path);
-        let _lock = File::open(parent)
-            .and_then(|dir| dir.lock().map(|()| dir))
-            .map_err(AuthError::io(parent))?;
-        let mut file = Credentials::read(&path)?;
-        let edited = edit(&mut file)?;
-        file.write(&path)?;
-        // Records the change now, between the request and its result in the audit log.
-        self.maintain();
-        Ok(edited)
+        origin: &str,
+        copies: Vec<Credential>,
+    ) -> Result<(), AuthError> {
+        copies.iter().try_for_each(Credential::check)?;
+        self.update(Some(origin), |_| Ok(copies)).map(drop)
+    }
+
+    /// Revokes the keys that any of the `removed` members has held.
+    ///
+    /// # Errors
+    /// Returns [`AuthError`] if the revocations cannot be saved.
+    pub fn revoke_members(&self, removed: &BTreeSet<String>) -> Result<(), AuthError> {
+        let revoke = |index: &Index| {
+            let active = index.set.all().iter().filter(|it| it.revoked_ms.is_none());
+            let held = active.filter(|it| !it.members.is_disjoint(removed));
+            Ok(held.map(|it| it.revoked(now_ms())).collect())
+        };
+        self.update(None, revoke).map(drop)
+    }
+
+    /// Returns the key with which the member `name` calls the others, and its credential.
+    ///
+    /// That is the key in `service.key`, which is marked as held by this member. If there is none,
+    /// or it is revoked or shared with other members, the member registers one that it derives from
+    /// `secret`. So one member's removal never costs another its key.
+    ///
+    /// # Errors
+    /// Returns [`AuthError`] if the set is full or cannot be saved.
+    pub fn member_key(
+        &self,
+        name: &str,
+        secret: &[u8; 32],
+    ) -> Result<(ApiKey, Credential), AuthError> {
+        let members = BTreeSet::from([name.to_owned()]);
+        let is_own = |it: &Credential| it.status(now_ms()) == "active" && it.members == members;
+        let given = |index: &Index| {
+            let key = self.service().api_key.clone()?;
+            index.find(&key.fingerprint()).cloned().map(|credential| (key, credential))
+        };
+        let claim = |index: &Index| {
+            let claimed = given(index).map(|(_, it)| Credential { members: members.clone(), ..it });
+            Ok::<_, AuthError>(Vec::from_iter(claimed))
+        };
+        let [_, index] = self.update(None, claim)?;
+        if let Some(given) = given(&index).filter(|(_, credential)| is_own(credential)) {
+            return Ok(given);
+        }
+        let label = Some(name).filter(|it| it.len() <= 48 && is_name(it)).unwrap_or("node");
+        for generation in 2..index.set.all().len() + 3 {
+            let name = format!("member-{label}@{generation}");
+            let key = ApiKey::derive(secret, &name);
+            match index.set.named(&name) {
+                Some(old) if old.fingerprint == key.fingerprint() && is_own(old) => {
+                    return Ok((key, old.clone()));
+                }
+                Some(_) => {}
+                None => {
+                    let new = Credential::new(&name, key.fingerprint(), Scopes::service());
+                    let new = Credential { members, ..new };
+                    self.update(None, |_| Ok::<_, AuthError>(vec![new.clone()]))?;
+                    return Ok((key, new));
+                }
+            }
+        }
+        Err(AuthError::TooManyCredentials)
     }
 }

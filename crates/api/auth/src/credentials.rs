@@ -1,8 +1,13 @@
-//! Credentials and their scopes, and the file that holds them.
+//! Credentials and their scopes, and the set of them that servers replicate.
+//!
+//! The set is a state-based CRDT (Shapiro et al., 2011): [`Credentials::merge`] is commutative,
+//! associative and idempotent. Servers that have seen the same copies therefore agree, in whatever
+//! order they saw them, and an old file or backup cannot undo anything.
 //!
 //! # Invariants
-//! - Names and fingerprints are unique. A revoked credential stays in the file, so its name always
-//!   means the same client in the logs.
+//! - A credential is never removed and never gains a right, and a revocation is never lifted.
+//! - Names are unique. If two servers have given one name to two keys, the older key keeps it.
+//! - A credential whose creator is revoked is revoked too, unless that revocation spared it.
 
 use crate::AuthError;
 use crate::files::{FILE_BYTES_MAX, read_private, write_private};
@@ -10,7 +15,7 @@ use crate::principal::PHONE_NAME;
 use crate::{ApiKey, AuthDir};
 use kanjo_types::{Hash, UserId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 
@@ -20,6 +25,8 @@ const NAME_BYTES_MAX: usize = 64;
 pub(crate) const USERS_MAX: usize = 256;
 /// Maximum number of zones of one credential.
 const ZONES_MAX: usize = 16;
+/// Maximum number of members that hold one key, and of bytes in the name of each.
+const MEMBERS_MAX: usize = 1024;
 /// The prefix of the names of a node's own keys.
 pub(crate) const LOCAL_PREFIX: &str = "local-";
 
@@ -183,6 +190,15 @@ pub struct Credential {
     /// Time at which it was revoked, if it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revoked_ms: Option<u64>,
+    /// Whether its revocation spares the credentials that it has created.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_created: bool,
+    /// The name of the credential that created it through the API, if one did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_by: Option<String>,
+    /// The names of the members that hold its key. The removal of any of them revokes it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub members: BTreeSet<String>,
 }
 
 /// Returns the client to which a credential belongs: its name up to the first `@`. Idempotency keys
@@ -208,9 +224,60 @@ impl Credential {
     /// Returns a credential without users or expiry that is created now.
     #[must_use]
     pub fn new(name: &str, fingerprint: Fingerprint, scopes: Scopes) -> Self {
-        let (name, users, created_ms) = (name.to_owned(), Vec::new(), crate::now_ms());
-        let (zones, expires_ms, revoked_ms) = (Vec::new(), None, None);
-        Self { name, fingerprint, scopes, users, zones, created_ms, expires_ms, revoked_ms }
+        Self {
+            name: name.to_owned(),
+            fingerprint,
+            scopes,
+            users: Vec::new(),
+            zones: Vec::new(),
+            created_ms: crate::now_ms(),
+            expires_ms: None,
+            revoked_ms: None,
+            keeps_created: false,
+            created_by: None,
+            members: BTreeSet::new(),
+        }
+    }
+
+    /// Returns this credential, revoked at `now_ms` with all that it has created.
+    #[must_use]
+    pub fn revoked(&self, now_ms: u64) -> Self {
+        self.with_revocation(Some(now_ms), false)
+    }
+
+    /// Adds a revocation. Of two, the earlier time counts, and the one that spares nothing.
+    fn with_revocation(&self, revoked_ms: Option<u64>, keeps_created: bool) -> Self {
+        let both = [(self.revoked_ms, self.keeps_created), (revoked_ms, keeps_created)];
+        let revocations = || both.into_iter().filter_map(|(at, keeps)| Some((at?, keeps)));
+        Self {
+            revoked_ms: revocations().map(|(at, _)| at).min(),
+            keeps_created: revocations().map(|(_, keeps)| keeps).min().unwrap_or(false),
+            ..self.clone()
+        }
+    }
+
+    /// Returns this credential with the revocation of `other`, if that has one.
+    pub(crate) fn with_revocation_of(&self, other: &Self) -> Self {
+        self.with_revocation(other.revoked_ms, other.keeps_created)
+    }
+
+    /// Combines two copies of one name into the one that has only the rights of both.
+    #[must_use]
+    pub fn join(&self, other: &Self) -> Self {
+        let age = |it: &Self| (it.created_ms, it.fingerprint);
+        match age(self).cmp(&age(other)) {
+            std::cmp::Ordering::Less => self.with_revocation_of(other),
+            std::cmp::Ordering::Greater => other.with_revocation_of(self),
+            std::cmp::Ordering::Equal => Self {
+                scopes: Scopes(self.scopes.0 & other.scopes.0),
+                users: intersection(&self.users, &other.users),
+                zones: intersection(&self.zones, &other.zones),
+                expires_ms: self.expires_ms.into_iter().chain(other.expires_ms).min(),
+                created_by: self.created_by.clone().max(other.created_by.clone()),
+                members: self.members.union(&other.members).take(MEMBERS_MAX).cloned().collect(),
+                ..self.with_revocation_of(other)
+            },
+        }
     }
 
     /// Returns `active`, `expired` or `revoked`, at the time `now_ms`.
@@ -228,8 +295,10 @@ impl Credential {
         AuthError::Credential { name, problem }
     }
 
-    fn check(&self) -> Result<(), AuthError> {
-        let reads_own = self.scopes.has(Scope::ReadOwn) && !self.scopes.has(Scope::ReadAll);
+    /// Checks what must hold for a credential from any source.
+    pub(crate) fn check(&self) -> Result<(), AuthError> {
+        let are_members = self.members.len() <= MEMBERS_MAX
+            && self.members.iter().all(|name| name.len() <= MEMBERS_MAX);
         Err(self.invalid(if !is_name(&self.name) {
             "a name has 1 to 64 letters, digits, '-', '_', '.' and '@', and starts with a letter \
              or digit"
@@ -237,24 +306,32 @@ impl Credential {
             "names that start with 'local-' are reserved for a node's own keys"
         } else if client_of(&self.name) == PHONE_NAME {
             "the name 'passkey' is reserved for phones"
-        } else if self.scopes.0 == 0 {
-            "it needs at least one scope"
-        } else if reads_own && self.users.is_empty() && self.zones.is_empty() {
-            "the scope read-own needs at least one user or zone"
         } else if !are_zones(&self.zones) {
             "it can have at most 16 zones, each given by its name"
         } else if self.users.len() > USERS_MAX {
             "it can have at most 256 users"
+        } else if !are_members || !self.created_by.as_deref().is_none_or(is_name) {
+            "its creator or its members are invalid"
         } else {
             return Ok(());
         }))
     }
 }
 
-/// The contents of `credentials.json`.
+/// Returns the items of both lists. Lists that differ give a sorted one, so that copies converge.
+fn intersection<T: Ord + Clone>(one: &[T], other: &[T]) -> Vec<T> {
+    if one == other {
+        return one.to_vec();
+    }
+    let common: BTreeSet<&T> = one.iter().filter(|it| other.contains(it)).collect();
+    common.into_iter().cloned().collect()
+}
+
+/// A set of credentials, such as the contents of `credentials.json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Credentials {
+    /// Sorted by name.
     credentials: Vec<Credential>,
 }
 
@@ -270,14 +347,39 @@ impl Credentials {
         Self::parse(&read_private(path)?).map_err(|error| AuthError::content(path, error))
     }
 
+    /// Reads all credentials of the server in `dir`: those of its file, and those that it has
+    /// learned through the API and from other servers.
+    ///
+    /// # Errors
+    /// See [`Credentials::read`].
+    pub fn of_server(dir: &AuthDir) -> Result<Self, AuthError> {
+        let mut all = Self::read(&dir.known_credentials())?;
+        all.merge(Self::read(&dir.credentials())?.credentials);
+        Ok(all)
+    }
+
     /// Parses and validates the text of a credentials file.
     ///
     /// # Errors
     /// Returns the first problem found.
     pub fn parse(json: &[u8]) -> Result<Self, serde_json::Error> {
-        let parsed: Self = serde_json::from_slice(json)?;
-        parsed.check().map_err(serde::de::Error::custom)?;
+        let Self { credentials } = serde_json::from_slice(json)?;
+        let (mut names, mut parsed) = (BTreeSet::new(), Self::default());
+        for credential in &credentials {
+            credential.check().map_err(serde::de::Error::custom)?;
+            if !names.insert(&credential.name) {
+                return Err(serde::de::Error::custom(credential.invalid("it is listed twice")));
+            }
+        }
+        parsed.merge(credentials);
         Ok(parsed)
+    }
+
+    /// Returns the text of a credentials file, with one line for each credential.
+    pub(crate) fn to_json(&self) -> String {
+        let line = |it| serde_json::to_string(it).unwrap_or_default();
+        let lines: Vec<String> = self.credentials.iter().map(line).collect();
+        format!("{{\"credentials\":[\n{}\n]}}\n", lines.join(",\n"))
     }
 
     /// Replaces a credentials file atomically.
@@ -285,38 +387,27 @@ impl Credentials {
     /// # Errors
     /// Returns [`AuthError`] if the file cannot be written, or would be too large to be read.
     pub fn write(&self, path: &Path) -> Result<(), AuthError> {
-        let json = serde_json::to_string_pretty(self);
-        let json = json.map_err(|error| AuthError::content(path, error))? + "\n";
+        let json = self.to_json();
         if json.len() as u64 > FILE_BYTES_MAX {
-            return Err(AuthError::content(path, "too many credentials; remove revoked ones"));
+            return Err(AuthError::content(path, "too many credentials"));
         }
         write_private(path, json.as_bytes())
     }
 
-    fn check(&self) -> Result<(), AuthError> {
-        let (mut names, mut fingerprints) = (BTreeSet::new(), BTreeSet::new());
-        for credential in &self.credentials {
-            credential.check()?;
-            if !names.insert(&credential.name) {
-                return Err(credential.invalid("the name is taken, and names are never reused"));
-            }
-            if !fingerprints.insert(credential.fingerprint) {
-                return Err(credential.invalid("another credential has this key or certificate"));
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns all credentials in order of creation, including revoked ones.
+    /// Returns all credentials in order of their names, including revoked ones.
     #[must_use]
     pub fn all(&self) -> &[Credential] {
         &self.credentials
     }
 
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
+        self.credentials.binary_search_by(|it| it.name.as_str().cmp(name)).ok()
+    }
+
     /// Returns the credential with this name.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<&Credential> {
-        self.credentials.iter().find(|credential| credential.name == name)
+        self.credentials.get(self.position(name)?)
     }
 
     /// Returns whether there is, or has been, a credential other than a member's or a gateway's.
@@ -326,19 +417,78 @@ impl Credentials {
         self.credentials.iter().any(|credential| !credential.scopes.has(Scope::Proxy))
     }
 
+    /// Checks that `new` is a useful credential whose name and secret are not in use.
+    pub(crate) fn check_new(&self, new: &Credential) -> Result<(), AuthError> {
+        new.check()?;
+        let reads_own = new.scopes.has(Scope::ReadOwn) && !new.scopes.has(Scope::ReadAll);
+        Err(new.invalid(if new.scopes.0 == 0 {
+            "it needs at least one scope"
+        } else if reads_own && new.users.is_empty() && new.zones.is_empty() {
+            "the scope read-own needs at least one user or zone"
+        } else if self.named(&new.name).is_some() {
+            "the name is taken, and names are never reused"
+        } else if self.credentials.iter().any(|it| it.fingerprint == new.fingerprint) {
+            "another credential has this key or certificate"
+        } else {
+            return Ok(());
+        }))
+    }
+
     /// Adds a credential.
     ///
     /// # Errors
     /// Returns [`AuthError::Credential`] if it is invalid, or its name or secret is in use.
     pub fn add(&mut self, credential: Credential) -> Result<(), AuthError> {
-        self.credentials.push(credential);
-        self.check().inspect_err(|_| drop(self.credentials.pop()))
+        self.check_new(&credential).map(|()| self.merge([credential]))
     }
 
-    /// Revokes a credential, unless it is revoked already. Returns whether it exists.
+    /// Revokes a credential and all that it has created. Returns whether it exists.
     pub fn revoke(&mut self, name: &str, now_ms: u64) -> bool {
-        let found = self.credentials.iter_mut().find(|credential| credential.name == name);
-        found.map(|credential| credential.revoked_ms.get_or_insert(now_ms)).is_some()
+        let revoked = self.named(name).map(|it| it.revoked(now_ms));
+        revoked.map(|it| self.merge([it])).is_some()
+    }
+
+    /// Returns the names of the credentials other than `name` that are revoked here, but not in
+    /// `before`.
+    #[must_use]
+    pub fn revoked_besides(&self, name: &str, before: &Self) -> Vec<String> {
+        let was_active = |it: &Credential| {
+            it.name != name && before.named(&it.name).is_some_and(|it| it.revoked_ms.is_none())
+        };
+        let revoked = self.credentials.iter().filter(|it| it.revoked_ms.is_some());
+        revoked.filter(|it| was_active(it)).map(|it| it.name.clone()).collect()
+    }
+
+    /// Adds other copies of credentials, and passes each revocation on to what its credential has
+    /// created.
+    pub fn merge(&mut self, copies: impl IntoIterator<Item = Credential>) {
+        let own = std::mem::take(&mut self.credentials).into_iter();
+        let mut all: BTreeMap<String, Credential> = own.map(|it| (it.name.clone(), it)).collect();
+        for copy in copies {
+            let joined = all.get(&copy.name).unwrap_or(&copy).join(&copy);
+            all.insert(copy.name, joined);
+        }
+        let mut created: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for credential in all.values() {
+            if let Some(creator) = &credential.created_by {
+                created.entry(creator.clone()).or_default().push(credential.name.clone());
+            }
+        }
+        // Each round revokes something or revokes it earlier, so the loop ends.
+        let mut creators: Vec<String> = created.keys().cloned().collect();
+        while let Some(creator) = creators.pop() {
+            let cascades = all.get(&creator).filter(|it| !it.keeps_created);
+            let Some(revoked_ms) = cascades.and_then(|it| it.revoked_ms) else { continue };
+            for name in created.get(&creator).into_iter().flatten() {
+                if let Some(child) = all.get_mut(name)
+                    && child.revoked(revoked_ms) != *child
+                {
+                    *child = child.revoked(revoked_ms);
+                    creators.push(name.clone());
+                }
+            }
+        }
+        self.credentials = all.into_values().collect();
     }
 }
 

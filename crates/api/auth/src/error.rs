@@ -43,6 +43,9 @@ pub enum AuthError {
         /// A description of the problem.
         problem: &'static str,
     },
+    /// The credentials have reached their maximum size.
+    #[error("the server has too many credentials to accept another; revocations still work")]
+    TooManyCredentials,
     /// The server would be reachable from other machines without encryption.
     #[error("{0} is reachable from other machines, which requires TLS")]
     TlsRequired(SocketAddr),

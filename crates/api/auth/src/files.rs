@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DATA/auth/credentials.json   the clients' and services' credentials: hashes, scopes, expiry
+//! DATA/auth/known-credentials.json   those, and all that the server has learned since
 //! DATA/auth/tls.crt, tls.key   the server's certificate; TLS is on if they exist
 //! DATA/auth/ca.crt             the certificate authority of the other servers
 //! DATA/auth/ca.key             its key, only where certificates are issued
@@ -30,7 +31,7 @@ pub const BANK_LINK_FILE: &str = "bank.json";
 /// The settings of the reference core bank, which identify its directory.
 pub const CORE_BANK_FILE: &str = "core-bank.json";
 
-/// Maximum size of a private file, in bytes. It is enough for about 200,000 credentials.
+/// Maximum size of a private file, in bytes.
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 /// Maximum size of a PEM file, in bytes. A bundle of all public authorities has about 200 kB.
 const PEM_BYTES_MAX: u64 = 4 << 20;
@@ -163,6 +164,7 @@ impl AuthDir {
 
     paths! {
         credentials = "credentials.json";
+        known_credentials = "known-credentials.json";
         certificate = "tls.crt";
         certificate_key = "tls.key";
         ca = "ca.crt";

@@ -10,6 +10,8 @@
 //! - A credential that is presented but not accepted is refused, not treated as anonymous. The
 //!   exceptions are [`SERVICE_HEADER`], and a passkey session where only anonymous requests are
 //!   admitted.
+//! - The revoked key of a member still reads the proofs of memberships, and nothing else. That is
+//!   how a member that was removed while it was offline learns that it must stop.
 
 use crate::client::LocalApi;
 use crate::credentials::{Credential, Fingerprint, LOCAL_PREFIX};
@@ -25,7 +27,6 @@ use http::request::Parts;
 use http::{HeaderValue, header};
 use parking_lot::RwLock;
 use std::net::{IpAddr, SocketAddr};
-use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -72,7 +73,13 @@ struct Claim {
     session: Option<Token>,
     on_behalf_of: Option<HeaderValue>,
     is_relayed: bool,
+    asks_for_memberships: bool,
 }
+
+/// The `Authorization` header of an admitted administrative request, in its extensions. A gateway
+/// presents it to a node, because the gateway's own key never administers.
+#[derive(Debug, Clone)]
+pub struct AdminKey(pub HeaderValue);
 
 impl Claim {
     fn of(request: &Parts, peer: &Peer) -> Result<Self, Denial> {
@@ -96,14 +103,16 @@ impl Claim {
         };
         let on_behalf_of = headers.get(ON_BEHALF_OF_HEADER).cloned();
         let is_relayed = origin::is_relayed(headers);
-        Ok(Self { from: peer.from, fingerprint, session, on_behalf_of, is_relayed })
+        let asks_for_memberships = request.uri.path() == "/v1/proofs/memberships";
+        let from = peer.from;
+        Ok(Self { from, fingerprint, session, on_behalf_of, is_relayed, asks_for_memberships })
     }
 }
 
 /// The access control of one server.
 #[derive(Debug)]
 pub struct Gate {
-    store: CredentialStore,
+    pub(crate) store: CredentialStore,
     /// The node's own keys, which are not in the credentials file.
     local: Vec<Credential>,
     tls: Option<ServerTls>,
@@ -114,6 +123,8 @@ pub struct Gate {
     is_loopback: bool,
     admits_sessions: bool,
     service: ClientAuth,
+    /// The key of `service` as a header, until a member replaces it.
+    service_header: RwLock<Option<HeaderValue>>,
     /// `None` for a gateway without a directory, and after [`Gate::close`].
     recorder: RwLock<Option<Recorder>>,
     refusals: AtomicU64,
@@ -149,8 +160,9 @@ impl Gate {
         let own = own.filter(|(certificate, key)| certificate.exists() || key.exists());
         let tls = config.tls.clone().or(own).map(|(it, key)| ServerTls::load(it, key));
         let credentials = config.credentials.clone().or_else(|| dir.map(AuthDir::credentials));
+        let service = dir.map(ClientAuth::service).transpose()?.unwrap_or_default();
         let gate = Self {
-            store: CredentialStore::open(credentials)?,
+            store: CredentialStore::open(credentials, dir.map(AuthDir::known_credentials))?,
             local: Vec::new(),
             tls: tls.transpose()?,
             hosts: config.hosts.clone(),
@@ -158,14 +170,15 @@ impl Gate {
             routes: routes::ROUTES,
             is_loopback: listen.ip().to_canonical().is_loopback(),
             admits_sessions: config.passkeys,
-            service: dir.map(ClientAuth::service).transpose()?.unwrap_or_default(),
+            service_header: RwLock::new(service.api_key.as_ref().map(ApiKey::header)),
+            service,
             recorder: RwLock::default(),
             refusals: AtomicU64::new(0),
         };
         if !gate.is_loopback && gate.tls.is_none() {
             return Err(AuthError::TlsRequired(listen));
         }
-        if !gate.is_loopback && gate.credentials().is_ok_and(|index| index.by_name.is_empty()) {
+        if !gate.is_loopback && gate.store.index().set.all().is_empty() {
             return Err(AuthError::CredentialsRequired(listen));
         }
         Ok(gate)
@@ -244,12 +257,10 @@ impl Gate {
     fn with_recorder(self, dir: &AuthDir) -> Result<Self, AuthError> {
         let recorder = Recorder::open(dir)?;
         // Changes that were made while the server was down show as a difference in this line.
-        if let Ok(index) = self.credentials()
-            && !index.by_name.is_empty()
-        {
-            let json = serde_json::to_vec(&index.by_name).unwrap_or_default();
-            let digest = hex::encode(<sha2::Sha256 as sha2::Digest>::digest(json));
-            recorder.note("credentials", format!("loaded {}: {digest}", index.by_name.len()));
+        let set = &self.store.index().set;
+        if !set.all().is_empty() {
+            let digest = hex::encode(<sha2::Sha256 as sha2::Digest>::digest(set.to_json()));
+            recorder.note("credentials", format!("loaded {}: {digest}", set.all().len()));
         }
         *self.recorder.write() = Some(recorder);
         Ok(self)
@@ -257,16 +268,22 @@ impl Gate {
 
     /// Writes out and closes the logs, so that another gate can open them.
     pub fn close(&self) {
+        self.save_credentials();
         let recorder = self.recorder.write().take();
         drop(recorder);
     }
 
     /// Reads the credentials and the certificate again if they have changed, and records what is
-    /// due. A server calls this about once a second.
+    /// due. A server calls this about once a second. It may block on the file system.
     pub fn maintain(&self) {
-        let _ = self.credentials();
+        self.save_credentials();
         self.tls.iter().for_each(ServerTls::refresh);
         self.record(|recorder| recorder.flush_counts(false));
+    }
+
+    fn save_credentials(&self) {
+        // Both report their own errors.
+        let _ = (self.credentials(), self.store.save());
     }
 
     /// Returns the configuration for accepting TLS connections, if the server has a certificate.
@@ -287,10 +304,21 @@ impl Gate {
         if self.tls.is_some() { "https" } else { "http" }
     }
 
-    /// Returns the credential and the trust with which this server calls nodes.
+    /// Returns the key and the trust that this server was given to call nodes.
     #[must_use]
     pub fn service(&self) -> &ClientAuth {
         &self.service
+    }
+
+    /// Returns the `Authorization` header with which this server calls nodes, if it has a key.
+    #[must_use]
+    pub fn service_header(&self) -> Option<HeaderValue> {
+        self.service_header.read().clone()
+    }
+
+    /// Makes this server call nodes with `key`, which [`Gate::member_key`] has returned.
+    pub fn set_service_key(&self, key: &ApiKey) {
+        *self.service_header.write() = Some(key.header());
     }
 
     /// Returns the number of requests that were refused for lack of a credential or a right.
@@ -316,12 +344,18 @@ impl Gate {
     /// # Errors
     /// Returns [`Denial::CredentialsUnavailable`].
     pub fn credentials_after(&self, after: &str, limit: usize) -> Result<Vec<Credential>, Denial> {
-        let (index, range) = (self.credentials()?, (Bound::Excluded(after), Bound::Unbounded));
-        Ok(index.by_name.range::<str, _>(range).take(limit).map(|(_, it)| it.clone()).collect())
+        let index = self.credentials()?;
+        let start = index.set.all().partition_point(|it| it.name.as_str() <= after);
+        Ok(index.set.all().iter().skip(start).take(limit).cloned().collect())
     }
 
-    pub(crate) fn credentials_path(&self) -> Option<&Path> {
-        self.store.path()
+    /// Checks that the credential of `client`, if this server knows it, is still active.
+    ///
+    /// # Errors
+    /// Returns the [`Denial`].
+    pub fn check_active(&self, client: &Principal) -> Result<(), Denial> {
+        let Some(name) = client.name().filter(|_| !client.is_local()) else { return Ok(()) };
+        self.credentials()?.set.named(name).map_or(Ok(()), check_active)
     }
 
     /// Returns the directory of the audit log, if the server has one.
@@ -334,9 +368,12 @@ impl Gate {
         self.recorder.read().as_ref().map(write);
     }
 
-    fn credentials(&self) -> Result<Arc<Index>, Denial> {
-        let record = |change| self.record(|recorder| recorder.note("credentials", change));
-        self.store.current(record).ok_or(Denial::CredentialsUnavailable)
+    pub(crate) fn record_change(&self, change: String) {
+        self.record(|recorder| recorder.note("credentials", change));
+    }
+
+    pub(crate) fn credentials(&self) -> Result<Arc<Index>, Denial> {
+        self.store.current(|it| self.record_change(it)).ok_or(Denial::CredentialsUnavailable)
     }
 
     fn is_own_host(&self, host: &str, peer: &Peer) -> bool {
@@ -365,8 +402,13 @@ impl Gate {
         }
         let index = self.credentials()?;
         let credential = index.find(fingerprint).ok_or(Denial::UnknownCredential)?;
-        check_active(credential)?;
-        Ok(Principal::of(credential, claim.from))
+        match check_active(credential) {
+            Err(_) if claim.asks_for_memberships && !credential.members.is_empty() => {
+                let powerless = Credential { scopes: Scopes::of(&[]), ..credential.clone() };
+                Ok(Principal::of(&powerless, claim.from))
+            }
+            checked => checked.map(|()| Principal::of(credential, claim.from)),
+        }
     }
 
     /// Returns the client for whom `caller` makes the request, which is normally itself.
@@ -377,8 +419,8 @@ impl Gate {
         }
         let client = caller.client_in(header.as_bytes()).ok_or(Denial::OnBehalfOf)?;
         match client.name() {
-            // The proxy has authenticated its client, but its file may lack a revocation.
-            Some(name) => self.credentials()?.by_name.get(name).map_or(Ok(()), check_active)?,
+            // The proxy has authenticated its client, but may not have learned of a revocation yet.
+            Some(_) => self.check_active(&client)?,
             None if self.admits_anonymous() => {}
             None => return Err(Denial::NoCredential),
         }
@@ -449,6 +491,13 @@ impl Gate {
                 return Err(denial);
             }
         };
+        if let Some(key) =
+            request.headers.get(header::AUTHORIZATION).filter(|_| right == ADMINISTER)
+        {
+            let mut key = key.clone();
+            key.set_sensitive(true);
+            request.extensions.insert(AdminKey(key));
+        }
         for name in ["authorization", ON_BEHALF_OF_HEADER].iter().chain(&origin::BROWSER_HEADERS) {
             request.headers.remove(*name);
         }
@@ -515,6 +564,7 @@ impl Pass {
         // Probes, and the polls of replicas and gateways, would soon displace all other lines.
         let is_service = self.principal.has(Scope::Proxy) || self.principal.has(Scope::Replicate);
         let polls = ["GET /v1/feed/tip", "GET /v1/cluster"].contains(&self.line.as_str())
+            || self.line.starts_with("GET /v1/cluster/credentials")
             || self.principal.name() == Some("local-sql") && self.line.starts_with("GET /v1/feed/");
         let is_routine = self.right == Right::Open || is_service && polls;
         if !std::mem::replace(&mut self.is_recorded, true) && !is_routine {

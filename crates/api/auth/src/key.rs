@@ -25,8 +25,18 @@ impl ApiKey {
     pub fn generate() -> Result<Self, AuthError> {
         let mut secret = Zeroizing::new([0; SECRET_BYTES]);
         getrandom::fill(secret.as_mut_slice()).map_err(|_| AuthError::Randomness)?;
-        let digits = Zeroizing::new(hex::encode(secret.as_slice()));
-        Ok(Self(Zeroizing::new([PREFIX, &digits].concat())))
+        Ok(Self::of(&secret))
+    }
+
+    fn of(secret: &[u8; SECRET_BYTES]) -> Self {
+        let digits = Zeroizing::new(hex::encode(secret));
+        Self(Zeroizing::new([PREFIX, &digits].concat()))
+    }
+
+    /// Derives the key of the credential `name` from a uniformly random `secret`.
+    pub(crate) fn derive(secret: &[u8; SECRET_BYTES], name: &str) -> Self {
+        let digest = Sha256::new().chain_update(name).chain_update(secret).finalize();
+        Self::of(&Zeroizing::new(digest.into()))
     }
 
     /// Reads a key from a file that only its owner can open.

@@ -45,11 +45,12 @@ pub use credentials::{
 pub use denial::Denial;
 pub use error::AuthError;
 pub use files::AuthDir;
-pub use gate::{AccessConfig, Gate, Pass, Peer};
+pub use gate::{AccessConfig, AdminKey, Gate, Pass, Peer};
 pub use key::ApiKey;
 pub use origin::is_safe_for_secrets;
 pub use principal::{ON_BEHALF_OF_HEADER, Principal, SERVICE_HEADER};
 pub use rustls;
+pub use store::{Changes, Cursor, SET_BYTES_MAX};
 
 /// Returns the milliseconds since the Unix epoch.
 #[must_use]

@@ -41,11 +41,15 @@ const SUBMIT: Right = Right::Scope(Scope::Submit);
 const READ_OWN: Right = Right::Scope(Scope::ReadOwn);
 const READ_ALL: Right = Right::Scope(Scope::ReadAll);
 const REPLICATE: Right = Right::Scope(Scope::Replicate);
+const PROXY: Right = Right::Scope(Scope::Proxy);
 /// The right of administrative requests, which are written to the audit log.
 pub const ADMINISTER: Right = Right::Scope(Scope::Administer);
 
 /// Every path with this prefix requires [`ADMINISTER`], whatever its method.
 pub const ADMIN_PREFIX: &str = "/v1/admin/";
+
+/// The path at which gateways poll a node for changed credentials.
+pub const CREDENTIAL_CHANGES_PATH: &str = "/v1/cluster/credentials";
 
 /// A route table: the method, path and right of every route.
 pub type Routes = &'static [(&'static str, &'static str, Right)];
@@ -152,6 +156,7 @@ route_table! {
         get "/v1/cluster" PUBLIC => cluster::cluster,
         get "/v1/cluster/tables" READ_ALL => cluster::tables,
         get "/v1/cluster/memberships/{epoch}" PUBLIC => cluster::membership,
+        get "/v1/cluster/credentials" PROXY => credentials::changes,
         post "/v1/cluster/leave" ADMINISTER => cluster::leave,
         get "/v1/relay/{client}/backlog" READ_OWN => relay::backlog,
         get "/v1/relay/{client}/evidence" READ_OWN => relay::evidence,
@@ -175,6 +180,8 @@ route_table! {
         get "/health/ready" OPEN => readiness::ready,
         post "/v1/admin/clock" ADMINISTER => readiness::confirm_clock,
         get "/v1/admin/backup" ADMINISTER => readiness::backup,
+        post "/v1/admin/credentials" ADMINISTER => credentials::create,
+        post "/v1/admin/credentials/{name}/revoke" ADMINISTER => credentials::revoke,
         get "/metrics" MONITOR => metrics,
     }
 
@@ -182,8 +189,6 @@ route_table! {
     access_routes {
         get "/v1/identity" PUBLIC => identity,
         get "/v1/admin/credentials" ADMINISTER => credentials,
-        post "/v1/admin/credentials" ADMINISTER => create,
-        post "/v1/admin/credentials/{name}/revoke" ADMINISTER => revoke,
         get "/v1/admin/audit" ADMINISTER => audit,
     }
 }

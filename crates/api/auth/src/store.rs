@@ -1,98 +1,219 @@
-//! A server's view of its credentials file, which is read again whenever it changes.
+//! A server's replica of the credentials.
+//!
+//! ```text
+//!  credentials.json ─┐
+//!  the API ──────────┼─▶ merge ─▶ index ─▶ known-credentials.json
+//!  other members ────┘              └────▶ changes, for members and gateways
+//! ```
+//! A server only reads `credentials.json`, which may be shared or read-only. It keeps all that it
+//! has ever seen in a file of its own, so replacing the first with an old copy changes nothing.
 //!
 //! # Invariants
-//! - A request that starts after the file was replaced is judged by the new file.
-//! - It fails closed: while the file is unusable, none of its credentials is accepted, and once it
-//!   has held a client's credential, removing it does not admit anonymous requests again.
+//! - A request that starts after `credentials.json` was replaced is judged with its contents.
+//! - It fails closed: while that file is unusable, no credential is accepted.
+//! - The set stays below [`SET_BYTES_MAX`], except for revocations, which are always accepted.
 
 use crate::AuthError;
 use crate::credentials::{Credential, Credentials, Fingerprint};
-use crate::files::FileVersion;
+use crate::files::{FILE_BYTES_MAX, FileVersion};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The credentials of one version of the file.
+/// Maximum size of a server's credentials as JSON, in bytes. The rest of a file is for revocations.
+pub const SET_BYTES_MAX: usize = FILE_BYTES_MAX as usize / 2;
+/// A page of changes ends with the credential that takes it above this size, in bytes.
+const PAGE_BYTES: usize = 128 << 10;
+
+/// A position in the changes of one server's credentials. The default is before the first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Cursor {
+    /// A random number that the server draws at each start.
+    pub run: u64,
+    /// The number of the last change that the holder has seen in that run.
+    pub change: u64,
+}
+
+/// A page of the credentials that have changed at a server.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Changes {
+    /// Their current copies.
+    pub credentials: Vec<Credential>,
+    /// The position after them.
+    pub cursor: Cursor,
+    /// Whether more changes follow.
+    pub has_more: bool,
+}
+
+/// One version of the set, for lookups.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
-    pub by_name: BTreeMap<String, Credential>,
-    names: BTreeMap<Fingerprint, String>,
-    /// Whether this version or an earlier one had a client's credential.
+    pub set: Credentials,
+    positions: BTreeMap<Fingerprint, usize>,
+    /// The number of each credential's last change, in the order of `set`.
+    changes: Vec<u64>,
+    pub last_change: u64,
+    pub bytes: usize,
     pub has_clients: bool,
 }
 
 impl Index {
-    fn new(file: &Credentials, had_clients: bool) -> Self {
-        let all = || file.all().iter();
-        Self {
-            by_name: all().map(|it| (it.name.clone(), it.clone())).collect(),
-            names: all().map(|it| (it.fingerprint, it.name.clone())).collect(),
-            has_clients: had_clients || file.has_clients(),
+    fn new(set: Credentials, before: &Self) -> Self {
+        let (mut positions, mut changes, mut last_change) =
+            (BTreeMap::new(), Vec::new(), before.last_change);
+        for (position, new) in set.all().iter().enumerate() {
+            // Two servers can register one certificate under two names. Any revocation counts.
+            if new.revoked_ms.is_some() || !positions.contains_key(&new.fingerprint) {
+                positions.insert(new.fingerprint, position);
+            }
+            let old = before.set.position(&new.name);
+            let unchanged = old.filter(|old| before.set.all().get(*old) == Some(new));
+            let change = unchanged.and_then(|old| before.changes.get(old).copied());
+            last_change += u64::from(change.is_none());
+            changes.push(change.unwrap_or(last_change));
         }
+        let (bytes, has_clients) = (set.to_json().len(), set.has_clients());
+        Self { set, positions, changes, last_change, bytes, has_clients }
     }
 
     pub(crate) fn find(&self, fingerprint: &Fingerprint) -> Option<&Credential> {
-        self.by_name.get(self.names.get(fingerprint)?)
+        self.set.all().get(*self.positions.get(fingerprint)?)
     }
 
-    /// Describes how `self` differs from `before`, one line per credential.
-    fn changes(&self, before: &Self) -> Vec<String> {
-        let mut changes = Vec::new();
-        for (name, new) in &self.by_name {
-            let what = match before.by_name.get(name) {
-                None => "created",
-                Some(old) if old == new => continue,
-                Some(old) if old.revoked_ms.is_none() && new.revoked_ms.is_some() => "revoked",
-                Some(_) => "changed",
-            };
-            let users = new.users.iter().map(|user| format!(" {user}")).collect::<String>();
-            changes.push(format!("{what} {name}: {}{users}", new.scopes));
+    /// Returns the credentials that have changed after the change `number`, oldest change first.
+    fn changed_after(&self, number: u64) -> Vec<(u64, &Credential)> {
+        if number >= self.last_change {
+            return Vec::new();
         }
-        let removed = before.by_name.keys().filter(|name| !self.by_name.contains_key(*name));
-        changes.extend(removed.map(|name| format!("removed {name}")));
-        changes
+        let all = self.changes.iter().copied().zip(self.set.all());
+        let mut changed: Vec<_> = all.filter(|(change, _)| *change > number).collect();
+        changed.sort_by_key(|(change, _)| *change);
+        changed
+    }
+
+    fn merged(&self, copies: impl IntoIterator<Item = Credential>) -> Self {
+        let mut set = self.set.clone();
+        set.merge(copies);
+        Self::new(set, self)
+    }
+
+    /// Describes how `new` differs from this version's copy, for the audit log.
+    fn describe(&self, new: &Credential) -> String {
+        let what = match self.set.named(&new.name) {
+            old if new.revoked_ms.is_some() && old.is_none_or(|it| it.revoked_ms.is_none()) => {
+                "revoked"
+            }
+            None => "created",
+            Some(old) if old.fingerprint != new.fingerprint => "replaced",
+            Some(_) => "changed",
+        };
+        let users: String = new.users.iter().map(|user| format!(" {user}")).collect();
+        let creator = new.created_by.iter().map(|name| format!(", created by {name}"));
+        format!("{what} {}: {}{users}{}", new.name, new.scopes, creator.collect::<String>())
     }
 }
 
 #[derive(Debug)]
 struct Loaded {
     version: FileVersion,
-    /// The newest version that was usable.
+    /// The names in the last usable version of the file.
+    listed: Vec<String>,
     index: Arc<Index>,
     is_usable: bool,
 }
 
+impl Loaded {
+    /// Merges `copies`, or only their revocations if the set is full.
+    fn merge(
+        &mut self,
+        mut copies: Vec<Credential>,
+        record: impl Fn(String),
+    ) -> Result<(), AuthError> {
+        let old = Arc::clone(&self.index);
+        copies.retain(|copy| old.set.named(&copy.name).is_none_or(|own| own.join(copy) != *own));
+        if copies.is_empty() {
+            return Ok(());
+        }
+        let (mut new, mut result) = (old.merged(copies.iter().cloned()), Ok(()));
+        if new.bytes > SET_BYTES_MAX {
+            let revocation =
+                |copy: &Credential| Some(old.set.named(&copy.name)?.with_revocation_of(copy));
+            let revoked = old.merged(copies.iter().filter_map(revocation));
+            if revoked.set != new.set {
+                (new, result) = (revoked, Err(AuthError::TooManyCredentials));
+            }
+        }
+        new.changed_after(old.last_change).into_iter().for_each(|it| record(old.describe(it.1)));
+        self.index = Arc::new(new);
+        result
+    }
+
+    /// Merges a version of the credentials file, and warns of the edits that have no effect.
+    fn load(&mut self, file: &Credentials, record: impl Fn(String)) {
+        if let Err(error) = self.merge(file.all().to_vec(), record) {
+            tracing::error!(%error, "the new credentials in the credentials file are not in use");
+        }
+        let known = |name: &str| self.index.set.named(name).filter(|it| it.revoked_ms.is_none());
+        let removed = self.listed.iter().filter(|name| file.named(name).is_none());
+        for name in removed.filter(|name| known(name).is_some()) {
+            tracing::warn!(
+                name,
+                "a credential has left the file, but is valid until it is revoked"
+            );
+        }
+        let rights = |it: &Credential| (it.fingerprint, it.scopes, it.users.len(), it.expires_ms);
+        for listed in file.all() {
+            if known(&listed.name).is_some_and(|known| rights(known) != rights(listed)) {
+                tracing::warn!(
+                    name = listed.name,
+                    "the file has another key or more rights under this name, which are ignored; \
+                    create a credential with a new name"
+                );
+            }
+        }
+        self.listed = file.all().iter().map(|it| it.name.clone()).collect();
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct CredentialStore {
-    path: Option<PathBuf>,
+    /// The file that others write.
+    source: Option<PathBuf>,
+    /// The file that this server writes.
+    known: Option<PathBuf>,
+    run: u64,
     loaded: Mutex<Loaded>,
+    /// The last change that is in `known`, and whether the last attempt to write it has failed.
+    saved: Mutex<(u64, bool)>,
 }
 
 impl CredentialStore {
-    /// Reads the file at `path`. Without one, there are no credentials.
-    pub(crate) fn open(path: Option<PathBuf>) -> Result<Self, AuthError> {
-        let version = path.as_deref().map_or(FileVersion::Missing, FileVersion::of);
-        let file = path.as_deref().map(Credentials::read).transpose()?.unwrap_or_default();
-        let index = Arc::new(Index::new(&file, false));
-        Ok(Self { path, loaded: Mutex::new(Loaded { version, index, is_usable: true }) })
-    }
-
-    pub(crate) fn path(&self) -> Option<&Path> {
-        self.path.as_deref()
+    /// Reads both files, where they exist. Writes nothing.
+    pub(crate) fn open(source: Option<PathBuf>, known: Option<PathBuf>) -> Result<Self, AuthError> {
+        let read = |path: Option<&Path>| path.map_or(Ok(Credentials::default()), Credentials::read);
+        let index = Arc::new(Index::new(read(known.as_deref())?, &Index::default()));
+        let saved = Mutex::new((index.last_change, false));
+        let version = source.as_deref().map_or(FileVersion::Missing, FileVersion::of);
+        let mut loaded = Loaded { version, listed: Vec::new(), index, is_usable: true };
+        loaded.load(&read(source.as_deref())?, drop);
+        let run = getrandom::u64().map_err(|_| AuthError::Randomness)?;
+        Ok(Self { source, known, run, loaded: Mutex::new(loaded), saved })
     }
 
     /// Returns the current credentials, or `None` while the file is unusable. Passes a description
     /// of each change to `record`.
     pub(crate) fn current(&self, record: impl Fn(String)) -> Option<Arc<Index>> {
-        let version = self.path.as_deref().map_or(FileVersion::Missing, FileVersion::of);
+        let version = self.source.as_deref().map_or(FileVersion::Missing, FileVersion::of);
         let mut loaded = self.loaded.lock();
-        if let Some(path) = self.path.as_deref().filter(|_| version != loaded.version) {
+        if let Some(path) = self.source.as_deref().filter(|_| version != loaded.version) {
             match Credentials::read(path) {
                 Ok(file) => {
-                    let index = Arc::new(Index::new(&file, loaded.index.has_clients));
-                    index.changes(&loaded.index).into_iter().for_each(record);
-                    *loaded = Loaded { version, index, is_usable: true };
+                    loaded.load(&file, record);
+                    (loaded.version, loaded.is_usable) = (version, true);
                 }
                 Err(error) => {
                     if loaded.is_usable {
@@ -108,5 +229,63 @@ impl CredentialStore {
             }
         }
         loaded.is_usable.then(|| Arc::clone(&loaded.index))
+    }
+
+    /// Returns the credentials, also while the file is unusable.
+    pub(crate) fn index(&self) -> Arc<Index> {
+        Arc::clone(&self.loaded.lock().index)
+    }
+
+    /// Merges the copies that `change` derives from the current credentials, and saves the result.
+    /// Nothing else changes between the two. Returns the versions before and after.
+    ///
+    /// The change is in effect even if it cannot be saved, so that a full disk delays no
+    /// revocation.
+    pub(crate) fn update<E: From<AuthError>>(
+        &self,
+        change: impl FnOnce(&Index) -> Result<Vec<Credential>, E>,
+        record: impl Fn(String),
+    ) -> Result<[Arc<Index>; 2], E> {
+        let mut loaded = self.loaded.lock();
+        let before = Arc::clone(&loaded.index);
+        let (merged, after) = (loaded.merge(change(&before)?, record), Arc::clone(&loaded.index));
+        drop(loaded);
+        self.save().and(merged)?;
+        Ok([before, after])
+    }
+
+    /// Writes the credentials to the server's own file, unless they are there already.
+    pub(crate) fn save(&self) -> Result<(), AuthError> {
+        let mut saved = self.saved.lock();
+        let index = self.index();
+        let Some(path) = self.known.as_deref().filter(|_| index.last_change > saved.0) else {
+            return Ok(());
+        };
+        let written = index.set.write(path);
+        match &written {
+            Ok(()) => *saved = (index.last_change, false),
+            Err(error) if !std::mem::replace(&mut saved.1, true) => {
+                tracing::error!(%error, "cannot save the credentials; a restart would lose changes");
+            }
+            Err(_) => {}
+        }
+        written
+    }
+
+    /// Returns the first page of changes after `cursor`. One of another run gets all credentials.
+    pub(crate) fn changes(&self, cursor: Cursor) -> Changes {
+        let (index, seen) = (self.index(), if cursor.run == self.run { cursor.change } else { 0 });
+        let mut page = Changes::default();
+        let (mut bytes, mut change) = (0, seen);
+        for (number, credential) in index.changed_after(seen) {
+            if bytes > PAGE_BYTES {
+                page.has_more = true;
+                break;
+            }
+            bytes += serde_json::to_vec(credential).map_or(0, |json| json.len());
+            change = number;
+            page.credentials.push(credential.clone());
+        }
+        Changes { cursor: Cursor { run: self.run, change }, ..page }
     }
 }

@@ -2,10 +2,12 @@
 #![allow(missing_docs, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
+mod replication;
+
 use kanjo_auth::audit::reader::{AuditEntry, AuditReader};
 use kanjo_auth::pki::Authority;
 use kanjo_auth::routes::{NoRoute, ROUTES, Right, right_of};
-use kanjo_auth::{AccessConfig, AdminError, ApiKey, AuthDir, AuthError};
+use kanjo_auth::{AccessConfig, ApiKey, AuthDir, AuthError};
 use kanjo_auth::{Credential, Credentials, Denial};
 use kanjo_auth::{Gate, ON_BEHALF_OF_HEADER, Pass, Peer, Principal, SERVICE_HEADER, Scope, Scopes};
 use kanjo_types::UserId;
@@ -105,26 +107,6 @@ fn anonymous_requests_end_with_the_first_client_credential_and_never_return() {
     fs::remove_file(AuthDir::of(server.data.path()).credentials()).unwrap();
     assert_eq!(server.status(&[]), Err(Denial::NoCredential));
     assert!(server.send("GET /health/ready", &[]).is_ok());
-}
-
-#[test]
-fn no_key_is_created_by_a_revoked_client_or_in_a_full_file() {
-    let server = Server::start();
-    let [first, second] = ["first", "second"].map(|name| {
-        server.status(&[("authorization", &server.add(name, &[Scope::Administer]))]).unwrap()
-    });
-    let create = |creator, name| {
-        let new = credential(name, &ApiKey::generate().unwrap(), &[Scope::Administer]);
-        server.gate.create_credential(creator, new)
-    };
-    create(&first, "deputy").unwrap();
-    server.gate.revoke_credential("first").unwrap();
-    assert!(matches!(create(&first, "heir"), Err(AdminError::Lifetime)));
-
-    let path = AuthDir::of(server.data.path()).credentials();
-    fs::write(&path, fs::read_to_string(&path).unwrap() + &" ".repeat(16 << 20)).unwrap();
-    assert!(matches!(create(&second, "heir"), Err(AdminError::File(_))));
-    server.gate.revoke_credential("deputy").unwrap();
 }
 
 #[test]

@@ -203,7 +203,8 @@ fn open_max(limiter: &Limiter) -> usize {
 
 async fn maintain(gate: Arc<Gate>, mut stopped: watch::Receiver<bool>) {
     while tokio::time::timeout(MAINTENANCE_INTERVAL, stopped.wait_for(|it| *it)).await.is_err() {
-        gate.maintain();
+        let gate = gate.clone();
+        let _ = tokio::task::spawn_blocking(move || gate.maintain()).await;
     }
 }
 
