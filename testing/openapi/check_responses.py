@@ -101,4 +101,6 @@ for table in schema.raw_schema["components"]["schemas"]["Table"]["enum"]:
     keys = [it["low"]["leaf"]["next"] for it in ranges if it["rows"]]
     assert keys or table in EMPTY_TABLES or table.startswith(ZONE_TABLES), f"the table {table} is empty"
     get_each("/records/{table}", table=table, of="GBP", **({"key": keys[0]} if keys else {}))
+# Only gateways and members may read this one.
+unread.discard("/v1/cluster/credentials")
 require_read(False)

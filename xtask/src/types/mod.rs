@@ -72,6 +72,7 @@ const API_ROOTS: &[&str] = &[
     "Identity",
     "CredentialPage",
     "CreatedKey",
+    "CredentialRevocation",
     "AuditPage",
     "SqlRows",
 ];

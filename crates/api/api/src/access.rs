@@ -1,6 +1,5 @@
-//! Access control as clients see it: their own rights, a server's credentials, and its audit log.
-//!
-//! A node or gateway answers these requests itself, from its own files.
+//! Access control as clients see it: their own rights, the credentials, and a server's audit
+//! log.
 
 use crate::schema;
 use kanjo_types::UserId;
@@ -51,9 +50,24 @@ pub struct CredentialView {
     pub expires_ms: Option<u64>,
     /// Time at which it was revoked, if it was.
     pub revoked_ms: Option<u64>,
+    /// The credential that created it through the API, and whose revocation revokes it too.
+    pub created_by: Option<String>,
 }
 
-/// A page of a server's credentials, in order of their names.
+/// The result of revoking a credential.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CredentialRevocation {
+    /// The revoked credential.
+    pub credential: CredentialView,
+    /// The credentials that it had created, directly or not, and that this request has revoked.
+    #[schema(examples("till"))]
+    pub also_revoked: Vec<String>,
+    /// The members that could not be reached. They learn of it before they serve data again.
+    #[schema(examples("node-3"))]
+    pub unreachable: Vec<String>,
+}
+
+/// A page of the credentials, in order of their names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CredentialPage {
     /// The credentials. A node's own keys are not listed.
@@ -68,16 +82,20 @@ pub struct CredentialPage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateKeyRequest {
-    /// A name that no credential of the server has ever had.
+    /// A name that no credential has ever had.
     #[schema(pattern = "^[0-9A-Za-z][0-9A-Za-z_.@-]{0,63}$", examples("shop"))]
     pub name: String,
     /// The scopes, such as `submit` and `read-all`.
     #[schema(min_items = 1, examples("submit"))]
     pub scopes: Vec<String>,
-    /// The ledger users for whom it reads. The scope `read-own` needs at least one.
+    /// The ledger users for whom it reads. The scope `read-own` needs a user or a zone.
     #[serde(default)]
     #[schema(value_type = Vec<schema::UserId>, max_items = 256)]
     pub users: Vec<UserId>,
+    /// The names of the zones whose packets, bindings and zone wallets it reads.
+    #[serde(default)]
+    #[schema(max_items = 16, examples("retail"))]
+    pub zones: Vec<String>,
     /// Time from which it is refused, in milliseconds since 1970-01-01 UTC. Without one, it never
     /// expires.
     #[serde(default)]

@@ -1,8 +1,11 @@
-//! Requests for cluster status, table roots and membership.
+//! Requests for cluster status, table roots, membership and credentials.
 
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::transport::{Accept, RequestBody, TransportError};
+use kanjo_api::access::{
+    CreateKeyRequest, CreatedKey, CredentialPage, CredentialRevocation, CredentialView,
+};
 use kanjo_api::cluster::{ClusterStatus, LeaveRequest, LeaveResponse, TablesResponse};
 use kanjo_api::health::{ClockStatus, ConfirmClockRequest};
 use kanjo_types::membership::Membership;
@@ -51,11 +54,55 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`]; `clock_mismatch` if the node's wall clock shows another time.
     pub fn confirm_clock(&self, time_ms: u64) -> Result<ClockStatus, ClientError> {
-        let bytes = serde_json::to_vec(&ConfirmClockRequest { time_ms })
+        self.administer("/v1/admin/clock", &ConfirmClockRequest { time_ms })
+    }
+
+    /// Sends an administrative request once.
+    fn administer<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: &impl serde::Serialize,
+    ) -> Result<T, ClientError> {
+        let bytes = serde_json::to_vec(request)
             .map_err(|error| self.transport.bad_response(&format!("can't write JSON: {error}")))?;
         let content = RequestBody { media_type: "application/json", bytes: &bytes };
-        let response = self.transport.post_once("/v1/admin/clock", content, Accept::Json);
+        let response = self.transport.post_once(path, content, Accept::Json);
         self.transport.parse_json(&response.map_err(TransportError::into_error)?)
+    }
+
+    /// Fetches all credentials, in order of their names. It needs the scope `administer`.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn credentials(&self) -> Result<Vec<CredentialView>, ClientError> {
+        let (mut all, mut query) = (Vec::new(), String::new());
+        loop {
+            let path = format!("/v1/admin/credentials?limit=1000{query}");
+            let page: CredentialPage = self.transport.get_json(&path)?;
+            all.extend(page.credentials);
+            let Some(cursor) = page.next_cursor else { return Ok(all) };
+            query = format!("&cursor={cursor}");
+        }
+    }
+
+    /// Creates an API key for all nodes and gateways. It needs the scope `administer`.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]; `no_quorum` if the node cannot reach a majority of the voters.
+    pub fn create_api_key(&self, request: &CreateKeyRequest) -> Result<CreatedKey, ClientError> {
+        self.administer("/v1/admin/credentials", request)
+    }
+
+    /// Revokes a credential, and all that it has created, at all nodes and gateways. It needs the
+    /// scope `administer`, and is safe to repeat.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]; `no_quorum` if the node cannot reach a majority of the voters.
+    pub fn revoke_credential(&self, name: &str) -> Result<CredentialRevocation, ClientError> {
+        // No name has other characters, and these need no escaping.
+        let name =
+            name.replace(|it: char| !it.is_ascii_alphanumeric() && !"-_.@".contains(it), "*");
+        self.administer(&format!("/v1/admin/credentials/{name}/revoke"), &())
     }
 
     /// Makes the named node leave the quorum. It must be the node that this client talks to, and

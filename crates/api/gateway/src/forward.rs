@@ -12,7 +12,7 @@ use kanjo_api::{
     BINARY_MEDIA_TYPE, BatchSubmitResponse, CONNECTION_HEADER, ErrorBody, FORWARDED_HEADER,
     OUTCOMES_MAX, SubmitOutcome, frames, outcomes_path,
 };
-use kanjo_auth::{AuthError, ClientAuth, Principal};
+use kanjo_auth::{AuthError, Gate, Principal};
 use kanjo_http::ApiError;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::decode_signed;
@@ -105,17 +105,17 @@ struct Job<'a> {
 
 impl Forwarder {
     /// Creates a forwarder that sends to the leader reported by `directory`, with the key and the
-    /// trust in `auth`.
+    /// trust of `gate`.
     ///
     /// # Errors
-    /// Returns [`AuthError`] if a certificate in `auth` is unusable.
+    /// Returns [`AuthError`] if a trusted certificate is unusable.
     pub fn new(
         directory: Arc<dyn Directory>,
         options: ForwardOptions,
-        auth: &ClientAuth,
+        gate: Arc<Gate>,
     ) -> Result<Self, AuthError> {
         let (lanes, counts) = Default::default();
-        Ok(Self { upstream: Upstream::new(auth)?, lanes, directory, options, counts })
+        Ok(Self { upstream: Upstream::new(gate)?, lanes, directory, options, counts })
     }
 
     /// Returns the forwarding metrics.

@@ -25,6 +25,7 @@
 
 pub mod access;
 mod coalescer;
+pub mod credentials;
 mod forward;
 mod metrics;
 mod nodes;

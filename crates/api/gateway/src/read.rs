@@ -133,7 +133,7 @@ fn is_temporary(status: StatusCode) -> bool {
     )
 }
 
-fn no_node_response() -> Response {
+pub(crate) fn no_node_response() -> Response {
     let message = "No node is available at the moment; try again shortly.";
     let error = ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no_node", message);
     error.field("gateway").into_response()
@@ -159,7 +159,7 @@ fn least_height(headers: &HeaderMap) -> u64 {
     number_in(headers, AT_LEAST_HEADER).unwrap_or(0)
 }
 
-fn strip_hop_by_hop(from: &HeaderMap) -> HeaderMap {
+pub(crate) fn strip_hop_by_hop(from: &HeaderMap) -> HeaderMap {
     let named = from.get(header::CONNECTION).and_then(|value| value.to_str().ok()).unwrap_or("");
     let is_named = |name: &HeaderName| {
         named.split(',').any(|named| named.trim().eq_ignore_ascii_case(name.as_str()))

@@ -5,7 +5,7 @@ use crate::metrics::{self, Counts};
 use crate::nodes::{Directory, Nodes};
 use crate::read::read;
 use crate::submit::read_transactions;
-use crate::watch;
+use crate::{credentials, watch};
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
@@ -14,7 +14,7 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use kanjo_api::retry::highest_block;
 use kanjo_api::timeline::TIMELINE_HEADER;
-use kanjo_auth::{AccessConfig, AuthError, Gate, Principal, is_safe_for_secrets};
+use kanjo_auth::{AccessConfig, AuthError, Cursor, Gate, Principal, is_safe_for_secrets};
 use kanjo_http::server::{current_alerts, serve_connections};
 use kanjo_http::{ApiError, QueryRules, WebApp};
 use kanjo_limits::{Caller, Limiter, Limits};
@@ -97,6 +97,8 @@ pub(crate) struct Gateway {
     pub nodes: Arc<Nodes>,
     pub forwarder: Forwarder,
     pub gate: Arc<Gate>,
+    /// The position up to which the gateway has a node's credentials.
+    pub credential_cursor: parking_lot::Mutex<Cursor>,
     pub counts: Counts,
     pub limiter: Arc<Limiter>,
     web: WebApp,
@@ -162,7 +164,7 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
     let nodes = Arc::new(Nodes::new(&nodes));
     let options = ForwardOptions { deadline: config.deadline, is_node: false };
     let gate = Arc::new(Gate::for_gateway(config.data.as_deref(), config.listen, &config.access)?);
-    let forwarder = Forwarder::new(nodes.clone(), options, gate.service())?;
+    let forwarder = Forwarder::new(nodes.clone(), options, gate.clone())?;
     let upstream = forwarder.upstream.clone();
     let address = config.listen;
     let listen_error = |error| StartError::Listen { address, error };
@@ -172,6 +174,7 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
         nodes: nodes.clone(),
         forwarder,
         gate: gate.clone(),
+        credential_cursor: Default::default(),
         counts: Counts::default(),
         web: config.web,
         limiter: Limiter::new(
@@ -179,7 +182,9 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
         ),
     });
     let (stop, stopped) = watch_channel::channel(false);
-    let poll_task = tokio::spawn(watch::watch(nodes, upstream));
+    let (watching, following) =
+        (watch::watch(nodes, upstream), credentials::follow(gateway.clone()));
+    let poll_task = tokio::spawn(async { tokio::join!(watching, following).0 });
     let router = router(gateway.clone());
     let serving =
         serve_connections(listener, router, gate.clone(), gateway.limiter.clone(), stopped);
@@ -210,6 +215,8 @@ fn router(gateway: Arc<Gateway>) -> Router {
         .route("/metrics", get(own_metrics))
         // The fallbacks are added later, because a node checks the requests that they pass on.
         .route_layer(middleware::map_request(refuse_parameters))
+        .route("/v1/admin/credentials", post(credentials::change))
+        .route("/v1/admin/credentials/{name}/revoke", post(credentials::change))
         .merge(crate::access::routes(gateway.gate.clone(), true))
         .fallback(read)
         .method_not_allowed_fallback(read)

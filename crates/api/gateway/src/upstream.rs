@@ -9,7 +9,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kanjo_api::timeline::TIMELINE_HEADER;
-use kanjo_auth::{AuthError, ClientAuth, ON_BEHALF_OF_HEADER, Principal, is_safe_for_secrets};
+use kanjo_auth::{AuthError, Gate, ON_BEHALF_OF_HEADER, Principal, is_safe_for_secrets};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,26 +61,25 @@ pub(crate) fn number_in(headers: &HeaderMap, name: &str) -> Option<u64> {
 #[derive(Debug, Clone)]
 pub(crate) struct Upstream {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    /// The `Authorization` header, if this server has a key.
-    authorization: Option<HeaderValue>,
+    /// The source of this server's key.
+    pub gate: Arc<Gate>,
     pub seen: Arc<Mutex<Seen>>,
 }
 
 impl Upstream {
-    pub(crate) fn new(auth: &ClientAuth) -> Result<Self, AuthError> {
+    pub(crate) fn new(gate: Arc<Gate>) -> Result<Self, AuthError> {
         let mut connector = HttpConnector::new();
         connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
         connector.set_nodelay(true);
         connector.enforce_http(false);
-        let tls = HttpsConnectorBuilder::new().with_tls_config(auth.tls()?);
+        let tls = HttpsConnectorBuilder::new().with_tls_config(gate.service().tls()?);
         let connector = tls.https_or_http().enable_http1().wrap_connector(connector);
         let client = Client::builder(TokioExecutor::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_timer(TokioTimer::new())
             .pool_max_idle_per_host(IDLE_PER_NODE_MAX)
             .build(connector);
-        let authorization = auth.api_key.as_ref().map(kanjo_auth::ApiKey::header);
-        Ok(Self { client, authorization, seen: Arc::default() })
+        Ok(Self { client, gate, seen: Arc::default() })
     }
 
     /// Makes later queries reflect block `height`, and returns its timeline.
@@ -103,12 +102,13 @@ impl Upstream {
     /// Names the client for whom a request is made. Only an anonymous client of a server without a
     /// key goes unnamed: any other would get the rights of that key, or of an anonymous client.
     pub(crate) fn name_client(&self, client: &Principal, headers: &mut HeaderMap) {
-        if self.authorization.is_some() || client.name().is_some() {
+        if client.name().is_some() || self.gate.service_header().is_some() {
             headers.insert(ON_BEHALF_OF_HEADER, client.on_behalf_of());
         }
     }
 
-    /// Sends a request and returns once the response headers have arrived.
+    /// Sends a request and returns once the response headers have arrived. It carries this server's
+    /// key, unless `headers` has another.
     pub(crate) async fn send(
         &self,
         method: Method,
@@ -126,13 +126,14 @@ impl Upstream {
             ))
         })?;
         *request.headers_mut() = headers;
-        if let Some(authorization) = &self.authorization {
-            if !is_safe_for_secrets(request.uri()) {
-                let why = "a key is never sent to another machine without TLS; use https";
-                return Err(UpstreamError::NotSent(why.to_owned()));
-            }
-            request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
+        let has_key = |request: &Request<_>| request.headers().contains_key(header::AUTHORIZATION);
+        if let Some(own) = self.gate.service_header().filter(|_| !has_key(&request)) {
+            request.headers_mut().insert(header::AUTHORIZATION, own);
             request.headers_mut().insert(kanjo_auth::SERVICE_HEADER, HeaderValue::from_static("1"));
+        }
+        if has_key(&request) && !is_safe_for_secrets(request.uri()) {
+            let why = "a key is never sent to another machine without TLS; use https";
+            return Err(UpstreamError::NotSent(why.to_owned()));
         }
         match tokio::time::timeout_at(deadline, self.client.request(request)).await {
             Ok(Ok(response)) => Ok(response).inspect(|it| self.note_timeline(it)),

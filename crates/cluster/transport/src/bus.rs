@@ -66,11 +66,13 @@ pub enum Topic {
     Placement = 15,
     /// Final blocks, for queries, backfill and repair.
     History = 16,
+    /// Changes of the API's credentials.
+    Credentials = 17,
 }
 
 impl Topic {
     /// All topics, indexed by number.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Append,
         Self::Elect,
         Self::Transfer,
@@ -88,6 +90,7 @@ impl Topic {
         Self::Broker,
         Self::Placement,
         Self::History,
+        Self::Credentials,
     ];
 
     /// Returns the topic's name, as used in metrics.
@@ -111,6 +114,7 @@ impl Topic {
             Self::Broker => "broker",
             Self::Placement => "placement",
             Self::History => "history",
+            Self::Credentials => "credentials",
         }
     }
 
@@ -221,6 +225,6 @@ mod tests {
             assert_eq!(Topic::from_number(number), Some(topic));
             assert_eq!(Topic::ALL.iter().filter(|other| other.name() == topic.name()).count(), 1);
         }
-        assert_eq!(Topic::from_number(17), None);
+        assert_eq!(Topic::from_number(18), None);
     }
 }

@@ -9,6 +9,7 @@ use crate::clock::{Clock as _, SystemClock};
 use crate::persist::read_only::{FinalLogs, is_cluster, is_running};
 use crate::persist::snapshot::{Snapshot, SnapshotError};
 use crate::persist::{data, repair, timelines, watermark};
+use kanjo_auth::{AuthDir, Credential, Credentials};
 use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
 use kanjo_consensus::entry::Entry;
 use kanjo_ledger::block::genesis_block;
@@ -139,8 +140,9 @@ pub fn restore(
         }
     };
     let (tip, is_cluster) = (ledger.tip, is_cluster(&ledger.genesis));
-    let mut restored = Vec::new();
+    let (mut restored, revocations) = (Vec::new(), revocations(backup, key, &nodes));
     for (node, dir) in &placed {
+        apply_revocations(dir, &revocations)?;
         if !is_cluster {
             // Record the highest known block, so that `restore confirm` refuses a lower height.
             let newest = backup.tip().ok().flatten().map_or(0, |tip| tip.height);
@@ -241,6 +243,37 @@ fn write_files(
         write_file(&dir.join(path), chunks)?;
     }
     Ok(())
+}
+
+/// Returns the revoked credentials in the files of all `nodes`, also in superseded ones. The node
+/// that is restored may have missed them. Nothing else is taken from another node, because any
+/// holder of the backup key can add one.
+fn revocations(backup: &Backup, key: &RestoreKey, nodes: &[NodeBackup]) -> Vec<Credential> {
+    let (mut revoked, own) = (Credentials::default(), AuthDir::of(Path::new("")));
+    let lists_credentials =
+        |path: &Path| path.ends_with(own.credentials()) || path.ends_with(own.known_credentials());
+    // Damage to another node's files does not prevent a restore.
+    for files in nodes.iter().filter_map(|node| backup.files(node, key).ok()) {
+        for (_, chunks) in files.iter().filter(|(path, _)| lists_credentials(path)) {
+            let json: Vec<u8> = chunks.map_while(Result::ok).flat_map(|it| it.to_vec()).collect();
+            let file = Credentials::parse(&json).unwrap_or_default();
+            revoked.merge(file.all().iter().filter(|it| it.revoked_ms.is_some()).cloned());
+        }
+    }
+    revoked.all().to_vec()
+}
+
+fn apply_revocations(dir: &Path, revocations: &[Credential]) -> Result<(), BackupError> {
+    if revocations.is_empty() {
+        return Ok(());
+    }
+    let apply = || {
+        let path = AuthDir::create(dir)?.known_credentials();
+        let mut known = Credentials::read(&path)?;
+        known.merge(revocations.iter().cloned());
+        known.write(&path)
+    };
+    apply().map_err(|error| BackupError::io(dir)(std::io::Error::other(error)))
 }
 
 /// Writes the files of each current member that is among `nodes` into a subdirectory of `site`.

@@ -25,6 +25,12 @@ pub(crate) enum RequestError {
     FetchingSnapshot,
     #[error("this node has no snapshot of block {0}")]
     NoSnapshot(u64),
+    #[error("the sender is not a member")]
+    NotAMember,
+    #[error(transparent)]
+    Credentials(#[from] kanjo_auth::AuthError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]

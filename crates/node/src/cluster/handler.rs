@@ -6,6 +6,7 @@ use crate::cluster::commit::fetch;
 use crate::cluster::commit::finality::Event;
 use crate::cluster::commit::signing::ToSign;
 use crate::cluster::control::{attestation, recovery};
+use crate::cluster::credentials::CredentialSync;
 use crate::cluster::error::RequestError;
 use crate::cluster::snapshot;
 use crate::persist::store::BlockStore;
@@ -40,6 +41,7 @@ pub(crate) struct Routes {
     pub raft: RaftNode<TokioRuntime>,
     pub finality: Sender<Event>,
     pub signer: Sender<ToSign>,
+    credentials: Arc<CredentialSync>,
     clock: Arc<NodeClock>,
     readers: Arc<Semaphore>,
     /// Apart from `readers`, so that old blocks never delay the certificates that finality needs.
@@ -53,6 +55,7 @@ impl Routes {
         raft: RaftNode<TokioRuntime>,
         finality: Sender<Event>,
         signer: Sender<ToSign>,
+        credentials: Arc<CredentialSync>,
     ) -> Self {
         let (store, readers) =
             (Arc::downgrade(&reader.store), Arc::new(Semaphore::new(READERS_MAX)));
@@ -62,6 +65,7 @@ impl Routes {
             raft,
             finality,
             signer,
+            credentials,
             clock: reader.clock.clone(),
             readers,
             history_readers: Arc::new(Semaphore::new(READERS_MAX)),
@@ -185,6 +189,10 @@ impl Handler for Router {
             Topic::Notices => {
                 let cluster = routes.cluster.clone();
                 respond(async move { Ok(cluster.serve_notice(from, body).await?) })
+            }
+            Topic::Credentials => {
+                let credentials = routes.credentials.clone();
+                respond(async move { credentials.answer(from, &body).await })
             }
             Topic::Attestation => {
                 let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());

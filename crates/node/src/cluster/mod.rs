@@ -13,6 +13,7 @@
 pub(crate) mod catch_up;
 pub(crate) mod commit;
 pub(crate) mod control;
+pub(crate) mod credentials;
 mod error;
 pub(crate) mod fork;
 pub(crate) mod handler;

@@ -40,10 +40,13 @@ impl Directory for RaftDirectory {
 }
 
 /// Returns a forwarder to the leader that `cluster` names.
-pub(super) fn forwarder(cluster: Arc<ClusterState>, gate: &Gate) -> Result<Forwarder, AuthError> {
+pub(super) fn forwarder(
+    cluster: Arc<ClusterState>,
+    gate: &Arc<Gate>,
+) -> Result<Forwarder, AuthError> {
     let directory = Arc::new(RaftDirectory(cluster));
     let options = ForwardOptions { deadline: DEADLINE, is_node: true };
-    Forwarder::new(directory, options, gate.service())
+    Forwarder::new(directory, options, gate.clone())
 }
 
 /// Returns whether this node is not the leader and the request has not been forwarded already.

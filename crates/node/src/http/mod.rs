@@ -8,6 +8,7 @@ mod accounts;
 mod cluster;
 mod codes;
 mod coverage;
+mod credentials;
 mod error;
 mod eth;
 mod events;
@@ -41,6 +42,7 @@ mod transaction;
 mod zones;
 
 use crate::cluster::ClusterState;
+use crate::cluster::credentials::CredentialSync;
 use crate::config::Config;
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Gauges, MemberGauges, Metrics};
@@ -100,6 +102,8 @@ pub(crate) struct Api {
     /// Forwards submissions to the leader; `None` on a single-node ledger.
     forwarder: Option<Forwarder>,
     gate: Arc<Gate>,
+    /// `None` on a single-node ledger.
+    credentials: Option<Arc<CredentialSync>>,
     event_blocks: BlockCache,
     filters: eth::Filters,
     phones: passkey::Phones,
@@ -140,7 +144,13 @@ impl Api {
             backup: config.backup.clone(),
             broker: config.broker.as_ref().map(|it| it.broker.metrics.clone()),
             gate,
+            credentials: None,
         })
+    }
+
+    /// Adds the replication of a member's credentials.
+    pub(crate) fn with_credentials(self, credentials: Option<Arc<CredentialSync>>) -> Self {
+        Self { credentials, ..self }
     }
 
     /// Returns whether this node is a witness, which holds the log but no state.

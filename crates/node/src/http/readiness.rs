@@ -41,7 +41,10 @@ const OUTAGE_GRACE: Duration = Duration::from_secs(3);
 
 /// Returns why this member's data may be stale, if that has been so for `grace`.
 pub(super) fn staleness(api: &Api, grace: Duration) -> Option<NotReady> {
-    let (reason, lasted) = api.cluster.as_ref()?.not_ready(&api.reader.clock.now())?;
+    let lacks_revocations = api.credentials.as_ref().is_some_and(|it| !it.is_current());
+    let not_ready = api.cluster.as_ref()?.not_ready(&api.reader.clock.now());
+    let (reason, lasted) =
+        not_ready.or(lacks_revocations.then_some((NotReady::CatchingUp, Duration::MAX)))?;
     (lasted >= grace).then_some(reason)
 }
 
@@ -197,6 +200,10 @@ async fn read(api: &Api, request: Request, next: Next) -> Response {
             return stale(reason);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+        // The member may have learned meanwhile that the client's credential is revoked.
+        if let Some(Err(denial)) = request.extensions().get().map(|it| api.gate.check_active(it)) {
+            return ApiError::from(denial).into_response();
+        }
     }
     let mark = staleness(api, Duration::ZERO).filter(|_| allows_stale);
     // The handler may be waiting for a block that this node will not see become final.

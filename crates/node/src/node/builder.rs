@@ -366,7 +366,7 @@ impl NodeBuilder {
     pub(super) fn finish(
         mut self,
         listener: TcpListener,
-        gate: Gate,
+        gate: Arc<Gate>,
         member: Option<MemberThreads>,
     ) -> Result<RunningNode, StartError> {
         let address = listener
@@ -384,8 +384,9 @@ impl NodeBuilder {
             health.clone(),
             metrics,
             &self.config,
-            Arc::new(gate),
-        )?;
+            gate,
+        )?
+        .with_credentials(member.as_ref().map(|member| member.credentials.clone()));
         let http = http::serve(listener, api).map_err(StartError::Thread)?;
         self.cleanup.0 = None;
         Ok(RunningNode {

@@ -12,6 +12,7 @@ use crate::cluster::control::capacity;
 use crate::cluster::control::host::NodeHost;
 use crate::cluster::control::recovery::RecoveryFiles;
 use crate::cluster::control::telemetry::{self, LocalResources};
+use crate::cluster::credentials::CredentialSync;
 use crate::cluster::fork::{self, ForkDetector};
 use crate::cluster::handler::{Router, Routes};
 use crate::cluster::monitor::Monitor;
@@ -84,6 +85,7 @@ pub(super) struct MemberThreads {
     transport: Transport,
     commit: CommitPath,
     host: Arc<NodeHost>,
+    pub credentials: Arc<CredentialSync>,
 }
 
 /// Starts the member whose data is in `config.data`. After a rollback, `void` lists the blocks
@@ -159,7 +161,8 @@ pub(crate) fn start_member(
         .block_on(RaftNode::<TokioRuntime>::start(raft_config, parts))
         .map_err(StartError::Raft)?;
 
-    let member = MemberThreads { raft, raft_runtime, transport, commit, host };
+    let credentials = Arc::new(CredentialSync::new(gate.clone(), cluster.clone()));
+    let member = MemberThreads { raft, raft_runtime, transport, commit, host, credentials };
     member.start_recovery(&builder, &cluster, watermark, vote_key, marks)?;
     member.connect_raft(&builder, &cluster, proposals);
     member.start_monitor(&builder, cluster.clone());
@@ -430,6 +433,7 @@ impl MemberThreads {
             raft.clone(),
             finality.clone(),
             self.commit.signer.clone(),
+            self.credentials.clone(),
         ));
         self.raft_runtime.spawn(propose(
             raft.clone(),
@@ -441,7 +445,8 @@ impl MemberThreads {
         cluster.set_raft(raft.clone());
     }
 
-    /// Starts the task that decides how far Raft, which is still suspended, takes part.
+    /// Starts the task that decides how far Raft, which is still suspended, takes part, and the one
+    /// that brings the credentials up to date.
     fn start_recovery(
         &self,
         builder: &NodeBuilder,
@@ -458,7 +463,10 @@ impl MemberThreads {
             data: builder.config.data.clone(),
         };
         let key = TransportKey::read(&data::transport_key_path(&builder.config.data));
-        let secret = Hash(key.map_err(StartError::TransportKey)?.derive("kanjo 2026 recovery v1"));
+        let key = key.map_err(StartError::TransportKey)?;
+        let (store, secret) = (&builder.reader.store, key.derive("kanjo 2026 member API key v1"));
+        self.transport.runtime.spawn(self.credentials.clone().run(Arc::downgrade(store), secret));
+        let secret = Hash(key.derive("kanjo 2026 recovery v1"));
         let identity = Identity { number: cluster.me, vote_key, secret };
         let (host, raft) = (self.host.clone(), self.raft.clone());
         let task = RecoveryFiles::new(watermark, builder.reader.timelines.clone(), forks)

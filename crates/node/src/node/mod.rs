@@ -133,10 +133,10 @@ fn bind(config: &Config) -> Result<TcpListener, StartError> {
 
 /// Opens the API's access control. The caller holds the lock of the block log, so no other node
 /// writes to the audit log.
-fn open_gate(config: &Config, listener: &TcpListener) -> Result<Gate, StartError> {
+fn open_gate(config: &Config, listener: &TcpListener) -> Result<Arc<Gate>, StartError> {
     let unbound = |source| StartError::Listen { address: config.listen, source };
     let address = listener.local_addr().map_err(unbound)?;
-    Ok(Gate::for_node(&config.data, address, &config.access)?)
+    Ok(Arc::new(Gate::for_node(&config.data, address, &config.access)?))
 }
 
 /// Starts the single-node ledger in `config.data`.

@@ -24,3 +24,5 @@ pub(crate) mod watermark;
 pub use blocks::HistoryError;
 pub use repair::Damage;
 pub use snapshot::{InvalidSnapshot, SnapshotError};
+
+pub use read_only::is_running;

@@ -88,7 +88,8 @@ impl Disk for ReadOnlyDisk {
 }
 
 /// Returns whether a node holds the lock of the block log in `dir`.
-pub(crate) fn is_running(dir: &Path) -> bool {
+#[must_use]
+pub fn is_running(dir: &Path) -> bool {
     let Ok(lock) = File::open(data::log_path(dir).join("LOCK")) else { return false };
     let locked = lock.try_lock_shared();
     // Unlock explicitly. A process that another thread is spawning briefly shares this descriptor,

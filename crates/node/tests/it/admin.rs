@@ -43,7 +43,7 @@ fn a_key_is_created_used_and_revoked_and_the_audit_log_has_all_but_its_secret() 
     assert_code(&bank.send(None, "GET", "/v1/identity"), 401, "unauthenticated");
     let revoke =
         |name: &str| bank.send(Some(&admin), "POST", &format!("{CREDENTIALS}/{name}/revoke"));
-    assert_eq!(revoke("shop").json()["status"], "revoked");
+    assert_eq!(revoke("shop").json()["credential"]["status"], "revoked");
     assert_code(&revoke("nobody"), 404, "unknown_credential");
     assert_code(&bank.send(Some(&key), "GET", "/v1/identity"), 401, "unauthenticated");
     for (query, name, next) in
@@ -100,6 +100,11 @@ fn a_new_key_has_no_right_that_its_creator_lacks() {
         bank.send(Some(&deputy), "POST", &format!("{CREDENTIALS}/member/revoke")).status,
         403
     );
+    let relayer =
+        json!({ "name": "relayer", "scopes": ["administer", "read-own"], "zones": ["retail"] });
+    let relayer = create(&bank, &local_admin(&bank), &relayer);
+    let other_zone = json!({ "name": "other", "scopes": ["read-own"], "zones": ["wholesale"] });
+    assert_eq!(post(&bank, &relayer, CREDENTIALS, &other_zone).json()["field"], "zones");
     create(
         &bank,
         &deputy,

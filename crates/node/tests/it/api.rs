@@ -791,8 +791,12 @@ fn the_openapi_document_and_the_router_agree() {
         }
         if item.get("get").is_some() {
             let path = example_path(path, &ledger, &payment);
-            // An order needs a second ledger, as in the tests of zones.
-            let expected = if path.contains("/orders/") { 404 } else { 200 };
+            let expected = match path.as_str() {
+                kanjo_auth::routes::CREDENTIAL_CHANGES_PATH => 403,
+                // An order needs a second ledger, as in the tests of zones.
+                path if path.contains("/orders/") => 404,
+                _ => 200,
+            };
             assert_eq!(status_of(address, key.expose(), &path), expected, "{path}");
         } else {
             let bearer = format!("Bearer {}", key.expose());

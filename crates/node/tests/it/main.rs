@@ -21,6 +21,7 @@ mod backup_retention;
 mod clock;
 mod cluster;
 mod cluster_api;
+mod cluster_credentials;
 mod cluster_faults;
 mod cluster_history;
 mod cluster_logs;

@@ -86,6 +86,7 @@ impl TrafficClass {
             | Topic::Attestation
             | Topic::Ping
             | Topic::Placement
+            | Topic::Credentials
             | Topic::Recovery
             | Topic::Broker => Self::Control,
         }
