@@ -267,9 +267,7 @@ fn the_survivor_of_three_continues_once_governors_sign_and_proofs_show_it() {
             let api = bank.api("a");
             bank.shell(&format!("{curl} -H \"Authorization: Bearer $(cat {key})\" {api}/v1/users"))
         };
-        assert_eq!(status(&bank), "200");
-        bank.run("a", &format!("api-key restrict member-{node} --data ."));
-        assert_eq!(status(&bank), "403");
+        wait("the recovery has revoked its key", || status(&bank) == "401");
     }
     // The lost members return together, and would be a quorum of their epoch.
     let returned = ["b", "c"].map(|node| RunningProcess::spawn(bank.node_command(node)));
@@ -443,7 +441,7 @@ fn one_command_replaces_a_member_and_revokes_its_api_key() {
     bank.run("a", &format!("{replace} --draft unsigned.json"));
     assert_eq!(bank.shell(&read), "200", "a draft revokes nothing");
     bank.run("a", replace);
-    assert_eq!(bank.shell(&read), "401");
+    wait("the removal has revoked its key", || bank.shell(&read) == "401");
     bank.start(&["d"]);
     bank.wait_until_settled(&["a", "b", "d"]);
     bank.pay("d");

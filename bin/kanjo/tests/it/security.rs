@@ -178,8 +178,19 @@ fn a_cluster_and_its_gateway_pass_on_each_clients_rights_over_tls() {
     }
     assert_eq!(balance(&shell.run(&format!("{operator} wallet show alice"))), "6000000");
     assert_eq!(shell.run(&format!("{operator} cluster compare"))["identical"], true);
-    shell.run("api-key revoke alice --data c/a --data c/b --data c/c");
-    assert_eq!(curl(Some("alice.key"), &url, "/v1/status"), 401, "the gateway's file is stale");
+    shell.fails("api-key revoke alice --data c/gateway", "no node takes its credentials");
+    shell.run("api-key revoke alice --data c/b");
+    for url in apis.iter().chain([&url]) {
+        wait("it refuses her", || curl(Some("alice.key"), url, "/v1/identity") == 401);
+    }
+    shell.run(&format!("{operator} api-key create deputy --scope administer --out deputy.key"));
+    let deputy = with("deputy.key", &apis[0]);
+    shell.fails(&format!("{deputy} api-key create heir --scope administer --out no/dir"), "no/dir");
+    shell.run(&format!("{deputy} api-key create heir --scope administer --out heir.key"));
+    assert_eq!(shell.run(&format!("{operator} api-key revoke deputy"))["also_revoked"][0], "heir");
+    let listed = shell.run(&format!("{operator} api-key list"))["credentials"].take();
+    let heir = listed.as_array().unwrap().iter().find(|it| it["name"] == "heir").unwrap();
+    assert_eq!([&heir["status"], &heir["created_by"]], ["revoked", "deputy"]);
 
     shell.run("cluster enroll c d");
     let (peer, api) = (kanjo_testing::free_port(), kanjo_testing::free_port());

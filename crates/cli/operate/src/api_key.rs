@@ -1,20 +1,22 @@
-//! `kanjo api-key`: creates, lists, restricts and revokes the credentials of nodes and gateways,
-//! and checks their audit log. It edits files, which running servers read again by themselves.
+//! `kanjo api-key`: creates, lists and revokes the credentials of nodes and gateways, and checks
+//! their audit log. It calls the API or, with `--data`, edits the file of a server, which passes
+//! the change on to the others by itself. That needs no quorum and no credential.
 
 use clap::{Args, Subcommand};
+use kanjo_api::access::{CreateKeyRequest, CredentialRevocation, CredentialView};
 use kanjo_auth::audit::reader::{AuditEntry, AuditReader};
-use kanjo_auth::files::{BANK_LINK_FILE, CORE_BANK_FILE, WALLETS_MANAGER_FILE};
-use kanjo_auth::{
-    ApiKey, AuthDir, Credential, Credentials, Fingerprint, Scope, Scopes, now_ms, pki,
-};
+use kanjo_auth::files::{BANK_LINK_FILE, CORE_BANK_FILE, WALLETS_MANAGER_FILE, write_private};
+use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes, now_ms, pki};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::read_genesis;
-use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, dim, note, parse_when, utc};
+use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, note, parse_when, utc};
 use kanjo_cli_kit::say;
+use kanjo_gateway::access::view;
+use kanjo_node::persist::is_running;
 use kanjo_types::UserId;
 use serde_json::json;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -24,27 +26,22 @@ pub enum ApiKeyCommand {
     /// Create an API key, or register a client certificate.
     Create(CreateArgs),
     /// List the credentials with their scopes and status.
-    #[command(after_help = "Example:\n  kanjo api-key list --data ./bank")]
+    #[command(after_help = "Example:\n  kanjo api-key list\n  kanjo api-key list --data ./bank")]
     List(Location),
-    /// Revoke a credential. Running servers refuse it at once, and end its streams.
-    #[command(after_help = "Example:\n  kanjo api-key revoke shop --data ./bank")]
+    /// Revoke a credential and all that it has created, at every node and gateway.
+    #[command(after_help = "Example:\n  kanjo api-key revoke shop\n  \
+        kanjo api-key revoke shop --data ./bank\n\n\
+        Without --data, it needs a key with the scope administer and a majority of the voters.\n\
+        With the directory of any one member, it needs neither. It cannot be undone.")]
     Revoke {
         /// Name of the credential.
         name: String,
         /// The credentials files to change.
         #[command(flatten)]
         location: Location,
-    },
-    /// Reduce a credential to the scope monitor, so that it reads only public data and metrics.
-    #[command(after_help = "Example:\n  kanjo api-key restrict member-b --data ./bank\n\n\
-        Use it for the members that a disaster recovery has removed. If they return, they need a\n\
-        key to fetch the proof that stops them. It cannot be undone.")]
-    Restrict {
-        /// Name of the credential.
-        name: String,
-        /// The credentials files to change.
-        #[command(flatten)]
-        location: Location,
+        /// Keep the credentials that it has created, as when an administrator's key is rotated.
+        #[arg(long, requires = "Location")]
+        keep_created: bool,
     },
     /// Verify the hash chain of a node's or gateway's audit log, and show its newest entries.
     #[command(after_help = "Example:\n  kanjo api-key audit --data ./bank")]
@@ -58,12 +55,12 @@ pub enum ApiKeyCommand {
     },
 }
 
-/// The credentials files that a command works on.
+/// The credentials files that a command works on. Without any, it calls the API at `--node`.
 #[derive(Debug, Args)]
-#[group(required = true, multiple = true)]
+#[group(multiple = true)]
 pub struct Location {
-    /// Directory of a node, a gateway, a Wallets Manager, or a cluster with all the directories in
-    /// it. Can be repeated.
+    /// Directory of a node, of a cluster with its members in it, or of a service such as a Wallets
+    /// Manager, instead of the API at --node. Can be repeated.
     #[arg(long, value_name = "DIR")]
     data: Vec<PathBuf>,
     /// A credentials file that servers use with --credentials. Can be repeated.
@@ -74,6 +71,7 @@ pub struct Location {
 /// Options of `kanjo api-key create`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
+    kanjo api-key create till --scope submit --expires 90d --out till.key\n  \
     kanjo api-key create shop --data ./bank --scope submit,read-own --user shop --out shop.key\n  \
     kanjo api-key create auditor --data ./bank --scope replicate --certificate auditor.crt\n\n\
     Scopes:\n  \
@@ -85,7 +83,9 @@ pub struct Location {
     administer  administer a node\n  \
     proxy       act for other clients; see 'kanjo cluster enroll'\n  \
     fund        at a Wallets Manager: top up, withdraw, pay from its treasury or to other wallets\n\n\
-    Only a hash of the key is stored. From the first credential on, anonymous requests are refused.")]
+    Only a hash of the key is stored, at every node and gateway. Without --data, the key has at most\n\
+    the rights of the one that creates it, and is revoked with that one. From the first credential\n\
+    on, anonymous requests are refused.")]
 pub struct CreateArgs {
     /// Name under which the client appears in logs and limits. It is never reused.
     name: String,
@@ -109,7 +109,7 @@ pub struct CreateArgs {
     out: Option<PathBuf>,
     /// Register this client certificate (PEM) for mutual TLS, instead of creating a key. The
     /// credential expires no later than the certificate.
-    #[arg(long, value_name = "FILE", conflicts_with = "out")]
+    #[arg(long, value_name = "FILE", conflicts_with = "out", requires = "Location")]
     certificate: Option<PathBuf>,
 }
 
@@ -134,6 +134,16 @@ pub(crate) fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
     Ok([dir.to_owned()].into_iter().chain(inside).collect())
 }
 
+/// Returns the file that names the ledger of a cluster's directory, whose members may have moved.
+pub(crate) fn chain_file(dir: &Path) -> PathBuf {
+    AuthDir::of(dir).path().join("chain-id")
+}
+
+/// Returns the directories of nodes among `dirs`. A cluster's own directory may have a genesis too.
+pub(crate) fn node_dirs(dirs: &[PathBuf]) -> impl Iterator<Item = &PathBuf> {
+    dirs.iter().filter(|dir| dir.join("genesis.json").exists() && !chain_file(dir).exists())
+}
+
 /// Credentials files, read under a lock that keeps concurrent commands from losing each other's
 /// changes.
 pub struct Files {
@@ -145,28 +155,32 @@ pub struct Files {
 impl Files {
     /// Opens the files of the directories `dirs`, and the files `others`.
     pub fn open(dirs: &[PathBuf], others: &[PathBuf]) -> CliResult<Self> {
-        let mut paths = others.to_vec();
+        let mut paths = Vec::from_iter(others.iter().map(|path| (path.clone(), None)));
         for dir in dirs {
-            paths.push(AuthDir::create(dir)?.credentials());
+            paths.push(AuthDir::create(dir).map(|dir| (dir.credentials(), Some(dir)))?);
         }
         // Sorted and distinct, so that the locks cannot deadlock.
-        let mut located = BTreeSet::new();
-        for path in paths {
+        let mut located = BTreeMap::new();
+        for (path, dir) in paths {
             let locate = || {
                 let path = path.canonicalize().or_else(|_| std::path::absolute(&path))?;
                 let parent = path.parent().unwrap_or(&path).canonicalize()?;
                 Ok::<_, std::io::Error>((parent, path.file_name().unwrap_or_default().to_owned()))
             };
-            located.insert(locate().map_err(|error| CliError::file(&path, error))?);
+            located.insert(locate().map_err(|error| CliError::file(&path, error))?, dir);
         }
-        let parents: BTreeSet<&PathBuf> = located.iter().map(|(parent, _)| parent).collect();
+        let parents: BTreeSet<&PathBuf> = located.keys().map(|(parent, _)| parent).collect();
         let lock = |parent: &PathBuf| {
             let locked = File::open(parent).and_then(|dir| dir.lock().map(|()| dir));
             locked.map_err(|error| CliError::file(parent, error))
         };
         let _locks = parents.into_iter().map(lock).collect::<CliResult<_>>()?;
-        let paths = located.iter().map(|(parent, name)| parent.join(name));
-        let files = paths.map(|path| Ok((path.clone(), Credentials::read(&path)?)));
+        let files = located.iter().map(|((parent, name), dir)| {
+            let path = parent.join(name);
+            let read =
+                dir.as_ref().map_or_else(|| Credentials::read(&path), Credentials::of_server);
+            Ok((path, read?))
+        });
         Ok(Self { files: files.collect::<CliResult<_>>()?, _locks })
     }
 
@@ -186,9 +200,6 @@ impl Files {
 
     pub(crate) fn print_paths(&self) {
         self.paths().iter().for_each(|path| say!("  updated  {}", path.display()));
-        if self.files.len() > 1 {
-            say!("{}", dim("Copy credentials.json to the servers on other machines as well."));
-        }
     }
 }
 
@@ -197,16 +208,34 @@ impl Location {
         Ok(self.data.iter().map(|dir| server_dirs(dir)).collect::<CliResult<Vec<_>>>()?.concat())
     }
 
-    fn open(&self) -> CliResult<Files> {
+    fn is_api(&self) -> bool {
+        self.data.is_empty() && self.credentials.is_empty()
+    }
+
+    /// Opens the files for a change. Refuses a directory from which it would reach no node.
+    fn open_for_change(&self) -> CliResult<Files> {
+        for dir in &self.data {
+            let is_of_ledger = chain_file(dir).exists() || AuthDir::of(dir).service_key().exists();
+            if is_of_ledger && node_dirs(&server_dirs(dir)?).next().is_none() {
+                let message = format!("no node takes its credentials from {}", dir.display());
+                return Err(CliError::new("no_ledger", message).hint(
+                    "leave out --data to call the API at --node, or pass the directory of a member",
+                ));
+            }
+        }
         Files::open(&self.dirs()?, &self.credentials)
     }
 
-    /// Resolves users' ids, and their local names if one of the directories has a genesis.
+    /// Resolves users' ids, and their local names if the ledger is known.
     fn users(&self, ctx: &Context, users: &[String]) -> CliResult<Vec<UserId>> {
         let genesis =
             self.dirs()?.iter().map(|dir| dir.join("genesis.json")).find(|it| it.exists());
-        let genesis = genesis.as_deref().map(read_genesis).transpose()?;
-        let book = ctx.home.book(genesis.map(|it| it.chain_id()).unwrap_or_default())?;
+        let chain = match genesis {
+            Some(path) => read_genesis(&path)?.chain_id(),
+            None if self.is_api() => ctx.client()?.status()?.chain,
+            None => Default::default(),
+        };
+        let book = ctx.home.book(chain)?;
         users.iter().map(|user| book.user(user)).collect()
     }
 }
@@ -216,8 +245,9 @@ pub fn api_key(ctx: &Context, command: &ApiKeyCommand) -> CliResult {
     match command {
         ApiKeyCommand::Create(args) => create(ctx, args),
         ApiKeyCommand::List(location) => list(ctx, location),
-        ApiKeyCommand::Revoke { name, location } => revoke(ctx, name, location),
-        ApiKeyCommand::Restrict { name, location } => restrict(ctx, name, location),
+        ApiKeyCommand::Revoke { name, location, keep_created } => {
+            revoke(ctx, name, location, *keep_created)
+        }
         ApiKeyCommand::Audit { data, limit } => audit(ctx, &AuthDir::of(data).audit(), *limit),
     }
 }
@@ -232,21 +262,59 @@ pub(crate) fn check_new(path: &Path) -> CliResult {
 
 fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     args.out.as_deref().map_or(Ok(()), check_new)?;
+    let request = CreateKeyRequest {
+        name: args.name.clone(),
+        scopes: args.scopes.iter().map(|scope| scope.name().to_owned()).collect(),
+        users: args.location.users(ctx, &args.users)?,
+        zones: args.zones.clone(),
+        expires_ms: args.expires.map(|when| when.ms(now_ms())),
+    };
+    let (key, credential, files) = if args.location.is_api() {
+        // The secret is shown only once, so a file that cannot be written must fail first.
+        if let Some(path) = &args.out {
+            write_private(path, b"")?;
+            std::fs::remove_file(path).map_err(|error| CliError::file(path, error))?;
+        }
+        let created = ctx.client()?.create_api_key(&request)?;
+        let key: ApiKey = created.key.parse()?;
+        args.out.iter().try_for_each(|path| key.write(path))?;
+        (Some(key), created.credential, None)
+    } else {
+        let (key, credential, files) = create_in_files(args, request)?;
+        (key, view(credential), Some(files))
+    };
+    let (shown, updated) = (key.filter(|_| args.out.is_none()), files.as_ref().map(Files::paths));
+    let json =
+        json!({ "credential": credential, "key": shown, "file": args.out, "updated": updated });
+    ctx.output(&json, || {
+        let scopes = credential.scopes.join(",");
+        say!("Created credential {} with the scopes {scopes}.", bold(&args.name));
+        shown.iter().for_each(|key| say!("  key      {}  (shown only once)", key.expose()));
+        args.out.iter().for_each(|path| say!("  key      {}", path.display()));
+        credential.expires_ms.iter().for_each(|at| say!("  expires  {}", utc(*at)));
+        credential.created_by.iter().for_each(|name| say!("  revoked with {name}, its creator"));
+        files.iter().for_each(Files::print_paths);
+    })
+}
+
+fn create_in_files(
+    args: &CreateArgs,
+    request: CreateKeyRequest,
+) -> CliResult<(Option<ApiKey>, Credential, Files)> {
     let (key, fingerprint, certificate_expires_ms) = match &args.certificate {
         Some(path) => pki::inspect(path).map(|(it, expires_ms)| (None, it, Some(expires_ms)))?,
         None => ApiKey::generate().map(|key| (Some(key.clone()), key.fingerprint(), None))?,
     };
-    let expires_ms = args.expires.map(|when| when.ms(now_ms()));
     let credential = Credential {
-        users: args.location.users(ctx, &args.users)?,
-        zones: args.zones.clone(),
-        expires_ms: expires_ms.into_iter().chain(certificate_expires_ms).min(),
+        users: request.users,
+        zones: request.zones,
+        expires_ms: request.expires_ms.into_iter().chain(certificate_expires_ms).min(),
         ..Credential::new(&args.name, fingerprint, Scopes::of(&args.scopes))
     };
     if credential.status(now_ms()) != "active" {
         return Err(CliError::usage("the credential or its certificate has expired already"));
     }
-    let mut files = args.location.open()?;
+    let mut files = args.location.open_for_change()?;
     // A Wallets Manager never admits anonymous requests.
     let is_manager = args.location.data.iter().any(|dir| dir.join(WALLETS_MANAGER_FILE).exists());
     let was_open = !is_manager && files.files.iter().any(|(_, file)| !file.has_clients());
@@ -258,46 +326,37 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     if was_open && !credential.scopes.has(Scope::Proxy) {
         note("note: from now on anonymous requests are refused, also on this machine");
     }
-    let shown = key.filter(|_| args.out.is_none());
-    let json = json!({ "credential": credential, "key": shown, "file": args.out, "updated": files.paths() });
-    ctx.output(&json, || {
-        say!("Created credential {} with the scopes {}.", bold(&args.name), credential.scopes);
-        shown.iter().for_each(|key| say!("  key      {}  (shown only once)", key.expose()));
-        args.out.iter().for_each(|path| say!("  key      {}", path.display()));
-        credential.expires_ms.iter().for_each(|at| say!("  expires  {}", utc(*at)));
-        files.print_paths();
-    })
+    Ok((key, credential, files))
+}
+
+/// Returns the credentials in the files. Of several copies of one, a revoked one counts.
+fn read_files(location: &Location) -> CliResult<Vec<CredentialView>> {
+    let mut all: BTreeMap<_, Credential> = BTreeMap::new();
+    for (_, file) in Files::open(&location.dirs()?, &location.credentials)?.files {
+        for copy in file.all() {
+            let key = (copy.name.clone(), copy.fingerprint);
+            all.entry(key).and_modify(|it| *it = it.join(copy)).or_insert_with(|| copy.clone());
+        }
+    }
+    Ok(all.into_values().map(view).collect())
 }
 
 fn list(ctx: &Context, location: &Location) -> CliResult {
-    let files = location.open()?;
-    let mut all: Vec<&Credential> = Vec::new();
-    let mut seen = BTreeSet::new();
-    for credential in files.files.iter().flat_map(|(_, file)| file.all()) {
-        // One that is revoked in only some files is listed in both states.
-        if seen.insert((credential.fingerprint, credential.revoked_ms.is_some())) {
-            all.push(credential);
-        }
-    }
-    if files.files.iter().any(|(_, file)| file.all().len() != all.len()) {
-        note("warning: the credentials files differ; compare them with --credentials FILE");
-    }
-    let now = now_ms();
-    let with_status = |credential: &&Credential| json!({ "credential": credential, "status": credential.status(now) });
-    ctx.output(&json!({ "credentials": all.iter().map(with_status).collect::<Vec<_>>() }), || {
-        let columns = ["name", "kind", "status", "scopes", "expires", "users"];
+    let all = if location.is_api() { ctx.client()?.credentials()? } else { read_files(location)? };
+    ctx.output(&json!({ "credentials": all }), || {
+        let columns = ["name", "kind", "status", "scopes", "expires", "created by", "users"];
         let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
         for credential in &all {
-            let is_key = matches!(credential.fingerprint, Fingerprint::KeySha256(_));
             let zones = credential.zones.iter().map(|zone| format!("zone:{zone}"));
             let users = credential.users.iter().map(UserId::to_string);
             let users: Vec<String> = users.chain(zones).collect();
             table.row([
                 credential.name.clone(),
-                if is_key { "key" } else { "certificate" }.to_owned(),
-                credential.status(now).to_owned(),
-                credential.scopes.to_string(),
+                credential.kind.clone(),
+                credential.status.clone(),
+                credential.scopes.join(","),
                 credential.expires_ms.map_or_else(|| "never".to_owned(), utc),
+                credential.created_by.clone().unwrap_or_default(),
                 users.join(" "),
             ]);
         }
@@ -305,48 +364,60 @@ fn list(ctx: &Context, location: &Location) -> CliResult {
     })
 }
 
-fn unknown_credential(name: &str) -> CliError {
-    CliError::new("unknown_credential", format!("there is no credential '{name}'"))
-        .hint("list them with 'kanjo api-key list'")
-}
-
-fn restrict(ctx: &Context, name: &str, location: &Location) -> CliResult {
-    let mut files = location.open()?;
-    files.files.retain(|(_, file)| file.named(name).is_some());
-    if files.files.is_empty() {
-        return Err(unknown_credential(name));
-    }
-    let was_open = files.files.iter().any(|(_, file)| !file.has_clients());
-    for (_, file) in &mut files.files {
-        for mut credential in std::mem::take(file).all().iter().cloned() {
-            if credential.name == name {
-                credential.scopes = Scopes::of(&[Scope::Monitor]);
-                (credential.users, credential.zones) = Default::default();
-            }
-            file.add(credential)?;
-        }
-    }
-    files.write()?;
-    if was_open {
-        note("note: from now on anonymous requests are refused, also on this machine");
-    }
-    ctx.output(&json!({ "restricted": name, "updated": files.paths() }), || {
-        say!("Restricted credential {} to the scope monitor.", bold(name));
-        files.print_paths();
-    })
-}
-
-fn revoke(ctx: &Context, name: &str, location: &Location) -> CliResult {
-    let (mut files, now) = (location.open()?, now_ms());
-    files.files.retain_mut(|(_, file)| file.revoke(name, now));
-    if files.files.is_empty() {
-        return Err(unknown_credential(name));
-    }
-    files.write()?;
-    ctx.output(&json!({ "revoked": name, "updated": files.paths() }), || {
+fn revoke(ctx: &Context, name: &str, location: &Location, keeps_created: bool) -> CliResult {
+    let (also_revoked, unreachable, files) = if location.is_api() {
+        let CredentialRevocation { also_revoked, unreachable, .. } =
+            ctx.client()?.revoke_credential(name)?;
+        (BTreeSet::from_iter(also_revoked), unreachable, None)
+    } else {
+        let (also_revoked, files) = revoke_in_files(name, location, keeps_created)?;
+        (also_revoked, Vec::new(), Some(files))
+    };
+    let json = json!({
+        "revoked": name, "also_revoked": also_revoked, "unreachable": unreachable,
+        "updated": files.as_ref().map(Files::paths),
+    });
+    ctx.output(&json, || {
         say!("Revoked credential {}.", bold(name));
-        files.print_paths();
+        also_revoked.iter().for_each(|other| say!("  revoked  {other}, which descends from it"));
+        for member in &unreachable {
+            say!("  {member} is unreachable, and learns of it before it serves data again");
+        }
+        files.iter().for_each(Files::print_paths);
     })
+}
+
+/// Returns the names of the other credentials that the revocation has ended.
+fn revoke_in_files(
+    name: &str,
+    location: &Location,
+    keeps_created: bool,
+) -> CliResult<(BTreeSet<String>, Files)> {
+    let (mut files, revoked_ms) = (location.open_for_change()?, Some(now_ms()));
+    let mut also_revoked = BTreeSet::new();
+    files.files.retain_mut(|(_, file)| {
+        let Some(found) = file.named(name).cloned() else { return false };
+        let before = file.clone();
+        file.merge([Credential { revoked_ms, keeps_created, ..found }]);
+        also_revoked.extend(file.revoked_besides(name, &before));
+        true
+    });
+    if files.files.is_empty() {
+        return Err(CliError::new(
+            "unknown_credential",
+            format!("there is no credential '{name}'"),
+        )
+        .hint("list them with 'kanjo api-key list'; without --data, it asks the node"));
+    }
+    files.write()?;
+    let dirs = location.dirs()?;
+    if node_dirs(&dirs).next().is_some() && !node_dirs(&dirs).any(|dir| is_running(dir)) {
+        note(
+            "warning: no node runs from this directory, so other servers accept the credential \
+            until one does; to reach them now, repeat this without --data",
+        );
+    }
+    Ok((also_revoked, files))
 }
 
 /// Returns what an entry says besides its time, event and client.

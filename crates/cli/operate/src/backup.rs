@@ -444,8 +444,8 @@ fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliRe
         let superseded = Some(node.dir.join(kanjo_backup::SUPERSEDED)).filter(|dir| dir.exists());
         if let Some(dir) = &superseded {
             note(&format!(
-                "warning: {} once lost part of its audit log, so its credentials may have gone \
-                back too; compare them with the earlier files in {}",
+                "warning: {} once lost part of its audit log, so its SQL roles may have gone back \
+                too; compare them with the earlier files in {}",
                 node.name,
                 dir.display()
             ));

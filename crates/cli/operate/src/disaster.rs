@@ -183,8 +183,7 @@ pub fn run(ctx: &Context, command: &DisasterCommand) -> CliResult {
             survivor.run(ctx, |signer, progress| disaster::apply(data, signer, &plan, progress))?;
             let next = format!(
                 "Applied. Start the survivor with 'kanjo node --data {}', and then the new members.\n\
-                Publish the header. Restrict the API keys of the removed members ('kanjo api-key\n\
-                restrict'): a member whose key is revoked cannot learn that it must stop.",
+                Publish the header.",
                 quoted(data)
             );
             show(ctx, &plan, &survivor.genesis()?, &next)

@@ -1,7 +1,7 @@
 //! `kanjo cluster enroll`: gives a member or gateway its key, the cluster's credentials and, if
 //! the cluster uses TLS, a certificate. Also the same for the members of a new cluster.
 
-use crate::api_key::{Files, server_dirs};
+use crate::api_key::{Files, chain_file, node_dirs, server_dirs};
 use clap::Args;
 use kanjo_auth::files::write_private;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo cluster enroll ./bank gateway --host ledger.example\n  \
     kanjo gateway --data ./bank/gateway --listen 0.0.0.0:8470 --nodes https://10.0.0.1:8480\n\n\
-    Creates DIR/NAME, which is then the --data of 'kanjo gateway' or of 'kanjo node join'. The\n\
-    nodes accept its key once they have the updated credentials.json.")]
+    Creates DIR/NAME, which is then the --data of 'kanjo gateway' or of 'kanjo node join'. If\n\
+    the members have moved out of DIR, copy DIR/auth/credentials.json to any one of them.")]
 pub struct EnrollArgs {
     /// Directory that 'kanjo cluster init' created, or that of a single node.
     dir: PathBuf,
@@ -34,9 +34,19 @@ pub struct EnrollArgs {
 pub fn run(ctx: &Context, args: &EnrollArgs) -> CliResult {
     let (data, files) = enroll(&args.dir, &args.name, &args.hosts)?;
     let has_tls = AuthDir::of(&data).certificate().exists();
+    let is_registered =
+        node_dirs(&server_dirs(&args.dir)?).any(|it| kanjo_node::persist::is_running(it));
     ctx.output(&json!({ "name": args.name, "data": data, "tls": has_tls }), || {
         say!("Enrolled {} in {}.", bold(&args.name), data.display());
         files.print_paths();
+        if !is_registered {
+            let file = AuthDir::of(&args.dir).credentials();
+            let file = file.display();
+            say!(
+                "{}",
+                dim(&format!("If the nodes run elsewhere, copy {file} to any one of them."))
+            );
+        }
         say!("{}", dim("Move the directory to its machine, and pass it with --data."));
     })
 }
@@ -47,7 +57,8 @@ pub fn enroll(dir: &Path, name: &str, hosts: &[String]) -> CliResult<(PathBuf, F
     let mut files = Files::open(&server_dirs(dir)?, &[])?;
     let key = ApiKey::generate()?;
     // This also validates the name, before it becomes a path.
-    files.add(&Credential::new(name, key.fingerprint(), Scopes::service()))?;
+    let credential = Credential::new(name, key.fingerprint(), Scopes::service());
+    files.add(&Credential { members: [name.to_owned()].into(), ..credential })?;
     let (root, data) = (AuthDir::of(dir), dir.join(name));
     if data.exists() {
         let message = format!("{} exists already", data.display());
@@ -68,28 +79,9 @@ pub fn enroll(dir: &Path, name: &str, hosts: &[String]) -> CliResult<(PathBuf, F
     Ok((data, files))
 }
 
-/// Revokes the credential of the member `name` at all servers in `dir`. Returns `false` if it has
-/// none under that name.
-pub(super) fn revoke(dir: &Path, name: &str) -> CliResult<bool> {
-    let (mut files, now) = (Files::open(&server_dirs(dir)?, &[])?, kanjo_auth::now_ms());
-    let founder = Server::member(name, None).credential;
-    files.files.retain_mut(|(_, file)| {
-        // An enrolled member's credential has its plain name, which a client's could have too.
-        let is_enrolled = file.named(name).is_some_and(|it| it.scopes == Scopes::service());
-        file.revoke(&founder, now) || (is_enrolled && file.revoke(name, now))
-    });
-    files.write()?;
-    Ok(!files.files.is_empty())
-}
-
 /// Returns the file of the key that a new cluster with TLS has for its operator.
 pub(super) fn operator_key(dir: &Path) -> PathBuf {
     AuthDir::of(dir).path().join("operator.key")
-}
-
-/// Returns the file that names the ledger of a cluster's directory, whose members may have moved.
-fn chain_file(dir: &Path) -> PathBuf {
-    AuthDir::of(dir).path().join("chain-id")
 }
 
 /// Fails unless `dir` has the credentials of the ledger `chain`.
@@ -143,7 +135,10 @@ pub fn enroll_servers(dir: &Path, servers: &[Server], genesis: &Genesis) -> CliR
     let mut dirs = vec![root];
     for Server { directory, credential, scopes, hosts } in servers {
         let (own, key) = (AuthDir::create(&dir.join(directory))?, ApiKey::generate()?);
-        credentials.add(Credential::new(credential, key.fingerprint(), *scopes))?;
+        // A founder that never starts cannot mark its key as its own.
+        let members = genesis.voters.iter().map(|it| it.name.clone()).filter(|it| it == directory);
+        let credential = Credential::new(credential, key.fingerprint(), *scopes);
+        credentials.add(Credential { members: members.collect(), ..credential })?;
         key.write(&own.service_key())?;
         if let Some(authority) = authority.as_ref().filter(|_| !hosts.is_empty()) {
             authority.issue(&own, hosts, CERTIFICATE_DAYS)?;

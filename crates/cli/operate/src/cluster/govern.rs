@@ -93,13 +93,7 @@ pub fn remove(ctx: &Context, args: &MemberArgs) -> CliResult {
     let (member, reason) = (member_number(ctx, &args.member)?, args.reason.clone());
     super::quorum::warn_about_removal(&ctx.client()?.cluster()?, member);
     let change = MembershipChange::Remove { member, reason };
-    change_membership(ctx, change, &args.govern, &format!("{} is removed", args.member))?;
-    note(&format!(
-        "warning: removal does not revoke the node's API key, which reads everything. Revoke it \
-        and distribute the credentials file: kanjo api-key revoke member-{} --data DIR",
-        args.member
-    ));
-    Ok(())
+    change_membership(ctx, change, &args.govern, &format!("{} is removed", args.member))
 }
 
 /// Runs `kanjo cluster readmit`.

@@ -28,10 +28,10 @@ use std::path::{Path, PathBuf};
 #[command(after_help = "Example:\n  \
     kanjo cluster replace c --new ./bank/d --reason \"disk failed\"\n  \
     kanjo cluster replace c ./d/certificate.json --reason \"disk failed\"\n\n\
-    With --new, it creates the new member at the old one's addresses, has the governors exchange\n\
-    the two, and revokes the old API key. If it fails, you can repeat it. For other addresses, or\n\
-    keys that never leave their machine, pass the certificate that 'kanjo node join' writes.\n\
-    The new member catches up and then votes. Until then, the cluster has one voter less.")]
+    With --new, it creates the new member at the old one's addresses, and has the governors\n\
+    exchange the two, which revokes the old API key. If it fails, you can repeat it. For other\n\
+    addresses, or keys that never leave their machine, pass the certificate that 'kanjo node join'\n\
+    writes. The new member catches up and then votes. Until then, the cluster has one voter less.")]
 pub struct ReplaceArgs {
     /// Name of the member to remove.
     #[arg(value_name = "NODE")]
@@ -55,7 +55,7 @@ pub struct ReplaceArgs {
     kanjo node rotate-keys --data ./bank/a --name a-2027 --draft rotate.json\n\n\
     Generates a vote key, an attestor key and a transport key, and has the governors replace the\n\
     member by one with those keys. The node then exits; start it again. It keeps its ledger and\n\
-    its addresses, and deletes the old keys. Rotate one member at a time.")]
+    its addresses, deletes the old keys, and gets a new API key. Rotate one member at a time.")]
 pub struct RotateKeysArgs {
     /// Directory of the member, which may be running.
     #[arg(long, value_name = "DIR")]
@@ -74,14 +74,12 @@ pub struct RotateKeysArgs {
 pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
     let (old, change) = (args.member.as_str(), (args.reason.as_str(), &args.govern));
     let status = ctx.client()?.cluster()?;
-    let revocation =
-        "revoke the old member's API key, unless others share it: kanjo api-key revoke";
     if let Some(file) = &args.certificate {
         let certificate = read_certificate(file)?;
         let member = spare_member(ctx, &status, old, &certificate.name)?;
         check_copies(&status, member)?;
-        let next = format!("Start {}. Then {revocation}", certificate.name);
-        return send(ctx, (member, old), certificate, change, |_| Ok(next));
+        let next = format!("Start {}.", certificate.name);
+        return send(ctx, (member, old), certificate, change, &next);
     }
     let data = args.new.as_ref().and_then(|it| std::path::absolute(it).ok()).unwrap_or_default();
     let dir = data.parent().filter(|dir| AuthDir::of(dir).credentials().exists());
@@ -92,23 +90,9 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
     crate::member::validate_name(name)?;
     let member = spare_member(ctx, &status, old, name)?;
     check_copies(&status, member)?;
-    send(ctx, (member, old), create_successor(ctx, &status, member, dir, name)?, change, |sent| {
-        let is_revoked = match sent {
-            SendOutcome::Recorded { .. } => enroll::revoke(dir, old)?,
-            SendOutcome::Drafted { .. } => false,
-        };
-        let (data, credentials) = (data.display(), AuthDir::of(dir).credentials());
-        let key = if is_revoked {
-            "The old API key is revoked in that file.".to_owned()
-        } else {
-            format!("Then {revocation}")
-        };
-        Ok(format!(
-            "Move {data} to its machine, and start it with 'kanjo node --data'.\n\
-            Copy {} to the servers on other machines.\n{key}",
-            credentials.display()
-        ))
-    })
+    let next =
+        format!("Move {} to its machine, and start it with 'kanjo node --data'.", data.display());
+    send(ctx, (member, old), create_successor(ctx, &status, member, dir, name)?, change, &next)
 }
 
 /// Creates `dir/name` for a member with the kind and the addresses of `member`, unless an earlier
@@ -193,7 +177,7 @@ pub fn rotate_keys(ctx: &Context, args: &RotateKeysArgs) -> CliResult {
     let data = shell_quote(&args.data.to_string_lossy());
     let next =
         format!("The node exits when this is final. Start it again: kanjo node --data {data}");
-    send(ctx, (member, &old.name), certificate, (&args.reason, &args.govern), |_| Ok(next))
+    send(ctx, (member, &old.name), certificate, (&args.reason, &args.govern), &next)
 }
 
 /// Returns the number of the member `old`, provided that the cluster keeps a quorum of reachable
@@ -222,13 +206,13 @@ fn spare_member(ctx: &Context, status: &ClusterStatus, old: &str, new: &str) -> 
     ))
 }
 
-/// Sends the change. `finish` does what must follow it, and returns the operator's next steps.
+/// Sends the change. `next` holds the operator's next steps.
 fn send(
     ctx: &Context,
     (member, old): (u16, &str),
     certificate: NodeCertificate,
     (reason, govern): (&str, &GovernArgs),
-    finish: impl FnOnce(&SendOutcome) -> CliResult<String>,
+    next: &str,
 ) -> CliResult {
     let new = certificate.name.clone();
     // In this order, the cluster never shrinks, so its floor stays.
@@ -237,8 +221,6 @@ fn send(
         MembershipChange::Remove { member, reason: reason.to_owned() },
     ];
     let sent = send_changes(ctx, &changes, govern)?;
-    let unfinished = format!("{new} has replaced {old}, whose API key you must still revoke");
-    let next = finish(&sent).map_err(|error| error.hint(unfinished))?;
     ctx.output(&json!({ "removed": old, "admitted": new, "sent": sent, "next": next }), || {
         let done = format!("{new} replaces {old}");
         match &sent {
@@ -246,6 +228,6 @@ fn send(
             SendOutcome::Drafted { .. } => say!("{}: {done}, once signed.", bold("Drafted")),
         }
         say!("  {}", dim(&sent.summary()));
-        say!("{}", dim(&next));
+        say!("{}", dim(next));
     })
 }
