@@ -1,4 +1,4 @@
-/** The credentials of the responding server. A new key's secret lives only in its dialog. */
+/** The credentials of all nodes and gateways. A new key's secret lives only in its dialog. */
 
 import { useKanjo } from "@/app/connection";
 import { reveal } from "@/app/format";
@@ -8,7 +8,7 @@ import { ApiError, ledger } from "@kanjo/sdk";
 import { Alert, Badge, Button, Checkbox, Group, NativeSelect, Stack, Text, Textarea, TextInput } from "@mantine/core";
 import { useClipboard } from "@mantine/hooks";
 import { useMutation } from "@tanstack/react-query";
-import { Check, Copy, Info, KeyRound, Plus, TriangleAlert } from "lucide-react";
+import { Check, Copy, KeyRound, Plus, TriangleAlert } from "lucide-react";
 import { useState } from "react";
 import { type Scope, ScopedPage } from "./access";
 import { useT } from "./messages";
@@ -119,37 +119,59 @@ function CreateDialog({ onClose }: { onClose: () => void }) {
 function RevokeDialog({ name, onClose }: { name: string; onClose: () => void }) {
   const [t, kanjo, isOwn] = [useT(), useKanjo(), useIdentity().data?.name === name];
   const revoke = useMutation({
-    mutationFn: () => kanjo.post(ledger.CredentialView, `${PATH}/${encodeURIComponent(name)}/revoke`),
-    onSuccess: () => refresh().then(onClose),
+    mutationFn: () => kanjo.post(ledger.CredentialRevocation, `${PATH}/${encodeURIComponent(name)}/revoke`),
+    onSuccess: ({ also_revoked, unreachable }) =>
+      refresh().then(() => also_revoked.length + unreachable.length === 0 && onClose()),
   });
+  const { also_revoked = [], unreachable = [] } = revoke.data ?? {};
+  const hasNews = also_revoked.length + unreachable.length > 0;
+  const result = (
+    <Stack>
+      {also_revoked.length > 0 && (
+        <Text size="sm">{t("keys.alsoRevoked", { names: reveal(also_revoked.join(", ")) })}</Text>
+      )}
+      {unreachable.length > 0 && (
+        <Text size="sm">{t("keys.unreachable", { names: reveal(unreachable.join(", ")) })}</Text>
+      )}
+      <Group justify="flex-end">
+        <Button autoFocus onClick={onClose}>
+          {t("keys.done")}
+        </Button>
+      </Group>
+    </Stack>
+  );
+  const question = (
+    <Stack>
+      <Text size="sm">
+        {t("keys.revokeText")} {isOwn && <strong>{t("keys.revokeOwn")}</strong>}
+      </Text>
+      <Failure error={revoke.error} />
+      <Group justify="flex-end">
+        <Button variant="default" onClick={onClose} data-autofocus>
+          {t("cancel")}
+        </Button>
+        <Button color="red" loading={revoke.isPending} onClick={() => revoke.mutate()}>
+          {t("keys.revoke")}
+        </Button>
+      </Group>
+    </Stack>
+  );
   return (
-    <Dialog opened onClose={onClose} title={t("keys.revokeTitle", { name: reveal(name) })}>
-      <Stack>
-        <Text size="sm">
-          {t("keys.revokeText")} {isOwn && <strong>{t("keys.revokeOwn")}</strong>}
-        </Text>
-        <Failure error={revoke.error} />
-        <Group justify="flex-end">
-          <Button variant="default" onClick={onClose} data-autofocus>
-            {t("cancel")}
-          </Button>
-          <Button color="red" loading={revoke.isPending} onClick={() => revoke.mutate()}>
-            {t("keys.revoke")}
-          </Button>
-        </Group>
-      </Stack>
+    <Dialog opened onClose={onClose} title={t(hasNews ? "keys.revoked" : "keys.revokeTitle", { name: reveal(name) })}>
+      {hasNews ? result : question}
     </Dialog>
   );
 }
 
 function Credentials({ onRevoke }: { onRevoke: (name: string) => void }) {
   const t = useT();
-  const name = ({ name, kind, users, zones }: ledger.CredentialView) => (
+  const name = ({ name, kind, users, zones, created_by }: ledger.CredentialView) => (
     <>
       <strong>
         <SafeText>{name}</SafeText>
       </strong>
       {kind === "certificate" && <div className="dimmed">{t("keys.certificate")}</div>}
+      {created_by && <div className="dimmed">{t("keys.createdBy", { name: reveal(created_by) })}</div>}
       {zones.length > 0 && <div className="dimmed">{`${t("zones.title")}: ${zones.join(", ")}`}</div>}
       {users.slice(0, 2).map((id) => (
         <div key={id} className="wide-only">
@@ -225,18 +247,6 @@ function Credentials({ onRevoke }: { onRevoke: (name: string) => void }) {
   );
 }
 
-/** Warns that other servers may have their own credentials files. */
-function OtherServers() {
-  const [t, isGateway] = [useT(), useIdentity().data?.gateway];
-  const { data } = useLedger(["cluster"], (kanjo, options) => kanjo.get(ledger.ClusterStatus, "cluster", {}, options));
-  if (!isGateway && (!data || data.role === "standalone")) return null;
-  return (
-    <Alert color="yellow" role="note" icon={<Info size={18} />}>
-      {t("keys.otherServers")}
-    </Alert>
-  );
-}
-
 export function ApiKeysPage() {
   const t = useT();
   const [isCreating, setCreating] = useState(false);
@@ -248,7 +258,6 @@ export function ApiKeysPage() {
   );
   return (
     <ScopedPage scope="administer" title={t("keys.title")} description={t("keys.description")} actions={create}>
-      <OtherServers />
       <Panel flush>
         <Credentials onRevoke={setRevoked} />
       </Panel>

@@ -32,6 +32,23 @@ test("a key is created, used and revoked, and the audit log shows it @smoke", as
   await expect(page.getByText("revoked shop: read-all")).toBeVisible();
 });
 
+test("revoking an administrator names the keys that go with it", async ({ page, node }) => {
+  const create = async (key: string, name: string) => {
+    const [headers, data] = [{ authorization: `Bearer ${key}` }, { name, scopes: ["administer"] }];
+    return (await (await page.request.post("/v1/admin/credentials", { headers, data })).json()).key;
+  };
+  await create(await create(node.read("auth/admin.key"), "deputy"), "heir");
+  await page.goto("/#/console/keys");
+  await signIn(page, node.read("auth/admin.key"));
+  await expect(page.getByRole("row", { name: /heir/ })).toContainText("Created by deputy");
+  await button(page, "Revoke deputy").click();
+  await button(page, "Revoke").click();
+  await expect(page.getByRole("dialog")).toContainText("were revoked too: heir");
+  await inspect(page, "console-revoked");
+  await button(page, "Done").click();
+  await expect(page.getByRole("row", { name: /heir/ })).toContainText("Revoked");
+});
+
 test("a changed line breaks the audit log's chain", async ({ page, node }) => {
   await node.cli("api-key", "create", "staff", "--data", node.data, "--scope", "submit,read-all", "--expires", "90d");
   await page.goto("/#/console/keys");
