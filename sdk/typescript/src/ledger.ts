@@ -2936,10 +2936,12 @@ export type CredentialView = {
   expires_ms: number | null;
   /** Time at which it was revoked, if it was. */
   revoked_ms: number | null;
+  /** The credential that created it through the API, and whose revocation revokes it too. */
+  created_by: string | null;
 };
-export const CredentialView: c.Codec<CredentialView> = c.struct({ name: c.string, kind: c.string, status: c.string, scopes: c.list(c.string), users: c.list(UserId), zones: c.list(c.string), created_ms: c.u64, expires_ms: c.option(c.u64), revoked_ms: c.option(c.u64) });
+export const CredentialView: c.Codec<CredentialView> = c.struct({ name: c.string, kind: c.string, status: c.string, scopes: c.list(c.string), users: c.list(UserId), zones: c.list(c.string), created_ms: c.u64, expires_ms: c.option(c.u64), revoked_ms: c.option(c.u64), created_by: c.option(c.string) });
 
-/** A page of a server's credentials, in order of their names. */
+/** A page of the credentials, in order of their names. */
 export type CredentialPage = {
   /** The credentials. A node's own keys are not listed. */
   credentials: CredentialView[];

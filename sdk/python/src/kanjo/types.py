@@ -3717,10 +3717,11 @@ class CredentialView:
     created_ms: int  # Time of creation, in milliseconds since 1970-01-01 UTC.
     expires_ms: int | None = None  # Time from which it is refused, if it expires.
     revoked_ms: int | None = None  # Time at which it was revoked, if it was.
+    created_by: str | None = None  # The credential that created it through the API, and whose revocation revokes it too.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CredentialPage:
-    "A page of a server's credentials, in order of their names."
+    "A page of the credentials, in order of their names."
     credentials: List[CredentialView]  # The credentials. A node's own keys are not listed.
     admits_anonymous: bool  # Whether the server admits anonymous requests. The first credential ends that for good.
     next_cursor: str | None = None  # The cursor of the next page, or null after the last.
