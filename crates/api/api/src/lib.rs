@@ -75,9 +75,9 @@ pub const PAGE_MAX: usize = 1_000;
 /// A client that a server is refusing repeatedly.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Alert {
-    /// The name of the client's credential, or else its address.
+    /// The client's credential name, passkey user or address.
     pub client: String,
-    /// `authentication`, `authorization`, `bad_signature`, `limit` or `eviction`.
+    /// `authentication`, `authorization`, `bad_signature`, `limit`, `eviction` or `unverified`.
     pub reason: String,
     /// Number of refusals since the alert was raised.
     pub count: u64,

@@ -4,10 +4,12 @@
 //! # Invariants
 //! - An attacker can fill neither the memory nor the log: the table is bounded, and warnings are
 //!   rate-limited for each alert and overall.
+//! - Each [class](PerClass) of client has its own table, warnings and share of the list, so
+//!   strangers cannot hide the alert on a user or a credential.
 //! - Metrics are labelled by reason only, never by client.
 
 use crate::bucket::Bucket;
-use crate::client::ClientId;
+use crate::client::{ClientId, PerClass};
 use crate::recent::RecentMap;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
@@ -19,7 +21,7 @@ const THRESHOLD: u64 = 20;
 const WINDOW: Duration = Duration::from_mins(1);
 /// An alert ends after this long without a window that reached the threshold.
 const QUIET: Duration = Duration::from_mins(5);
-/// Number of pairs of client and reason that are tracked.
+/// Number of pairs of client and reason that are tracked for each class.
 const TRACKED: usize = 4_096;
 /// Number of warnings that can be logged at once. After that, one per second is.
 const WARNINGS_BURST: usize = 20;
@@ -37,16 +39,19 @@ pub enum Reason {
     Limit,
     /// A connection that was closed to make room for another.
     Eviction,
+    /// A request that needs no credential, in a flood of them. It is answered.
+    Unverified,
 }
 
 impl Reason {
     /// All reasons.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Authentication,
         Self::Authorization,
         Self::BadSignature,
         Self::Limit,
         Self::Eviction,
+        Self::Unverified,
     ];
 
     /// Returns the name used in logs, metrics and the API.
@@ -58,6 +63,7 @@ impl Reason {
             Self::BadSignature => "bad_signature",
             Self::Limit => "limit",
             Self::Eviction => "eviction",
+            Self::Unverified => "unverified",
         }
     }
 }
@@ -91,21 +97,26 @@ struct Raised {
     count: u64,
 }
 
+#[derive(Default)]
 struct State {
     totals: BTreeMap<Reason, u64>,
+    classes: PerClass<Class>,
+}
+
+struct Class {
     tracked: RecentMap<(ClientId, Reason), Tracked>,
     warnings: Bucket,
 }
 
-/// The refusals of one server.
-pub struct Alerts(Mutex<State>);
-
-impl Default for Alerts {
+impl Default for Class {
     fn default() -> Self {
-        let (tracked, warnings) = (RecentMap::new(TRACKED), Bucket::default());
-        Self(Mutex::new(State { totals: BTreeMap::new(), tracked, warnings }))
+        Self { tracked: RecentMap::new(TRACKED), warnings: Bucket::default() }
     }
 }
+
+/// The refusals of one server.
+#[derive(Default)]
+pub struct Alerts(Mutex<State>);
 
 impl std::fmt::Debug for Alerts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -116,8 +127,18 @@ impl std::fmt::Debug for Alerts {
 impl Alerts {
     /// Records `count` refusals. Logs a warning once per minute while they are frequent.
     pub fn record(&self, client: &ClientId, reason: Reason, count: u64, now: Instant) {
-        if let Some(refusals) = self.0.lock().record(client, reason, count, now) {
-            tracing::warn!(%client, reason = reason.name(), refusals, "alert: repeated refusals");
+        const MESSAGE: &str = "alert: repeated refusals";
+        let Some(refusals) = self.0.lock().record(client, reason, count, now) else { return };
+        let reason = reason.name();
+        // The process log is rate-limited per call site, so each class has its own.
+        match client {
+            ClientId::Named(_) | ClientId::Peer(_) => {
+                tracing::warn!(%client, reason, refusals, "{MESSAGE}");
+            }
+            ClientId::User(_) => tracing::warn!(%client, reason, refusals, "{MESSAGE}"),
+            ClientId::Address(_) | ClientId::Proxy(_) => {
+                tracing::warn!(%client, reason, refusals, "{MESSAGE}");
+            }
         }
     }
 
@@ -127,19 +148,31 @@ impl Alerts {
         self.0.lock().totals.get(&reason).copied().unwrap_or(0)
     }
 
-    /// Returns the current alerts, those with most refusals first.
+    /// Returns up to `max` current alerts, those with most refusals first. Each class of client
+    /// gets a third of the places.
     #[must_use]
-    pub fn current(&self, now: Instant) -> Vec<Alert> {
-        let state = self.0.lock();
-        let alerts = state.tracked.iter().filter_map(|((client, reason), tracked)| {
+    pub fn current(&self, max: usize, now: Instant) -> Vec<Alert> {
+        let order = |alert: &Alert| (Reverse(alert.count), alert.reason, alert.client.clone());
+        let mut classes = self.0.lock().classes.each().map(|class| class.raised(now));
+        let share = max / classes.len();
+        for alerts in &mut classes {
+            alerts.sort_by_key(order);
+            alerts.truncate(share);
+        }
+        let mut alerts = classes.concat();
+        alerts.sort_by_key(order);
+        alerts
+    }
+}
+
+impl Class {
+    fn raised(&self, now: Instant) -> Vec<Alert> {
+        let alerts = self.tracked.iter().filter_map(|((client, reason), tracked)| {
             let raised = tracked.raised.filter(|raised| now < raised.until)?;
             let [age, idle] = [raised.since, tracked.last].map(|at| now.duration_since(at));
             Some(Alert { client: client.clone(), reason: *reason, count: raised.count, age, idle })
         });
-        let mut alerts: Vec<Alert> = alerts.collect();
-        drop(state);
-        alerts.sort_by_key(|alert| (Reverse(alert.count), alert.reason, alert.client.clone()));
-        alerts
+        alerts.collect()
     }
 }
 
@@ -148,7 +181,8 @@ impl State {
     fn record(&mut self, client: &ClientId, why: Reason, count: u64, now: Instant) -> Option<u64> {
         *self.totals.entry(why).or_default() += count;
         let new = || Tracked { window_start: now, in_window: 0, last: now, raised: None };
-        let tracked = self.tracked.entry((client.clone(), why), new);
+        let class = self.classes.of(client);
+        let tracked = class.tracked.entry((client.clone(), why), new);
         if now.duration_since(tracked.window_start) >= WINDOW {
             (tracked.window_start, tracked.in_window) = (now, 0);
         }
@@ -164,7 +198,7 @@ impl State {
         let new = Raised { since: now, until: now, count: tracked.in_window };
         let raised = tracked.raised.get_or_insert(new);
         raised.until = now + QUIET;
-        (before < THRESHOLD && self.warnings.take(1, WARNINGS_BURST, now)).then_some(raised.count)
+        (before < THRESHOLD && class.warnings.take(1, WARNINGS_BURST, now)).then_some(raised.count)
     }
 }
 
@@ -181,9 +215,9 @@ mod tests {
         (0..30).for_each(|n| alerts.record(&named("eve"), Reason::Limit, 1, at(1_000 + n)));
         let (age, idle) = (Duration::from_secs(11), Duration::from_secs(1));
         let expected = Alert { client: named("eve"), reason: Reason::Limit, count: 30, age, idle };
-        assert_eq!(alerts.current(at(1_030)), [expected]);
-        assert_eq!(alerts.current(at(1_030) + QUIET), []);
-        assert_eq!(Reason::ALL.map(|reason| alerts.total(reason)), [0, 0, 0, 130, 0]);
+        assert_eq!(alerts.current(3, at(1_030)), [expected]);
+        assert_eq!(alerts.current(3, at(1_030) + QUIET), []);
+        assert_eq!(Reason::ALL.map(|reason| alerts.total(reason)), [0, 0, 0, 130, 0, 0]);
     }
 
     #[test]
@@ -196,6 +230,22 @@ mod tests {
         };
         assert_eq!((0..180).filter(|seconds| warns("eve", *seconds)).count(), 3);
         assert_eq!((0..20_000).filter(|n| warns(&n.to_string(), 200)).count(), WARNINGS_BURST);
-        assert!(state.tracked.iter().count() <= 2 * TRACKED);
+        assert!(state.classes.credentials.tracked.iter().count() <= 2 * TRACKED);
+    }
+
+    #[test]
+    fn many_addresses_hide_no_alert_on_a_user_or_a_credential() {
+        let (alerts, now) = (Alerts::default(), Instant::now());
+        let warns = |client: &ClientId, count| {
+            alerts.0.lock().record(client, Reason::Authorization, count, now).is_some()
+        };
+        let (shop, alice) = (named("shop"), ClientId::User("alice".into()));
+        assert!(warns(&shop, THRESHOLD));
+        for number in 0..3 * TRACKED as u32 {
+            warns(&ClientId::of_address(number.to_be_bytes().into()), 1_000);
+        }
+        assert!(warns(&alice, THRESHOLD));
+        let listed: Vec<_> = alerts.current(9, now).into_iter().map(|it| it.client).collect();
+        assert!(listed.len() == 5 && listed.ends_with(&[shop, alice]), "{listed:?}");
     }
 }

@@ -14,6 +14,39 @@ pub enum ClientId {
     /// A member, a gateway or the node's SQL server, acting for itself. Limits per client do not
     /// apply to it, and it loses a connection only if no other client has one.
     Peer(Arc<str>),
+    /// The id of a ledger user whose passkey session has been verified.
+    User(Arc<str>),
+    /// A trusted reverse proxy, as the holder of the connections that its clients share. The limit
+    /// on one client's connections does not apply to it.
+    Proxy(IpAddr),
+}
+
+/// A value for each class of client. Addresses are free and users are cheap, so a budget that they
+/// shared with credentials, or with each other, would be a stranger's to use up.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PerClass<T> {
+    /// The value for credentials and peers.
+    pub credentials: T,
+    /// The value for passkey users.
+    pub users: T,
+    /// The value for clients of which only the address is known.
+    pub strangers: T,
+}
+
+impl<T> PerClass<T> {
+    /// Returns the value for the class of `client`.
+    pub fn of(&mut self, client: &ClientId) -> &mut T {
+        match client {
+            ClientId::Named(_) | ClientId::Peer(_) => &mut self.credentials,
+            ClientId::User(_) => &mut self.users,
+            ClientId::Address(_) | ClientId::Proxy(_) => &mut self.strangers,
+        }
+    }
+
+    /// Returns the values in the order of the fields.
+    pub fn each(&mut self) -> [&mut T; 3] {
+        [&mut self.credentials, &mut self.users, &mut self.strangers]
+    }
 }
 
 impl ClientId {
@@ -36,8 +69,8 @@ impl fmt::Display for ClientId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(IpAddr::V6(prefix)) => write!(f, "{prefix}/64"),
-            Self::Address(address) => address.fmt(f),
-            Self::Named(name) | Self::Peer(name) => name.escape_debug().fmt(f),
+            Self::Address(address) | Self::Proxy(address) => address.fmt(f),
+            Self::Named(name) | Self::Peer(name) | Self::User(name) => name.escape_debug().fmt(f),
         }
     }
 }

@@ -31,7 +31,7 @@ mod reputation;
 mod settings;
 
 pub use alerts::{Alert, Alerts, Reason};
-pub use client::ClientId;
+pub use client::{ClientId, PerClass};
 pub use fair::{FairPermit, FairQueue, FairSemaphore};
 pub use limiter::{Caller, LimitError, Limiter, RequestKind};
 pub use pool::{Lease, Pool};

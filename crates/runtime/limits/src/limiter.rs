@@ -2,7 +2,7 @@
 
 use crate::alerts::{Alerts, Reason};
 use crate::bucket::Bucket;
-use crate::client::ClientId;
+use crate::client::{ClientId, PerClass};
 use crate::pool::Pool;
 use crate::quota::{Permit, Quota, QuotaError};
 use crate::recent::RecentMap;
@@ -12,13 +12,20 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Number of clients, and of connections, whose history is remembered.
+/// Number of clients, and of connections, whose history is remembered for each class of client.
 const REMEMBERED: usize = 16_384;
 /// A connection that uses at most this fraction of its client's request rate is modest.
 const MODEST_DIVISOR: usize = 64;
 /// Denied requests after which a client is throttled, and the rate at which they are forgotten.
 const DENIALS_BURST: usize = 200;
 const DENIALS_PER_SECOND: usize = 5;
+/// Requests of unverified callers that raise no alert, at once and per second. All addresses
+/// together may send ten times as many.
+const UNVERIFIED_BURST: usize = 200;
+const UNVERIFIED_PER_SECOND: usize = 10;
+const UNVERIFIED_ADDRESSES: usize = 10;
+/// The client in the alert on a flood from many addresses. No credential can have this name.
+const MANY_ADDRESSES: &str = "(many addresses)";
 /// Concurrent SQL planning requests of all clients; the SQL server accepts no more.
 const PLANS_MAX: usize = 16;
 /// Time for which a client may not plan after the SQL server died during one of its plans.
@@ -85,6 +92,7 @@ struct ClientState {
     plans: Bucket,
     plans_refused_until: Option<Instant>,
     denials: Bucket,
+    unverified: Bucket,
     signatures: ClientRecord,
 }
 
@@ -99,6 +107,12 @@ struct ConnectionState {
 struct Remembered {
     clients: RecentMap<ClientId, Arc<Mutex<ClientState>>>,
     connections: RecentMap<(ClientId, u64), Arc<Mutex<ConnectionState>>>,
+}
+
+impl Default for Remembered {
+    fn default() -> Self {
+        Self { clients: RecentMap::new(REMEMBERED), connections: RecentMap::new(REMEMBERED) }
+    }
 }
 
 /// The limits of one HTTP server and their current use.
@@ -119,7 +133,8 @@ pub struct Limiter {
     /// Bytes of request bodies in memory.
     pub bodies: Quota,
     plans: Quota,
-    remembered: Mutex<Remembered>,
+    remembered: Mutex<PerClass<Remembered>>,
+    unverified: Mutex<Bucket>,
 }
 
 impl Limiter {
@@ -127,7 +142,6 @@ impl Limiter {
     #[must_use]
     pub fn new(limits: Limits) -> Arc<Self> {
         let (alerts, response_bytes) = (Arc::<Alerts>::default(), limits.response_mib << 20);
-        let (clients, connections) = (RecentMap::new(REMEMBERED), RecentMap::new(REMEMBERED));
         Arc::new(Self {
             connections: Pool::new(limits.connections, limits.client_connections, alerts.clone()),
             responses: Pool::new(response_bytes, response_bytes, alerts.clone()),
@@ -137,7 +151,8 @@ impl Limiter {
             requests: Quota::of_count(usize::MAX, limits.client_requests),
             bodies: Quota::of_size(limits.body_mib << 20, limits.client_body_mib << 20),
             plans: Quota::of_count(PLANS_MAX, limits.client_plans),
-            remembered: Mutex::new(Remembered { clients, connections }),
+            remembered: Mutex::default(),
+            unverified: Mutex::default(),
             limits,
             alerts,
         })
@@ -146,7 +161,8 @@ impl Limiter {
     /// Returns the handle for requests of `client` on the connection with this number.
     #[must_use]
     pub fn caller(self: &Arc<Self>, client: ClientId, connection: u64) -> Caller {
-        let mut remembered = self.remembered.lock();
+        let mut classes = self.remembered.lock();
+        let remembered = classes.of(&client);
         let shared = remembered.clients.entry(client.clone(), Arc::default).clone();
         let own = remembered.connections.entry((client.clone(), connection), Arc::default).clone();
         Caller { limiter: self.clone(), client, connection, shared, own }
@@ -200,6 +216,15 @@ impl Caller {
             _ => (&self.limiter.requests, "connections", "client-requests"),
         };
         quota.acquire(&self.client, 1).map_err(|error| LimitError::of_quota(error, total, own))
+    }
+
+    /// Counts a request as open until the permit is dropped, but not against the client's rate.
+    ///
+    /// # Errors
+    /// Returns [`LimitError`] if the client has too many requests open.
+    pub fn begin_unmetered(&self) -> Result<Permit, LimitError> {
+        let taken = self.limiter.requests.acquire(&self.client, 1);
+        taken.map_err(|error| LimitError::of_quota(error, "connections", "client-requests"))
     }
 
     /// Charges a request to the client's rate. Half of the burst is kept for modest connections, so
@@ -270,6 +295,20 @@ impl Caller {
         if is_within { Ok(()) } else { Err(LimitError::client("failed-logins")) }
     }
 
+    /// Records a request of a caller who has proven no identity. A flood of them raises an alert.
+    pub fn note_unverified(&self, now: Instant) {
+        let take = |bucket: &mut Bucket, addresses| {
+            bucket.take(UNVERIFIED_PER_SECOND * addresses, UNVERIFIED_BURST * addresses, now)
+        };
+        let is_modest = take(&mut self.shared.lock().unverified, 1);
+        if is_modest && take(&mut self.limiter.unverified.lock(), UNVERIFIED_ADDRESSES) {
+            return;
+        }
+        let client =
+            if is_modest { ClientId::Named(MANY_ADDRESSES.into()) } else { self.client.clone() };
+        self.limiter.alerts.record(&client, Reason::Unverified, 1, now);
+    }
+
     /// Records how many transactions of a job had valid signatures, and how many had invalid ones.
     pub fn note_signatures(&self, valid: usize, bad: usize, now: Instant) {
         if bad > 0 {
@@ -283,7 +322,8 @@ impl Caller {
     #[must_use]
     pub fn trust(&self, now: Instant) -> Trust {
         let client = self.shared.lock().signatures;
-        self.own.lock().signatures.trust(client, matches!(self.client, ClientId::Named(_)), now)
+        let is_named = matches!(self.client, ClientId::Named(_) | ClientId::User(_));
+        self.own.lock().signatures.trust(client, is_named, now)
     }
 
     /// Returns what this connection's recent transactions took to execute, in microseconds each.
@@ -332,6 +372,22 @@ mod tests {
         assert_eq!(reconnecting.sum::<usize>(), 310, "the client's limit is strict");
         assert_eq!(passed(&shared, 1, RequestKind::Submit, 10), 10);
         assert_eq!(passed(&ClientId::Peer("sql".into()), 0, RequestKind::Query, 1_000), 1_000);
+    }
+
+    #[test]
+    fn unverified_callers_raise_an_alert_from_one_address_or_from_many() {
+        let (limiter, now) = (Limiter::new(Limits::default()), Instant::now());
+        let alerts_after = |addresses: std::ops::Range<u8>, requests| {
+            for last in addresses {
+                let caller = limiter.caller(ClientId::of_address([192, 0, 2, last].into()), 0);
+                (0..requests).for_each(|_| caller.note_unverified(now));
+            }
+            let alerts = limiter.alerts.current(9, now);
+            alerts.iter().map(|alert| alert.client.to_string()).collect::<Vec<_>>()
+        };
+        assert!(alerts_after(0..5, 100).is_empty());
+        assert_eq!(alerts_after(5..6, 300), ["192.0.2.5"]);
+        assert_eq!(alerts_after(6..200, 10), [MANY_ADDRESSES, "192.0.2.5"]);
     }
 
     #[test]

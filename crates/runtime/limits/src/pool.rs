@@ -11,11 +11,11 @@
 //! # Invariants
 //! - The entries stay within the limits, unless a single one exceeds them.
 //! - A [peer](ClientId::Peer) is evicted only if no other client holds anything.
-//! - Anonymous clients displace named ones only until they hold a quarter of the pool, however many
-//!   addresses they have.
+//! - Anonymous clients displace the others only until they hold a quarter of the pool, however many
+//!   addresses they have. Passkey users displace credentials only until they hold half of it.
 
 use crate::alerts::{Alerts, Reason};
-use crate::client::ClientId;
+use crate::client::{ClientId, PerClass};
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -128,7 +128,7 @@ impl Drop for Lease {
 impl State {
     fn insert(&mut self, id: u64, entry: Entry) {
         let is_over = |holder: &Holder, max| holder.weight + entry.weight > max;
-        while !entry.client.is_peer()
+        while !matches!(entry.client, ClientId::Peer(_) | ClientId::Proxy(_))
             && self.holders.get(&entry.client).is_some_and(|own| is_over(own, self.client_max))
         {
             self.evict_from(&entry.client);
@@ -146,11 +146,14 @@ impl State {
     }
 
     fn largest_holder(&self) -> Option<ClientId> {
-        let is_anonymous = |client: &ClientId| matches!(client, ClientId::Address(_));
-        let anonymous = self.holders.iter().filter(|(client, _)| is_anonymous(client));
-        let is_crowded = anonymous.map(|(_, it)| it.weight).sum::<usize>() > self.total_max / 4;
+        let mut held = PerClass::<usize>::default();
+        self.holders.iter().for_each(|(client, holder)| *held.of(client) += holder.weight);
         let largest = self.holders.iter().max_by_key(|(client, holder)| {
-            let goes_first = is_crowded && is_anonymous(client);
+            let goes_first = match client {
+                ClientId::Address(_) | ClientId::Proxy(_) => held.strangers > self.total_max / 4,
+                ClientId::User(_) => held.users > self.total_max / 2,
+                ClientId::Named(_) | ClientId::Peer(_) => false,
+            };
             (!client.is_peer(), goes_first, holder.weight, Reverse(holder.victim()))
         });
         largest.map(|(client, _)| client.clone())
@@ -237,6 +240,12 @@ mod tests {
         let stranger = |last| admit(&pool, ClientId::of_address([192, 0, 2, last].into()), 1);
         let _flood: Vec<_> = (0..100).map(stranger).collect();
         assert!(!bank.iter().any(is_evicted));
+
+        let pool = Pool::new(16, 16, Arc::default());
+        let bank = [(); 7].map(|()| admit(&pool, named("bank"), 1));
+        let user = |number: u8| admit(&pool, ClientId::User(number.to_string().into()), 1);
+        let _flood: Vec<_> = (0..100).map(user).collect();
+        assert!(!bank.iter().any(is_evicted), "nor do strangers with many accounts");
     }
 
     proptest! {

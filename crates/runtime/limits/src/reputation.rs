@@ -9,7 +9,7 @@
 //! good record have a low priority. |
 //! | 1,024 of a connection | The connection is refused for five seconds. |
 //! | 1,024 of a client | Its connections are refused after 16 failures each. |
-//! | 4,000 of a credential | Its connections without a good record are refused. |
+//! | 4,000 of a credential or user | Its connections without a good record are refused. |
 //!
 //! Sixteen valid transactions make up for one failure of a connection. An address is never refused
 //! as a whole, because honest users may share it with the attacker.
@@ -83,7 +83,7 @@ impl ConnectionRecord {
         }
     }
 
-    /// Returns the trust in this connection. `is_named` is whether its client has a credential.
+    /// Returns the trust in this connection. `is_named` is whether its client is one party.
     pub(crate) fn trust(&self, client: ClientRecord, is_named: bool, now: Instant) -> Trust {
         let failures = self.failures.level(FORGOTTEN_PER_SECOND, now);
         let credit = self.valid.saturating_sub(failures * VALID_PER_FAILURE);

@@ -12,7 +12,7 @@ pub fn register_limit_metrics(registry: &mut Registry, limiter: &Limiter) {
     let signed = |value: usize| i64::try_from(value).unwrap_or(i64::MAX);
     let refusals = Family::<[(&str, &str); 1], Counter>::default();
     let alerts = Family::<[(&str, &str); 1], Gauge>::default();
-    let current = limiter.alerts.current(Instant::now());
+    let current = limiter.alerts.current(usize::MAX, Instant::now());
     for reason in Reason::ALL {
         let label = [("reason", reason.name())];
         refusals.get_or_create(&label).inc_by(limiter.alerts.total(reason));
