@@ -181,7 +181,7 @@ fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     site.fails(&format!("{restore} bank"), "is not empty");
     site.shell("test ! -e new; mkdir .new.kanjo-restore; touch .new.kanjo-restore/vote.key");
     assert_eq!(site.ok(&format!("{restore} new"))["tip"]["height"], height);
-    site.shell("diff -r -x access.log bank/auth new/auth; diff -r bank/access new/access");
+    site.shell("diff -r -x 'access*' bank/auth new/auth; diff -r bank/access new/access");
     site.fails(&node_line("--data new"), "second history");
     site.ok(&format!("restore confirm --data new --original-height {height}"));
     let node = site.start("--data new");

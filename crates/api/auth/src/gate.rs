@@ -16,6 +16,7 @@
 use crate::client::LocalApi;
 use crate::credentials::{Credential, Fingerprint, LOCAL_PREFIX};
 use crate::principal::{SERVICE_HEADER, names_anonymous};
+use crate::proxies::{AddressHeader, TrustedProxies};
 use crate::recorder::{Recorder, request_line};
 use crate::routes::{self, ADMINISTER, NoRoute, Right, Routes};
 use crate::session::{self, SIGN_IN_PATH, Session, Token};
@@ -25,6 +26,8 @@ use crate::{ApiKey, AuthDir, AuthError, ClientAuth, Denial, ON_BEHALF_OF_HEADER,
 use crate::{Scope, Scopes, origin};
 use http::request::Parts;
 use http::{HeaderValue, header};
+use kanjo_limits::ClientId;
+use kanjo_types::UserId;
 use parking_lot::RwLock;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -45,6 +48,8 @@ pub struct AccessConfig {
     pub origins: Vec<String>,
     /// Whether to admit [passkey sessions](crate::session).
     pub passkeys: bool,
+    /// The reverse proxies that report their clients' addresses.
+    pub proxies: TrustedProxies,
 }
 
 /// The two ends of a connection, and the client's certificate.
@@ -118,6 +123,7 @@ pub struct Gate {
     tls: Option<ServerTls>,
     hosts: Vec<String>,
     origins: Vec<HeaderValue>,
+    proxies: TrustedProxies,
     routes: Routes,
     /// Whether the server listens on loopback and may admit anonymous requests there.
     is_loopback: bool,
@@ -167,6 +173,7 @@ impl Gate {
             tls: tls.transpose()?,
             hosts: config.hosts.clone(),
             origins: config.origins.iter().map(|it| origin::parse(it)).collect::<Result<_, _>>()?,
+            proxies: config.proxies.clone(),
             routes: routes::ROUTES,
             is_loopback: listen.ip().to_canonical().is_loopback(),
             admits_sessions: config.passkeys,
@@ -273,12 +280,11 @@ impl Gate {
         drop(recorder);
     }
 
-    /// Reads the credentials and the certificate again if they have changed, and records what is
-    /// due. A server calls this about once a second. It may block on the file system.
+    /// Reads the credentials and the certificate again if they have changed. A server calls this
+    /// about once a second. It may block on the file system.
     pub fn maintain(&self) {
         self.save_credentials();
         self.tls.iter().for_each(ServerTls::refresh);
-        self.record(|recorder| recorder.flush_counts(false));
     }
 
     fn save_credentials(&self) {
@@ -296,6 +302,12 @@ impl Gate {
     #[must_use]
     pub fn origins(&self) -> &[HeaderValue] {
         &self.origins
+    }
+
+    /// Returns the trusted reverse proxies.
+    #[must_use]
+    pub fn proxies(&self) -> &TrustedProxies {
+        &self.proxies
     }
 
     /// Returns `https` or `http`.
@@ -477,15 +489,20 @@ impl Gate {
     /// were meant for this server, so that no handler can pass them on.
     ///
     /// # Errors
-    /// Returns the [`Denial`], which has been recorded. The extensions then name the client as far
-    /// as it is known, so that it can be throttled.
+    /// Returns the [`Denial`]. The extensions then name the client as far as it is known, so that
+    /// it can be throttled. The denial has been recorded, except for [`Denial::SessionRoute`]:
+    /// pass that to [`Gate::record_denial`] once the session's user is known.
     pub fn admit(self: &Arc<Self>, request: &mut Parts, peer: &Peer) -> Result<Pass, Denial> {
+        // A proxy's certificate is not a credential of its clients.
+        let behind_proxy = |from| Peer { from, certificate: None, ..*peer };
+        let peer =
+            &self.proxies.client_address(peer.from, &request.headers).map_or(*peer, behind_proxy);
         let (mut principal, line) = (Principal::anonymous(peer.from), request_line(request));
         let (right, claim) = match self.decide(request, peer, &mut principal) {
             Ok(admitted) => admitted,
             Err(denial) => {
-                if !matches!(denial, Denial::Path | Denial::Method) {
-                    self.refuse(&principal, format!("{line}: {denial}"));
+                if !matches!(denial, Denial::Path | Denial::Method | Denial::SessionRoute) {
+                    self.record_denial(request, &principal, &denial);
                 }
                 request.extensions.insert(principal);
                 return Err(denial);
@@ -501,13 +518,26 @@ impl Gate {
         for name in ["authorization", ON_BEHALF_OF_HEADER].iter().chain(&origin::BROWSER_HEADERS) {
             request.headers.remove(*name);
         }
+        if claim.as_ref().is_some_and(|claim| claim.is_relayed) {
+            AddressHeader::ALL.iter().for_each(|it| drop(request.headers.remove(it.name())));
+        }
         request.extensions.insert(principal.clone());
         Ok(Pass { gate: Arc::clone(self), principal, right, claim, line, is_recorded: false })
     }
 
-    fn refuse(&self, principal: &Principal, detail: String) {
+    /// Counts a refused request, and writes it to the audit log.
+    pub fn record_denial(&self, request: &Parts, by: &Principal, denial: &Denial) {
+        let client = match denial {
+            // Only the holder of a revoked key can cause this, so strangers must not hide it.
+            Denial::Inactive(name, ..) => ClientId::Named(name.as_str().into()),
+            _ => by.client(),
+        };
+        self.refuse(&client, by.address(), format!("{}: {denial}", request_line(request)));
+    }
+
+    fn refuse(&self, client: &ClientId, from: IpAddr, detail: String) {
         self.refusals.fetch_add(1, Ordering::Relaxed);
-        self.record(|recorder| recorder.refusal(principal.name(), principal.address(), detail));
+        self.record(|recorder| recorder.refusal(client, from, detail));
     }
 }
 
@@ -548,11 +578,17 @@ impl Pass {
         written.and_then(Result::ok).ok_or(Denial::AuditUnavailable)
     }
 
+    /// Names the user in the logs, once the request's passkey session has been verified.
+    pub fn name_user(&mut self, user: UserId) {
+        self.principal = self.principal.clone().signed_in_as(user);
+    }
+
     /// Records the response. `is_refusal` says that a handler withheld something for lack of a
     /// right.
     pub fn record_response(&mut self, status: u16, is_refusal: bool) {
         if is_refusal {
-            self.gate.refuse(&self.principal, format!("{}: not permitted", self.line));
+            let (client, from) = (self.principal.client(), self.principal.address());
+            self.gate.refuse(&client, from, format!("{}: not permitted", self.line));
         }
         if self.is_administrative() {
             self.gate.record(|recorder| recorder.admin_result(&self.principal, &self.line, status));

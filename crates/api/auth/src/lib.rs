@@ -18,9 +18,11 @@
 #![forbid(unsafe_code)]
 
 mod access_log;
+mod access_overflow;
 mod admin;
 pub mod audit;
 mod client;
+mod counts;
 mod credentials;
 mod denial;
 mod error;
@@ -31,6 +33,7 @@ mod origin;
 pub mod pki;
 pub mod policy;
 mod principal;
+mod proxies;
 mod recorder;
 pub mod routes;
 pub mod session;
@@ -49,6 +52,7 @@ pub use gate::{AccessConfig, AdminKey, Gate, Pass, Peer};
 pub use key::ApiKey;
 pub use origin::is_safe_for_secrets;
 pub use principal::{ON_BEHALF_OF_HEADER, Principal, SERVICE_HEADER};
+pub use proxies::{AddressHeader, ProxyError, ProxyRange, TrustedProxies};
 pub use rustls;
 pub use store::{Changes, Cursor, SET_BYTES_MAX};
 

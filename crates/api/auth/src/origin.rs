@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Uri, header};
 use std::net::IpAddr;
 
 /// Removes the brackets around an IPv6 address.
-fn bare(host: &str) -> &str {
+pub(crate) fn bare(host: &str) -> &str {
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
 

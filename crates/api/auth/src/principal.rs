@@ -4,6 +4,7 @@ use crate::credentials::{Credential, LOCAL_PREFIX, Scope, Scopes, USERS_MAX, are
 use crate::policy::{Reach, Viewer};
 use crate::session::{Session, Token};
 use http::HeaderValue;
+use kanjo_limits::ClientId;
 use kanjo_types::UserId;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -89,6 +90,38 @@ impl Principal {
         Session::parse(&self.session.as_ref()?.0)
     }
 
+    /// Returns the user that the client's session claims, and a digest of the token.
+    #[must_use]
+    pub fn session_claim(&self) -> Option<(UserId, [u8; 32])> {
+        self.session.as_ref()?.claim()
+    }
+
+    /// Returns the user of the client's passkey session, once that has been verified.
+    #[must_use]
+    pub fn passkey_user(&self) -> Option<UserId> {
+        self.users.first().copied().filter(|_| self.name() == Some(PHONE_NAME))
+    }
+
+    /// Returns whether the client was admitted as a phone, but has not proven to be a user. Anyone
+    /// can make up such a client.
+    #[must_use]
+    pub fn is_unverified(&self) -> bool {
+        self.name() == Some(PHONE_NAME) && self.users.is_empty()
+    }
+
+    /// Returns the client to which requests are charged, in limits and in logs.
+    #[must_use]
+    pub fn client(&self) -> ClientId {
+        if let Some(user) = self.passkey_user() {
+            return ClientId::User(user.to_string().into());
+        }
+        match self.name.clone().filter(|_| !self.is_unverified()) {
+            None => ClientId::of_address(self.address),
+            Some(name) if self.has(Scope::Proxy) || self.is_local() => ClientId::Peer(name),
+            Some(name) => ClientId::Named(name),
+        }
+    }
+
     /// Returns this client as the reader for `user`, once its session has been verified.
     #[must_use]
     pub fn signed_in_as(self, user: UserId) -> Self {
@@ -169,7 +202,11 @@ impl Principal {
     /// is malformed or this is not a proxy.
     #[must_use]
     pub fn client_in(&self, header: &[u8]) -> Option<Self> {
-        let named: OnBehalfOf = serde_json::from_slice(header).ok()?;
+        let mut named: OnBehalfOf = serde_json::from_slice(header).ok()?;
+        // Each server has a session verified for itself.
+        if named.session.is_some() {
+            named.users.clear();
+        }
         if !self.has(Scope::Proxy) || named.users.len() > USERS_MAX || !are_zones(&named.zones) {
             return None;
         }

@@ -1,21 +1,13 @@
 //! What a node or gateway records: administrative requests, changes of credentials and refusals in
 //! the audit log, and every admitted request in the access log.
-//!
-//! # Invariants
-//! - Refusals cost a stranger nothing, so only a bounded number per minute is written; the rest
-//!   are counted. Anonymous and named clients have separate allowances, so that a flood of the
-//!   former cannot hide the latter.
 
 use crate::access_log::AccessLog;
 use crate::audit::writer::{AuditEvent, AuditLog, WriteTimeout};
 use crate::{AuthDir, AuthError, Principal};
-use parking_lot::Mutex;
-use std::net::IpAddr;
-use std::time::{Duration, Instant};
+use kanjo_limits::ClientId;
+use kanjo_types::UserId;
+use std::net::{IpAddr, Ipv4Addr};
 
-/// Number of refusals that are written per [`WINDOW`], for each kind of client.
-const REFUSALS_MAX: u64 = 60;
-const WINDOW: Duration = Duration::from_mins(1);
 /// Maximum number of events that wait for the audit log.
 const QUEUE_MAX: usize = 4_096;
 /// Maximum length of a request's method and target in a log, in characters.
@@ -34,26 +26,30 @@ pub(crate) fn request_line(request: &http::request::Parts) -> String {
     line
 }
 
-/// The refusals of the current window.
-#[derive(Debug, Default)]
-struct Allowance {
-    started: Option<Instant>,
-    count: u64,
+/// A line of the access log.
+#[derive(serde::Serialize)]
+struct Access<'a> {
+    time_ms: u64,
+    name: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<UserId>,
+    address: IpAddr,
+    via: Option<&'a str>,
+    request: &'a str,
+    status: Option<u16>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Recorder {
     audit: AuditLog,
     access: AccessLog,
-    /// For anonymous and for named clients.
-    allowances: Mutex<[Allowance; 2]>,
 }
 
 impl Recorder {
     pub(crate) fn open(dir: &AuthDir) -> Result<Self, AuthError> {
         let audit = AuditLog::with_queue(&dir.audit(), QUEUE_MAX)?;
         let access = AccessLog::start(dir.access_log()).map_err(AuthError::io(dir.path()))?;
-        Ok(Self { audit, access, allowances: Mutex::default() })
+        Ok(Self { audit, access })
     }
 
     pub(crate) fn audit_directory(&self) -> &std::path::Path {
@@ -74,48 +70,25 @@ impl Recorder {
         self.audit.append(admin_event("admin_result", by, format!("{line}: {status}")));
     }
 
-    pub(crate) fn refusal(&self, name: Option<&str>, from: IpAddr, detail: String) {
-        let mut allowances = self.allowances.lock();
-        let [anonymous, named] = &mut *allowances;
-        let allowance = if name.is_some() { named } else { anonymous };
-        self.end_window(allowance, false);
-        allowance.started.get_or_insert_with(Instant::now);
-        allowance.count += 1;
-        if allowance.count <= REFUSALS_MAX {
-            let (name, from) = (name.map(str::to_owned), Some(from.to_string()));
-            self.audit.append(AuditEvent::Api { event: "refused", name, from, detail });
-        } else if allowance.count == REFUSALS_MAX + 1 {
-            tracing::warn!(%from, name, "more than {REFUSALS_MAX} requests refused in a minute");
-        }
-    }
-
-    /// Writes the counts of the windows that have ended.
-    pub(crate) fn flush_counts(&self, is_closing: bool) {
-        self.allowances.lock().iter_mut().for_each(|it| self.end_window(it, is_closing));
-    }
-
-    fn end_window(&self, allowance: &mut Allowance, is_closing: bool) {
-        if allowance.started.is_some_and(|started| is_closing || started.elapsed() >= WINDOW) {
-            let unwritten = std::mem::take(allowance).count.saturating_sub(REFUSALS_MAX);
-            if unwritten > 0 {
-                self.note("refused", format!("{unwritten} more requests within a minute"));
-            }
-        }
+    pub(crate) fn refusal(&self, client: &ClientId, from: IpAddr, detail: String) {
+        let event =
+            || AuditEvent::Denied { client: client.clone(), from: from.to_string(), detail };
+        self.audit.append_refusal(client, event);
     }
 
     /// Records an admitted request. `status` is `None` if the client left before the response.
-    pub(crate) fn access(&self, by: &Principal, line: &str, status: Option<u16>) {
-        let entry = serde_json::json!({
-            "time_ms": crate::now_ms(), "name": by.name(), "address": by.address(), "via": by.via(),
-            "request": line, "status": status,
-        });
-        self.access.append(entry.to_string());
-    }
-}
-
-impl Drop for Recorder {
-    fn drop(&mut self) {
-        self.flush_counts(true);
+    pub(crate) fn access(&self, by: &Principal, request: &str, status: Option<u16>) {
+        let client = match by.client() {
+            address if by.is_unverified() => return self.access.count(&address),
+            // Anonymous clients are admitted only on loopback, where addresses are free.
+            ClientId::Address(_) => ClientId::Address(Ipv4Addr::LOCALHOST.into()),
+            client => client,
+        };
+        let (name, user, address, via) = (by.name(), by.passkey_user(), by.address(), by.via());
+        let entry = Access { time_ms: crate::now_ms(), name, user, address, via, request, status };
+        if let Ok(line) = serde_json::to_vec(&entry) {
+            self.access.append(&client, &line);
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! A token is itself the signed statement "let me in until this time". No server issues or stores
 //! one, so it is valid at every node and gateway, and across restarts. A [`crate::Gate`] only
-//! decodes it; the node that answers verifies it, after the limits have admitted the request.
+//! decodes it. A node verifies it, within the limits of the address that it comes from.
 //!
 //! # Invariants
 //! - The challenge has a domain tag of its own, so a token never signs a transaction.
@@ -14,6 +14,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::hash::{self, TAG_SIGN_IN};
 use kanjo_types::{ChainId, Hash, KeySignature, PublicKey, UserId, codec};
+use sha2::{Digest as _, Sha256};
 
 /// The longest time for which a session can be valid, in milliseconds.
 pub const SESSION_LIFETIME_MAX_MS: u64 = 3_600_000;
@@ -21,6 +22,9 @@ pub const SESSION_LIFETIME_MAX_MS: u64 = 3_600_000;
 pub const SIGN_IN_PATH: &str = "/v1/sign-in";
 /// The route that registers the user of a session.
 pub const SIGN_UP_PATH: &str = "/v1/sign-up";
+/// The route by which a server has a session verified, with `HEAD`. A node answers it even
+/// without a quorum.
+pub const SESSION_CHECK_PATH: &str = "/v1/genesis";
 
 pub(crate) const PREFIX: &str = "kanjo_ps_";
 /// Maximum length of a token, in bytes: enough for the largest assertion.
@@ -100,6 +104,15 @@ impl Session {
 /// The token of a phone, which is empty before it has signed in. Its `Debug` form hides it.
 #[derive(Clone, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Token(pub String);
+
+impl Token {
+    /// Returns the user that the token names and its digest, without decoding the rest.
+    pub(crate) fn claim(&self) -> Option<(UserId, [u8; 32])> {
+        // The shortest run of whole base64 groups that holds a user id.
+        let start = URL_SAFE_NO_PAD.decode(self.0.strip_prefix(PREFIX)?.get(..24)?).ok()?;
+        Some((UserId(*start.first_chunk()?), Sha256::digest(&self.0).into()))
+    }
+}
 
 impl std::fmt::Debug for Token {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

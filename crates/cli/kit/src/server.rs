@@ -3,7 +3,7 @@
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use clap::Args;
-use kanjo_auth::AccessConfig;
+use kanjo_auth::{AccessConfig, AddressHeader, ProxyRange, TrustedProxies};
 use kanjo_limits::Limits;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
@@ -34,6 +34,14 @@ pub struct AccessArgs {
     /// and read their own rows. The genesis becomes public.
     #[arg(long)]
     passkeys: bool,
+    /// Take the client's address from the reverse proxy or load balancer at this address or
+    /// network, such as 10.0.0.0/24. Can be repeated.
+    #[arg(long, value_name = "CIDR")]
+    trusted_proxy: Vec<ProxyRange>,
+    /// The header to which the trusted proxies append the client's address: x-forwarded-for or
+    /// forwarded. The other one is ignored [default: x-forwarded-for].
+    #[arg(long, value_name = "NAME", requires = "trusted_proxy")]
+    trusted_proxy_header: Option<AddressHeader>,
 }
 
 impl AccessArgs {
@@ -45,6 +53,10 @@ impl AccessArgs {
             hosts: self.allow_host.clone(),
             origins: self.allow_origin.clone(),
             passkeys: self.passkeys,
+            proxies: TrustedProxies {
+                ranges: self.trusted_proxy.clone(),
+                header: self.trusted_proxy_header.unwrap_or_default(),
+            },
         }
     }
 }

@@ -276,7 +276,7 @@ fn list_files(root: &Path, prefix: &str, files: &mut Vec<String>) -> Result<(), 
         let is_wanted = match prefix {
             "" if name == "genesis.json" => false,
             "" => DIRECTORIES.contains(&&*name) || EXTENSIONS.iter().any(|it| name.ends_with(it)),
-            _ => !name.ends_with(".tmp") && !name.starts_with("auth/access.log"),
+            _ => !name.ends_with(".tmp") && !name.starts_with("auth/access"),
         };
         if !is_wanted {
             continue;

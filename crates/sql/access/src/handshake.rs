@@ -429,9 +429,12 @@ impl Authenticator {
         if refusal.kind == RefusalKind::Violation {
             self.throttle.failed(address, &client.name, now);
         }
-        if matches!(refusal.kind, RefusalKind::Violation | RefusalKind::Password) {
+        if matches!(refusal.kind, RefusalKind::Violation | RefusalKind::Password)
+            && let Some(log) = self.audit_log()
+        {
             let (role, from) = (client.name.clone(), client.address.to_string());
-            self.audit(AuditEvent::Refused { role, from, why: refusal.message.clone() });
+            let event = || AuditEvent::Refused { role, from, why: refusal.message.clone() };
+            log.append_refusal(&ClientId::of_address(address), event);
         }
     }
 

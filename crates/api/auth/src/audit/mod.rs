@@ -4,5 +4,6 @@
 
 pub mod page;
 pub mod reader;
+mod refusals;
 pub mod signing;
 pub mod writer;

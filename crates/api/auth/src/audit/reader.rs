@@ -32,7 +32,7 @@ pub struct AuditEntry {
     /// The client's address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
-    /// The user whose key signed.
+    /// The user whose key signed, or whose passkey session was refused a request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<UserId>,
     /// The other users for whom the key signed.

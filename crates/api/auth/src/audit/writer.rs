@@ -15,8 +15,11 @@
 //!   [`Durability::Disk`] a power failure.
 
 use crate::audit::reader::{self, AuditEntry, AuditError};
+use crate::audit::refusals::RefusalWindow;
 use crate::audit::signing::SignedEntry;
 use crate::now_ms;
+use crate::principal::PHONE_NAME;
+use kanjo_limits::ClientId;
 use kanjo_types::Hash;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
@@ -42,8 +45,9 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same with [`Durability::Disk`]: a busy disk can take seconds for one sync.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum length of client-supplied text, in characters.
-const TEXT_MAX: usize = 64;
+/// Maximum length of a role's name, and of a message that may quote one, in characters.
+const ROLE_CHARS_MAX: usize = 64;
+const MESSAGE_CHARS_MAX: usize = 200;
 
 /// How far an event has got when [`AuditLog::append_and_wait`] returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +87,7 @@ pub enum AuditEvent {
     Undone(SignedEntry),
     /// An event at the HTTP API of a node or gateway.
     Api {
-        /// `admin`, `admin_result`, `refused` or `credentials`.
+        /// `admin`, `admin_result` or `credentials`.
         event: &'static str,
         /// The name of the client's credential.
         name: Option<String>,
@@ -94,12 +98,28 @@ pub enum AuditEvent {
     },
     /// The given number of events were dropped.
     Lost(u64),
+    /// A request at an HTTP API was refused.
+    Denied {
+        /// The client.
+        client: ClientId,
+        /// The client's address.
+        from: String,
+        /// The request and the reason.
+        detail: String,
+    },
+    /// Refusals were counted instead of written.
+    Unwritten {
+        /// Their client, or `None` for those of several.
+        client: Option<ClientId>,
+        /// Their number.
+        count: u64,
+    },
 }
 
 /// Truncates client-supplied text and replaces control characters, which could affect a terminal.
-fn sanitize(text: &str) -> String {
+fn sanitize(text: &str, chars_max: usize) -> String {
     text.chars()
-        .take(TEXT_MAX)
+        .take(chars_max)
         .map(|letter| if letter.is_control() { '?' } else { letter })
         .collect()
 }
@@ -111,20 +131,34 @@ fn signed_line(event: &str, entry: SignedEntry) -> AuditEntry {
     AuditEntry { role, user, parties, transaction, idempotency_key, kinds, paid, ..line }
 }
 
+/// Returns a refusal that names `client`.
+fn refused_line(client: Option<ClientId>, detail: String) -> AuditEntry {
+    let line = AuditEntry { detail: Some(detail), ..AuditEntry::new("refused") };
+    match client {
+        Some(ClientId::Named(name) | ClientId::Peer(name)) => {
+            AuditEntry { role: Some(name.to_string()), ..line }
+        }
+        Some(ClientId::User(id)) => {
+            AuditEntry { role: Some(format!("{PHONE_NAME}@{id}")), user: id.parse().ok(), ..line }
+        }
+        stranger => AuditEntry { address: stranger.map(|it| it.to_string()), ..line },
+    }
+}
+
 impl AuditEvent {
     fn line(self) -> AuditEntry {
         match self {
             Self::Start => AuditEntry::new("start"),
             Self::Login { role, from, how } => AuditEntry {
-                role: Some(sanitize(&role)),
+                role: Some(sanitize(&role, ROLE_CHARS_MAX)),
                 address: Some(from),
                 detail: Some(how),
                 ..AuditEntry::new("login")
             },
             Self::Refused { role, from, why } => AuditEntry {
-                role: Some(sanitize(&role)),
+                role: Some(sanitize(&role, ROLE_CHARS_MAX)),
                 address: Some(from),
-                detail: Some(why),
+                detail: Some(sanitize(&why, MESSAGE_CHARS_MAX)),
                 ..AuditEntry::new("refused")
             },
             Self::Signed(entry) => signed_line("signed", entry),
@@ -141,6 +175,12 @@ impl AuditEvent {
                 detail: Some(format!("{count} events could not be written")),
                 ..AuditEntry::new("lost")
             },
+            Self::Denied { client, from, detail } => {
+                AuditEntry { address: Some(from), ..refused_line(Some(client), detail) }
+            }
+            Self::Unwritten { client, count } => {
+                refused_line(client, format!("{count} more requests within a minute"))
+            }
         }
     }
 }
@@ -163,6 +203,7 @@ struct QueuedEvent {
 struct State {
     lost: AtomicU64,
     write_error: Mutex<Option<String>>,
+    refusals: parking_lot::Mutex<RefusalWindow>,
 }
 
 impl State {
@@ -231,6 +272,15 @@ impl AuditLog {
     /// Queues an event without blocking. If the queue is full, the event is counted as lost.
     pub fn append(&self, event: AuditEvent) {
         self.enqueue(event, None);
+    }
+
+    /// Queues the `event` of a refusal, unless `client` or its class has had too many in this
+    /// minute. It is then counted.
+    pub fn append_refusal(&self, client: &ClientId, event: impl FnOnce() -> AuditEvent) {
+        let is_admitted = self.state.refusals.lock().admit(client);
+        if is_admitted {
+            self.append(event());
+        }
     }
 
     /// Queues an event and blocks until it is in the file.
@@ -334,6 +384,12 @@ impl Writer {
                 Err(RecvTimeoutError::Timeout) => false,
                 Err(RecvTimeoutError::Disconnected) => true,
             };
+            // While writes fail, the window stays open, so that its counts do not pile up.
+            if pending.len() <= BATCH_MAX || ended {
+                let counts = state.refusals.lock().end(ended).into_iter();
+                let queued = |event| QueuedEvent { time_ms: now_ms(), event, written: None };
+                pending.extend(counts.map(queued));
+            }
             is_dirty |= !pending.is_empty();
             let mut done = self.write_all(&mut pending, state);
             if done.is_ok() && is_dirty && (ended || synced.elapsed() >= SYNC_INTERVAL) {

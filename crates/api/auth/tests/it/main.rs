@@ -241,18 +241,23 @@ fn a_flood_of_refusals_is_counted_and_hides_nothing() {
     let server = Server::start();
     let shop = server.add("shop", &[Scope::Submit]);
     let in_url = format!("GET /v1/status?key={}", &shop[7..]);
+    let stolen = server.add("stolen", &[Scope::Submit]);
+    edit(server.data.path(), |file| assert!(file.revoke("stolen", 1)));
     let started = std::time::Instant::now();
     (0..5_000).for_each(|_| assert!(server.send(&in_url, &[]).is_err()));
     assert!(server.send("POST /v1/cluster/leave", &[("authorization", &shop)]).is_err());
+    assert!(server.status(&[("authorization", &stolen)]).is_err());
     let (log, windows) = (server.audit_log(), started.elapsed().as_secs() as usize / 60 + 1);
     assert!(log.len() < 70 * windows, "{} entries", log.len());
-    assert!(log.iter().any(|it| it.event == "refused" && it.role.as_deref() == Some("shop")));
+    for name in ["shop", "stolen"] {
+        assert!(log.iter().any(|it| it.event == "refused" && it.role.as_deref() == Some(name)));
+    }
     let text = serde_json::to_string(&log).unwrap();
     assert!(
         text.contains("more requests within a minute") && !text.contains(&shop[16..]),
         "{text}"
     );
-    assert_eq!(server.gate.refusals(), 5_001);
+    assert_eq!(server.gate.refusals(), 5_002);
 }
 
 #[test]
