@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kanjo_api::statistics::ACTIVITY_PATH;
 use kanjo_api::{AT_LEAST_HEADER, FORWARDED_HEADER};
 use kanjo_auth::Principal;
-use kanjo_auth::session::SIGN_UP_PATH;
+use kanjo_auth::session::{SESSION_CHECK_PATH, SIGN_UP_PATH};
 use kanjo_http::ApiError;
 use kanjo_http::server::read_submission;
 use kanjo_limits::Caller;
@@ -77,7 +77,9 @@ pub(crate) async fn read(
     let deadline = Instant::now() + RESPONSE_HEADER_TIMEOUT;
     let (mut refused, mut gone) = (None, None);
     let mut readers = gateway.readers();
-    if parts.uri.path() == ACTIVITY_PATH {
+    // Only the leader is sure to know a passkey that has just been added.
+    let is_session_check = parts.method == Method::HEAD && parts.uri.path() == SESSION_CHECK_PATH;
+    if is_session_check || parts.uri.path() == ACTIVITY_PATH {
         let leader = gateway.leader();
         readers.sort_by_key(|node| Some(node) != leader.as_ref());
     }

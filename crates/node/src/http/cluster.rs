@@ -172,7 +172,7 @@ pub(super) fn restrict_witness(api: &Api, path: &str) -> Result<(), ApiError> {
     if api.is_witness() && !is_served() { Err(witness_error(api)) } else { Ok(()) }
 }
 
-fn witness_error(api: &Api) -> ApiError {
+pub(super) fn witness_error(api: &Api) -> ApiError {
     let membership = api.cluster.as_ref().map(|cluster| cluster.membership());
     let others = membership
         .iter()

@@ -10,7 +10,7 @@
 use super::access::Caller;
 use super::error::ApiError;
 use super::limits::run_as_query;
-use super::{Api, ApiResult, readiness, submit};
+use super::{Api, ApiResult, cluster, readiness, submit};
 use crate::config::Sponsor;
 use axum::Json;
 use axum::extract::{Request, State};
@@ -18,17 +18,14 @@ use axum::http::StatusCode;
 use kanjo_api::passkey::{SignInView, SignUpView};
 use kanjo_auth::session::{SIGN_IN_PATH, SIGN_UP_PATH, Session};
 use kanjo_auth::{Denial, Principal, now_ms};
-use kanjo_limits::{ClientId, FairSemaphore, RecentMap};
-use kanjo_types::hash::{self, TAG_SIGN_IN};
+use kanjo_limits::{ClientId, FairSemaphore};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::transaction::BODY_VERSION;
-use kanjo_types::{Access, Hash, Operation, PublicKey, TransactionBody, UserId, WalletId};
+use kanjo_types::{Access, Operation, PublicKey, TransactionBody, UserId, WalletId};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Number of sessions whose signatures need not be verified again.
-const VERIFIED_MAX: usize = 16_384;
 const HOUR_MS: u64 = 3_600_000;
 /// One address may use at most this fraction of an hour's sign-ups.
 const ADDRESS_SHARES: u32 = 10;
@@ -36,8 +33,6 @@ const ADDRESS_SHARES: u32 = 10;
 /// The node's state for phones.
 pub(super) struct Phones {
     sponsor: Option<Sponsor>,
-    /// The digests of tokens whose signatures are valid.
-    verified: Mutex<RecentMap<Hash, ()>>,
     /// Limits the verification of strangers' signatures to one thread.
     verifier: FairSemaphore,
     sign_ups: Mutex<SignUpWindow>,
@@ -45,8 +40,7 @@ pub(super) struct Phones {
 
 impl Phones {
     pub(super) fn new(sponsor: Option<Sponsor>) -> Self {
-        let verified = Mutex::new(RecentMap::new(VERIFIED_MAX));
-        Self { sponsor, verified, verifier: FairSemaphore::new(1), sign_ups: Mutex::default() }
+        Self { sponsor, verifier: FairSemaphore::new(1), sign_ups: Mutex::default() }
     }
 }
 
@@ -79,6 +73,9 @@ pub(super) async fn authenticate(api: &Api, request: &mut Request) -> Result<(),
     let client = request.extensions().get::<Principal>().filter(|client| client.is_phone());
     let is_needed = !matches!(request.uri().path(), SIGN_IN_PATH | SIGN_UP_PATH);
     let Some(client) = client.filter(|_| is_needed).cloned() else { return Ok(()) };
+    if api.is_witness() {
+        return Err(cluster::witness_error(api));
+    }
     let (user, key) = verify(api, &client).await?;
     let is_users = {
         let ledger = api.reader.ledger.read();
@@ -97,13 +94,11 @@ pub(super) async fn authenticate(api: &Api, request: &mut Request) -> Result<(),
 async fn verify(api: &Api, client: &Principal) -> Result<(UserId, PublicKey), ApiError> {
     let session: Session = client.session().ok_or(Denial::Session)?;
     let claim = (session.user, session.key().ok_or(Denial::Session)?);
-    let digest = hash::digest_of(TAG_SIGN_IN, &session);
-    let is_known = api.phones.verified.lock().get(&digest).is_some();
-    if !is_known {
+    // The server remembers the tokens whose signatures this function has accepted.
+    if client.passkey_user().is_none() {
         let chain = api.reader.chain();
         let check = move || session.verify(chain).then_some(()).ok_or(Denial::Session.into());
         run_as_query(&api.phones.verifier, check).await?;
-        api.phones.verified.lock().entry(digest, || ());
     }
     Ok(claim)
 }
@@ -148,12 +143,13 @@ pub(super) async fn sign_up(State(api): State<Arc<Api>>, caller: Caller) -> ApiR
         Operation::CreateUser { access, number: 0 },
         Operation::CreateWallet { owner: user, number: 0 },
     ];
-    match submit_as_sponsor(&api, &caller.0, sponsor, account).await {
+    let client = caller.0.without_session().signed_in_as(user);
+    match submit_as_sponsor(&api, &client, sponsor, account).await {
         Ok(()) => {
             for &(token, amount) in &sponsor.sample_money {
                 let issue = vec![Operation::Issue { token, to: wallet, amount }];
                 // The account is usable without it.
-                let _ = submit_as_sponsor(&api, &caller.0, sponsor, issue).await;
+                let _ = submit_as_sponsor(&api, &client, sponsor, issue).await;
             }
         }
         Err(error) if error.body.code == ResultCode::UserExists.code() => {}
@@ -185,7 +181,7 @@ async fn submit_as_sponsor(
         operations,
         idempotency_key: None,
     };
-    submit::submit_own(api, &client.without_session(), &body.sign(&sponsor.key)).await
+    submit::submit_own(api, client, &body.sign(&sponsor.key)).await
 }
 
 #[cfg(test)]

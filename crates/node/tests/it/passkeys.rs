@@ -3,8 +3,9 @@
 use crate::common::cluster::Cluster;
 use crate::common::money::{action, assert_code};
 use crate::common::{HttpResponse, TestLedger, VSM, key, post_json, request, transfer, wait_until};
+use kanjo_auth::audit::reader::AuditReader;
 use kanjo_auth::session::{SESSION_LIFETIME_MAX_MS, Session};
-use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes, now_ms};
+use kanjo_auth::{AddressHeader, ApiKey, AuthDir, Credential, Credentials, Scope, Scopes, now_ms};
 use kanjo_client::TransactionBuilder;
 use kanjo_node::Sponsor;
 use kanjo_store::disk::RealDisk;
@@ -15,7 +16,11 @@ use kanjo_types::{
     Access, Amount, ChainId, Hash, KeySignature, Operation, SignedTransaction, TransactionBody,
     UserId, WalletId,
 };
-use std::net::SocketAddr;
+use serde_json::Value;
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command};
 use std::sync::Arc;
 
 fn secret(seed: u8) -> SecretKey {
@@ -130,6 +135,18 @@ impl Phone {
         wait_until("the user is known", || (0..3).all(|_| self.get(&path).status == 200));
     }
 
+    /// Starts a submission whose body never arrives. It counts until the connection is dropped.
+    fn hold_request(&self, session: &Session) -> TcpStream {
+        let mut stream = TcpStream::connect(self.server).unwrap();
+        let head = "POST /v1/transactions HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\
+            expect: 100-continue\r\nauthorization: Bearer";
+        stream.write_all(format!("{head} {}\r\n\r\n", session.token()).as_bytes()).unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 100");
+        stream
+    }
+
     fn submit(&self, operation: Operation) -> HttpResponse {
         let body =
             TransactionBuilder::new(self.chain, self.user).operation(operation).body().unwrap();
@@ -184,6 +201,160 @@ fn assert_only_own_rows(alice: &Phone, bob: &Phone) {
     assert_code(&refused, 403, "bad_signature");
 }
 
+/// Checks that two users at one address are two clients, at a server that allows one request each.
+fn assert_own_limits(alice: &Phone, bob: &Phone) {
+    let renewed =
+        |ms| session(&alice.device, alice.chain, alice.user, alice.session.expires_ms + ms);
+    let held = alice.hold_request(&renewed(1));
+    for session in [&alice.session, &renewed(2)] {
+        assert_code(&alice.send(session, "GET", "/v1/tokens", b""), 429, "rate_limited");
+    }
+    assert_ok(&bob.get("/v1/tokens"));
+    // A forgery is not charged to the user that it names, or this would be a 429.
+    let forged = Session { user: alice.user, ..bob.session.clone() };
+    assert_code(&bob.send(&forged, "GET", "/v1/tokens", b""), 401, "unauthenticated");
+    drop(held);
+    wait_until("the request has ended", || alice.get("/v1/tokens").status == 200);
+}
+
+fn access_log(data: &Path) -> Vec<Value> {
+    let text = std::fs::read_to_string(AuthDir::of(data).access_log()).unwrap_or_default();
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+/// Returns the configuration of a node at which strangers can sign up.
+fn open_to_phones(ledger: &TestLedger, sign_ups_per_hour: u32) -> kanjo_node::Config {
+    secure([ledger.data()].into_iter());
+    let (mut config, key) = (ledger.config(), Arc::new(key(0)));
+    config.sponsor = Some(Sponsor { key, sign_ups_per_hour, sample_money: Vec::new() });
+    config.access.passkeys = true;
+    config
+}
+
+#[test]
+fn strangers_are_summarised_and_take_neither_the_log_entries_nor_the_limits_of_users() {
+    let ledger = TestLedger::new(1);
+    let mut config = open_to_phones(&ledger, 100);
+    config.limits.client_requests = 1;
+    let node = kanjo_node::start(config).unwrap();
+    let [alice, bob, eve] = [1, 2, 3].map(|seed| Phone::new(seed, ledger.chain, node.address()));
+    [&alice, &bob].into_iter().for_each(|phone| assert_ok(&phone.sign_up()));
+    assert_own_limits(&alice, &bob);
+
+    let admin = crate::common::admin(&ledger.data());
+    wait_until("there is an alert", || {
+        (0..100).for_each(|_| assert_ok(&request(node.address(), "GET", "/v1/sign-in", &[], b"")));
+        admin.alerts().unwrap().iter().any(|it| it.reason == "unverified")
+    });
+    for _ in 0..70 {
+        assert_code(&eve.get("/v1/tokens"), 401, "unauthenticated");
+        assert_code(&bob.get("/v1/blocks"), 403, "forbidden");
+    }
+    assert_code(&alice.get(&format!("/v1/users/{}", bob.user)), 404, "unknown_user");
+
+    // A removed passkey stops being its user even if it avoids the routes that check it.
+    let access = Access::Single(device(4).public());
+    assert_ok(&alice.submit(Operation::RotateKeys { user: alice.user, access }));
+    let recovered = session(&device(4), ledger.chain, alice.user, alice.session.expires_ms);
+    let held = alice.hold_request(&recovered);
+    wait_until("it is a stranger", || alice.get("/v1/sign-in").status == 200);
+    drop(held);
+
+    node.stop().unwrap();
+    let log = access_log(&ledger.data());
+    assert!(log.iter().any(|line| line["most_from"]["127.0.0.1"].as_u64() > Some(0)));
+    assert!(log.iter().all(|line| line["name"] != "passkey" || line["user"].is_string()));
+    let audit = AuditReader::open(&AuthDir::of(&ledger.data()).audit()).unwrap();
+    let refused: Vec<_> = audit.filter_map(|entry| entry.unwrap().user).collect();
+    assert!(refused.contains(&alice.user) && refused.contains(&bob.user));
+    assert!(!refused.contains(&eve.user));
+}
+
+#[test]
+fn forgeries_that_use_up_the_rate_of_an_address_do_not_refuse_a_new_session_from_it() {
+    let ledger = TestLedger::new(1);
+    let mut config = open_to_phones(&ledger, 100);
+    config.limits.client_rate = 1;
+    let node = kanjo_node::start(config).unwrap();
+    let [alice, eve] = [1, 2].map(|seed| Phone::new(seed, ledger.chain, node.address()));
+    assert_ok(&alice.sign_up());
+    let forged = Session { user: alice.user, ..eve.session.clone() };
+    wait_until("the address is limited", || {
+        eve.send(&forged, "GET", "/v1/tokens", b"").status == 429
+    });
+    let new = session(&alice.device, ledger.chain, alice.user, alice.session.expires_ms + 1);
+    assert_ok(&alice.send(&new, "GET", "/v1/tokens", b""));
+    node.stop().unwrap();
+}
+
+/// A reverse proxy on 127.0.0.1.
+struct Haproxy(Child, SocketAddr);
+
+impl Haproxy {
+    fn start(dir: &Path, option: &str, server: &str) -> Self {
+        let (file, listener) = (dir.join("haproxy.cfg"), TcpListener::bind("127.0.0.1:0").unwrap());
+        let config = format!(
+            "global\n maxconn 50\nlisten api\n mode http\n timeout client 60s\n \
+            timeout server 60s\n timeout connect 60s\n bind fd@0\n {option}\n server node {server}\n"
+        );
+        std::fs::write(&file, config).unwrap();
+        let (address, socket) =
+            (listener.local_addr().unwrap(), std::os::fd::OwnedFd::from(listener));
+        let child = Command::new("/usr/sbin/haproxy").arg("-f").arg(file).stdin(socket).spawn();
+        Self(child.expect("haproxy is installed"), address)
+    }
+}
+
+impl Drop for Haproxy {
+    fn drop(&mut self) {
+        let _ = (self.0.kill(), self.0.wait());
+    }
+}
+
+#[test]
+fn customers_behind_a_trusted_proxy_have_their_own_addresses_and_cannot_forge_one() {
+    for (header, option, protocol) in [
+        (AddressHeader::XForwardedFor, "option forwardfor", "h1"),
+        (AddressHeader::Forwarded, "http-request add-header forwarded for=%[src]", "h2"),
+    ] {
+        let ledger = TestLedger::new(1);
+        // One address gets one sign-up per hour.
+        let mut config = open_to_phones(&ledger, 10);
+        config.access.proxies.ranges = vec!["127.0.0.1".parse().unwrap()];
+        (config.access.proxies.header, config.limits.client_connections) = (header, 2);
+        let node = kanjo_node::start(config).unwrap();
+        let server = format!("{} proto {protocol}", node.address());
+        let proxy = Haproxy::start(&ledger.data(), option, &server);
+        let idle = [(); 8].map(|()| TcpStream::connect(node.address()).unwrap());
+        let sign_up = |seed: u8, from: &str, server: SocketAddr| {
+            let token = Phone::new(seed, ledger.chain, server).session.token();
+            let mut curl = Command::new("curl");
+            curl.args(["-sS", "--noproxy", "*", "-o/dev/null", "-w%{http_code}", "-XPOST"]);
+            curl.args(["--interface", from, "--oauth2-bearer", &token]);
+            curl.arg(format!("-Hx-forwarded-for: 192.0.2.{seed}"));
+            curl.arg(format!("-Hforwarded: for=192.0.2.{seed}"));
+            let output = curl.arg(format!("http://{server}/v1/sign-up")).output().unwrap();
+            String::from_utf8(output.stdout).unwrap()
+        };
+        let hour = now_ms() / 3_600_000;
+        assert_eq!(
+            [sign_up(1, "127.0.0.2", proxy.1), sign_up(2, "127.0.0.3", proxy.1)],
+            ["200"; 2]
+        );
+        let forged = [sign_up(3, "127.0.0.2", proxy.1), sign_up(4, "127.0.0.2", node.address())];
+        assert!(forged == ["429"; 2] || now_ms() / 3_600_000 != hour, "{forged:?}");
+        for mut connection in idle {
+            connection.write_all(b"GET /health/live HTTP/1.0\r\nhost: localhost\r\n\r\n").unwrap();
+            assert!(std::io::read_to_string(connection).unwrap().ends_with("live\n"));
+        }
+        drop(proxy);
+        node.stop().unwrap();
+        let log = access_log(&ledger.data());
+        let addresses: Vec<_> = log.iter().filter_map(|line| line["address"].as_str()).collect();
+        assert!(addresses.starts_with(&["127.0.0.2", "127.0.0.3"]), "{log:?}");
+    }
+}
+
 #[test]
 fn phones_sign_up_pay_and_recover_through_the_gateway_of_a_secured_cluster() {
     let mut cluster = Cluster::new(3, 0, 1);
@@ -195,7 +366,8 @@ fn phones_sign_up_pay_and_recover_through_the_gateway_of_a_secured_cluster() {
     let nodes = cluster.members.iter().map(|member| format!("http://{}", member.api));
     let mut config = kanjo_gateway::Config::new(nodes.collect());
     config.listen.set_port(0);
-    (config.data, config.access.passkeys) = (Some(data), true);
+    (config.data, config.access.passkeys) = (Some(data.clone()), true);
+    config.limits.client_requests = 1;
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let gateway = runtime.block_on(kanjo_gateway::start(config)).unwrap();
     let (chain, address) = (cluster.genesis.chain_id(), gateway.address());
@@ -219,6 +391,7 @@ fn phones_sign_up_pay_and_recover_through_the_gateway_of_a_secured_cluster() {
     }
     [&alice, &bob, &carol].into_iter().for_each(Phone::wait_until_known);
     assert_only_own_rows(&alice, &bob);
+    assert_own_limits(&alice, &bob);
     let pay = |amount| transfer(WalletId::derive(chain, alice.user, 0), cluster.wallets[0], amount);
     assert_code(&alice.submit(pay(51)), 422, "insufficient_funds");
     assert_ok(&alice.submit(pay(50)));
@@ -250,6 +423,18 @@ fn phones_sign_up_pay_and_recover_through_the_gateway_of_a_secured_cluster() {
     let headers: Vec<_> = cluster.members.iter().map(header).collect();
     assert_eq!(headers, [headers[0]; 3], "at height {common}");
     cluster.stop_all();
+    let at_nodes = cluster.members.iter().flat_map(|member| access_log(&member.dir));
+    for log in [access_log(&data), at_nodes.collect()] {
+        let by_phones = || log.iter().filter(|line| line["name"] == "passkey");
+        assert!(by_phones().all(|line| line["user"].is_string()));
+        for request in ["POST /v1/sign-up", "POST /v1/transactions"] {
+            let bob = bob.user.to_string();
+            assert!(
+                by_phones().any(|it| it["request"] == request && it["user"] == bob),
+                "{request}"
+            );
+        }
+    }
     for member in &cluster.members {
         let report = kanjo_node::audit::verify(&member.dir, &mut |_| {}).unwrap();
         assert!(report.ok && report.transactions > 0, "{:?}", report.first_error);

@@ -5,9 +5,11 @@
 //! - A new connection never waits for others to close. At the limit, the client that holds most
 //!   loses its idlest one, so slow or idle clients (a Slowloris attack) lock nobody out.
 //! - A connection is closed if its client sends no request, or reads no response, for a time.
+//! - The connections of a trusted proxy count against a client only while one carries its request
+//!   and no other. No client's excess closes a connection under the requests of others.
 
 use super::cors::allow_origins;
-use super::guard::guard;
+use super::guard::{Guard, guard};
 use super::write_timeout::WriteTimeout;
 use axum::Router;
 use axum::extract::ConnectInfo;
@@ -17,7 +19,7 @@ use hyper::service::Service as _;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use kanjo_auth::{Gate, Peer};
+use kanjo_auth::{Gate, Peer, TrustedProxies};
 use kanjo_limits::{ClientId, Lease, Limiter, Permit};
 use parking_lot::Mutex;
 use std::hash::{BuildHasher as _, RandomState};
@@ -65,6 +67,8 @@ pub(crate) struct Connection {
     pub limiter: Arc<Limiter>,
     /// A number that other clients cannot guess.
     pub number: u64,
+    /// The trusted proxy at the other end, if there is one.
+    pub proxy: Option<ClientId>,
     evicted: Arc<Notify>,
     slot: Mutex<Slot>,
     /// The protocol, which is known from the first request on.
@@ -80,21 +84,31 @@ enum Slot {
 }
 
 impl Connection {
-    fn admit(limiter: &Arc<Limiter>, from: SocketAddr) -> Arc<Self> {
-        let (client, evicted) = (ClientId::of_address(from.ip()), Arc::new(Notify::new()));
+    fn admit(limiter: &Arc<Limiter>, from: SocketAddr, is_proxy: bool) -> Arc<Self> {
+        let proxy = is_proxy.then(|| ClientId::Proxy(from.ip().to_canonical()));
+        let client = proxy.clone().unwrap_or(ClientId::of_address(from.ip()));
+        let evicted = Arc::new(Notify::new());
         let lease = limiter.connections.admit(client, 1, evicted.clone());
         let slot = Mutex::new(Slot::Requests(lease));
         let number = RandomState::new().hash_one(from);
         let (version, is_active) = Default::default();
-        Arc::new(Self { limiter: limiter.clone(), number, evicted, slot, version, is_active })
+        Arc::new(Self {
+            limiter: limiter.clone(),
+            number,
+            proxy,
+            evicted,
+            slot,
+            version,
+            is_active,
+        })
     }
 
     /// Notes a new request.
     fn begin_request(&self, version: Version, from: SocketAddr) {
         self.note_progress();
         if self.version.set(version).is_ok() && version == Version::HTTP_2 {
-            let (client, evicted) = (ClientId::of_address(from.ip()), self.evicted.clone());
-            let lease = self.limiter.connections.admit(client, HTTP2_WEIGHT, evicted);
+            let client = self.proxy.clone().unwrap_or(ClientId::of_address(from.ip()));
+            let lease = self.limiter.connections.admit(client, HTTP2_WEIGHT, self.evicted.clone());
             *self.slot.lock() = Slot::Requests(lease);
         }
     }
@@ -102,6 +116,11 @@ impl Connection {
     /// Returns whether the connection carries many requests at a time.
     pub(crate) fn is_http2(&self) -> bool {
         self.version.get() == Some(&Version::HTTP_2)
+    }
+
+    /// Returns whether the connection carries the requests of many clients at a time.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.proxy.is_some() && self.is_http2()
     }
 
     /// Keeps the connection from being closed as idle.
@@ -121,10 +140,11 @@ impl Connection {
         }
     }
 
-    /// Marks the connection as used, and charges it to `client`.
+    /// Marks the connection as used, and charges it to `client` unless it is shared.
     pub(crate) fn renew(&self, client: ClientId, is_success: bool) {
         if let Slot::Requests(lease) = &*self.slot.lock() {
-            lease.renew(client, is_success);
+            let shared_by = self.proxy.clone().filter(|_| self.is_http2());
+            lease.renew(shared_by.unwrap_or(client), is_success);
         }
     }
 
@@ -149,11 +169,12 @@ pub async fn serve_connections(
     limiter: Arc<Limiter>,
     stopped: watch::Receiver<bool>,
 ) {
-    let router = router.layer(axum::middleware::from_fn_with_state(gate.clone(), guard));
+    let state = Arc::new(Guard::new(gate.clone(), router.clone()));
+    let router = router.layer(axum::middleware::from_fn_with_state(state, guard));
     let router = allow_origins(router, &gate);
-    let tls = gate.tls().map(TlsAcceptor::from);
+    let (tls, proxies) = (gate.tls().map(TlsAcceptor::from), gate.proxies().clone());
     tokio::spawn(maintain(gate, stopped.clone()));
-    accept_loop(listener, router, tls, limiter, stopped).await;
+    accept_loop(listener, router, tls, proxies, limiter, stopped).await;
 }
 
 /// Serves `router` as it is, within the limits on connections, until `stopped` becomes `true`.
@@ -161,6 +182,7 @@ pub(super) async fn accept_loop(
     listener: TcpListener,
     router: Router,
     tls: Option<TlsAcceptor>,
+    proxies: TrustedProxies,
     limiter: Arc<Limiter>,
     mut stopped: watch::Receiver<bool>,
 ) {
@@ -177,7 +199,7 @@ pub(super) async fn accept_loop(
         };
         match accepted {
             Ok((stream, from)) => {
-                let connection = Connection::admit(&limiter, from);
+                let connection = Connection::admit(&limiter, from, proxies.contains(from.ip()));
                 let evicted = connection.evicted.clone();
                 let (tls, router, stopped) = (tls.clone(), router.clone(), stopped.clone());
                 connections.spawn(async move {

@@ -1,50 +1,134 @@
 //! The middleware that puts every request of a server through its [`Gate`].
 
-use super::limits::{enforce, throttle_denial};
+use super::limits::{enforce, refuse_early, throttle_denial};
+use super::sessions::{SessionClaim, Sessions, Standing, Verdict};
 use crate::{ApiError, Withheld};
+use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header;
+use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
+use kanjo_auth::session::{SIGN_IN_PATH, SIGN_UP_PATH};
 use kanjo_auth::{Denial, Gate, Pass, Peer, routes};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Interval at which the credential of an idle stream is checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-fn denied(gate: &Gate, denial: Denial, path: &str) -> Response {
-    let allow = || [(header::ALLOW, routes::methods_of(gate.routes(), path))];
-    let allow = (denial == Denial::Method).then(allow);
-    (allow, ApiError::from(denial)).into_response()
+/// The state of the middleware.
+pub(crate) struct Guard {
+    gate: Arc<Gate>,
+    sessions: Sessions,
 }
 
 /// Admits or refuses a request. Handlers find the [`kanjo_auth::Principal`] in its extensions.
-pub(crate) async fn guard(State(gate): State<Arc<Gate>>, request: Request, next: Next) -> Response {
+pub(crate) async fn guard(
+    State(guard): State<Arc<Guard>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let (mut parts, body) = request.into_parts();
     // The accept loop adds the peer to every request.
     let peer = parts.extensions.remove::<Peer>().ok_or(Denial::NoCredential);
-    let pass = match peer.and_then(|peer| gate.admit(&mut parts, &peer)) {
+    let pass = match peer.and_then(|peer| guard.gate.admit(&mut parts, &peer)) {
         Ok(pass) if pass.is_administrative() => record_intent(pass).await,
         other => other,
     };
+    if matches!(pass, Ok(_) | Err(Denial::SessionRoute))
+        && let Some(claim) = SessionClaim::of(&parts)
+    {
+        // Boxed, so that other requests do not pay for the size of this future.
+        return Box::pin(guard.serve_session(claim, pass, parts, body, next)).await;
+    }
     let mut pass = match pass {
         Ok(pass) => pass,
-        Err(denial) => {
-            let response = denied(&gate, denial, parts.uri.path());
-            return throttle_denial(parts, response).await;
-        }
+        Err(denial) => return guard.deny(parts, denial).await,
     };
     let response = enforce(Request::from_parts(parts, body), next).await;
-    let is_refusal = response.extensions().get::<Withheld>().is_some();
-    pass.record_response(response.status().as_u16(), is_refusal);
+    record(&mut pass, &response);
     let media_type = response.headers().get(header::CONTENT_TYPE);
     match media_type.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream")) {
         true => response.map(|events| while_valid(events, pass)),
         false => response,
     }
+}
+
+impl Guard {
+    /// Creates the guard of `router`, which it also uses to have passkey sessions verified.
+    pub(crate) fn new(gate: Arc<Gate>, router: Router) -> Self {
+        Self { gate, sessions: Sessions::new(router) }
+    }
+
+    async fn deny(&self, request: Parts, denial: Denial) -> Response {
+        let allow =
+            || [(header::ALLOW, routes::methods_of(self.gate.routes(), request.uri.path()))];
+        let allow = (denial == Denial::Method).then(allow);
+        throttle_denial(request, (allow, ApiError::from(denial)).into_response()).await
+    }
+
+    /// Serves a request with a passkey session, as its user's if the session is valid. Its body is
+    /// not read before that is known.
+    async fn serve_session(
+        &self,
+        claim: SessionClaim,
+        mut pass: Result<Pass, Denial>,
+        mut parts: Parts,
+        body: Body,
+        next: Next,
+    ) -> Response {
+        let standing = self.sessions.standing(&claim, Instant::now());
+        let is_sign_up = pass.is_ok() && parts.uri.path() == SIGN_UP_PATH;
+        let needs_user = !is_sign_up && parts.uri.path() != SIGN_IN_PATH;
+        let payer = (standing != Standing::Verified).then(|| claim.payer(&parts, standing));
+        let verdict = match &payer {
+            None => Verdict::Valid,
+            Some(payer) if needs_user => self.sessions.check(&claim, payer).await,
+            Some(_) => Verdict::Unavailable,
+        };
+        let is_user = match verdict {
+            Verdict::Valid => true,
+            Verdict::Invalid => false,
+            Verdict::Limited(_) | Verdict::Unavailable => {
+                needs_user && standing == Standing::Doubtful
+            }
+        };
+        let mut principal = claim.principal.clone();
+        if is_user {
+            principal = principal.signed_in_as(claim.user);
+            parts.extensions.insert(principal.clone());
+            pass.iter_mut().for_each(|pass| pass.name_user(claim.user));
+        }
+        let mut pass = match pass {
+            Ok(pass) if !matches!(verdict, Verdict::Invalid) => pass,
+            refused => {
+                let denial = refused.err().unwrap_or(Denial::Session);
+                self.gate.record_denial(&parts, &principal, &denial);
+                return self.deny(parts, denial).await;
+            }
+        };
+        let response = match (verdict, &payer) {
+            (Verdict::Limited(error), Some(payer)) => refuse_early(payer, error, body).await,
+            _ => enforce(Request::from_parts(parts, body), next).await,
+        };
+        if needs_user {
+            self.sessions.note_status(&claim, response.status());
+        } else if let Some(payer) = payer.filter(|_| is_sign_up && response.status().is_success())
+            && matches!(self.sessions.check(&claim, &payer).await, Verdict::Valid)
+        {
+            pass.name_user(claim.user);
+        }
+        record(&mut pass, &response);
+        response
+    }
+}
+
+fn record(pass: &mut Pass, response: &Response) {
+    let is_refusal = response.extensions().get::<Withheld>().is_some();
+    pass.record_response(response.status().as_u16(), is_refusal);
 }
 
 async fn record_intent(pass: Pass) -> Result<Pass, Denial> {

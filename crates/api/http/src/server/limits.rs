@@ -10,6 +10,7 @@
 //! - A stream is counted until it ends. Over HTTP/1 it takes no connection from requests.
 
 use super::connections::{Connection, HTTP2_SEND_BYTES};
+use super::evictable::EvictableBody;
 use crate::{ApiError, Withheld};
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
@@ -21,7 +22,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use kanjo_api::{Alert, CONNECTION_HEADER, PAGE_MAX, SUBMIT_BYTES_MAX};
-use kanjo_auth::{Principal, Scope};
+use kanjo_auth::Principal;
 use kanjo_limits::{Caller, ClientId, Lease, LimitError, Limiter, Permit, Reason, RequestKind};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
@@ -38,17 +39,16 @@ const REFUSAL_DELAY: Duration = Duration::from_millis(200);
 /// Size of the chunks in which a response is handed to an HTTP/1 connection.
 const HTTP1_CHUNK_BYTES: usize = 64 << 10;
 
-/// Returns the client that a principal's requests are charged to.
-fn client_of(principal: &Principal) -> ClientId {
-    match principal.name() {
-        None => ClientId::of_address(principal.address()),
-        // Anyone can make up passkeys, so a session earns no limits of its own.
-        Some(_) if principal.is_phone() => ClientId::of_address(principal.address()),
-        Some(name) if principal.has(Scope::Proxy) || principal.is_local() => {
-            ClientId::Peer(name.into())
-        }
-        Some(name) => ClientId::Named(name.into()),
-    }
+/// Returns the caller that a request of `principal` on `connection` is charged to.
+pub(super) fn caller_of(
+    connection: &Connection,
+    principal: &Principal,
+    headers: &HeaderMap,
+) -> Caller {
+    // Anyone may set the header: it gains no more than opening another connection does.
+    let relayed = headers.get(CONNECTION_HEADER).and_then(|it| it.to_str().ok());
+    let number = relayed.and_then(|number| number.parse().ok()).unwrap_or(connection.number);
+    connection.limiter.caller(principal.client(), number)
 }
 
 fn kind_of(request: &Request) -> RequestKind {
@@ -65,13 +65,13 @@ pub(crate) async fn enforce(mut request: Request, next: Next) -> Response {
     let known = extensions.get::<Arc<Connection>>().cloned().zip(extensions.get().cloned());
     let (connection, principal): (_, Principal) =
         guaranteed(known, "the accept loop and the gate have added both");
-    // Anyone may set the header: it gains no more than opening another connection does.
-    let relayed = request.headers().get(CONNECTION_HEADER).and_then(|it| it.to_str().ok());
-    let number = relayed.and_then(|number| number.parse().ok()).unwrap_or(connection.number);
-    let caller = connection.limiter.caller(client_of(&principal), number);
-    request.headers_mut().insert(CONNECTION_HEADER, HeaderValue::from(number));
+    let caller = caller_of(&connection, &principal, request.headers());
+    request.headers_mut().insert(CONNECTION_HEADER, HeaderValue::from(caller.connection()));
     request.extensions_mut().insert(caller.clone());
     connection.renew(caller.client().clone(), false);
+    if principal.is_unverified() {
+        caller.note_unverified(Instant::now());
+    }
     let kind = kind_of(&request);
     let permit = match request.uri().path().starts_with("/health/") {
         true => Ok(None),
@@ -89,17 +89,29 @@ pub(crate) async fn enforce(mut request: Request, next: Next) -> Response {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         return response;
     }
-    // Between requests, the connection of a gateway or a member is that peer's.
-    let owner = principal.via().map_or(caller.client().clone(), |via| ClientId::Peer(via.into()));
+    // Between requests, the connection of a gateway, a member or a proxy is its own.
+    let peer = principal.via().map(|via| ClientId::Peer(via.into()));
+    let owner = peer.or(connection.proxy.clone()).unwrap_or(caller.client().clone());
     connection.renew(owner, response.status().is_success());
     let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
     let is_large = bytes > chunk_bytes(&connection);
     if !is_large && permit.is_none() {
         return response;
     }
-    let lease = is_large.then(|| connection.hold_response(caller.client(), bytes));
-    let rest = Bytes::new();
-    response.map(|body| Body::new(HeldBody { body, rest, connection, _shares: (lease, permit) }))
+    let is_evictable = is_large && connection.is_shared();
+    let hold = || connection.hold_response(caller.client(), bytes);
+    let (lease, rest) = ((is_large && !is_evictable).then(hold), Bytes::new());
+    response.map(|body| {
+        let body = Body::new(HeldBody { body, rest, connection, _shares: (lease, permit) });
+        if is_evictable { Body::new(EvictableBody::new(body, bytes, &caller)) } else { body }
+    })
+}
+
+/// Refuses a request that a limit has stopped before [`enforce`].
+pub(super) async fn refuse_early(caller: &Caller, error: LimitError, body: Body) -> Response {
+    let response = refuse(error, body.into_data_stream()).await;
+    note_refusal(caller, RequestKind::Query, &response).await;
+    response
 }
 
 /// Returns the size of the chunks in which a response is handed to `connection`. The memory of a
@@ -142,7 +154,7 @@ pub(crate) async fn throttle_denial(request: Parts, response: Response) -> Respo
         StatusCode::FORBIDDEN => Reason::Authorization,
         _ => return response,
     };
-    let caller = connection.limiter.caller(client_of(principal), connection.number);
+    let caller = connection.limiter.caller(principal.client(), connection.number);
     let Err(error) = caller.note_denial(reason, Instant::now()) else { return response };
     tokio::time::sleep(REFUSAL_DELAY).await;
     let is_guess =
@@ -208,7 +220,7 @@ pub async fn read_submission(
 /// Returns a server's current alerts for `GET /v1/alerts`.
 #[must_use]
 pub fn current_alerts(limiter: &Limiter) -> Vec<Alert> {
-    let alerts = limiter.alerts.current(Instant::now()).into_iter().take(PAGE_MAX);
+    let alerts = limiter.alerts.current(PAGE_MAX, Instant::now()).into_iter();
     let view = |alert: kanjo_limits::Alert| Alert {
         client: alert.client.to_string(),
         reason: alert.reason.name().to_owned(),

@@ -1,7 +1,7 @@
 //! The HTTP server of nodes, gateways, services and monitoring endpoints.
 //!
 //! ```text
-//!  accept loop ─▶ TLS ─▶ CORS ─▶ gate ─▶ client's limits ─▶ router
+//!  accept loop ─▶ TLS ─▶ CORS ─▶ gate ─▶ passkey session ─▶ client's limits ─▶ router
 //! ```
 //! [`HttpService`] runs it on threads of its own, and [`serve_connections`] on the caller's
 //! runtime. `clippy.toml` forbids `axum::serve`, which has no limits or timeouts.
@@ -12,10 +12,12 @@
 
 mod connections;
 mod cors;
+mod evictable;
 mod guard;
 mod limits;
 mod metrics;
 mod service;
+mod sessions;
 mod write_timeout;
 
 pub use connections::serve_connections;

@@ -6,7 +6,7 @@
 
 use super::connections::{accept_loop, serve_connections};
 use axum::Router;
-use kanjo_auth::Gate;
+use kanjo_auth::{Gate, TrustedProxies};
 use kanjo_limits::Limiter;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -75,7 +75,10 @@ impl HttpService {
         let serving = async move {
             match gate {
                 Some(gate) => serve_connections(listener, router, gate, limiter, stopped).await,
-                None => accept_loop(listener, router, None, limiter, stopped).await,
+                None => {
+                    let proxies = TrustedProxies::default();
+                    accept_loop(listener, router, None, proxies, limiter, stopped).await;
+                }
             }
         };
         service.thread = Some(thread::Builder::new().name(name.to_owned()).spawn(move || {
