@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// Honest payments during each attack.
 const PAYMENTS: u64 = 200;
-const ATTACKS: [&str; 23] = [
+const ATTACKS: [&str; 24] = [
     "forge",
     "replay",
     "reorder",
@@ -25,6 +25,7 @@ const ATTACKS: [&str; 23] = [
     "dust",
     "suspension",
     "wrong-keys",
+    "log-flood",
     "sql-logins",
     "signatures",
     "bad-signatures",

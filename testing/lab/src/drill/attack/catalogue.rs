@@ -34,7 +34,7 @@ pub struct Attack {
 pub const SLOW: &str = "slow";
 
 /// All attacks. The last one takes a node offline temporarily.
-pub static ALL: [Attack; 23] = [
+pub static ALL: [Attack; 24] = [
     Attack {
         name: "forge",
         title: "Forged payments",
@@ -175,6 +175,14 @@ pub static ALL: [Attack; 23] = [
         defence: "Keys are too long to be guessed. After 200 failures, an address gets its \
             refusals slowly, and an alert names it.",
         vector: AttackVector::External(logins::wrong_keys),
+    },
+    Attack {
+        name: "log-flood",
+        title: "Anonymous requests that flood the access log",
+        defence: "Callers who have proven no identity are counted, and get one line every ten \
+            seconds together. An alert names the address. The node under attack was a separate \
+            one on the same machine.",
+        vector: AttackVector::Prepared(super::log_flood::sign_ins),
     },
     Attack {
         name: "sql-logins",

@@ -40,7 +40,7 @@ pub fn wrong_keys(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
 }
 
 /// Runs `kanjo ARGS` in `dir` with the role's password, and returns whether it succeeded.
-fn kanjo(dir: &Path, args: &[&str]) -> CliResult<bool> {
+pub fn kanjo(dir: &Path, args: &[&str]) -> CliResult<bool> {
     let mut command = Command::new(Binary::Kanjo.path()?);
     command.args(["--home", "home"]).args(args).current_dir(dir).env("PGPASSWORD", PASSWORD);
     let output = command.stdin(Stdio::null()).output().map_err(|it| CliError::new("start", it))?;

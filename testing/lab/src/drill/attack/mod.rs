@@ -16,6 +16,7 @@ mod fixture;
 mod flood;
 mod forge;
 mod http;
+mod log_flood;
 mod logins;
 mod quotas;
 mod replay;
@@ -47,7 +48,8 @@ pub const HELP: &str = "Example:\n  kanjo drill attack --report attack.md\n  \
     Starts three nodes with their sentinels, sends honest payments throughout, and runs these\n\
     attacks: forge, replay, reorder, double-spend, oversized, malformed, slow, idle, streams,\n\
     abandoned-streams, unread, large-queries, conditions, schedules, dropped-tables, dust,\n\
-    suspension, wrong-keys, sql-logins, signatures, bad-signatures, cluster-port, equivocate.\n\
+    suspension, wrong-keys, log-flood, sql-logins, signatures, bad-signatures, cluster-port,\n\
+    equivocate.\n\
     Reports the responses to each attack, whether it changed the ledger, and the p99 latency of\n\
     honest payments relative to that without an attack. Fails if an attack succeeded or an\n\
     honest payment was lost.";
