@@ -1,8 +1,10 @@
 # How templates/services.yaml runs each kind of service, in the directory that its Secret fills.
 # A kind without a scheme is probed by TCP. A stateful one gets a volume and never runs twice.
+# One with an API for clients is told of the trusted proxies.
 gateway:
   args: [gateway, --data=., "--listen=0.0.0.0:8470", --nodes=$(KANJO_NODE)]
   port: 8470
+  api: true
   scheme: HTTPS
   apiKey: auth/service.key
 sql:
@@ -12,11 +14,13 @@ sql:
 wallets-manager:
   args: [wallets-manager, serve, --data=., "--listen=0.0.0.0:8490"]
   port: 8490
+  api: true
   scheme: HTTPS
   stateful: true
 bank:
   args: [bank, serve, --data=., "--listen=0.0.0.0:8500"]
   port: 8500
+  api: true
   stateful: true
 events:
   args: [events, --cursor-file=cursor.json, "--metrics=0.0.0.0:8530"]

@@ -57,6 +57,13 @@ gateway:
   resources:
     requests: { cpu: 100m, memory: 64Mi }
 
+# The reverse proxies or ingress controllers in front of the gateway, Wallets Managers and bank links.
+# Whoever connects from these networks can name any client address.
+trustedProxies:
+  ranges: []
+  # The header to which they append the client's address: x-forwarded-for or forwarded.
+  header: x-forwarded-for
+
 # Like gateway. Set both numbers of replicas to 0 to run no SQL server.
 sql:
   minReplicas: 1

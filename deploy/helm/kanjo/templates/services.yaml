@@ -6,6 +6,13 @@
 {{- $labels := include "kanjo.labels" (list $ $name) }}
 {{- $metadata := include "kanjo.metadata" (list $ $name) }}
 {{- $fullName := printf "%s-%s" $.Release.Name $name }}
+{{- $args := $kind.args }}
+{{- if and $kind.api $.Values.trustedProxies.ranges }}
+  {{- $args = append $args (print "--trusted-proxy-header=" $.Values.trustedProxies.header) }}
+  {{- range $.Values.trustedProxies.ranges }}
+    {{- $args = append $args (print "--trusted-proxy=" .) }}
+  {{- end }}
+{{- end }}
 {{- if and $it.storage (not $kind.stateful) }}
   {{- fail (printf "services.%s.storage: this kind has no volume" $name) }}
 {{- end }}
@@ -51,7 +58,7 @@ spec:
         - name: service
           {{- include "kanjo.container" (list $ "services") | nindent 10 }}
           workingDir: /data/service
-          args: {{ concat $kind.args ($it.args | default list) | toJson }}
+          args: {{ concat $args ($it.args | default list) | toJson }}
           env:
             - { name: KANJO_NODE, value: {{ include "kanjo.nodes" $ | quote }} }
             - { name: KANJO_TLS_CA, value: /authority/ca.crt }
