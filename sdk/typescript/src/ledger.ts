@@ -2670,9 +2670,9 @@ export const ClusterStatus: c.Codec<ClusterStatus> = c.struct({ ledger: c.string
 
 /** A client that a server is refusing repeatedly. */
 export type Alert = {
-  /** The name of the client's credential, or else its address. */
+  /** The client's credential name, passkey user or address. */
   client: string;
-  /** `authentication`, `authorization`, `bad_signature`, `limit` or `eviction`. */
+  /** `authentication`, `authorization`, `bad_signature`, `limit`, `eviction` or `unverified`. */
   reason: string;
   /** Number of refusals since the alert was raised. */
   count: number;

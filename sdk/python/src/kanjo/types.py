@@ -3566,8 +3566,8 @@ class ClusterStatus:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Alert:
     "A client that a server is refusing repeatedly."
-    client: str  # The name of the client's credential, or else its address.
-    reason: str  # `authentication`, `authorization`, `bad_signature`, `limit` or `eviction`.
+    client: str  # The client's credential name, passkey user or address.
+    reason: str  # `authentication`, `authorization`, `bad_signature`, `limit`, `eviction` or `unverified`.
     count: int  # Number of refusals since the alert was raised.
     age_s: int  # Seconds since the alert was raised.
     idle_s: int  # Seconds since the latest refusal.
