@@ -2,7 +2,7 @@
 
 use crate::schema;
 use kanjo_types::label::LabelRecord;
-use kanjo_types::{UserId, WalletId};
+use kanjo_types::{Access, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -44,6 +44,11 @@ pub struct UserSummary {
     pub sponsor: UserId,
     /// The user's label, if any.
     pub label: Option<LabelView>,
+    /// The user's keys.
+    #[schema(value_type = schema::Access)]
+    pub access: Access,
+    /// The version of the user's record: 1, plus the number of times that its keys were replaced.
+    pub version: u64,
 }
 
 /// A wallet in a listing.

@@ -163,7 +163,8 @@ impl Summary for UserSummary {
         let id = Some(UserId(id)).filter(|id| caller.0.viewer().may_read_user(*id))?;
         let row = reader.ledger.users().get(&id)?;
         reader.track(row.location());
-        Some(Self { id, sponsor: row.sponsor, label: reader.label(LabelSubject::User(id)) })
+        let (sponsor, access, version) = (row.sponsor, row.access.clone(), row.version);
+        Some(Self { id, sponsor, label: reader.label(LabelSubject::User(id)), access, version })
     }
 
     fn filtered(&self) -> (UserId, Option<&LabelView>) {
