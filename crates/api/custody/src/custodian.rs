@@ -8,8 +8,10 @@ use kanjo_auth::audit::reader::{AuditError, AuditReader};
 use kanjo_auth::audit::signing::{DAY_MS, SignedEntry};
 use kanjo_auth::audit::writer::{AuditEvent, AuditLog, Durability, WriteTimeout};
 use kanjo_auth::now_ms;
-use kanjo_types::{KeySignature, SignedTransaction, TransactionBody};
+use kanjo_types::{Hash, KeySignature, SignedTransaction, TransactionBody};
 use parking_lot::Mutex;
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::iter::{once, repeat};
 use std::path::Path;
 
 /// The party for whom a transaction is signed: a SQL role or a client of the Wallets Manager.
@@ -19,7 +21,7 @@ pub struct Role<'a> {
     pub name: &'a str,
     /// Its signing policy.
     pub limits: &'a Limits,
-    /// The only key of the transaction's author, and of each of its parties.
+    /// The only key of the transaction's author, and by default of each of its parties.
     pub key: &'a SigningKey,
 }
 
@@ -111,6 +113,21 @@ impl Custodian {
         body: TransactionBody,
         token_of: TokenLookup<'_>,
     ) -> Result<(SignedTransaction, Charge), CustodyError> {
+        self.sign_with_party_keys(role, &[], body, token_of)
+    }
+
+    /// Works like [`Custodian::sign`], but each party signs with the key at its position in
+    /// `party_keys`, if there is one. A key signs once, however many users it stands for.
+    ///
+    /// # Errors
+    /// See [`Custodian::sign`].
+    pub fn sign_with_party_keys(
+        &self,
+        role: Role<'_>,
+        party_keys: &[&SigningKey],
+        body: TransactionBody,
+        token_of: TokenLookup<'_>,
+    ) -> Result<(SignedTransaction, Charge), CustodyError> {
         role.limits.check(&body.operations, token_of)?;
         let spending = Spending {
             role: role.name.to_owned(),
@@ -121,8 +138,9 @@ impl Custodian {
         };
         self.totals.lock().add(&spending, |total| role.limits.check_day(total, token_of))?;
         let id = body.id();
-        let signature =
-            role.key.sign(&id.0).inspect_err(|_| self.totals.lock().remove(&spending))?;
+        let keys = once(role.key).chain(party_keys.iter().copied()).chain(repeat(role.key));
+        let signatures = signatures(keys.take(1 + body.parties().len()), &id.0)
+            .inspect_err(|_| self.totals.lock().remove(&spending))?;
         let entry = SignedEntry {
             role: spending.role.clone(),
             user: body.author,
@@ -140,8 +158,6 @@ impl Custodian {
             self.totals.lock().remove(&charge.spending);
             return Err(error.into());
         }
-        let positions = (0..).take(1 + body.parties().len());
-        let signatures = positions.map(|key| KeySignature::new(key, signature)).collect();
         Ok((SignedTransaction { body, signatures }, charge))
     }
 
@@ -156,6 +172,22 @@ impl Custodian {
             log.append(AuditEvent::Undone(entry));
         }
     }
+}
+
+/// Returns the signatures of users who have one key each.
+fn signatures<'a>(
+    keys: impl Iterator<Item = &'a SigningKey>,
+    digest: &Hash,
+) -> Result<Vec<KeySignature>, Pkcs11Error> {
+    let (mut made, mut signatures) = (BTreeMap::new(), Vec::new());
+    for (position, key) in (0..=u8::MAX).zip(keys) {
+        let signature = match made.entry(key.public()) {
+            Entry::Occupied(entry) => *entry.get(),
+            Entry::Vacant(entry) => *entry.insert(key.sign(digest)?),
+        };
+        signatures.push(KeySignature::new(position, signature));
+    }
+    Ok(signatures)
 }
 
 #[cfg(test)]
