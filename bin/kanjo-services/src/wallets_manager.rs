@@ -1,6 +1,8 @@
 //! `kanjo wallets-manager`: creates, runs and administers a Wallets Manager, and starts the one of
 //! `kanjo dev`.
 
+mod rotation;
+
 use clap::{Args, Subcommand};
 use kanjo_auth::{AccessConfig, ApiKey, Credential, Scope, Scopes};
 use kanjo_cli_kit::connect::admin_client;
@@ -14,17 +16,17 @@ use kanjo_cli_kit::server::{AccessArgs, LimitArgs, bind_near, log_to_stderr};
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_operate::api_key::{self, Files};
 use kanjo_cli_operate::init::OPERATOR;
-use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Protection};
+use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Passphrase, Protection};
 use kanjo_custody::{KeySource, parse_limit, pkcs11};
 use kanjo_settings::ConfigArg;
 use kanjo_types::signature::KeyKind;
 use kanjo_types::{Access, PublicKey, UserId, WalletId};
-use kanjo_wallets::directory::{ANY_CLIENT, Directory, KEY_NAME, client_of};
-use kanjo_wallets::{Config, PORT_DEFAULT, Server, StartError};
+use kanjo_wallets::directory::{ANY_CLIENT, Directory, KEY_NAME, KeyEntry, client_of};
+use kanjo_wallets::{Config, Keyring, KeyringError, PORT_DEFAULT, Server, StartError};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Interval between checks for a shutdown request.
@@ -39,6 +41,13 @@ pub enum WalletsManagerCommand {
     Serve(ServeArgs),
     /// Show the signing limits of the API clients, or change those of one.
     Limit(SigningLimitArgs),
+    /// Replace the key of the manager and of all its customers, while it serves.
+    RotateKey(rotation::RotateKeyArgs),
+    /// Show the manager's keys, and check on the ledger which customers have the newest one.
+    #[command(after_help = "Example:\n  kanjo wallets-manager key-status --data ./manager\n\n\
+        Needs no passphrase, and a credential with the scope read-all. The exit code is 1 if a\n\
+        rotation is unfinished, or if someone else has replaced a customer's keys.")]
+    KeyStatus(DataArg),
     /// Verify the hash chain of the audit log of signatures, and show its newest entries.
     #[command(after_help = "Example:\n  kanjo wallets-manager audit --data ./manager")]
     Audit {
@@ -47,6 +56,9 @@ pub enum WalletsManagerCommand {
         /// Number of entries to show.
         #[arg(long, value_name = "N", default_value_t = 20)]
         limit: usize,
+        /// Read the log of 'rotate-key' instead of that of the server.
+        #[arg(long)]
+        rotation: bool,
     },
     /// Serve the REST API for 'kanjo dev', which starts this command.
     #[command(hide = true)]
@@ -147,8 +159,12 @@ pub fn wallets_manager(ctx: &Context, command: &WalletsManagerCommand) -> CliRes
         WalletsManagerCommand::Serve(args) => serve(ctx, args),
         WalletsManagerCommand::Dev(args) => dev(ctx, args),
         WalletsManagerCommand::Limit(args) => limit(ctx, args),
-        WalletsManagerCommand::Audit { data, limit } => {
-            api_key::audit(ctx, &data.open()?.audit(), *limit)
+        WalletsManagerCommand::RotateKey(args) => rotation::rotate_key(ctx, args),
+        WalletsManagerCommand::KeyStatus(data) => rotation::key_status(ctx, &data.open()?),
+        WalletsManagerCommand::Audit { data, limit, rotation } => {
+            let directory = data.open()?;
+            let log = if *rotation { directory.rotation_audit() } else { directory.audit() };
+            api_key::audit(ctx, &log, *limit)
         }
     }
 }
@@ -198,11 +214,35 @@ fn save_key(ctx: &Context, directory: &Directory, given: Option<&str>) -> CliRes
             KeyFile::generate(KEY_NAME, KeyKind::Ed25519, protection)?
         }
     };
-    if !key.is_encrypted() {
-        return Err(CliError::usage("a Wallets Manager does not keep an unencrypted key"));
-    }
+    require_encrypted(&key)?;
     KeyStore::new(directory.path()).save(&key)?;
     Ok(key.public())
+}
+
+fn require_encrypted(key: &KeyFile) -> CliResult {
+    let refusal = || CliError::usage("a Wallets Manager does not keep an unencrypted key");
+    key.is_encrypted().then_some(()).ok_or_else(refusal)
+}
+
+/// Returns the passphrase or PIN of the keys that have no file for it, if there are any.
+fn passphrase(ctx: &Context, keys: &[KeyEntry]) -> CliResult<Option<Passphrase>> {
+    match keys.iter().find(|key| key.passphrase_file.is_none()) {
+        Some(KeyEntry { pkcs11: Some(uri), .. }) => Ok(ctx.pkcs11(uri)?.map(|(_, pin)| pin)),
+        Some(_) => ctx.passphrase_for(KEY_NAME).map(Some),
+        None => Ok(None),
+    }
+}
+
+fn keyring_error(error: KeyringError) -> CliError {
+    match error {
+        KeyringError::Files(error) => error.into(),
+        KeyringError::Key(error) => error.into(),
+        KeyringError::WrongKey(..) => CliError::new("wrong_key", error),
+        KeyringError::UsedKey(_) => {
+            CliError::new("used_key", error).hint("generate another: kanjo key new --help")
+        }
+        KeyringError::TooManyKeys => CliError::new("too_many_keys", error),
+    }
 }
 
 fn bind(address: SocketAddr, option: &str) -> CliResult<TcpListener> {
@@ -221,15 +261,13 @@ fn start(config: Config, listener: TcpListener) -> CliResult<Server> {
 
 fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     let (directory, limits) = (args.data.open()?, args.limits.limits()?);
-    // With a directory in it, the path cannot be taken for the name of a key.
-    let file = KeyStore::new(Path::new(".").join(directory.path())).path(KEY_NAME)?;
-    let key = directory.settings()?.pkcs11.unwrap_or_else(|| file.display().to_string());
-    let key = ctx.key_source(&key)?.open()?;
+    let passphrase = passphrase(ctx, &directory.settings()?.keys())?;
+    let keyring = Keyring::open(directory, passphrase).map_err(keyring_error)?;
     let (client, policy, access) =
         (ctx.client()?, kanjo_cli_kit::proven::policy()?, args.access.config());
     log_to_stderr();
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
-    let config = Config { directory, key, client, policy, access, limits };
+    let config = Config { keyring, client, policy, access, limits };
     let server = start(config, bind(args.listen, "--listen")?)?;
     let (api, user) = (server.url(), server.user());
     if ctx.json {
@@ -342,9 +380,10 @@ fn dev(ctx: &Context, DevArgs { data, listen, stop_with_stdin }: &DevArgs) -> Cl
     // This unlocks the credentials, which `kanjo api-key` edits while the manager runs.
     drop(files);
     let (key, client) = (KeySource::File(key).open()?, admin_client(data)?);
+    let keyring = Keyring::with_key(directory, key).map_err(keyring_error)?;
     let (policy, access, limits) =
         (Default::default(), AccessConfig::default(), Default::default());
-    let server = start(Config { directory, key, client, policy, access, limits }, listener)?;
+    let server = start(Config { keyring, client, policy, access, limits }, listener)?;
     line(&json!({ "api": server.url(), "key_file": key_file }).to_string());
     while !shutdown.is_requested() {
         std::thread::sleep(POLL_INTERVAL);

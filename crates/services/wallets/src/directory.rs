@@ -1,10 +1,12 @@
 //! The directory of a Wallets Manager. It holds no customers and no payments: the ledger does.
 //!
 //! ```text
-//! DIR/wallets-manager.json   the public key, its PKCS#11 URI if it has one, the clients' limits
+//! DIR/wallets-manager.json   the public keys, their PKCS#11 URIs if any, the clients' limits
 //! DIR/genesis.json           the ledger, against which the nodes' proofs are verified
-//! DIR/signing-key.json       the key file, unless the key is in a token
+//! DIR/signing-key*.json      the key files, unless the keys are in a token
 //! DIR/audit/                 the audit log of signatures, from which daily totals are restored
+//! DIR/audit-rotation/        the audit log of the signatures that rotated the key
+//! DIR/rotation.json          how far the rotation of a stolen key has come; only saves time
 //! DIR/auth/                  credentials, certificate and request logs, as for a node
 //! ```
 
@@ -12,39 +14,147 @@ pub use kanjo_auth::client_of;
 use kanjo_auth::files::{FileVersion, read_private, write_private};
 use kanjo_auth::{AuthDir, AuthError};
 use kanjo_custody::Limits;
-use kanjo_types::{Genesis, PublicKey};
-use parking_lot::Mutex;
+use kanjo_types::{Access, ChainId, Genesis, PublicKey, UserId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use std::fs::File;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{File, TryLockError};
+use std::iter::once;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-/// The name of the key file, without its extension.
+/// The name of the first key's file, without its extension.
 pub const KEY_NAME: &str = "signing-key";
 /// The name in [`Settings::limits`] that stands for every client without an entry.
 pub const ANY_CLIENT: &str = "*";
+const CHECKPOINT_FILE: &str = "rotation.json";
+
+/// A key that the manager holds, and its location.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KeyEntry {
+    /// The public key.
+    pub public_key: PublicKey,
+    /// The PKCS#11 URI, if the key is in a token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pkcs11: Option<String>,
+    /// The file with its passphrase or PIN, relative to the directory, unless the process is given
+    /// that at its start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passphrase_file: Option<PathBuf>,
+}
 
 /// The contents of `wallets-manager.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
-    /// The key of the manager's user and of its customers.
-    pub public_key: PublicKey,
-    /// The PKCS#11 URI of that key, if it is in a token.
+    /// The key of the manager's user and of its customers, or during a rotation the old one.
+    public_key: PublicKey,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pkcs11: Option<String>,
+    pkcs11: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    passphrase_file: Option<PathBuf>,
+    /// The keys of unfinished rotations. The last one replaces all others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) new_keys: Vec<KeyEntry>,
+    /// The keys that finished rotations have replaced, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_keys: Vec<PublicKey>,
+    /// The former customers that a rotation has left behind. Whoever has their keys may have
+    /// authorised anything, so they never become customers again.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub abandoned: BTreeSet<UserId>,
     /// The signing limits, by [client](client_of).
     pub limits: BTreeMap<String, Limits>,
 }
 
 impl Settings {
+    /// Returns the keys that the manager holds, oldest first. Outside a rotation there is one.
+    #[must_use]
+    pub fn keys(&self) -> Vec<KeyEntry> {
+        let (pkcs11, passphrase_file) = (self.pkcs11.clone(), self.passphrase_file.clone());
+        let oldest = KeyEntry { public_key: self.public_key, pkcs11, passphrase_file };
+        once(oldest).chain(self.new_keys.iter().cloned()).collect()
+    }
+
+    /// Returns whether a rotation has started and not finished.
+    #[must_use]
+    pub fn is_rotating(&self) -> bool {
+        !self.new_keys.is_empty()
+    }
+
+    /// Returns the key that all customers have when no rotation is unfinished.
+    #[must_use]
+    pub fn newest_key(&self) -> PublicKey {
+        self.new_keys.last().map_or(self.public_key, |key| key.public_key)
+    }
+
+    fn first_key(&self) -> PublicKey {
+        self.former_keys.first().copied().unwrap_or(self.public_key)
+    }
+
+    fn held_keys(&self) -> impl Iterator<Item = PublicKey> {
+        once(self.public_key).chain(self.new_keys.iter().map(|key| key.public_key))
+    }
+
+    /// Returns every key that the manager has or had.
+    pub(crate) fn all_keys(&self) -> impl Iterator<Item = PublicKey> {
+        self.former_keys.iter().copied().chain(self.held_keys())
+    }
+
+    /// Returns the key of `access`, if that is a single key that the manager holds.
+    pub(crate) fn held_key(&self, access: &Access) -> Option<PublicKey> {
+        self.held_keys().find(|key| *access == Access::Single(*key))
+    }
+
+    /// Returns whether `access` is a single key that the manager has or had.
+    pub(crate) fn is_own(&self, access: &Access) -> bool {
+        self.all_keys().any(|key| *access == Access::Single(key))
+    }
+
+    /// Returns the manager's own user, whose id derives from its first key.
+    pub(crate) fn user(&self, chain: ChainId) -> UserId {
+        UserId::derive(chain, &Access::Single(self.first_key()), 0)
+    }
+
+    /// Returns the name of a key's file, without its extension.
+    #[must_use]
+    pub fn key_name(&self, key: PublicKey) -> String {
+        if key == self.first_key() {
+            return KEY_NAME.to_owned();
+        }
+        let text = key.to_string();
+        let digits = text.rsplit(':').next().unwrap_or_default();
+        format!("{KEY_NAME}-{digits:.12}")
+    }
+
+    /// Turns the keys that are older than `key` into former keys.
+    pub(crate) fn retire_before(&mut self, key: PublicKey) {
+        let position = self.new_keys.iter().position(|it| it.public_key == key);
+        for next in self.new_keys.drain(..position.map_or(0, |it| it + 1)) {
+            self.former_keys.push(self.public_key);
+            (self.public_key, self.pkcs11, self.passphrase_file) =
+                (next.public_key, next.pkcs11, next.passphrase_file);
+        }
+    }
+
     /// Returns the limits that apply to a client: its own, or else those of [`ANY_CLIENT`].
     #[must_use]
     pub fn limits_of(&self, client: &str) -> Limits {
         self.limits.get(client).or_else(|| self.limits.get(ANY_CLIENT)).cloned().unwrap_or_default()
     }
+}
+
+/// The customers whose authority the rotation of a stolen key has revoked. The ledger shows that
+/// too, but reading it there takes as long as rotating, while the thief can sign for the others.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Checkpoint {
+    /// The new key.
+    pub key: PublicKey,
+    /// The highest id that is covered.
+    pub up_to: UserId,
+    /// The customers up to there who could not be rotated.
+    pub except: BTreeSet<UserId>,
 }
 
 /// The directory of a Wallets Manager.
@@ -69,6 +179,16 @@ impl Directory {
         self.0.join("audit")
     }
 
+    /// Returns the directory of the audit log of rotations, which run beside the server.
+    #[must_use]
+    pub fn rotation_audit(&self) -> PathBuf {
+        self.0.join("audit-rotation")
+    }
+
+    pub(crate) fn settings_version(&self) -> FileVersion {
+        FileVersion::of(&self.settings_path())
+    }
+
     fn settings_path(&self) -> PathBuf {
         self.0.join(kanjo_auth::files::WALLETS_MANAGER_FILE)
     }
@@ -91,7 +211,16 @@ impl Directory {
     ) -> Result<(), AuthError> {
         AuthDir::create(&self.0)?;
         write(&self.0.join("genesis.json"), genesis)?;
-        write(&self.settings_path(), &Settings { public_key, pkcs11, limits: BTreeMap::new() })
+        let settings = Settings {
+            public_key,
+            pkcs11,
+            passphrase_file: None,
+            new_keys: Vec::new(),
+            former_keys: Vec::new(),
+            abandoned: BTreeSet::new(),
+            limits: BTreeMap::new(),
+        };
+        write(&self.settings_path(), &settings)
     }
 
     /// Reads the settings.
@@ -114,6 +243,15 @@ impl Directory {
         write(&self.settings_path(), &settings).map(|()| settings)
     }
 
+    pub(crate) fn checkpoint(&self) -> Result<Option<Checkpoint>, AuthError> {
+        let path = self.0.join(CHECKPOINT_FILE);
+        path.exists().then(|| read(&path)).transpose()
+    }
+
+    pub(crate) fn save_checkpoint(&self, checkpoint: &Checkpoint) -> Result<(), AuthError> {
+        write(&self.0.join(CHECKPOINT_FILE), checkpoint)
+    }
+
     pub(crate) fn genesis(&self) -> Result<Genesis, AuthError> {
         read(&self.0.join("genesis.json"))
     }
@@ -132,26 +270,15 @@ fn write(path: &Path, value: &impl Serialize) -> Result<(), AuthError> {
     write_private(path, json.as_bytes())
 }
 
-/// A running server's view of the limits, which are read again whenever their file changes.
-#[derive(Debug)]
-pub(crate) struct LimitCache {
-    directory: Directory,
-    loaded: Mutex<Option<(FileVersion, Arc<Settings>)>>,
-}
-
-impl LimitCache {
-    pub(crate) fn new(directory: Directory) -> Self {
-        Self { directory, loaded: Mutex::default() }
-    }
-
-    /// Returns a client's current limits. It fails closed: an unusable file is an error.
-    pub(crate) fn of(&self, client: &str) -> Result<Limits, AuthError> {
-        let version = FileVersion::of(&self.directory.settings_path());
-        let mut loaded = self.loaded.lock();
-        let settings = match &*loaded {
-            Some((known, settings)) if *known == version => Arc::clone(settings),
-            _ => Arc::clone(&loaded.insert((version, Arc::new(self.directory.settings()?))).1),
-        };
-        Ok(settings.limits_of(client))
+/// Creates the directory of an audit log and locks it, or returns `None` if another process has.
+/// Two writers would break the hash chain.
+pub(crate) fn lock_audit(path: &Path) -> Result<Option<File>, AuthError> {
+    let io = |source| AuthError::Io { path: path.to_owned(), source };
+    kanjo_auth::files::private_dir(path)?;
+    let lock = File::open(path).map_err(io)?;
+    match lock.try_lock() {
+        Ok(()) => Ok(Some(lock)),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(error)) => Err(io(error)),
     }
 }

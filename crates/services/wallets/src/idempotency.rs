@@ -96,8 +96,8 @@ impl Manager {
     /// failed `plan` is no error for a repeat: the first request may have changed the state.
     pub(crate) fn execute(&self, intent: &Intent, plan: Result<Vec<Operation>>) -> Result<Receipt> {
         let attempt = plan.and_then(|operations| {
-            let body = self.body(operations, intent.key.clone(), intent.salt()?)?;
-            match self.submit(&intent.client, body.clone())? {
+            let mut body = self.body(operations, intent.key.clone(), intent.salt()?)?;
+            match self.submit(&intent.client, &mut body)? {
                 SubmitOutcome::Recorded { id, .. } if id != body.id() => self.replay(intent, id),
                 outcome => Receipt::new(body, outcome, false),
             }

@@ -12,6 +12,8 @@
 //! - The manager's own user is the author of every transaction, and a paying customer is its party.
 //! - A customer is a user that the manager has registered with the manager's own public key and a
 //!   random number. Creating one therefore creates no secret that could be lost.
+//! - A new customer gets the key that signs for the manager's user in the same transaction. Once
+//!   a [`rotation`] has replaced that user's key, no customer can get the old one.
 //! - Whatever gives a signature its meaning is proven: a token's decimals, the customer behind an
 //!   external id, and the token of a hold.
 //! - A status of 200 means that the transaction succeeded and is final. A request that may have had
@@ -21,9 +23,12 @@
 pub mod directory;
 mod http;
 mod idempotency;
+mod keyring;
 mod manager;
 mod parties;
 mod problem;
+pub mod rotation;
 mod server;
 
+pub use keyring::{Keyring, KeyringError};
 pub use server::{Config, PORT_DEFAULT, Server, StartError};

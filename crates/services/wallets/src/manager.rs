@@ -1,7 +1,7 @@
 //! The state of a Wallets Manager, and the path of its transactions: sign, submit, account.
 
-use crate::directory::{Directory, LimitCache};
-use crate::parties::PartyCache;
+use crate::keyring::{Keyring, Snapshot};
+use crate::parties::assign_key;
 use crate::problem::{self, Result};
 use kanjo_api::{SubmitOutcome, TokenRef};
 use kanjo_auth::AuthError;
@@ -12,9 +12,22 @@ use kanjo_client::{
 use kanjo_custody::{Custodian, Role, SigningKey};
 use kanjo_proof::TrustPolicy;
 use kanjo_types::{
-    Access, ChainId, Operation, Refusal, TokenId, TransactionBody, UserId, WalletId,
+    ChainId, Genesis, Operation, PublicKey, Record, Refusal, TokenId, TransactionBody, UserId,
+    WalletId,
 };
+use std::sync::Arc;
 use std::time::Duration;
+
+/// Signatures of one transaction whose signers a rotation gives new keys meanwhile, and the pause
+/// before each but the first two. The node that answers may lag behind the leader.
+const SIGNINGS_MAX: u32 = 8;
+const SIGNING_PAUSE: Duration = Duration::from_millis(250);
+
+/// Returns the validity of the manager's transactions.
+pub(crate) fn valid_for(genesis: &Genesis) -> Duration {
+    // Half of the window leaves room for a clock that is ahead of the ledger's.
+    VALID_FOR_DEFAULT.min(Duration::from_millis(genesis.rules.replay_window_ms / 2))
+}
 
 /// Everything that requests share. Its methods block.
 pub(crate) struct Manager {
@@ -23,30 +36,22 @@ pub(crate) struct Manager {
     pub user: UserId,
     /// That user's own wallet.
     pub treasury: WalletId,
-    /// The key of that user and of all customers.
-    pub access: Access,
     pub client: Client,
     pub prover: Prover,
-    pub parties: PartyCache,
     pub custodian: Custodian,
-    key: SigningKey,
-    limits: LimitCache,
+    keyring: Keyring,
     valid_for: Duration,
 }
 
 impl Manager {
     pub(crate) fn open(
-        directory: Directory,
-        key: SigningKey,
+        keyring: Keyring,
         client: Client,
         policy: TrustPolicy,
     ) -> std::result::Result<Self, AuthError> {
-        let genesis = directory.genesis()?;
-        let (chain, access) = (genesis.chain_id(), Access::Single(key.public()));
-        let user = UserId::derive(chain, &access, 0);
-        let rules = &genesis.rules;
-        // Half of the window leaves room for a clock that is ahead of the ledger's.
-        let valid_for = VALID_FOR_DEFAULT.min(Duration::from_millis(rules.replay_window_ms / 2));
+        let genesis = keyring.directory.genesis()?;
+        let (chain, rules, valid_for) = (genesis.chain_id(), &genesis.rules, valid_for(&genesis));
+        let (user, audit) = (keyring.snapshot()?.settings.user(chain), keyring.directory.audit());
         // The margin covers the validity, and the ledger's time lagging by as much again.
         let margin_ms = u64::try_from(2 * valid_for.as_millis()).unwrap_or(u64::MAX);
         let repeat_window_ms = rules.idempotency_window_ms.saturating_sub(margin_ms);
@@ -54,15 +59,42 @@ impl Manager {
             chain,
             user,
             treasury: WalletId::derive(chain, user, 0),
-            access,
             prover: Prover::new(client.clone(), genesis, policy),
             client,
-            parties: PartyCache::default(),
-            custodian: Custodian::open(&directory.audit(), Durability::Disk, repeat_window_ms)?,
-            key,
-            limits: LimitCache::new(directory),
+            custodian: Custodian::open(&audit, Durability::Disk, repeat_window_ms)?,
+            keyring,
             valid_for,
         })
+    }
+
+    /// Returns the current settings and keys.
+    pub(crate) fn snapshot(&self) -> Result<Arc<Snapshot>> {
+        self.keyring.snapshot().map_err(problem::signing_unavailable)
+    }
+
+    /// Returns the key that `user` has on the ledger, if the settings name it.
+    pub(crate) fn key_on_ledger(
+        &self,
+        snapshot: &Snapshot,
+        user: UserId,
+    ) -> Result<Option<PublicKey>> {
+        match self.client.user(user).map_err(problem::ledger_unavailable)?.current.record {
+            Record::User(record) => Ok(snapshot.settings.held_key(&record.access)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the key that signs for `user`. During a rotation, it asks the ledger unless the user
+    /// is known to have the newest key: a node throttles clients that guess wrong.
+    fn key_of<'a>(&self, snapshot: &'a Snapshot, user: UserId) -> Result<&'a SigningKey> {
+        let newest = snapshot.settings.newest_key();
+        let mut key = Some(newest);
+        if snapshot.settings.is_rotating() && snapshot.rotated.lock().get(&user) != Some(&true) {
+            key = self.key_on_ledger(snapshot, user)?;
+            *snapshot.rotated.lock().entry(user, || false) = key == Some(newest);
+        }
+        let key = key.and_then(|key| snapshot.key(key));
+        key.map(|key| &**key).ok_or_else(|| problem::key_missing(user))
     }
 
     /// Returns a token with its proven symbol and decimals.
@@ -97,15 +129,45 @@ impl Manager {
 
     /// Signs within the limits of `client`, submits, and waits for the outcome. Unless the error is
     /// `outcome_unknown`, the transaction had no effect.
-    pub(crate) fn submit(&self, client: &str, body: TransactionBody) -> Result<SubmitOutcome> {
-        let limits = self.limits.of(client).map_err(problem::signing_unavailable)?;
+    ///
+    /// If a rotation gets in between, the body is signed again. It keeps its id, so it cannot be
+    /// executed twice; only the creation of a customer changes, because its id depends on the key.
+    pub(crate) fn submit(&self, client: &str, body: &mut TransactionBody) -> Result<SubmitOutcome> {
+        let mut signings = 0;
+        loop {
+            let snapshot = self.snapshot()?;
+            let outcome = self.submit_once(&snapshot, client, body)?;
+            signings += 1;
+            let is_stale =
+                matches!(outcome, SubmitOutcome::Refused { refusal: Refusal::BadSignature, .. })
+                    && (snapshot.settings.is_rotating()
+                        || !Arc::ptr_eq(&snapshot, &self.snapshot()?));
+            if !is_stale || signings == SIGNINGS_MAX {
+                return Ok(outcome);
+            }
+            std::thread::sleep(SIGNING_PAUSE * (signings - 1).min(1));
+        }
+    }
+
+    fn submit_once(
+        &self,
+        snapshot: &Snapshot,
+        client: &str,
+        body: &mut TransactionBody,
+    ) -> Result<SubmitOutcome> {
+        let (limits, key) =
+            (snapshot.settings.limits_of(client), self.key_of(snapshot, self.user)?);
+        assign_key(body, key.public());
+        let party_keys = body.parties().iter().map(|party| self.key_of(snapshot, *party));
+        let party_keys = party_keys.collect::<Result<Vec<_>>>()?;
         let paid = kanjo_custody::paid(&body.operations);
         let tokens = paid.iter().map(|it| self.token_of(it.token)).collect::<Result<Vec<_>>>()?;
         let token_of = |id| {
             tokens.iter().find(|token| token.id == id).map(|it| (it.symbol.clone(), it.decimals))
         };
-        let (own, role) = (body.id(), Role { name: client, limits: &limits, key: &self.key });
-        let signed = self.custodian.sign(role, body, &token_of);
+        let (own, role) = (body.id(), Role { name: client, limits: &limits, key });
+        let signed =
+            self.custodian.sign_with_party_keys(role, &party_keys, body.clone(), &token_of);
         let (transaction, charge) = signed.map_err(problem::of_custody)?;
         let outcome = self.client.submit_for_outcome(&transaction);
         match &outcome {

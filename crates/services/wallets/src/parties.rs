@@ -1,17 +1,21 @@
 //! Parties: the customers, the treasury and the other wallets that a request can name.
 //!
 //! # Invariants
-//! - A [`Party`] never changes, so it can be cached, and is the same in a repeated response.
+//! - A [`Party`] never changes, so it can be cached, and is the same in a repeated response. The
+//!   exception is a customer whose keys someone else has replaced.
 //! - An external id leads to a customer only by a proof, or because this process assigned it.
 
+use crate::directory::Settings;
+use crate::keyring::Snapshot;
 use crate::manager::Manager;
 use crate::problem::{self, Result};
 use kanjo_api::{UserView, schema};
+use kanjo_client::{Client, ClientError, Page};
 use kanjo_http::ApiError;
 use kanjo_limits::RecentMap;
-use kanjo_types::label::{LabelKind, LabelSubject};
-use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{UserId, WalletId};
+use kanjo_types::label::{LabelKind, LabelSubject, LabelTarget};
+use kanjo_types::record::{Record, RowKey, Table, UserRecord};
+use kanjo_types::{Access, ChainId, Hash, Operation, PublicKey, TransactionBody, UserId, WalletId};
 use parking_lot::Mutex;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -106,25 +110,26 @@ impl Manager {
 
     /// Returns the party at an address, or `None` if there is none.
     pub(crate) fn find(&self, address: Address) -> Result<Option<Party>> {
-        let cached = self.parties.0.lock().get(&address).cloned();
-        let Some(party) = cached.map_or_else(|| self.look_up(&address), |it| Ok(Some(it)))? else {
-            return Ok(None);
-        };
-        let mut cache = self.parties.0.lock();
+        let snapshot = self.snapshot()?;
+        let cached = snapshot.parties.0.lock().get(&address).cloned();
+        let found = cached.map_or_else(|| self.look_up(&snapshot, &address), |it| Ok(Some(it)))?;
+        let Some(party) = found else { return Ok(None) };
+        let mut cache = snapshot.parties.0.lock();
         // The response will name the party by its wallet.
         cache.entry(Address::Wallet(party.wallet), || party.clone());
         Ok(Some(cache.entry(address, || party).clone()))
     }
 
     /// Returns the party of a customer that this process has just created, and caches it.
-    pub(crate) fn created(&self, id: UserId, external_id: Option<String>) -> Party {
+    pub(crate) fn created(&self, id: UserId, external_id: Option<String>) -> Result<Party> {
         let party = self.customer_party(id, external_id.clone());
         let addresses = [Address::Customer(id), Address::Wallet(party.wallet)];
-        let mut cache = self.parties.0.lock();
+        let snapshot = self.snapshot()?;
+        let mut cache = snapshot.parties.0.lock();
         for address in addresses.into_iter().chain(external_id.map(Address::ExternalId)) {
             cache.entry(address, || party.clone());
         }
-        party
+        Ok(party)
     }
 
     fn customer_party(&self, id: UserId, external_id: Option<String>) -> Party {
@@ -132,11 +137,13 @@ impl Manager {
         Party { kind: PartyKind::Customer, wallet, customer: Some(id), external_id }
     }
 
-    fn look_up(&self, address: &Address) -> Result<Option<Party>> {
+    fn look_up(&self, snapshot: &Snapshot, address: &Address) -> Result<Option<Party>> {
         let other = |kind, wallet| Party { kind, wallet, customer: None, external_id: None };
         match address {
             Address::Treasury => Ok(Some(other(PartyKind::Treasury, self.treasury))),
-            Address::Wallet(wallet) if *wallet == self.treasury => self.look_up(&Address::Treasury),
+            Address::Wallet(wallet) if *wallet == self.treasury => {
+                self.look_up(snapshot, &Address::Treasury)
+            }
             Address::Wallet(wallet) => {
                 let Some(view) =
                     problem::optional(self.client.wallet_page(*wallet, Default::default()))?
@@ -145,12 +152,13 @@ impl Manager {
                 };
                 // A node that lacks the owner is behind, which must not make the wallet external.
                 let owner = self.client.user(view.owner).map_err(problem::ledger_unavailable)?;
-                let customer = self.as_customer(owner).filter(|owner| owner.wallet == *wallet);
+                let customer =
+                    self.as_customer(snapshot, owner)?.filter(|owner| owner.wallet == *wallet);
                 Ok(Some(customer.unwrap_or(other(PartyKind::External, *wallet))))
             }
             Address::Customer(id) => {
                 let user = problem::optional(self.client.user(*id))?.filter(|user| user.id == *id);
-                Ok(user.and_then(|user| self.as_customer(user)))
+                user.map_or(Ok(None), |user| self.as_customer(snapshot, user))
             }
             Address::ExternalId(external_id) => {
                 let key = RowKey::external_id(LabelKind::User, external_id, self.user);
@@ -166,14 +174,84 @@ impl Manager {
     }
 
     /// Returns the party of a user who is a customer. Anyone can register the manager's public key,
-    /// but nobody else as the manager. A user who changed to that key later may have guardians who
-    /// can change it back, so only a first version counts.
-    fn as_customer(&self, user: UserView) -> Option<Party> {
-        let Record::User(record) = &user.current.record else { return None };
-        let is_held =
-            record.version == 1 && record.sponsor == self.user && record.access == self.access;
+    /// but nobody else as the manager.
+    fn as_customer(&self, snapshot: &Snapshot, user: UserView) -> Result<Option<Party>> {
+        let (settings, id) = (&snapshot.settings, user.id);
+        let Record::User(record) = &user.current.record else { return Ok(None) };
+        if record.sponsor != self.user || id == self.user || settings.abandoned.contains(&id) {
+            return Ok(None);
+        }
+        if !settings.is_own(&record.access) {
+            // A process that has missed a rotation must not take customers for strangers.
+            let own_key = self.key_on_ledger(snapshot, self.user)?;
+            return own_key.map(|_| None).ok_or_else(|| problem::key_missing(self.user));
+        }
+        let is_customer = record.version == 1
+            || had_own_key(&self.client, self.chain, settings, id).map_err(problem::of_query)?;
         let external_id = user.label.and_then(|label| label.external_id);
-        (is_held && user.id != self.user).then(|| self.customer_party(user.id, external_id))
+        Ok(is_customer.then(|| self.customer_party(id, external_id)))
+    }
+}
+
+/// Returns whether a user that the manager sponsors was registered with one of the manager's keys.
+/// A user who changed to such a key later may have guardians who can change it back.
+pub(crate) fn had_own_key(
+    client: &Client,
+    chain: ChainId,
+    settings: &Settings,
+    id: UserId,
+) -> std::result::Result<bool, ClientError> {
+    // The user's first version may be in a pruned block. But the transaction that creates a
+    // customer also opens its wallet, whose record never changes and has the hash of that version.
+    let wallet = match client.record(Table::Wallets, RowKey::wallet(WalletId::derive(chain, id, 0)))
+    {
+        Err(error) if error.is_not_found() => None,
+        wallet => Some(wallet?.record),
+    };
+    if let Some(Record::Wallet(wallet)) = wallet {
+        let (sponsor, previous, transaction) =
+            (settings.user(chain), Hash::ZERO, wallet.transaction);
+        let first = |access| UserRecord { id, version: 1, access, sponsor, previous, transaction };
+        let mut firsts = settings.all_keys().map(Access::Single).map(first).map(Record::User);
+        if firsts.any(|first| first.hash() == wallet.owner_record) {
+            return Ok(true);
+        }
+    }
+    let first = Page { before: Some(2), limit: Some(1) };
+    let versions = match client.record_history(Table::Users, RowKey::user(id), first) {
+        Err(ClientError::Refused { status: 410, .. }) => return Ok(false),
+        page => page?.versions,
+    };
+    Ok(versions
+        .iter()
+        .any(|it| matches!(&it.record, Record::User(it) if settings.is_own(&it.access))))
+}
+
+/// Returns the operations that register a customer, open its wallet and label it.
+pub(crate) fn creation(
+    chain: ChainId,
+    key: PublicKey,
+    number: u64,
+    label: impl FnOnce(LabelTarget) -> Operation,
+) -> Vec<Operation> {
+    let access = Access::Single(key);
+    let owner = UserId::derive(chain, &access, number);
+    vec![
+        Operation::CreateUser { access, number },
+        Operation::CreateWallet { owner, number: 0 },
+        label(LabelTarget::User(owner)),
+    ]
+}
+
+/// Changes the key of the new customer, if `body` is a [`creation`].
+pub(crate) fn assign_key(body: &mut TransactionBody, key: PublicKey) {
+    use Operation::{CreateUser, CreateWallet, Label};
+    if let [CreateUser { access, number }, CreateWallet { owner, .. }, Label { target, .. }] =
+        body.operations.as_mut_slice()
+    {
+        *access = Access::Single(key);
+        *owner = UserId::derive(body.chain, access, *number);
+        *target = LabelTarget::User(*owner);
     }
 }
 

@@ -4,9 +4,9 @@ use axum::http::StatusCode;
 use kanjo_client::{ClientError, ProveError};
 use kanjo_custody::CustodyError;
 use kanjo_http::{ApiError, Code};
-use kanjo_types::TransactionId;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
+use kanjo_types::{TransactionId, UserId};
 use std::fmt::Display;
 
 /// The result of a handler.
@@ -48,6 +48,14 @@ pub(crate) fn ledger_unavailable(cause: impl Display) -> ApiError {
 
 pub(crate) fn signing_unavailable(cause: impl Display) -> ApiError {
     unavailable("signing_unavailable", cause, "The manager cannot sign; its log has the reason.")
+}
+
+/// Returns the error for a user whose key on the ledger this process cannot sign with.
+pub(crate) fn key_missing(user: UserId) -> ApiError {
+    signing_unavailable(format_args!(
+        "this process lacks the key of {user}; if the manager's key was rotated, run the same \
+         'kanjo wallets-manager rotate-key' in this copy of the directory"
+    ))
 }
 
 pub(crate) fn outcome_unknown(id: TransactionId, cause: impl Display) -> ApiError {

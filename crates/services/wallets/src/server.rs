@@ -1,16 +1,16 @@
 //! Startup and shutdown of the HTTP server.
 
-use crate::directory::Directory;
+use crate::directory::lock_audit;
 use crate::http;
+use crate::keyring::Keyring;
 use crate::manager::Manager;
 use kanjo_auth::{AccessConfig, AuthError, Gate};
 use kanjo_client::Client;
-use kanjo_custody::SigningKey;
 use kanjo_http::server::HttpService;
 use kanjo_limits::{Limiter, Limits, raise_descriptor_limit};
 use kanjo_proof::TrustPolicy;
 use kanjo_types::UserId;
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::io;
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -22,10 +22,8 @@ pub const PORT_DEFAULT: u16 = 8490;
 /// Configuration of a Wallets Manager.
 #[derive(Debug)]
 pub struct Config {
-    /// Its directory.
-    pub directory: Directory,
-    /// The key that the directory names.
-    pub key: SigningKey,
+    /// Its directory and keys.
+    pub keyring: Keyring,
     /// A client of the ledger, with the scopes `submit` and `read-all`.
     pub client: Client,
     /// The requirements on the ledger's proofs.
@@ -42,9 +40,6 @@ pub enum StartError {
     /// A file of the directory is missing or unusable.
     #[error(transparent)]
     Files(#[from] AuthError),
-    /// The key is not the one with which the directory was created.
-    #[error("the key is not the one that {0} was created with")]
-    WrongKey(PathBuf),
     /// Two processes would break the hash chain of the audit log.
     #[error(
         "another Wallets Manager is using {0}; give each process its own copy of the directory"
@@ -70,20 +65,14 @@ impl Server {
     /// Returns [`StartError`] if the directory is unusable or in use, or if other machines can
     /// reach the listener and TLS or credentials are missing.
     pub fn start(config: Config, listener: TcpListener) -> Result<Self, StartError> {
-        let Config { directory, key, client, policy, access, limits } = config;
-        let (address, path) = (listener.local_addr()?, directory.path());
-        if directory.settings()?.public_key != key.public() {
-            return Err(StartError::WrongKey(path.to_owned()));
-        }
-        kanjo_auth::files::private_dir(&directory.audit())?;
-        let lock = File::open(directory.audit())?;
-        lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => StartError::Locked(path.to_owned()),
-            TryLockError::Error(error) => error.into(),
-        })?;
+        let Config { keyring, client, policy, access, limits } = config;
+        let (address, directory) = (listener.local_addr()?, &keyring.directory);
+        let path = directory.path();
+        let lock =
+            lock_audit(&directory.audit())?.ok_or_else(|| StartError::Locked(path.to_owned()))?;
         let gate = Arc::new(Gate::for_service(path, address, &access, http::ROUTES)?);
         let limiter = Limiter::new(limits.within_descriptors(raise_descriptor_limit()));
-        let manager = Manager::open(directory, key, client, policy)?;
+        let manager = Manager::open(keyring, client, policy)?;
         let user = manager.user;
         let router = http::router(manager, gate.clone(), limiter.clone());
         let service = HttpService::start("kanjo-wallets", None, listener, router, gate, limiter)?;

@@ -5,7 +5,7 @@ use super::fields::{Decimal, Label, NoFields, SignedDecimal, labelled_request};
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
-use crate::parties::{Address, check_external_id};
+use crate::parties::{Address, check_external_id, creation};
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
@@ -143,19 +143,15 @@ pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
         request.external_id.as_deref().map_or(Ok(()), check_external_id)?;
         // A predictable number would let a stranger register the user first. The manager's is 0.
         let number = getrandom::u64().map_err(problem::signing_unavailable)?.max(1);
-        let owner = UserId::derive(manager.chain, &manager.access, number);
-        Ok(vec![
-            Operation::CreateUser { access: manager.access.clone(), number },
-            Operation::CreateWallet { owner, number: 0 },
-            request.label().on(LabelTarget::User(owner)),
-        ])
+        let key = manager.snapshot()?.settings.newest_key();
+        Ok(creation(manager.chain, key, number, |target| request.label().on(target)))
     };
     let render = |manager: &Manager, receipt: &Receipt| {
         let Some(Operation::CreateWallet { owner, .. }) = receipt.body.operations.get(1) else {
             return Err(unexpected(receipt));
         };
         let label = Label::of(&receipt.body);
-        let wallet = manager.created(*owner, label.external_id.clone()).wallet;
+        let wallet = manager.created(*owner, label.external_id.clone())?.wallet;
         Ok(Customer { id: *owner, wallet, label })
     };
     command.run(plan, render).await

@@ -7,7 +7,7 @@ use kanjo_http::ApiError;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::{Amount, Operation, SignedAmount, TransactionBody, UserId};
 use serde::{Deserialize, Deserializer, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;
 
 /// An amount in whole tokens, such as "12.50". It is a string, because JSON numbers lose precision.
@@ -80,10 +80,15 @@ impl Label {
         Operation::Label { target, external_id, category, metadata }
     }
 
-    /// Returns the operations of a transaction in which `operation` has this label, and `customer`
-    /// signs besides the manager.
-    pub(super) fn around(self, operation: Operation, customer: Option<UserId>) -> Vec<Operation> {
-        let parties = customer.map(|customer| Operation::Parties { users: vec![customer] });
+    /// Returns the operations of a transaction in which `operation` has this label, and `customers`
+    /// sign besides the manager.
+    pub(super) fn around(
+        self,
+        operation: Operation,
+        customers: impl IntoIterator<Item = UserId>,
+    ) -> Vec<Operation> {
+        let users = Vec::from_iter(BTreeSet::from_iter(customers));
+        let parties = (!users.is_empty()).then_some(Operation::Parties { users });
         let target = LabelTarget::Operation(parties.is_some().into());
         let label = (self != Self::default()).then(|| self.on(target));
         parties.into_iter().chain([operation]).chain(label).collect()

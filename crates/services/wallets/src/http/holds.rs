@@ -4,7 +4,7 @@
 //! # Invariants
 //! - The manager shows, captures and releases the same holds: those of [`Manager::own_hold`].
 
-use super::command::Command;
+use super::command::{Command, Rights};
 use super::fields::{Decimal, Label, NoFields, labelled_request};
 use super::payments::Payment;
 use super::{Api, unexpected};
@@ -162,6 +162,23 @@ impl Manager {
             .ok_or_else(|| problem::unknown("hold", "id"))
     }
 
+    /// Returns the customer who pays a hold, if it may have to sign the capture too: replacing a
+    /// stolen key disputes all holds. The thief may have placed this one, so the money leaves the
+    /// manager's wallets only for a client that could also pay it out.
+    fn disputing_payer(&self, hold: &OwnHold, rights: Rights) -> Result<Option<UserId>> {
+        let may_sign = hold.to.kind != PartyKind::External || rights.require_fund("id").is_ok();
+        let Some(payer) = hold.from.customer.filter(|_| may_sign) else { return Ok(None) };
+        // During a rotation, the revocation can come just before the capture.
+        let revocation =
+            || problem::optional(self.client.record(Table::Revocations, RowKey::user(payer)));
+        if !self.snapshot()?.settings.is_rotating() && revocation()?.is_none() {
+            return Ok(None);
+        }
+        // A suspended user cannot sign, but its undisputed holds can be captured.
+        let suspension = self.client.user(payer).map_err(problem::of_query)?.suspension;
+        Ok(suspension.is_none().then_some(payer))
+    }
+
     /// Describes the hold that the transaction `transaction_id` placed, as it was then.
     fn placed(
         &self,
@@ -269,11 +286,12 @@ pub(super) async fn capture(
     Path(path): Path<HoldPath>,
     command: Command<Capture>,
 ) -> Result<Response> {
-    let plan = move |manager: &Manager, _, request: Capture| {
+    let plan = move |manager: &Manager, rights, request: Capture| {
         let hold = manager.hold(path.id)?;
         let token = manager.token_of(hold.record.token)?;
         let amount = request.amount.as_ref().map(|amount| amount.units(&token)).transpose()?;
-        Ok(request.label().around(Operation::Post { pending: path.id, amount }, hold.agent))
+        let signers = hold.agent.into_iter().chain(manager.disputing_payer(&hold, rights)?);
+        Ok(request.label().around(Operation::Post { pending: path.id, amount }, signers))
     };
     command.run(plan, Manager::payment_of).await
 }

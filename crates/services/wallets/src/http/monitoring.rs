@@ -60,7 +60,10 @@ impl Manager {
         match self.client.wallet_page(self.treasury, Default::default()) {
             Err(error) if error.is_not_found() => Err("not_registered"),
             found => found.map(drop).map_err(unavailable),
-        }
+        }?;
+        let snapshot = self.snapshot().map_err(|_| "signing_unavailable")?;
+        let key = self.key_on_ledger(&snapshot, self.user).map_err(|_| "ledger_unavailable")?;
+        key.and_then(|key| snapshot.key(key)).map(drop).ok_or("wrong_key")
     }
 }
 
@@ -74,7 +77,8 @@ pub(super) async fn live() -> &'static str {
 /// Reports whether the manager can reach the ledger, is registered there, and can write its log.
 #[utoipa::path(get, path = "/health/ready", tag = "monitoring", operation_id = "get_readiness",
     responses((status = 200, description = "`ready`.", body = String, content_type = "text/plain"),
-        (status = 503, description = "`ledger_unavailable`, `wrong_chain`, `not_registered` or `audit_unavailable`.",
+        (status = 503, description = "`ledger_unavailable`, `wrong_chain`, `not_registered`, `wrong_key`, \
+            `signing_unavailable` or `audit_unavailable`.",
             body = String, content_type = "text/plain")))]
 pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
     // The check owns the lock, so probes that hang up cannot start one check after another.
@@ -113,6 +117,10 @@ pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     );
     let help = "Time at which the TLS certificate expires; 0 without TLS";
     registry.register("tls_expiry_timestamp_seconds", help, expiry);
+    let keys = Gauge::<i64>::default();
+    let count = api.blocking(|manager| manager.snapshot().map_or(0, |it| it.keys.len())).await;
+    keys.set(i64::try_from(count).unwrap_or(i64::MAX));
+    registry.register("signing_keys", "Keys that are open; more than 1 during a rotation", keys);
     kanjo_http::server::register_limit_metrics(&mut registry, &api.limiter);
     let mut text = String::new();
     // Encoding into a string cannot fail.

@@ -2,6 +2,7 @@
 
 mod api;
 mod processes;
+mod rotation;
 
 use kanjo_apps::{DevLedger, checkout, output};
 use serde_json::{Value, json};

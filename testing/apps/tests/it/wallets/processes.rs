@@ -12,14 +12,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 /// A ledger, a token, and a registered manager in the directory `a` with 5,000 JPY in its treasury.
-struct Bank {
-    dev: DevLedger,
+pub(super) struct Bank {
+    pub dev: DevLedger,
     hsm: SoftHsm,
     key: String,
 }
 
 impl Bank {
-    fn create(key_uri: Option<&str>) -> Self {
+    pub(super) fn create(key_uri: Option<&str>) -> Self {
         let dev = DevLedger::start(&["--no-wallets"]);
         let hsm = SoftHsm::create(dev.dir.path()).unwrap();
         let mut bank = Self { dev, hsm, key: String::new() };
@@ -43,7 +43,7 @@ impl Bank {
         bank
     }
 
-    fn command(&self, args: &str) -> Command {
+    pub(super) fn command(&self, args: &str) -> Command {
         let mut command = self.dev.command("kanjo");
         self.hsm.attach(&mut command).arg("--json").args(args.split(' '));
         command
@@ -55,7 +55,7 @@ impl Bank {
         ))
     }
 
-    fn serve(&self, data: &str, nodes: &str) -> (RunningProcess, App) {
+    pub(super) fn serve(&self, data: &str, nodes: &str) -> (RunningProcess, App) {
         let process = RunningProcess::start(self.serve_command(data, nodes));
         let url = process.announcement["api"].as_str().unwrap().to_owned();
         (process, App { url, key: self.key.clone() })
@@ -63,7 +63,7 @@ impl Bank {
 }
 
 /// Runs a command that must fail, and returns its JSON output as text.
-fn refusal(command: &mut Command) -> String {
+pub(super) fn refusal(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(!output.status.success());
     String::from_utf8(output.stdout).unwrap()

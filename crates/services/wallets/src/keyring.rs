@@ -1,0 +1,218 @@
+//! The keyring: a process's view of the settings, with the keys that they name. It follows the
+//! file, so a running server applies new limits and takes part in a rotation without a restart.
+//!
+//! # Invariants
+//! - It fails closed: while the file is unusable, there is no view.
+//! - A key that fails to open is tried again only when the file changes, because a token locks
+//!   after a few wrong PINs.
+
+use crate::directory::{Directory, KEY_NAME, KeyEntry, Settings};
+use crate::parties::PartyCache;
+use kanjo_auth::AuthError;
+use kanjo_auth::files::{FileVersion, read_private};
+use kanjo_client::keys::{KeyError, KeyStore, Passphrase};
+use kanjo_custody::pkcs11::Pkcs11Error;
+use kanjo_custody::{KeySource, SigningKey, SigningKeyError};
+use kanjo_limits::RecentMap;
+use kanjo_types::{PublicKey, UserId};
+use parking_lot::Mutex;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Maximum number of keys that are held at once: the old one and those of unfinished rotations.
+const KEYS_MAX: usize = 8;
+/// Minimum number of users for whom it is remembered that they have the newest key.
+const ROTATED_CACHED: usize = 65_536;
+
+/// A key cannot be opened or added.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyringError {
+    /// A file of the directory is missing or unusable.
+    #[error(transparent)]
+    Files(#[from] AuthError),
+    /// A key file or a token is unusable.
+    #[error(transparent)]
+    Key(#[from] SigningKeyError),
+    /// A key file or a token holds another key than the settings say.
+    #[error("the key is not {1}, which the settings in {0} name")]
+    WrongKey(PathBuf, PublicKey),
+    /// The key to add is not new.
+    #[error("the manager has used the key {0} before")]
+    UsedKey(PublicKey),
+    /// Too many rotations are unfinished.
+    #[error("a manager holds at most {KEYS_MAX} keys; finish the rotation to the newest one")]
+    TooManyKeys,
+}
+
+impl From<KeyError> for KeyringError {
+    fn from(error: KeyError) -> Self {
+        Self::Key(error.into())
+    }
+}
+
+impl From<Pkcs11Error> for KeyringError {
+    fn from(error: Pkcs11Error) -> Self {
+        Self::Key(error.into())
+    }
+}
+
+/// One version of the settings, with its keys and the caches that depend on it.
+pub(crate) struct Snapshot {
+    pub settings: Settings,
+    /// The keys of the settings that could be opened.
+    pub keys: Vec<Arc<SigningKey>>,
+    pub parties: PartyCache,
+    /// Whether a user had the newest key when it was last looked up.
+    pub rotated: Mutex<RecentMap<UserId, bool>>,
+}
+
+impl Snapshot {
+    fn new(settings: Settings, keys: Vec<Arc<SigningKey>>) -> Arc<Self> {
+        let rotated = Mutex::new(RecentMap::new(ROTATED_CACHED));
+        Arc::new(Self { settings, keys, parties: PartyCache::default(), rotated })
+    }
+
+    pub(crate) fn key(&self, public: PublicKey) -> Option<&Arc<SigningKey>> {
+        self.keys.iter().find(|key| key.public() == public)
+    }
+}
+
+/// The settings of a directory and its opened keys.
+pub struct Keyring {
+    pub(crate) directory: Directory,
+    /// The passphrase or PIN of the keys that have no file for it.
+    passphrase: Option<Passphrase>,
+    loaded: Mutex<(FileVersion, Arc<Snapshot>)>,
+}
+
+impl std::fmt::Debug for Keyring {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Keyring").field("directory", &self.directory).finish_non_exhaustive()
+    }
+}
+
+impl Keyring {
+    /// Opens all keys that the directory's settings name.
+    ///
+    /// # Errors
+    /// Returns [`KeyringError`] if one of them is unusable.
+    pub fn open(
+        directory: Directory,
+        passphrase: Option<Passphrase>,
+    ) -> Result<Self, KeyringError> {
+        let (version, settings) = (directory.settings_version(), directory.settings()?);
+        let open = |entry| open_key(&directory, &settings, &entry, passphrase.as_ref());
+        let keys = settings.keys().into_iter().map(open).collect::<Result<_, _>>()?;
+        let loaded = Mutex::new((version, Snapshot::new(settings, keys)));
+        Ok(Self { directory, passphrase, loaded })
+    }
+
+    /// Creates the keyring of a directory whose only key is kept elsewhere.
+    ///
+    /// # Errors
+    /// Returns [`KeyringError`] if the settings are unusable or name another key.
+    pub fn with_key(directory: Directory, key: SigningKey) -> Result<Self, KeyringError> {
+        let (version, settings) = (directory.settings_version(), directory.settings()?);
+        if settings.newest_key() != key.public() {
+            return Err(KeyringError::WrongKey(directory.path().to_owned(), settings.newest_key()));
+        }
+        let loaded = Mutex::new((version, Snapshot::new(settings, vec![Arc::new(key)])));
+        Ok(Self { directory, passphrase: None, loaded })
+    }
+
+    /// Returns the public key at a PKCS#11 URI. `pin_file` is as in a [`KeyEntry`].
+    ///
+    /// # Errors
+    /// Returns [`KeyringError`] if the token or its key is unusable.
+    pub fn key_in_token(
+        &self,
+        uri: &str,
+        pin_file: Option<&Path>,
+    ) -> Result<PublicKey, KeyringError> {
+        let pin = passphrase_of(&self.directory, pin_file, self.passphrase.as_ref())?;
+        Ok(KeySource::Pkcs11 { uri: uri.parse()?, pin }.open()?.public())
+    }
+
+    /// Starts a rotation by adding its key to the settings, once that key has been opened as a
+    /// server will open it. Adding the newest key again only updates the file, which makes running
+    /// servers try again to open it.
+    ///
+    /// # Errors
+    /// Returns [`KeyringError`] if the key is unusable or not new. The settings are then unchanged.
+    pub fn add(&self, entry: KeyEntry) -> Result<(), KeyringError> {
+        let (snapshot, key) = (self.snapshot()?, entry.public_key);
+        let settings = &snapshot.settings;
+        if key != settings.newest_key() {
+            if settings.all_keys().any(|used| used == key) {
+                return Err(KeyringError::UsedKey(key));
+            }
+            if settings.keys().len() >= KEYS_MAX {
+                return Err(KeyringError::TooManyKeys);
+            }
+            open_key(&self.directory, settings, &entry, self.passphrase.as_ref())?;
+        } else if !settings.is_rotating() && settings.former_keys.is_empty() {
+            return Err(KeyringError::UsedKey(key));
+        }
+        self.directory.update(|settings| {
+            if settings.all_keys().all(|used| used != key) {
+                settings.new_keys.push(entry);
+            }
+        })?;
+        Ok(())
+    }
+
+    /// Returns the current settings and keys.
+    pub(crate) fn snapshot(&self) -> Result<Arc<Snapshot>, AuthError> {
+        let mut loaded = self.loaded.lock();
+        let version = self.directory.settings_version();
+        if loaded.0 != version {
+            let settings = self.directory.settings()?;
+            let open = |entry: KeyEntry| {
+                loaded.1.key(entry.public_key).cloned().or_else(|| {
+                    // The other keys keep working until the rotation replaces them.
+                    open_key(&self.directory, &settings, &entry, self.passphrase.as_ref())
+                        .inspect_err(|error| tracing::error!(%error, "cannot open a new key"))
+                        .ok()
+                })
+            };
+            let keys = settings.keys().into_iter().filter_map(open).collect();
+            *loaded = (version, Snapshot::new(settings, keys));
+        }
+        Ok(Arc::clone(&loaded.1))
+    }
+}
+
+/// Returns the passphrase or PIN in `file`, or else the one that the process was `given`.
+fn passphrase_of(
+    directory: &Directory,
+    file: Option<&Path>,
+    given: Option<&Passphrase>,
+) -> Result<Passphrase, KeyringError> {
+    let Some(file) = file else {
+        return Ok(given
+            .cloned()
+            .ok_or_else(|| KeyError::PassphraseNeeded(KEY_NAME.to_owned()))?);
+    };
+    let bytes = read_private(&directory.path().join(file))?;
+    Ok(Passphrase::new(String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']).to_owned())?)
+}
+
+fn open_key(
+    directory: &Directory,
+    settings: &Settings,
+    entry: &KeyEntry,
+    passphrase: Option<&Passphrase>,
+) -> Result<Arc<SigningKey>, KeyringError> {
+    let passphrase = passphrase_of(directory, entry.passphrase_file.as_deref(), passphrase)?;
+    let source = match &entry.pkcs11 {
+        Some(uri) => KeySource::Pkcs11 { uri: uri.parse()?, pin: passphrase },
+        None => {
+            let file =
+                KeyStore::new(directory.path()).load(&settings.key_name(entry.public_key))?;
+            KeySource::File(file.decrypt(Some(&passphrase))?)
+        }
+    };
+    let key = Some(source.open()?).filter(|key| key.public() == entry.public_key);
+    let wrong = || KeyringError::WrongKey(directory.path().to_owned(), entry.public_key);
+    key.map(Arc::new).ok_or_else(wrong)
+}

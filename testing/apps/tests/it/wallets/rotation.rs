@@ -1,0 +1,216 @@
+//! The rotation of a Wallets Manager's key.
+
+use super::processes::{Bank, refusal};
+use super::{App, funding, kanjo, with, yen};
+use kanjo_apps::{get, output};
+use kanjo_harness::{RunningProcess, wait};
+use kanjo_testing::softhsm::SoftHsm;
+use serde_json::{Value, json};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread;
+
+impl Bank {
+    fn run(&self, args: &str) -> Value {
+        serde_json::from_str(&output(&mut self.command(args))).unwrap()
+    }
+
+    fn fail(&self, args: &str) -> Value {
+        serde_json::from_str(&refusal(&mut self.command(args))).unwrap()
+    }
+
+    /// Returns the ids of the ledger's users who have `key`, as the node lists them.
+    fn users_with(&self, key: &Value) -> Vec<Value> {
+        let (mut ids, mut query) = (Vec::new(), String::new());
+        loop {
+            let page = get(&format!("{}/v1/users?limit=256{query}", self.dev.api)).unwrap();
+            let users = page["users"].as_array().unwrap().iter();
+            ids.extend(
+                users.filter(|it| it["access"]["single"] == *key).map(|it| it["id"].clone()),
+            );
+            let Some(cursor) = page["next_cursor"].as_str() else { return ids };
+            query = format!("&cursor={cursor}");
+        }
+    }
+
+    fn shell(&self, script: &str) {
+        output(self.dev.command("sh").args(["-ec", script]));
+    }
+}
+
+fn rotate(data: &str, key: &str) -> String {
+    format!("wallets-manager rotate-key --data {data} --new-key {key}")
+}
+
+fn text(app: &App, path: &str) -> String {
+    app.send("GET", path, "", "").unwrap().text
+}
+
+/// Makes a new customer, who pays the shop 2 JPY in the end, by every kind of request.
+fn trade(app: &App, other: &App, number: usize) {
+    let name = format!("customer-{number}");
+    let post = |path: &str, step: &str, body: Value| {
+        let reply = app.post(path, &format!("{name}-{step}"), body.clone());
+        assert_eq!(other.post(path, &format!("{name}-{step}"), body), reply.replayed());
+        reply.id()
+    };
+    post("customers", "create", json!({ "external_id": name }));
+    post("top-ups", "fund", with(funding("3"), "customer", name.as_str()));
+    let payment = post("payments", "pay", with(yen("2"), "from", name.as_str()));
+    let hold = post("holds", "hold", with(yen("1"), "from", name.as_str()));
+    post(&format!("holds/{hold}/capture"), "capture", json!({}));
+    post("refunds", "refund", json!({ "payment": payment, "amount": "1" }));
+}
+
+/// Sets a flag when it is dropped, so that a failed test stops its threads.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn two_processes_serve_while_a_key_in_a_token_is_rotated_across_crashes() {
+    // More than a page of the node's listing.
+    const IDLE: usize = 280;
+    let [first, second] = ["manager", "manager-2"].map(SoftHsm::uri);
+    let bank = Bank::create(Some(&first));
+    let api = &bank.dev.api;
+    kanjo(&bank.dev, "token issue JPY manager 1000000");
+    bank.shell("cp -a a stale");
+    let ((process_a, a), (_b, b)) = (bank.serve("a", api), bank.serve("b", api));
+    a.open_accounts();
+    thread::scope(|scope| {
+        for _ in 0..20 {
+            scope.spawn(|| {
+                (0..IDLE / 20).for_each(|_| drop(a.post("customers", "", json!({})).ok()))
+            });
+        }
+    });
+    let (alice, paid) = (a.get("customers/alice").ok(), a.post("payments", "before", yen("10")));
+    let hold = a.post("holds", "", yen("5")).id();
+    let old = bank.run("wallets-manager key-status --data a")["key"].clone();
+    bank.run(&format!("key new {second} --kind p256"));
+    let [new, _] =
+        ["a", "b"].map(|it| bank.run(&(rotate(it, &second) + " --prepare"))["key"].clone());
+    assert!(text(&b, "/metrics").contains("kanjo_wallets_signing_keys 2"));
+
+    let (trades, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let work = |app: &App, other: &App| {
+        while !stop.load(Ordering::Relaxed) {
+            trade(app, other, trades.fetch_add(1, Ordering::Relaxed));
+        }
+    };
+    thread::scope(|scope| {
+        let _stop = Stop(&stop);
+        scope.spawn(|| work(&a, &b));
+        scope.spawn(|| work(&b, &a));
+        // At this rate, it waits for minutes after its first page.
+        let slow = RunningProcess::spawn(bank.command(&(rotate("a", &second) + " --rate 1")));
+        wait("customers are rotated", || bank.users_with(&new).len() > 200);
+        assert_eq!(bank.fail(&rotate("a", &second))["error"]["code"], "locked");
+        slow.kill();
+    });
+    process_a.kill();
+    let (_a, a) = bank.serve("a", api);
+    let status = bank.fail("wallets-manager key-status --data a");
+    assert!(
+        status["remaining"].as_u64() > Some(0) && status["manager_rotated"] == true,
+        "{status}"
+    );
+    assert!(!bank.users_with(&old).is_empty());
+    stop.store(false, Ordering::Relaxed);
+    thread::scope(|scope| {
+        let _stop = Stop(&stop);
+        scope.spawn(|| work(&a, &b));
+        assert_eq!(bank.run(&rotate("a", &second))["retired"][0]["pkcs11"], first);
+    });
+    let trades = trades.into_inner();
+    let report = bank.run(&rotate("b", &second));
+    assert_eq!([&report["customers"], &report["rotated"]], [IDLE + 2 + trades, 0], "{report}");
+    assert_eq!((bank.users_with(&old).len(), bank.users_with(&new).len()), (0, IDLE + 3 + trades));
+    assert!(text(&b, "/metrics").contains("kanjo_wallets_signing_keys 1"));
+    bank.run("wallets-manager audit --data a --rotation");
+
+    // A process that has missed the rotation says so, and takes no customer for a stranger.
+    let (_stale, stale) = bank.serve("stale", api);
+    assert_eq!(text(&stale, "/health/ready"), "wrong_key\n");
+    stale.get("customers/alice").is(503, "signing_unavailable");
+    assert_eq!(bank.fail(&rotate("a", &first))["error"]["code"], "used_key");
+
+    // A second rotation leads to a file with its own passphrase, and then the token is destroyed.
+    bank.shell(
+        "umask 077; echo other > a/secret; kanjo key new third --home . --passphrase-file a/secret",
+    );
+    let third = rotate("a", "keys/third.json") + " --new-passphrase-file a/secret";
+    assert_eq!(bank.run(&third)["old_keys"], json!([old, new]));
+    assert_eq!(a.post("payments", "before", yen("10")), paid.replayed());
+    bank.shell("rm -r tokens; mkdir c; cp -a a/. c");
+    let (_c, c) = bank.serve("c", api);
+    assert_eq!(c.get("customers/alice").ok(), alice);
+    c.post(&format!("holds/{hold}/capture"), "", json!({})).ok();
+    trade(&c, &a, trades);
+    assert_eq!(c.balance("shop"), (15 + 2 * (trades + 1)).to_string());
+}
+
+#[test]
+fn a_stolen_key_loses_its_authority_and_customers_that_cannot_be_rotated_are_listed() {
+    let bank = Bank::create(None);
+    let (_process, app) = bank.serve("a", &bank.dev.api);
+    app.open_accounts();
+    let create = |name: &str| app.post("customers", "", json!({ "external_id": name })).id();
+    let [taken, disguised, suspended, closed] =
+        ["taken", "disguised", "suspended", "closed"].map(create);
+    app.post(&format!("customers/{closed}/close"), "", json!({})).ok();
+    let alice = app.get("customers/alice").id();
+    let thief = |args: &str| bank.run(&format!("{args} --key a/signing-key.json --home thief"));
+    let [new, own] = ["new", "own"].map(|it| bank.run(&format!("key new {it} --home .")));
+    let [new, own] = [&new, &own].map(|it| it["public"].as_str().unwrap());
+    kanjo(&bank.dev, "key new eve --no-passphrase");
+    let eve = kanjo(&bank.dev, "user create eve --key eve --with-wallet");
+    let inside = app.post("holds", "", yen("5")).id();
+    let outside = app.post("holds", "", with(yen("6"), "to", eve["wallet"].clone())).id();
+    let eve = eve["user"].as_str().unwrap();
+    for victim in [&alice, &disguised] {
+        thief(&format!("recovery guardians {victim} {eve} --delay 1s"));
+    }
+    thief(&format!("user rotate-keys {taken} --new-key {own}"));
+    thief(&format!("user rotate-keys {disguised} --new-key {new}"));
+    kanjo(&bank.dev, &format!("user suspend {suspended} --reason FRAUD"));
+
+    let rotate = rotate("a", "keys/new.json");
+    let failures = |report: &Value| {
+        let failures = report["failures"].as_array().unwrap().iter();
+        let mut all: Vec<_> =
+            failures.map(|it| format!("{} {}", it["external_id"], it["reason"])).collect();
+        all.sort();
+        all.join(", ").replace('"', "")
+    };
+    let report = bank.fail(&format!("{rotate} --compromised --abandon 1"));
+    assert_eq!(failures(&report), "suspended signer_suspended, taken keys_changed", "{report}");
+    assert_eq!((&report["finished"], &report["rotated"]), (&json!(false), &json!(4)), "{report}");
+    kanjo(&bank.dev, &format!("user resume {suspended} --reason CLEARED"));
+    thief(&format!("recovery guardians {suspended} {eve} --delay 1s"));
+    thief(&format!("user rotate-keys {suspended} --new-key {new}"));
+    let report = bank.run(&format!("{rotate} --abandon 1"));
+    assert_eq!(failures(&report), "taken keys_changed");
+    assert_eq!((&report["compromised"], &report["rotated"]), (&json!(true), &json!(1)), "{report}");
+    assert_eq!(bank.users_with(&report["old_keys"][0]), [] as [Value; 0]);
+    for victim in [&alice, &disguised, &suspended] {
+        let start =
+            format!("recovery start {victim} --new-key {own} --as eve --home kanjo-dev/home");
+        assert_eq!(bank.fail(&start)["error"]["code"], "no_guardians");
+    }
+
+    // The holds are disputed now. Only a client with the scope `fund` can pay one out.
+    let till = app.with_key(&bank.dev, &bank.dev.dir.path().join("a"), "till", "submit");
+    till.post(&format!("holds/{inside}/capture"), "", json!({})).ok();
+    till.post(&format!("holds/{outside}/capture"), "", json!({})).is(422, "authority_revoked");
+    app.post(&format!("holds/{outside}/capture"), "", json!({})).ok();
+    // The thief cannot bring an abandoned customer back, with guardians of its own.
+    bank.run(&format!("user rotate-keys {taken} --new-key {new} --key keys/own.json --home thief"));
+    app.get("customers/taken").is(404, "unknown_customer");
+    bank.shell("rm a/signing-key.json");
+    assert_eq!(bank.run(&rotate)["customers"], 5);
+}
