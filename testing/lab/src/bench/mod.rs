@@ -23,6 +23,7 @@ mod paced;
 mod payment_file;
 pub mod prepare;
 mod report;
+mod rotation;
 mod sql;
 mod zones;
 
@@ -74,6 +75,12 @@ pub enum BenchCommand {
         All banks are simulated on this machine's cores, without a network.\n\
         Obligations are signed by both banks before a round begins.")]
     Netting(netting::NettingArgs),
+    /// Measure the rotation of a Wallets Manager's key, while its customers pay.
+    #[command(after_help = "Example:\n  kanjo bench rotation\n  \
+        kanjo bench rotation --customers 1000000 --compromised --json\n\n\
+        Starts a node and a Wallets Manager, creates the customers, and times\n\
+        'kanjo wallets-manager rotate-key'. Every payment must succeed meanwhile.")]
+    Rotation(rotation::RotationArgs),
     /// Benchmark SQL over the PostgreSQL wire protocol, side by side with a PostgreSQL server.
     #[command(after_help = "Example:\n  kanjo bench sql\n  \
         kanjo bench sql --rows 100000 --seconds 1 --json\n\n\
@@ -157,6 +164,7 @@ pub fn run(ctx: &Context, command: &BenchCommand) -> CliResult {
         BenchCommand::Growth(args) => growth::run(ctx, args),
         BenchCommand::Join(args) => join::run(ctx, args),
         BenchCommand::Netting(args) => netting::run(ctx, args),
+        BenchCommand::Rotation(args) => rotation::run(ctx, args),
         BenchCommand::Sql(args) => sql::run(ctx, args),
         BenchCommand::Zones(args) => zones::run(ctx, args),
     }

@@ -44,6 +44,14 @@ fn single_payments_reach_a_cluster_through_its_gateway() {
     assert_eq!(payments, [400, 400, 400, 400, 100], "{json:#}");
 }
 
+/// The benchmark fails unless the rotation finishes and every payment succeeds.
+#[test]
+fn the_rotation_benchmark_rotates_every_customer() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let json = bench(dir.path(), &["rotation", "--customers", "40", "--compromised"]);
+    assert_eq!(json["customers"], 40, "{json:#}");
+}
+
 /// The benchmark fails unless every order is settled once and the mirrors agree.
 #[test]
 fn the_zones_benchmark_delivers_every_order() {

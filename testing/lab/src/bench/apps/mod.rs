@@ -2,7 +2,7 @@
 //! accounts, compared with the batched rate of the same run.
 
 mod http;
-mod manager;
+pub mod manager;
 pub mod payments;
 
 use super::members::TestCluster;
