@@ -1858,8 +1858,12 @@ export type UserSummary = {
   sponsor: UserId;
   /** The user's label, if any. */
   label: LabelView | null;
+  /** The user's keys. */
+  access: Access;
+  /** The version of the user's record: 1, plus the number of times that its keys were replaced. */
+  version: number;
 };
-export const UserSummary: c.Codec<UserSummary> = c.struct({ id: UserId, sponsor: UserId, label: c.option(LabelView) });
+export const UserSummary: c.Codec<UserSummary> = c.struct({ id: UserId, sponsor: UserId, label: c.option(LabelView), access: Access, version: c.u64 });
 
 /** A page of users. */
 export type UserPage = {

@@ -3095,6 +3095,8 @@ class UserSummary:
     id: UserId  # User id.
     sponsor: UserId  # The user who registered this one.
     label: LabelView | None = None  # The user's label, if any.
+    access: Access  # The user's keys.
+    version: int  # The version of the user's record: 1, plus the number of times that its keys were replaced.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class UserPage:
