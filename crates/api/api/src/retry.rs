@@ -395,6 +395,8 @@ pub fn is_permanent_refusal(refusal: Refusal) -> bool {
         | Refusal::BadSignature
         | Refusal::SignerSuspended
         | Refusal::IdempotencyLimit
+        | Refusal::LogBudgetExceeded
+        | Refusal::EvidenceTooLarge
         | Refusal::Overloaded
         | Refusal::StorageFull
         | Refusal::Stopping

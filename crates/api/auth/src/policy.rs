@@ -254,6 +254,7 @@ impl Viewer<'_> {
                 | Condition::StateIs { wallet, .. } => {
                     !self.reads_ledger() && rows.owner(wallet).is_none_or(|it| !users.contains(&it))
                 }
+                Condition::UserIs { user, .. } => !self.reads_ledger() && !users.contains(&user),
                 Condition::RowIs { relation, .. } => is_hidden(relation, &users, true),
                 _ => false,
             }

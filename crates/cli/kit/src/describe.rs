@@ -623,6 +623,13 @@ pub fn condition_text(condition: &Condition, labels: &Labels<'_>) -> String {
         Condition::RelationIs { relation, hash } => {
             format!("table or view {relation} is {}", short(hash))
         }
+        Condition::FeeAtMost { wallet, token, amount, max_fee } => {
+            let [amount, max_fee] = [amount, max_fee].map(|units| labels.money(*token, *units));
+            format!("the fee for {amount} from {} is at most {max_fee}", labels.wallet(*wallet))
+        }
+        Condition::UserIs { user, version } => {
+            format!("the keys of {} are at version {version}", labels.user(*user))
+        }
     }
 }
 

@@ -25,8 +25,9 @@
 //! | `testing` | a small ledger for unit tests |
 //!
 //! # Invariants
-//! - Transactions are atomic. A failed transaction leaves only its receipt; a failed contract call
-//!   also leaves its EVM receipt and, if it is an Ethereum transaction, uses its nonce.
+//! - Transactions are atomic. A failed transaction leaves only its receipt and a charge to its
+//!   author's log budget; a failed contract call also leaves its EVM receipt and, if it is an
+//!   Ethereum transaction, uses its nonce.
 //! - After every block, for each token: balances + reservations − overdrafts = issued − redeemed.
 //!   This is asserted in release builds too.
 //! - Each record version contains the hashes of the previous version and of the transaction that

@@ -114,6 +114,26 @@ pub enum Condition {
         /// Hash of the relation's record.
         hash: Hash,
     },
+    /// The fee for paying or holding `amount` from the wallet is at most `max_fee`. A token's fee
+    /// cannot rise within a transaction.
+    FeeAtMost {
+        /// The paying wallet.
+        wallet: WalletId,
+        /// The token.
+        token: TokenId,
+        /// The amount of the payment.
+        amount: Amount,
+        /// The maximum fee.
+        max_fee: Amount,
+    },
+    /// Before this transaction, the user's record had this version. It rises with every change of
+    /// the user's keys.
+    UserIs {
+        /// The user.
+        user: UserId,
+        /// Version of the user's record.
+        version: u64,
+    },
 }
 
 /// A payment inside a bundle.

@@ -225,7 +225,7 @@ codes! {
             token.";
         MirrorUser = 145, "mirror_user", "A mirror user's keys and suspension follow the financial zone; change them there.";
         KeysChanged = 146, "keys_changed", "The order was signed with keys that the payer has since replaced.";
-        FeeTooHigh = 147, "fee_too_high", "The token's fee is higher than the order's maximum fee.";
+        FeeTooHigh = 147, "fee_too_high", "The token's fee is higher than the maximum that the payer has signed.";
         InvalidGoods = 148, "invalid_goods", "A token whose charter allows credit cannot be delivered as goods.";
         UnknownZone = 149, "unknown_zone", "There is no such zone; its client must be registered first.";
         ZoneExists = 150, "zone_exists", "The chain is this ledger or already has a client, or the name or the start of the \
@@ -299,6 +299,7 @@ codes! {
             factor, or close the other accounts first.";
         ReasonWithheld = 194, "reason_withheld", "This operation depends on the funds of a user who did not sign, and it or a \
             later one failed; submit each alone to learn why.";
+        UserChanged = 195, "user_changed", "Condition not met: the user's keys have changed since they were read; read them again.";
     }
 }
 
@@ -349,7 +350,8 @@ codes! {
         UnknownKey = 32, "unknown_key", "A signature refers to a key position that the author does not have.";
         BadSignature = 33, "bad_signature", "A signature does not verify: wrong key, or the content was changed.";
         Overloaded = 34, "overloaded", "The node is overloaded; try again shortly.";
-        StorageFull = 35, "storage_full", "The node's disk is full; nothing was lost; try again when space has been freed.";
+        StorageFull = 35, "storage_full", "The node's disk is full, or the rest is reserved for operators; nothing was lost; \
+            try again when space has been freed.";
         Stopping = 36, "stopping", "The node is stopping or has stopped after a disk error.";
         NoLeader = 37, "no_leader", "The cluster currently has no leader; resend the same transaction shortly.";
         NumberTooLarge = 38, "number_too_large", "A time, duration or counter exceeds 253,402,300,799,999. Times are in \
@@ -380,6 +382,10 @@ codes! {
             majority must sign; a minimum cannot exceed the daily limit; a transfer needs a foreign address and a timeout of 1 \
             second to 7 days; a send or a relay must be the only operation, and the others can be combined only with \
             operations on bridges.";
+        LogBudgetExceeded = 53, "log_budget_exceeded", "The author's log budget does not cover this transaction; the field says \
+            when it will. An operator can raise the author's quota log_bytes.";
+        EvidenceTooLarge = 54, "evidence_too_large", "Only an operator, a reverser of the token, or a user whose own quota \
+            log_bytes covers it may send a transaction of more than 2 MiB.";
     }
 }
 

@@ -3,6 +3,7 @@
 
 use crate::id::UserId;
 use crate::money::Reason;
+use crate::outcome::ResultCode;
 use crate::row_key::Links;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -46,11 +47,14 @@ pub enum Resource {
     Relations,
     /// Estimated memory, in bytes, of the rows that the user has caused the ledger to keep.
     StorageBytes,
+    /// Bytes that the user's failed and other chargeable transactions have added to the log. Usage
+    /// falls by the limit in every hour.
+    LogBytes,
 }
 
 impl Resource {
     /// All resources, in order.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Users,
         Self::Wallets,
         Self::Tokens,
@@ -61,6 +65,7 @@ impl Resource {
         Self::Proposals,
         Self::Relations,
         Self::StorageBytes,
+        Self::LogBytes,
     ];
 
     /// Returns the resource's name as it appears in JSON.
@@ -77,6 +82,7 @@ impl Resource {
             Self::Proposals => "proposals",
             Self::Relations => "relations",
             Self::StorageBytes => "storage_bytes",
+            Self::LogBytes => "log_bytes",
         }
     }
 }
@@ -107,6 +113,9 @@ pub struct Quotas {
     pub relations: u64,
     /// Estimated memory, in bytes, of the rows that the user has caused the ledger to keep.
     pub storage_bytes: u64,
+    /// Bytes that the user's failed and other chargeable transactions have added to the log. Usage
+    /// falls by the limit in every hour.
+    pub log_bytes: u64,
 }
 
 impl Quotas {
@@ -122,6 +131,7 @@ impl Quotas {
         proposals: 1_024,
         relations: 64,
         storage_bytes: 256 << 20,
+        log_bytes: 8 << 20,
     };
 
     /// No usage at all.
@@ -136,6 +146,7 @@ impl Quotas {
         proposals: 0,
         relations: 0,
         storage_bytes: 0,
+        log_bytes: 0,
     };
 
     /// Returns the amount of one resource.
@@ -157,6 +168,7 @@ impl Quotas {
             Resource::Proposals => &mut self.proposals,
             Resource::Relations => &mut self.relations,
             Resource::StorageBytes => &mut self.storage_bytes,
+            Resource::LogBytes => &mut self.log_bytes,
         }
     }
 }
@@ -183,13 +195,16 @@ pub struct QuotaRecord {
     pub used: Quotas,
     /// The individual limits, in ascending order of resource.
     pub overrides: Vec<QuotaOverride>,
+    /// The ledger time as of which the usage of `log_bytes` is stated; 0 if there was none yet.
+    pub log_charged_ms: u64,
 }
 
 impl QuotaRecord {
     /// Returns the record of a user with no usage and no individual limits.
     #[must_use]
     pub fn unused(user: UserId) -> Self {
-        Self { user, links: Links::default(), used: Quotas::ZERO, overrides: Vec::new() }
+        let (links, overrides) = Default::default();
+        Self { user, links, used: Quotas::ZERO, overrides, log_charged_ms: 0 }
     }
 
     /// Returns the user's limits, given the `defaults` of the genesis.
@@ -198,6 +213,22 @@ impl QuotaRecord {
         self.overrides.iter().for_each(|one| *defaults.get_mut(one.resource) = one.limit);
         defaults
     }
+
+    /// Returns the limit that an operator has set for the user, if there is one.
+    #[must_use]
+    pub fn own_limit(&self, resource: Resource) -> Option<u64> {
+        self.overrides.iter().find(|one| one.resource == resource).map(|one| one.limit)
+    }
+}
+
+/// In the field of a `log_budget_exceeded` refusal, the text before the transaction's result.
+pub const UNRECORDED_RESULT: &str = "its result would be ";
+
+/// Returns the result that the field of a `log_budget_exceeded` refusal names.
+#[must_use]
+pub fn unrecorded_result(field: &str) -> Option<ResultCode> {
+    let (_, code) = field.split_once(UNRECORDED_RESULT)?;
+    ResultCode::ALL.iter().copied().find(|result| result.code() == code)
 }
 
 /// The latest suspension or resumption of a user.

@@ -8,7 +8,7 @@ use kanjo_ledger::state::table::Row as _;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{Direction, FreezeTarget, Role, Scope};
 use kanjo_types::policy::Policy;
-use kanjo_types::quota::{QuotaRecord, SuspensionRecord};
+use kanjo_types::quota::SuspensionRecord;
 use kanjo_types::record::auxiliary::Freeze;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
@@ -47,13 +47,10 @@ impl<'a> TrackedReader<'a> {
 
     /// Returns a user's usage and limits, or `None` for an operator.
     pub(super) fn quotas(&mut self, user: UserId) -> Option<QuotasView> {
-        let unused = QuotaRecord::unused(user);
-        let record = match self.auxiliary_record(Table::Quotas, RowKey::user(user)) {
-            Some(Record::Quota(record)) => record,
-            _ => &unused,
-        };
-        let limits = record.limits(self.ledger.default_quotas());
-        (!self.ledger.is_operator(&user)).then_some(QuotasView { used: record.used, limits })
+        // The response must wait until this version is final.
+        self.auxiliary_record(Table::Quotas, RowKey::user(user));
+        let (used, limits) = self.ledger.quotas_at(user, self.time_ms);
+        (!self.ledger.is_operator(&user)).then_some(QuotasView { used, limits })
     }
 
     /// Returns the label of a user or wallet.

@@ -377,7 +377,6 @@ fn rule_violations_are_recorded_as_failed_and_move_nothing() {
         let height = client.status().expect("a status").height;
         client.block(height).expect("a block").header.state_root
     };
-    let before = state_root(&client);
     let [w0, w1, w2] = [0, 1, 2].map(|n| ledger.wallets[n]);
     let nowhere = WalletId([3; 16]);
     let issue = |to, amount| Operation::Issue { token: VSM, to, amount: Amount(amount) };
@@ -422,6 +421,7 @@ fn rule_violations_are_recorded_as_failed_and_move_nothing() {
         // Put a valid operation first, to check atomicity.
         let fine = ledger.transfer(author, (author + 1) % 3, 1);
         let transaction = ledger.sign(author, vec![fine, operation]);
+        let before = state_root(&client);
         let answer = post_json(address, &json(&transaction)).json();
         assert_eq!(answer["code"], expected.code(), "{answer}");
         let mut outcome = answer["outcome"].clone();
@@ -429,7 +429,9 @@ fn rule_violations_are_recorded_as_failed_and_move_nothing() {
             (&outcome["replayed"], &outcome["failed_operation"]),
             (&false.into(), &1.into())
         );
-        assert_eq!(state_root(&client), before, "{expected:?} moves nothing");
+        // Only the log budget changes, and an operator has none.
+        let rows = client.transaction(transaction.body.id()).expect("recorded").rows;
+        assert_eq!((rows.len(), state_root(&client) == before), (author, author == 0));
         // A failed id never succeeds later.
         let again = post_json(address, &json(&transaction));
         outcome["replayed"] = true.into();

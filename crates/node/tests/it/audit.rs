@@ -38,7 +38,8 @@ fn recorded_history() -> Forgery {
             ledger.pay(2, 3, 13),
             ledger.sign(0, vec![issue]),
             ledger.sign(3, vec![ledger.transfer(3, 0, 5), ledger.transfer(3, 1, 6)]),
-            ledger.pay(4, 0, GENESIS_BALANCE * 9),
+            // The failure of an operator changes no row.
+            ledger.pay(0, 4, GENESIS_BALANCE * 9),
         ],
         vec![ledger.pay(0, 4, 1)],
         vec![ledger.pay(1, 4, 1), ledger.pay(2, 4, 1)],

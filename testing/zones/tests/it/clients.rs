@@ -1,6 +1,6 @@
 //! Light clients: what they accept as evidence, and how they freeze, expire and are revived.
 
-use crate::pair::{BOTH, Pair, result};
+use crate::pair::{BOTH, Pair, effects, result};
 use kanjo_proof::SignedHeader;
 use kanjo_proof::evidence::{Misbehaviour, PacketEvidence, STEPS_MAX, Succession, VOTES_MAX};
 use kanjo_types::membership::{MemberStatus, MembershipChange};
@@ -230,7 +230,7 @@ fn epochs_advance_in_order_and_retired_ones_can_neither_sign_nor_freeze() {
     assert_eq!(business.client(&financial).trust.membership, financial.trust().membership);
     // A second relayer brings the same steps.
     assert_eq!(
-        business.submit(&financial, &whole).map(|it| (it.result, it.rows.len())),
+        business.submit(&financial, &whole).map(|it| (it.result, effects(&it))),
         Ok((ResultCode::Ok, 0))
     );
     let mut retired = old.clone();
@@ -310,7 +310,7 @@ fn a_step_that_an_attacker_puts_before_the_trusted_membership_gains_nothing() {
     let forged = Header { height: 99, ..financial.head().header };
     let by_attacker = certify(forged.clone(), trusted, 1);
     let unchanged = business.submit(&financial, &evidence).unwrap();
-    assert_eq!((unchanged.result, unchanged.rows.len()), (ResultCode::Ok, 0));
+    assert_eq!((unchanged.result, effects(&unchanged)), (ResultCode::Ok, 0));
     for at in [by_attacker, certify(forged, financial.ledger.membership(), 1)] {
         evidence.proof.at = at;
         assert_eq!(

@@ -294,8 +294,11 @@ fn a_batch_of_simple_transfers_takes_no_zone_money() {
     ledger.look_up(&mut batch);
     let verified: Vec<_> = verify(batch).into_iter().flatten().collect();
     ledger.begin_block(block);
-    let entries = ledger.execute_batch(block, 0, verified.iter()).into_iter().flatten();
-    assert_eq!(entries.map(|entry| entry.result).collect::<Vec<_>>(), [ZoneWallet, ZoneWallet, Ok]);
+    // A failure ends its batch.
+    for (position, rest) in [(0, &verified[..]), (1, &verified[1..])] {
+        let entries = ledger.execute_batch(block, position, rest.iter()).into_iter().flatten();
+        assert_eq!(entries.map(|entry| entry.result).collect::<Vec<_>>(), [ZoneWallet]);
+    }
 }
 
 #[test]

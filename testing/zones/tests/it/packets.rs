@@ -1,7 +1,7 @@
 //! Packets: executed at most once, and acknowledged or timed out but never both.
 
 use crate::economy::{FUNDS, PLAIN, zone};
-use crate::pair::{BOTH, Pair, packets, receipts, result};
+use crate::pair::{BOTH, Pair, effects, packets, receipts, result};
 use kanjo_ledger::block::validate::{check_block, reexecute};
 use kanjo_ledger::block::{build_trees, genesis_block};
 use kanjo_ledger::{BlockContext, TRANSACTION_WORK_MAX};
@@ -35,7 +35,7 @@ fn repeated_and_outdated_evidence_changes_nothing() {
         sent.push(pair.business.evidence_for(&pair.financial, BOTH));
         // Receipts of the slot's earlier packets do not finish this one.
         for old in &answers {
-            assert!(pair.business.submit(&pair.financial, old).unwrap().rows.is_empty());
+            assert_eq!(effects(&pair.business.submit(&pair.financial, old).unwrap()), 0);
         }
         for evidence in sent.iter().rev().chain(&sent) {
             assert_eq!(result(pair.financial.submit(&pair.business, evidence)), ResultCode::Ok);
@@ -43,7 +43,7 @@ fn repeated_and_outdated_evidence_changes_nothing() {
         assert_eq!((pair.paid(), pair.in_flight()), (round, 1));
         answers.push(pair.financial.evidence_for(&pair.business, BOTH));
         assert_eq!(errors(packets(&pair.business.relay_from(&pair.financial))), [None]);
-        assert!(pair.business.relay_from(&pair.financial).rows.is_empty());
+        assert_eq!(effects(&pair.business.relay_from(&pair.financial)), 0);
     }
 }
 

@@ -19,11 +19,16 @@ pub struct Pair {
     pub business: Chain,
 }
 
+/// Returns the number of rows that a transaction wrote, apart from quota records.
+pub fn effects(entry: &Entry) -> usize {
+    entry.rows.iter().filter(|row| !matches!(row.record, Record::Quota(_))).count()
+}
+
 /// Returns the result of a recorded transaction, after checking that a failure wrote nothing.
 #[track_caller]
 pub fn result(outcome: Result<Entry, RefusalError>) -> ResultCode {
     let entry = outcome.unwrap();
-    assert!(entry.result.is_ok() || entry.rows.is_empty());
+    assert!(entry.result.is_ok() || effects(&entry) == 0);
     entry.result
 }
 

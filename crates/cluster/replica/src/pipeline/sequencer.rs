@@ -814,16 +814,17 @@ impl<E: Environment> Sequencer<E> {
         self.open.entries.reserve_pooled(items.len(), &self.entry_pool);
         let mut ledger = self.ledger.write();
         let (mut recheck_spent, mut since_yield) = (0, 0);
-        let slice_end = ledger.block_work() + SLICE_WORK;
+        let work = |ledger: &Ledger| ledger.block_work() + ledger.refused_work();
+        let slice_end = work(&ledger) + SLICE_WORK;
         let first_outcome = |ledger: &Ledger, repeat: &VerifiedTransaction| {
             ledger.first_outcome(repeat.prepared(), context.time_ms)
         };
         while !items.as_slice().is_empty() && !ledger.is_block_full() {
-            let is_over = ledger.block_work() >= slice_end || recheck_spent >= SLICE_RECHECKS;
+            let is_over = work(&ledger) >= slice_end || recheck_spent >= SLICE_RECHECKS;
             if is_over && self.has_other_work() {
                 break;
             }
-            if since_yield >= YIELD_INTERVAL {
+            if since_yield >= YIELD_INTERVAL || is_over {
                 since_yield = 0;
                 RwLockWriteGuard::bump(&mut ledger);
             }

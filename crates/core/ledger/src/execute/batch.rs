@@ -79,7 +79,8 @@ impl TransferBatch {
 
 impl Ledger {
     /// Executes the longest prefix of `transactions`, up to the batch size, that consists of simple
-    /// transfers between distinct wallets. It ends early if the block becomes full.
+    /// transfers between distinct wallets. It ends early if the block becomes full, and after
+    /// a failure, whose charge decides whether the next one can be recorded.
     ///
     /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
     /// onwards, skipping refused transactions. Returns an empty list if the first transaction must
@@ -96,9 +97,9 @@ impl Ledger {
         }
         let mut batch = TransferBatch::with_capacity(transfers.len());
         let mut admissions = SmallVec::<[_; BATCH_MAX]>::new();
-        let mut next = position;
+        let (mut next, mut failed_author) = (position, None);
         for transaction in transfers {
-            if self.is_block_full() {
+            if self.is_block_full() || failed_author.is_some() {
                 break;
             }
             admissions.push(self.attempt(block, next, transaction).map(|attempt| {
@@ -111,10 +112,16 @@ impl Ledger {
                     &attempt,
                 );
                 next = next.saturating_add(1);
+                let author = || transaction.prepared().transaction().body.author;
+                failed_author = attempt.failure.map(|_| author());
             }));
         }
         batch.hash();
-        let mut entries = self.install_batch(batch).into_iter();
+        let mut entries = self.install_batch(batch);
+        if let (Some(author), Some(entry)) = (failed_author, entries.last_mut()) {
+            self.state.charge_failure(block, entry, author, self.writes.log_charge);
+        }
+        let mut entries = entries.into_iter();
         let mut entry = |()| guaranteed(entries.next(), "an admitted transfer has an entry");
         admissions.into_iter().map(|admission| admission.map(&mut entry)).collect()
     }

@@ -5,13 +5,15 @@ use crate::admission::{
     PreparedTransaction, SignerRecord, VerifiedTransaction, signers_record, unknown_author,
     verify_again,
 };
+use crate::ops::governance::approval::reversers_of;
 use crate::state::{BlockContext, State};
 use kanjo_types::outcome::Refusal;
-use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Hash, TransactionBody};
+use kanjo_types::quota::Resource;
+use kanjo_types::transaction::{RefusalError, TRANSACTION_BYTES_MAX};
+use kanjo_types::{Hash, TransactionBody, UserId};
 
 impl State {
-    /// Runs every check that can refuse the transaction, and marks its id as used. Returns the hash
+    /// Runs every check that can refuse the transaction before its operations run. Returns the hash
     /// of its signers' records.
     pub(super) fn admit(
         &mut self,
@@ -23,16 +25,19 @@ impl State {
         // A leader executes transactions before `begin_block` is called.
         self.rebuild_stale_indexes();
         self.rebuild_owner_index();
-        let body = &prepared.transaction().body;
         let author_record = self.author_record(transaction)?;
         if let Some(fingerprint) = prepared.fingerprint() {
             self.check_key_available(fingerprint, block.time_ms)?;
         }
-        if body.ethereum().is_none() {
+        Ok(author_record)
+    }
+
+    /// Marks the id of a transaction that will be recorded as used.
+    pub(super) fn accept(&mut self, block: BlockContext, prepared: &PreparedTransaction) {
+        if prepared.transaction().body.ethereum().is_none() {
             self.remember_id(prepared.dedup_key());
         }
         self.executed_height = block.height;
-        Ok(author_record)
     }
 
     pub(super) fn check_admissible(
@@ -60,8 +65,9 @@ impl State {
     /// Runs the checks at `time_ms` that need no signature verification.
     ///
     /// # Errors
-    /// The first of [`Refusal::Expired`], [`Refusal::ValidTooLong`], [`Refusal::AlreadyUsed`] and
-    /// [`Refusal::SignerSuspended`] that applies. An Ethereum transaction has
+    /// The first of [`Refusal::Expired`], [`Refusal::ValidTooLong`], [`Refusal::AlreadyUsed`],
+    /// [`Refusal::SignerSuspended`] and [`Refusal::EvidenceTooLarge`] that applies. An Ethereum
+    /// transaction has
     /// [`Refusal::InvalidEthereum`] and [`Refusal::NonceTooLow`] in place of the first three.
     pub fn check_validity(
         &self,
@@ -80,7 +86,25 @@ impl State {
         if self.dedup_window.contains(transaction.dedup_key()) {
             return Err(RefusalError::new(Refusal::AlreadyUsed, "id"));
         }
-        self.check_not_suspended(body)
+        self.check_not_suspended(body)?;
+        let bytes = transaction.raw().len();
+        if bytes > TRANSACTION_BYTES_MAX && !self.may_send_large(body, bytes as u64) {
+            return Err(RefusalError::new(Refusal::EvidenceTooLarge, "body.operations"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the signers may send a transaction of `bytes` bytes, which only evidence can
+    /// make so large.
+    #[cold]
+    fn may_send_large(&self, body: &TransactionBody, bytes: u64) -> bool {
+        let is_signer = |user: &UserId| *user == body.author || body.parties().contains(user);
+        let own_limit = self.committed().recorded_quota(body.author).own_limit(Resource::LogBytes);
+        own_limit >= Some(bytes)
+            || self.settings.operators().any(|operator| is_signer(&operator))
+            || self.read(|tx| {
+                body.operations.iter().any(|it| reversers_of(tx, it).iter().any(is_signer))
+            })
     }
 
     pub(super) fn check_within_replay_window(

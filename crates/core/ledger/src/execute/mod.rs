@@ -2,8 +2,9 @@
 //!
 //! Operations run in order against a write set. If all succeed, the transaction record is created,
 //! then the new record versions, and then the tables are updated. If one fails, the write set is
-//! discarded and the failure is recorded under the transaction id. Only a failed
-//! [contract call](crate::ops::contract) leaves rows.
+//! discarded and the failure is recorded under the transaction id. A failure
+//! changes the author's [log budget](crate::transaction::log_budget); only a failed
+//! [contract call](crate::ops::contract) leaves other rows.
 
 mod batch;
 mod checks;
@@ -15,7 +16,7 @@ mod timers;
 
 use crate::admission::VerifiedTransaction;
 use crate::state::{BlockContext, State};
-use crate::transaction::commit::TransactionParts;
+use crate::transaction::commit::{TransactionParts, result_of};
 use crate::transaction::relations::Violation;
 use crate::transaction::write_set::WriteSet;
 use kanjo_types::outcome::ResultCode;
@@ -49,6 +50,8 @@ pub struct Ledger {
     state: State,
     /// The write set of the transaction that ran last.
     writes: WriteSet,
+    /// The work of all transactions that were refused after they had run.
+    refused_work: u64,
 }
 
 impl std::ops::Deref for Ledger {
@@ -70,7 +73,7 @@ impl Ledger {
     /// [apply](State::redo) the rows of block 0.
     #[must_use]
     pub fn new(genesis: &Genesis) -> Self {
-        Self { state: State::new(genesis), writes: WriteSet::default() }
+        Self { state: State::new(genesis), writes: WriteSet::default(), refused_work: 0 }
     }
 
     /// Executes a transaction at `position` in `block`. The caller must record the returned entry,
@@ -79,8 +82,8 @@ impl Ledger {
     /// # Errors
     /// A refusal, which changes nothing and must not be recorded: the transaction is for another
     /// chain, has expired or is valid for too long, its id or idempotency key is already used, a
-    /// signer is unknown or suspended, its signatures no longer match the signers' keys, or the
-    /// block [is full](State::is_block_full).
+    /// signer is unknown or suspended, its signatures no longer match the signers' keys, the block
+    /// [is full](State::is_block_full), or the author's log budget does not cover it.
     pub fn execute(
         &mut self,
         block: BlockContext,
@@ -88,16 +91,14 @@ impl Ledger {
         transaction: &VerifiedTransaction,
     ) -> Result<Entry, RefusalError> {
         let Attempt { author_record, failure } = self.attempt(block, position, transaction)?;
-        Ok(self.state.conclude(
-            &self.writes,
-            block,
-            position,
-            &TransactionParts::from_verified(transaction, author_record),
-            failure,
-        ))
+        let parts = TransactionParts::from_verified(transaction, author_record);
+        let mut entry = self.state.conclude(&self.writes, block, position, &parts, failure);
+        let author = transaction.prepared().transaction().body.author;
+        self.state.charge_failure(block, &mut entry, author, self.writes.log_charge);
+        Ok(entry)
     }
 
-    /// Marks the id and the idempotency key as used, and runs the operations against the write set.
+    /// Runs the operations against the write set, and marks the id and the idempotency key as used.
     ///
     /// # Errors
     /// See [`Ledger::execute`].
@@ -109,7 +110,15 @@ impl Ledger {
     ) -> Result<Attempt, RefusalError> {
         let author_record = self.admit(block, transaction)?;
         let failure = self.state.run_operations(&mut self.writes, block, transaction);
-        self.state.changes.work += self.transaction_work() + self.writes.gas_work;
+        let work = self.transaction_work() + self.writes.gas_work;
+        let (author, result) =
+            (transaction.prepared().transaction().body.author, result_of(failure).0);
+        if let Err(refused) = self.check_log_budget(&self.writes, author, block.time_ms, result) {
+            self.refused_work += work;
+            return Err(refused);
+        }
+        self.accept(block, transaction.prepared());
+        self.state.changes.work += work;
         self.remember_outcome(block, position, transaction.prepared(), failure);
         Ok(Attempt { author_record, failure })
     }
@@ -118,6 +127,13 @@ impl Ledger {
     #[must_use]
     pub fn transaction_work(&self) -> u64 {
         self.writes.work.spent()
+    }
+
+    /// Returns the total work of the transactions that were refused for their log budget, in units.
+    /// No block contains it, but it has taken time.
+    #[must_use]
+    pub fn refused_work(&self) -> u64 {
+        self.refused_work
     }
 
     /// Returns where the last executed transaction failed, if it failed in a user-defined table.

@@ -24,6 +24,7 @@ use crate::execute::batch::{BATCH_MAX, TransferBatch};
 use crate::execute::{Attempt, Ledger};
 use crate::state::table::Slot;
 use crate::state::{BlockContext, State};
+use crate::transaction::log_budget::failure_charge;
 use crate::transaction::write_set::WriteSet;
 use crate::work::{self, OPERATION};
 use hashbrown::HashMap;
@@ -90,7 +91,7 @@ impl SubChainTask<'_> {
 impl Ledger {
     /// Executes the longest prefix of `transactions` that consists of single transfers between
     /// existing balances without a fee or limits per user, up to [`PARALLEL_RUN_MAX`]. It ends
-    /// early if the block becomes full.
+    /// early if the block becomes full, or if failures could exhaust an author's log budget.
     ///
     /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
     /// onwards, skipping refused transactions. Returns an empty list if the chain is not split or
@@ -105,7 +106,14 @@ impl Ledger {
         if !sub_chains.is_split() || !FastPath::SimpleTransfers.enter() {
             return Vec::new();
         }
-        let with_slots = |it| Some((it, self.parallel_slots(it, block.time_ms)?));
+        // Positions are fixed before the results are known, so no failure may lead to a refusal.
+        let mut charges_max = 0;
+        let with_slots = |it: &'a VerifiedTransaction| {
+            let slots = self.parallel_slots(it, block.time_ms)?;
+            charges_max += failure_charge(it.prepared().raw().len());
+            let author = it.prepared().transaction().body.author;
+            self.has_log_budget(author, charges_max, block.time_ms).then_some((it, slots))
+        };
         let run: Vec<_> = transactions.take(PARALLEL_RUN_MAX).map_while(with_slots).collect();
         if run.len() < threads.transfers_min() {
             return Vec::new();
@@ -126,10 +134,14 @@ impl Ledger {
         let result =
             |(admission, (transaction, _)): (Result<(), _>, &(&VerifiedTransaction, _))| {
                 admission?;
-                let entry = guaranteed(entries.next().flatten(), "every task was run");
-                if let (Some(key), false) =
-                    (transaction.prepared().fingerprint(), entry.result.is_ok())
-                {
+                let mut entry = guaranteed(entries.next().flatten(), "every task was run");
+                let (prepared, has_failed) = (transaction.prepared(), !entry.result.is_ok());
+                let author = prepared.transaction().body.author;
+                if has_failed && !self.is_operator(&author) {
+                    let charge = failure_charge(prepared.raw().len());
+                    self.charge_failure(block, &mut entry, author, charge);
+                }
+                if let (Some(key), true) = (prepared.fingerprint(), has_failed) {
                     self.idempotency_window.set_failure(key, &entry);
                 }
                 Ok(entry)
@@ -198,6 +210,7 @@ impl State {
             }
             admissions.push(self.admit(block, transaction).map(|author_record| {
                 let prepared = transaction.prepared();
+                self.accept(block, prepared);
                 self.changes.work += transfer_work(prepared);
                 // A repeat later in the run must find the key. A failure is filled in afterwards.
                 self.remember_outcome(block, position, prepared, None);

@@ -58,6 +58,7 @@ impl State {
         if let Some(trace) = tx.writes.trace.take() {
             failure = finish_calls(&mut tx, *trace, failure);
         }
+        tx.meter(&body.operations, prepared.raw().len(), failure.is_some());
         tx.finish();
         failure
     }

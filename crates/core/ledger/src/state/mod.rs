@@ -37,7 +37,6 @@ use crate::state::timers::TimerQueue;
 use crate::state::undo::UndoLog;
 use kanjo_proof::state::Leaf;
 use kanjo_types::membership::Membership;
-use kanjo_types::quota::Quotas;
 use kanjo_types::record::auxiliary::ClosureRecord;
 use kanjo_types::record::{self, CoreTable, PARTITIONS, RowKey};
 use kanjo_types::{ChainId, Genesis, TokenId, UserId, WalletId};
@@ -149,12 +148,6 @@ impl State {
     #[must_use]
     pub fn replay_window_ms(&self) -> u64 {
         self.settings.replay_window_ms
-    }
-
-    /// Returns the limits of users for whom no operator has set others.
-    #[must_use]
-    pub fn default_quotas(&self) -> Quotas {
-        self.settings.default_quotas
     }
 
     /// Returns `true` if the user is one of the operators that the genesis names.

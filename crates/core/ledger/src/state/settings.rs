@@ -15,6 +15,8 @@ pub(crate) struct Settings {
     pub open_registration: bool,
     pub open_tokens: bool,
     operators: BTreeSet<UserId>,
+    /// The users of the genesis if registration is open; otherwise none.
+    pub genesis_users: BTreeSet<UserId>,
     pub default_quotas: Quotas,
     pub contracts: Option<ContractRules>,
     /// The number of tokens that the genesis created.
@@ -29,8 +31,11 @@ impl Settings {
     pub(super) fn new(genesis: &Genesis) -> Self {
         let ids =
             |names: &[String]| names.iter().filter_map(|name| genesis.user_id(name)).collect();
+        let chain = genesis.chain_id();
+        let users = genesis.users.iter().filter(|_| genesis.rules.open_registration);
         Self {
-            chain: genesis.chain_id(),
+            chain,
+            genesis_users: users.map(|user| UserId::derive(chain, &user.access, 0)).collect(),
             replay_window_ms: genesis.rules.replay_window_ms,
             idempotency_window_ms: genesis.rules.idempotency_window_ms,
             open_registration: genesis.rules.open_registration,

@@ -10,6 +10,7 @@
 
 pub(crate) mod commit;
 pub(crate) mod cost;
+pub(crate) mod log_budget;
 pub(crate) mod money;
 mod quota;
 pub(crate) mod relations;

@@ -40,7 +40,7 @@ impl Transaction<'_> {
     }
 
     /// Returns the pending write of a user's quota record, or `None` if the user has no quotas.
-    fn stage_quota(&mut self, user: UserId) -> Option<&mut QuotaWrite> {
+    pub(super) fn stage_quota(&mut self, user: UserId) -> Option<&mut QuotaWrite> {
         if user == LEDGER || self.settings().is_operator(&user) {
             return None;
         }

@@ -238,6 +238,8 @@ pub(crate) struct WriteSet {
     pub(super) is_over_quota: bool,
     /// The user whose quota new rows are charged to.
     pub(super) billed_user: UserId,
+    /// What the finished transaction costs of its author's log budget, in bytes.
+    pub log_charge: u64,
     /// The work done so far.
     pub work: WorkBudget,
     /// The work that the gas of contract calls adds to the block.
@@ -278,6 +280,7 @@ impl WriteSet {
         self.billed_user = LEDGER;
         self.work = WorkBudget::default();
         self.gas_work = 0;
+        self.log_charge = 0;
         self.trace = None;
         self.survives_failure = false;
         self.savepoints.clear();
@@ -308,6 +311,7 @@ impl WriteSet {
             state_slots: _,
             billed_user: _,
             gas_work: _,
+            log_charge: _,
             work: _,
             trace: _,
             survives_failure: _,

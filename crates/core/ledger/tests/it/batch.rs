@@ -66,11 +66,11 @@ fn execute_batch(
 }
 
 #[test]
-fn failed_and_refused_transfers_do_not_affect_the_rest_of_the_batch() {
+fn a_batch_skips_a_refused_transfer_and_ends_with_a_failed_one() {
     let fixture = Fixture::new();
     let used = fixture.pay(4, 5, 1, 1);
     let payments =
-        [fixture.pay(0, 1, 10, 2), fixture.pay(2, 3, 11, 3), used.clone(), fixture.pay(6, 7, 3, 4)];
+        [fixture.pay(0, 1, 10, 2), used.clone(), fixture.pay(2, 3, 11, 3), fixture.pay(6, 7, 3, 4)];
     let (mut ledger, mut other) = (fixture.ledger(), fixture.ledger());
     for ledger in [&mut ledger, &mut other] {
         ledger.begin_block(BLOCK);
@@ -86,9 +86,8 @@ fn failed_and_refused_transfers_do_not_affect_the_rest_of_the_batch() {
         .collect();
     let expected = [
         Ok((1, ResultCode::Ok, 2)),
-        Ok((2, ResultCode::InsufficientFunds, 0)),
         Err(Refusal::AlreadyUsed),
-        Ok((3, ResultCode::Ok, 2)),
+        Ok((2, ResultCode::InsufficientFunds, 1)),
     ];
     assert_eq!(results, expected);
     let mut position = 1;
@@ -165,7 +164,7 @@ fn pre_resolved_keys_are_invalidated_when_keys_change() {
 #[test]
 fn pre_resolved_reads_do_not_change_results() {
     let mut fixture = Fixture::new();
-    let payments = [fixture.pay(0, 1, 1, 1), fixture.pay(2, 3, 11, 2), fixture.pay(4, 5, 10, 3)];
+    let payments = [fixture.pay(0, 1, 1, 1), fixture.pay(4, 5, 10, 2), fixture.pay(2, 3, 11, 3)];
     // A different ledger has another generation, so it repeats all look-ups.
     let expected = execute_batch(&mut fixture.ledger(), &payments);
     assert_eq!(expected.len(), 3);

@@ -10,6 +10,7 @@ pub mod common;
 mod contracts;
 mod language;
 mod leases;
+mod log_budget;
 mod membership;
 mod model;
 mod properties;

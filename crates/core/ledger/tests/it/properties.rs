@@ -437,13 +437,15 @@ proptest! {
 
     /// Omitting failed and refused transactions leaves the other results bit-identical.
     #[test]
-    fn a_failed_transaction_leaves_no_trace_but_its_id(history in histories()) {
+    fn a_failed_transaction_leaves_no_trace_but_its_id_and_its_charge(history in histories()) {
         let run = run(&history);
         let (_, mut other, mut tree) = kanjo_ledger::block::genesis_block(&run.chain.genesis);
         for (number, (context, items)) in run.executed.iter().enumerate() {
             other.begin_block(*context);
             let done = items.iter().filter_map(|(verified, outcome)| {
-                let entry = outcome.as_ref().ok().filter(|entry| entry.result.is_ok())?;
+                // The harness checks that the row of a failure is its author's quota record.
+                let has_effect = |entry: &&Entry| entry.result.is_ok() || !entry.rows.is_empty();
+                let entry = outcome.as_ref().ok().filter(has_effect)?;
                 Some((verified, entry))
             });
             for (verified, entry) in done {

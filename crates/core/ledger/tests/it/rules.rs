@@ -57,7 +57,7 @@ fn play_without_failures(run: &Run) {
         assert!(ledger.run_timers(executed.context) == executed.due);
         for (verified, before) in &executed.items {
             let Ok(entry) = before else { continue };
-            // A failed contract call leaves its receipt.
+            // A failure can leave a charge to the log budget, and a contract call's receipt.
             if entry.result.is_ok() || !entry.rows.is_empty() {
                 let again = ledger.execute(executed.context, entry.record.position, verified);
                 assert_eq!(again.as_ref().ok(), Some(entry));

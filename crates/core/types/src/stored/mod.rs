@@ -161,8 +161,7 @@ impl Entry {
     /// Panics if `raw` is too short to be a transaction.
     #[must_use]
     pub fn author_partition(&self) -> u16 {
-        let author = self.raw.get(CHAIN_END..).and_then(<[u8]>::first_chunk);
-        RowKey::user(UserId(*guaranteed(author, "the author follows the chain id"))).partition()
+        RowKey::user(guaranteed(author_of(&self.raw), "an entry holds a transaction")).partition()
     }
 
     /// Returns the receipt, given the Merkle root over the hashes of `rows`.
@@ -177,6 +176,12 @@ impl Entry {
             rows: narrow(self.rows.len(), "a transaction writes fewer than 2^32 rows"),
         }
     }
+}
+
+/// Returns the author of an encoded transaction, which follows its chain id.
+#[must_use]
+pub fn author_of(raw: &[u8]) -> Option<UserId> {
+    raw.get(CHAIN_END..)?.first_chunk().copied().map(UserId)
 }
 
 /// A block with its certificate.

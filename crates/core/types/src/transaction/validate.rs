@@ -210,6 +210,7 @@ pub(super) fn check_condition(condition: &Condition) -> FieldResult {
         Condition::NotBefore { time_ms } | Condition::NotAfter { time_ms } => {
             check_number(*time_ms, "time_ms")
         }
+        Condition::UserIs { version, .. } => check_number(*version, "version"),
         _ => Ok(()),
     }
 }

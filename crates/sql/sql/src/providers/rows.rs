@@ -823,6 +823,7 @@ fn quotas() -> RowTable {
         resource_columns!("proposals", Proposals),
         resource_columns!("relations", Relations),
         resource_columns!("storage_bytes", StorageBytes),
+        resource_columns!("log_bytes", LogBytes),
     ];
     let mut columns =
         vec![column("user_id", Kind::Text, of!(Quota, quota => Value::text(quota.user)))];

@@ -107,7 +107,7 @@ impl TestLedger {
         let mut paid = with_node(&dir, |client| {
             builder.set_up(client)?;
             let mut paid = builder.pay(client, 0..half)?;
-            paid.extend(builder.pay_too_much(client, payments)?);
+            paid.extend(builder.pay_and_fail(client, payments)?);
             Ok(paid)
         })?;
         let earlier = Image::read(&dir)?;
@@ -280,11 +280,13 @@ impl LedgerBuilder {
         Ok(paid)
     }
 
-    /// Sends four payments. The last exceeds the payer's balance and is recorded as failed.
-    fn pay_too_much(&self, client: &Client, first: u64) -> CliResult<Vec<TransactionId>> {
-        let amounts = [1, 2, 3, FUNDING * 100];
-        let payments = (first..).zip(amounts).map(|(number, amount)| self.payment(number, amount));
-        let recorded = submit(client, payments.collect::<CliResult<Vec<_>>>()?)?;
+    /// Sends four payments. The last is the operator's, from a wallet that is not its own. Unlike a
+    /// customer's failure it changes no row, so a forger can remove it without a trace.
+    fn pay_and_fail(&self, client: &Client, first: u64) -> CliResult<Vec<TransactionId>> {
+        let payments = (first..).zip(1..=4).map(|(number, amount)| self.payment(number, amount));
+        let mut payments = payments.collect::<CliResult<Vec<_>>>()?;
+        let last = payments.pop().map(|it| self.sign(&self.operator, first, it.body.operations));
+        let recorded = submit(client, payments.into_iter().chain(last).collect())?;
         Ok(recorded.into_iter().map(|(id, _)| id).collect())
     }
 

@@ -223,7 +223,11 @@ impl Checker {
         }
         let bounded =
             [Table::ZoneClients, Table::ZonePackets, Table::ZoneReceipts, Table::WalletStates];
-        for row in entry.rows.iter().filter(|row| is_relay && row.record.version() == 1) {
+        // Evidence that changes nothing is charged to the relayer's log budget.
+        let relayer = zones.fz.user(RELAYER);
+        let is_charge = |it: &Record| matches!(it, Record::Quota(it) if it.user == relayer);
+        let new = entry.rows.iter().filter(|row| is_relay && row.record.version() == 1);
+        for row in new.filter(|row| !is_charge(&row.record)) {
             let (table, _) = row.record.table_and_key().unwrap();
             ensure!(bounded.contains(&table), "5: a packet created a row of {table:?}");
         }

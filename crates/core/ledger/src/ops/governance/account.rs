@@ -68,10 +68,9 @@ pub(crate) fn create_wallet(
 /// Returns whether `user` may register users. Without open registration, an operator delegates
 /// that right by giving a user a `users` quota of its own.
 pub(crate) fn may_register_users(tx: &Transaction<'_>, user: UserId) -> bool {
-    let is_for_users = |one: &QuotaOverride| one.resource == Resource::Users;
     tx.settings().open_registration
         || tx.settings().is_operator(&user)
-        || tx.committed().recorded_quota(user).overrides.iter().any(is_for_users)
+        || tx.committed().recorded_quota(user).own_limit(Resource::Users).is_some()
 }
 
 /// Sets or removes an individual limit. Usage above a new limit stays, but cannot grow.

@@ -27,7 +27,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, AuthorityRecord, Links};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{ActionId, Hash, UserId};
+use kanjo_types::{ActionId, Hash, Operation, UserId};
 
 /// The holders of a role, how many of them must approve an action, and the delay before it then
 /// takes effect.
@@ -333,6 +333,20 @@ pub(crate) fn role_assignment<'t>(
         }
         Scope::User(_) => None,
     }
+}
+
+/// Returns the holders of the role for the reversal that an operation orders or approves; nobody
+/// for any other operation.
+pub(crate) fn reversers_of<'t>(tx: &'t Transaction<'_>, operation: &Operation) -> &'t [UserId] {
+    let action = match operation {
+        Operation::Action { request, .. } => Some(&request.action),
+        Operation::ApproveAction { action, .. } => {
+            tx.get::<ActionRecord>(RowKey::item(action.0)).map(|record| &record.action)
+        }
+        _ => None,
+    };
+    let reversal = action.filter(|action| action.is_reversal());
+    reversal.and_then(|it| role_assignment(tx, it.scope(), it.role())).map_or(&[], |it| it.users)
 }
 
 #[cfg(test)]

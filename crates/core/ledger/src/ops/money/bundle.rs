@@ -34,6 +34,15 @@ pub(crate) fn require(tx: &mut Transaction<'_>, condition: &Condition) -> Operat
         }
         Condition::NotBefore { time_ms } => (tx.time_ms() >= time_ms, ResultCode::TooEarly),
         Condition::NotAfter { time_ms } => (tx.time_ms() <= time_ms, ResultCode::TooLate),
+        Condition::FeeAtMost { wallet, token, amount, max_fee } => {
+            let tariff = tx.policy(token, tx.time_ms()).and_then(|policy| policy.fee);
+            let fee = tx.fee_amount(tariff, wallet, amount);
+            (fee.is_some_and(|fee| fee <= max_fee), ResultCode::FeeTooHigh)
+        }
+        Condition::UserIs { user, version } => {
+            let before = tx.committed().user(user).map(|row| row.version);
+            (before == Some(version), ResultCode::UserChanged)
+        }
         Condition::RowIs { .. } | Condition::RelationIs { .. } => {
             return require_rows(tx, condition);
         }
@@ -41,17 +50,19 @@ pub(crate) fn require(tx: &mut Transaction<'_>, condition: &Condition) -> Operat
     if holds { Ok(()) } else { Err(otherwise) }
 }
 
-/// Checks that the token and wallet that a condition refers to exist.
+/// Checks that the token, wallet or user that a condition refers to exist.
 fn check_condition_references(tx: &Transaction<'_>, condition: &Condition) -> OperationResult {
     match condition {
         Condition::BalanceAtLeast { wallet, token, .. }
         | Condition::BalanceAtMost { wallet, token, .. }
         | Condition::StateIs { wallet, token, .. }
+        | Condition::FeeAtMost { wallet, token, .. }
         | Condition::Approved { wallet, token } => {
             tx.token_record(*token).ok_or(ResultCode::UnknownToken)?;
             tx.owner_of(*wallet).ok_or(ResultCode::UnknownWallet)?;
             Ok(())
         }
+        Condition::UserIs { user, .. } => tx.check_users_known(&[*user]),
         Condition::NotBefore { .. }
         | Condition::NotAfter { .. }
         | Condition::RowIs { .. }

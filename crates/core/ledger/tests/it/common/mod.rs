@@ -151,6 +151,11 @@ struct LatestVersion {
     at: Location,
 }
 
+/// Returns the number of rows that a transaction wrote, apart from quota records.
+pub fn effects(entry: &Entry) -> usize {
+    entry.rows.iter().filter(|row| !matches!(row.record, Record::Quota(_))).count()
+}
+
 pub fn snapshots(ledger: &Ledger) -> Vec<PartitionSnapshot> {
     (0..64).map(|partition| ledger.snapshot(partition)).collect()
 }
@@ -400,13 +405,17 @@ impl Chain {
         if entry.result != ResultCode::Ok {
             let may_stay = |row: &Row| match row.record {
                 Record::EvmReceipt(_) => true,
+                Record::Quota(ref quota) => quota.user == transaction.body.author,
                 Record::User(_) | Record::Wallet(_) | Record::EvmAccount(_) => {
                     transaction.body.ethereum().is_some()
                 }
                 _ => false,
             };
             let is_clean = entry.rows.iter().all(may_stay) && entry.record.spent.is_empty();
-            assert!(is_clean, "a failed transaction leaves at most a receipt and a nonce");
+            assert!(
+                is_clean,
+                "a failed transaction leaves at most a charge, a receipt and a nonce"
+            );
             self.check_rows(&entry.rows, entry.hash, at);
             let failed = entry.failed_operation.expect("the failed operation") as usize;
             assert!(failed < transaction.body.operations.len());

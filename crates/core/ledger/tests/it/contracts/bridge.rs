@@ -2,6 +2,7 @@
 
 use super::ethereum::key;
 use super::*;
+use crate::common::effects;
 use crate::language::NamedTransaction;
 use kanjo_evm::bridge::{Acknowledgement, Batch, Domain, FungibleTokenPacketData, Head, Packet};
 use kanjo_types::ResultCode::{self as Code, *};
@@ -217,7 +218,7 @@ fn sending_obeys_the_rules_and_a_refund_ignores_them() {
     it.state.line("| | alice | closes alice | ok |");
     let answers = it.batch(&[(1, PacketTimedOut), (2, Ok), (3, ForeignRefusal)], Vec::new());
     assert_eq!(it.relay(&answers).result, Ok);
-    assert!(it.relay(&answers).rows.is_empty(), "a replay changes nothing");
+    assert_eq!(effects(&it.relay(&answers)), 0, "a replay changes nothing");
     assert_eq!(it.amounts(JPY), [810, 64, 1_000]);
 }
 
@@ -276,7 +277,7 @@ fn a_bad_packet_is_refused_and_blocks_nothing() {
         _ => None,
     });
     assert_eq!(results.collect::<Vec<_>>(), expected);
-    assert!(it.relay(&all).rows.is_empty());
+    assert_eq!(effects(&it.relay(&all)), 0);
     [60, 14].into_iter().for_each(|amount| drop(it.send(USD, amount)));
     it.answer(&[(2, ForeignRefusal), (3, Ok), (4, PacketTimedOut)]);
     assert_eq!([it.amounts(JPY), it.amounts(USD)], [[1_000, 0, 1_000], [804, 0, 804]]);

@@ -1,6 +1,7 @@
 //! Calls from ordinary transactions: authorization, atomicity and limits.
 
 use super::*;
+use crate::common::effects;
 use kanjo_types::{Access, Table};
 
 const PLAIN: &str = "policy: p = freezable";
@@ -34,9 +35,9 @@ fn a_transaction_with_calls_is_atomic() {
     };
     let native = state.operation("alice", "pays 600 JPY to bob").pop().unwrap();
     let reverted = state.run_all("alice", vec![native.clone(), call(300), call(300)]).unwrap();
-    assert_eq!((reverted.failed_operation, reverted.rows.len()), (Some(2), 1));
+    assert_eq!((reverted.failed_operation, effects(&reverted)), (Some(2), 1));
     assert_eq!(outcome(&reverted), "insufficient_funds");
-    assert!(state.run_all("alice", vec![call(600), native.clone()]).unwrap().rows.is_empty());
+    assert_eq!(effects(&state.run_all("alice", vec![call(600), native.clone()]).unwrap()), 0);
     let paid = state.run_all("alice", vec![call(100), native, call(200)]).unwrap();
     assert_eq!((paid.evm_receipt().unwrap().logs().count(), state.yen(bob)), (2, 900));
 }
@@ -153,7 +154,7 @@ fn bombs_end_in_a_typed_failure_and_leave_only_a_receipt() {
     ] {
         let contract = state.deploy(runtime);
         let entry = state.call("alice", contract, Vec::new());
-        assert_eq!((outcome(&entry).as_str(), entry.rows.len()), (result, 1), "{what}");
+        assert_eq!((outcome(&entry).as_str(), effects(&entry)), (result, 1), "{what}");
         assert!(kanjo_types::codec::length(&entry.rows[0].record) < 2_400, "{what}");
     }
     let within = state.deploy(&rounds.replace("061a80", "0186a0"));
@@ -182,5 +183,5 @@ fn receipts_do_not_accumulate_in_the_state() {
     let before = used(&mut state);
     (0..200).for_each(|_| assert!(state.call("alice", contract, Vec::new()).result.is_ok()));
     assert!(state.chain().ledger.auxiliary(Table::EvmReceipts).len() <= 64);
-    assert_eq!(used(&mut state), before);
+    assert_eq!(used(&mut state).storage_bytes, before.storage_bytes);
 }

@@ -27,7 +27,9 @@ pub struct Scenario {
 impl Scenario {
     /// Returns whether it has a payment.
     pub fn pays(&self) -> bool {
-        self.lines.iter().any(|(_, line)| line.contains(" pays "))
+        // A call has another size than a transfer, so it would use the log budget differently.
+        let has = |text| self.lines.iter().any(|(_, line)| line.contains(text));
+        has(" pays ") && !has("log_bytes")
     }
 }
 

@@ -238,6 +238,17 @@ impl ScenarioState {
                 token: self.token(symbol),
                 state: Hash::ZERO,
             },
+            ["fee", "for", value, symbol, "from", wallet, "at", "most", max] => {
+                Condition::FeeAtMost {
+                    wallet: self.wallet(wallet),
+                    token: self.token(symbol),
+                    amount: amount(value),
+                    max_fee: amount(max),
+                }
+            }
+            [user, "at", "version", version] => {
+                Condition::UserIs { user: self.user(user), version: version.parse().unwrap() }
+            }
             ["time", "from", time] => Condition::NotBefore { time_ms: ledger_time(time) },
             ["time", "until", time] => Condition::NotAfter { time_ms: ledger_time(time) },
             _ => panic!("{}: condition '{text}'", self.location),

@@ -80,6 +80,10 @@ pub fn condition() -> impl Strategy<Value = Condition> {
         (wallet(), token()).prop_map(|(wallet, token)| Condition::Approved { wallet, token }),
         any::<u64>().prop_map(|time_ms| Condition::NotBefore { time_ms }),
         any::<u64>().prop_map(|time_ms| Condition::NotAfter { time_ms }),
+        (wallet(), token(), amount(), amount()).prop_map(|(wallet, token, amount, max_fee)| {
+            Condition::FeeAtMost { wallet, token, amount, max_fee }
+        }),
+        (user(), any::<u64>()).prop_map(|(user, version)| Condition::UserIs { user, version }),
     ]
 }
 

@@ -9,7 +9,7 @@ use proptest::option::of;
 use proptest::sample::select;
 
 pub fn quotas() -> impl Strategy<Value = Quotas> {
-    any::<[u32; 10]>().prop_map(|amounts| {
+    any::<[u32; 11]>().prop_map(|amounts| {
         let mut quotas = Quotas::ZERO;
         for (resource, amount) in Resource::ALL.into_iter().zip(amounts) {
             *quotas.get_mut(resource) = amount.into();
@@ -46,7 +46,8 @@ pub fn record() -> impl Strategy<Value = Record> {
         (resource(), 0..=QUOTA_MAX).prop_map(|(resource, limit)| QuotaOverride { resource, limit });
     prop_oneof![
         (user(), links(), quotas(), vec(one, 0..3)).prop_map(|(user, links, used, overrides)| {
-            Record::Quota(Box::new(QuotaRecord { user, links, used, overrides }))
+            let log_charged_ms = used.users;
+            Record::Quota(Box::new(QuotaRecord { user, links, used, overrides, log_charged_ms }))
         }),
         (user(), links(), any::<(bool, u64)>(), user(), reason()).prop_map(
             |(user, links, (suspended, since_ms), operator, reason)| {

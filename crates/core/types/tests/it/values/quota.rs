@@ -2,9 +2,10 @@
 
 use super::money::{LATER_MS, reason};
 use super::{alice, filled, ids};
+use kanjo_types::money::Condition;
 use kanjo_types::quota::*;
 use kanjo_types::record::auxiliary::{Links, RevocationRecord};
-use kanjo_types::{Operation, Record, RelationId, UserId};
+use kanjo_types::{Amount, Operation, Record, RelationId, TokenId, UserId};
 
 fn user() -> UserId {
     UserId::derive(ids().0, &alice(), 0)
@@ -12,7 +13,11 @@ fn user() -> UserId {
 
 pub fn operations() -> Vec<(&'static str, Operation)> {
     let (user, resource) = (user(), Resource::Schedules);
+    let (wallet, token, amount, max_fee) = (ids().2, TokenId(1), Amount(1_250), Amount(4));
+    let require = |condition| Operation::Require { condition };
     vec![
+        ("require: user_is", require(Condition::UserIs { user, version: 3 })),
+        ("require: fee_at_most", require(Condition::FeeAtMost { wallet, token, amount, max_fee })),
         ("set quota", Operation::SetQuota { user, resource, limit: Some(5_000) }),
         ("reset quota", Operation::SetQuota { user, resource, limit: None }),
         ("suspend user", Operation::SuspendUser { user, reason: reason() }),
@@ -30,6 +35,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
         links,
         used: Quotas { schedules: 300, storage_bytes: 219_000, ..Quotas::ZERO },
         overrides: vec![QuotaOverride { resource: Resource::Schedules, limit: 5_000 }],
+        log_charged_ms: LATER_MS,
     };
     let suspension = SuspensionRecord {
         user: user(),

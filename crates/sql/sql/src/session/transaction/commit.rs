@@ -13,6 +13,7 @@ use kanjo_client::ClientError;
 use kanjo_mvcc::Snapshot;
 use kanjo_sql_types::ErrorSubject;
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::quota::unrecorded_result;
 use kanjo_types::relation::UniqueKey;
 use kanjo_types::transaction::{Operation, SignedTransaction, TRANSACTION_BYTES_MAX};
 use kanjo_types::{TransactionId, UserId, codec};
@@ -209,12 +210,16 @@ fn send(engine: &Engine, signed: &SignedTransaction) -> Result<Committed, Commit
         let message = format!("the ledger refused the transaction: {why}");
         Err(SqlError::new(code::UNAVAILABLE, message).into())
     };
+    let failed =
+        |result| Err(CommitFailure { error: result_error(result, ""), result: Some(result) });
     match client.submit_for_outcome(signed) {
         Ok(SubmitOutcome::Recorded { height, result: ResultCode::Ok, .. }) => Ok((height, id)),
-        Ok(SubmitOutcome::Recorded { result, .. }) => {
-            Err(CommitFailure { error: result_error(result, ""), result: Some(result) })
-        }
-        Ok(SubmitOutcome::Refused { refusal, field }) => refused(format!("{refusal} ({field})")),
+        Ok(SubmitOutcome::Recorded { result, .. }) => failed(result),
+        // A conflict is reported as one even if the author's log budget cannot record it.
+        Ok(SubmitOutcome::Refused { refusal, field }) => match unrecorded_result(&field) {
+            Some(result) if !result.is_ok() => failed(result),
+            _ => refused(format!("{refusal} ({field})")),
+        },
         Err(ClientError::OutcomeUnknown { cause, .. }) => {
             let message = format!("the outcome of the transaction is unknown: {cause}");
             let hint = format!("check with: SELECT * FROM transactions WHERE id = '{id}'");

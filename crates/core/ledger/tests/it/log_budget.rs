@@ -1,0 +1,120 @@
+//! Tests of the log budget that scenarios cannot express: fast paths, restarts and large evidence.
+
+use crate::batch::{BLOCK, Fixture, USERS};
+use crate::common::checkpoints::Checkpoints;
+use crate::common::rules::used;
+use crate::common::{self, Chain, START_MS};
+use kanjo_ledger::ops::money::reversal::inclusion;
+use kanjo_ledger::{BlockContext, VerifiedTransaction};
+use kanjo_types::money::{ActionRequest, AdminAction, Reason};
+use kanjo_types::quota::{Resource, unrecorded_result};
+use kanjo_types::{
+    Amount, Genesis, Operation, PaymentId, Refusal, ResultCode, Table, TokenId, TransactionId,
+};
+
+fn fixture(change: impl FnOnce(&mut Genesis)) -> Fixture {
+    let Fixture { chain: Chain { mut genesis, .. }, keys } = Fixture::new();
+    change(&mut genesis);
+    Fixture { chain: Chain::new(genesis), keys }
+}
+
+fn signed(fixture: &Fixture, author: usize, operations: Vec<Operation>) -> VerifiedTransaction {
+    let mut body = fixture.body(author, 0, 1, fixture.chain.height());
+    body.operations = operations;
+    fixture.chain.admit(&fixture.keys[author].sign(body)).unwrap()
+}
+
+/// The harness repeats the block in batches and in parallel, and compares the results.
+#[test]
+fn failures_in_one_block_exhaust_the_budget_on_every_path_and_after_a_restart() {
+    let mut fixture = fixture(|genesis| genesis.rules.quotas.log_bytes = 10_000);
+    let round = |salt| [fixture.pay(1, 2, 11, salt), fixture.pay(3, 4, 1, salt)];
+    let payments: Vec<_> = (0..10).flat_map(round).collect();
+    let outcomes = fixture.chain.block(BLOCK.time_ms, &payments);
+    let recorded = |first| outcomes.iter().skip(first).step_by(2).flatten().count();
+    assert_eq!((recorded(0), recorded(1)), (8, 10));
+    assert_eq!(fixture.chain.ledger.auxiliary(Table::Quotas).len(), 1, "only failures write one");
+
+    let mut restarted = Checkpoints::none().restart(&fixture.chain, 1);
+    let mut fail = |after_ms| {
+        let block = BlockContext { height: 2, time_ms: BLOCK.time_ms + after_ms };
+        let mut body = fixture.body(1, 2, 11, 99);
+        body.valid_until_ms = block.time_ms;
+        restarted.execute(block, 0, &fixture.chain.admit(&fixture.keys[1].sign(body)).unwrap())
+    };
+    let refused = fail(0).unwrap_err();
+    assert_eq!(refused.refusal, Refusal::LogBudgetExceeded);
+    assert_eq!(unrecorded_result(&refused.field), Some(ResultCode::InsufficientFunds));
+    let wait_s = refused.field.split_once("retry in ").unwrap().1.split(' ').next().unwrap();
+    let wait_ms = 1_000 * wait_s.parse::<u64>().unwrap();
+    assert!(fail(wait_ms - 1_000).is_err() && fail(wait_ms).is_ok(), "{}", refused.field);
+}
+
+#[test]
+fn a_payroll_needs_no_log_budget() {
+    let mut fixture = fixture(|genesis| {
+        genesis.rules.quotas.log_bytes = 0;
+        genesis.wallets.push(common::genesis_wallet("1", 1, &[("JPY", 500)]));
+        genesis.wallets.extend((1..=500).map(|number| common::genesis_wallet("2", number, &[])));
+    });
+    let (chain, genesis) = (fixture.chain.chain(), &fixture.chain.genesis);
+    let (from, payee) = (genesis.wallet_id("1", 1).unwrap(), genesis.user_id("2").unwrap());
+    let salary = |number| Operation::Transfer {
+        token: TokenId(1),
+        from,
+        to: kanjo_types::WalletId::derive(chain, payee, number),
+        amount: Amount(1),
+        reference: "x".repeat(64),
+    };
+    let payroll = signed(&fixture, 1, (1..=500).map(salary).collect());
+    let entry = fixture.chain.block(START_MS, &[payroll]).pop().unwrap().unwrap();
+    assert_eq!((entry.result, entry.rows.len()), (ResultCode::Ok, 501));
+}
+
+#[test]
+fn only_operators_reversers_and_users_with_a_quota_for_it_send_large_evidence() {
+    let operator = USERS - 1;
+    let mut fixture = fixture(|genesis| genesis.rules.operators = vec![operator.to_string()]);
+    let paid = fixture.chain.block(START_MS, &[fixture.pay(1, 2, 1, 0)]).pop().unwrap().unwrap();
+    let blocks = &fixture.chain.blocks;
+    let before = |row: &kanjo_types::stored::Row| {
+        let earlier = blocks[0].genesis_rows.iter().find(|it| it.hash == row.record.previous());
+        earlier.map(|it| it.record.clone())
+    };
+    let mut evidence = inclusion::build(&blocks[1].header, &blocks[1].entries, 0, before).unwrap();
+    evidence.path = vec![kanjo_types::Hash::ZERO; 70_000];
+    let request = ActionRequest {
+        action: AdminAction::Reverse {
+            token: TokenId(1),
+            originals: vec![paid.record.id],
+            trail: Vec::new(),
+        },
+        reason: Reason { code: "FRAUD".to_owned(), reference: String::new() },
+        expires_ms: START_MS + 1_000,
+    };
+    let reversal = Operation::Action { request: Box::new(request), evidence: vec![evidence] };
+    let wallet = |user: &str| fixture.chain.genesis.wallet_id(user, 0).unwrap();
+    let refund = Operation::Refund {
+        payment: PaymentId { transaction: TransactionId::default(), posting: 0 },
+        token: TokenId(1),
+        from: wallet("1"),
+        to: wallet("2"),
+        amount: Amount(1),
+        reference: String::new(),
+        evidence: vec![7; 2 << 20],
+    };
+    let user = fixture.chain.genesis.user_id("1").unwrap();
+    let mut refusal = |author, operation: &Operation| {
+        let transaction = signed(&fixture, author, vec![operation.clone()]);
+        fixture.chain.block(START_MS, &[transaction]).pop().unwrap().err().map(|it| it.refusal)
+    };
+    // User 0 issues the token, and so holds all of its roles.
+    for (author, operation) in [(1, &refund), (1, &reversal), (0, &refund)] {
+        assert_eq!(refusal(author, operation), Some(Refusal::EvidenceTooLarge), "{author}");
+    }
+    assert_eq!([refusal(0, &reversal), refusal(operator, &refund)], [None, None]);
+    let raise = Operation::SetQuota { user, resource: Resource::LogBytes, limit: Some(3 << 20) };
+    assert_eq!([refusal(operator, &raise), refusal(1, &refund)], [None, None]);
+    assert_eq!(refusal(1, &refund), Some(Refusal::LogBudgetExceeded));
+    assert!(used(&fixture.chain.ledger, user).log_bytes > 2 << 20);
+}
