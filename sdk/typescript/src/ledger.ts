@@ -150,7 +150,7 @@ export const ResultCodeMessages = {
   mirror_limit: "The business zone has reached its limit of mirror tokens, or of mirror wallets in this token.",
   mirror_user: "A mirror user's keys and suspension follow the financial zone; change them there.",
   keys_changed: "The order was signed with keys that the payer has since replaced.",
-  fee_too_high: "The token's fee is higher than the order's maximum fee.",
+  fee_too_high: "The token's fee is higher than the maximum that the payer has signed.",
   invalid_goods: "A token whose charter allows credit cannot be delivered as goods.",
   unknown_zone: "There is no such zone; its client must be registered first.",
   zone_exists: "The chain is this ledger or already has a client, or the name or the start of the client id is taken.",
@@ -198,6 +198,7 @@ export const ResultCodeMessages = {
   netting_active: "An account can be closed only after the issuer has wound the netting down.",
   balance_not_proven: "The amount is not proven to be the member's balance; give its blinding factor, or close the other accounts first.",
   reason_withheld: "This operation depends on the funds of a user who did not sign, and it or a later one failed; submit each alone to learn why.",
+  user_changed: "Condition not met: the user's keys have changed since they were read; read them again.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -239,7 +240,7 @@ export const RefusalMessages = {
   unknown_key: "A signature refers to a key position that the author does not have.",
   bad_signature: "A signature does not verify: wrong key, or the content was changed.",
   overloaded: "The node is overloaded; try again shortly.",
-  storage_full: "The node's disk is full; nothing was lost; try again when space has been freed.",
+  storage_full: "The node's disk is full, or the rest is reserved for operators; nothing was lost; try again when space has been freed.",
   stopping: "The node is stopping or has stopped after a disk error.",
   no_leader: "The cluster currently has no leader; resend the same transaction shortly.",
   number_too_large: "A time, duration or counter exceeds 253,402,300,799,999. Times are in milliseconds, up to the end of the year 9999.",
@@ -257,6 +258,8 @@ export const RefusalMessages = {
   nonce_too_low: "The sender has already used this nonce.",
   nonce_too_high: "The sender's earlier nonces are not used yet; send those transactions first.",
   invalid_bridge: "A bridge needs a name like a zone's, and 1 to 16 signers in ascending order of whom a majority must sign; a minimum cannot exceed the daily limit; a transfer needs a foreign address and a timeout of 1 second to 7 days; a send or a relay must be the only operation, and the others can be combined only with operations on bridges.",
+  log_budget_exceeded: "The author's log budget does not cover this transaction; the field says when it will. An operator can raise the author's quota log_bytes.",
+  evidence_too_large: "Only an operator, a reverser of the token, or a user whose own quota log_bytes covers it may send a transaction of more than 2 MiB.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -339,7 +342,9 @@ export type Condition =
   | { if: "not_before"; time_ms: number }
   | { if: "not_after"; time_ms: number }
   | { if: "row_is"; relation: RelationId; key: RowKey; hash: Hash }
-  | { if: "relation_is"; relation: RelationId; hash: Hash };
+  | { if: "relation_is"; relation: RelationId; hash: Hash }
+  | { if: "fee_at_most"; wallet: WalletId; token: TokenId; amount: Amount; max_fee: Amount }
+  | { if: "user_is"; user: UserId; version: number };
 export const Condition: c.Codec<Condition> = c.tagged("if",
   ["balance_at_least", c.strict({ wallet: WalletId, token: TokenId, amount: Amount })],
   ["balance_at_most", c.strict({ wallet: WalletId, token: TokenId, amount: Amount })],
@@ -348,7 +353,9 @@ export const Condition: c.Codec<Condition> = c.tagged("if",
   ["not_before", c.strict({ time_ms: c.u64 })],
   ["not_after", c.strict({ time_ms: c.u64 })],
   ["row_is", c.strict({ relation: RelationId, key: RowKey, hash: Hash })],
-  ["relation_is", c.strict({ relation: RelationId, hash: Hash })]);
+  ["relation_is", c.strict({ relation: RelationId, hash: Hash })],
+  ["fee_at_most", c.strict({ wallet: WalletId, token: TokenId, amount: Amount, max_fee: Amount })],
+  ["user_is", c.strict({ user: UserId, version: c.u64 })]);
 
 /** The id of a hold. Text form `kjp1…`. */
 export type PendingId = string;
@@ -803,20 +810,20 @@ export type NettingLimit = { token: TokenId; from: WalletId; to: WalletId | null
 export const NettingLimit: c.Codec<NettingLimit> = c.struct({ token: TokenId, from: WalletId, to: c.option(WalletId), links: Links, max_amount: c.option(Amount), remaining: Amount });
 
 /** One amount for each `Resource`: either limits or usage. */
-export type Quotas = { users: number; wallets: number; tokens: number; attributes: number; schedules: number; pending_payments: number; bundles: number; proposals: number; relations: number; storage_bytes: number };
-export const Quotas: c.Codec<Quotas> = c.strict({ users: c.u64, wallets: c.u64, tokens: c.u64, attributes: c.u64, schedules: c.u64, pending_payments: c.u64, bundles: c.u64, proposals: c.u64, relations: c.u64, storage_bytes: c.u64 });
+export type Quotas = { users: number; wallets: number; tokens: number; attributes: number; schedules: number; pending_payments: number; bundles: number; proposals: number; relations: number; storage_bytes: number; log_bytes: number };
+export const Quotas: c.Codec<Quotas> = c.strict({ users: c.u64, wallets: c.u64, tokens: c.u64, attributes: c.u64, schedules: c.u64, pending_payments: c.u64, bundles: c.u64, proposals: c.u64, relations: c.u64, storage_bytes: c.u64, log_bytes: c.u64 });
 
 /** Something of which a user may hold only a limited amount. */
-export type Resource = "users" | "wallets" | "tokens" | "attributes" | "schedules" | "pending_payments" | "bundles" | "proposals" | "relations" | "storage_bytes";
-export const Resource: c.Codec<Resource> = c.union(["users", null], ["wallets", null], ["tokens", null], ["attributes", null], ["schedules", null], ["pending_payments", null], ["bundles", null], ["proposals", null], ["relations", null], ["storage_bytes", null]);
+export type Resource = "users" | "wallets" | "tokens" | "attributes" | "schedules" | "pending_payments" | "bundles" | "proposals" | "relations" | "storage_bytes" | "log_bytes";
+export const Resource: c.Codec<Resource> = c.union(["users", null], ["wallets", null], ["tokens", null], ["attributes", null], ["schedules", null], ["pending_payments", null], ["bundles", null], ["proposals", null], ["relations", null], ["storage_bytes", null], ["log_bytes", null]);
 
 /** A limit that an operator set for one user in place of the genesis default. */
 export type QuotaOverride = { resource: Resource; limit: number };
 export const QuotaOverride: c.Codec<QuotaOverride> = c.struct({ resource: Resource, limit: c.u64 });
 
 /** A user's usage and individual limits. A user who never had either has no such record. */
-export type QuotaRecord = { user: UserId; links: Links; used: Quotas; overrides: QuotaOverride[] };
-export const QuotaRecord: c.Codec<QuotaRecord> = c.struct({ user: UserId, links: Links, used: Quotas, overrides: c.list(QuotaOverride) });
+export type QuotaRecord = { user: UserId; links: Links; used: Quotas; overrides: QuotaOverride[]; log_charged_ms: number };
+export const QuotaRecord: c.Codec<QuotaRecord> = c.struct({ user: UserId, links: Links, used: Quotas, overrides: c.list(QuotaOverride), log_charged_ms: c.u64 });
 
 /** The latest suspension or resumption of a user. */
 export type SuspensionRecord = { user: UserId; links: Links; suspended: boolean; since_ms: number; operator: UserId; reason: Reason };
