@@ -102,7 +102,7 @@ groups:
         for: 15s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} waits for disk space"
+          summary: "{{ $labels.instance }} is out of disk space"
           runbook: docs/operating/alerts.md#kanjodiskfull
       - alert: KanjoDiskFillsWithinADay
         expr: predict_linear(kanjo_disk_free_bytes[6h], 86400) < 0

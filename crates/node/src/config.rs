@@ -47,6 +47,9 @@ pub struct Config {
     pub split_rate: u64,
     /// Size of a block log segment, in bytes.
     pub segment_bytes: u64,
+    /// The free disk space below which only operators and governors can submit, in bytes. If
+    /// `None`, that of four segments, because the log takes its space a segment at a time.
+    pub disk_reserve_bytes: Option<u64>,
     /// The SQL process to which `POST /v1/sql/plan` is relayed, if this node has one.
     pub sql_planner: Option<PlannerAddress>,
     /// The limits of the HTTP API, for each client and for all together.
@@ -141,6 +144,7 @@ impl Config {
             sub_chains_max: 0,
             split_rate: 50_000,
             segment_bytes: 64 << 20,
+            disk_reserve_bytes: None,
             sql_planner: None,
             limits: Limits::default(),
             web: WebApp::default(),
@@ -157,6 +161,10 @@ impl Config {
     /// Returns the place to which old blocks are moved, if there is one.
     pub(crate) fn archive(&self) -> Option<PathBuf> {
         self.archiving.as_ref()?.to.clone()
+    }
+
+    pub(crate) fn disk_reserve(&self) -> u64 {
+        self.disk_reserve_bytes.unwrap_or(self.segment_bytes.saturating_mul(4))
     }
 
     pub(crate) fn split_policy(&self) -> SplitPolicy {

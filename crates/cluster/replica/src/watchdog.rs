@@ -74,6 +74,8 @@ pub struct PeerReport {
     pub clock: ClockReport,
     /// Whether it can sign votes that count.
     pub can_sign: bool,
+    /// Whether its free disk space is below the reserve for operators.
+    pub is_disk_low: bool,
     /// The lowest height that is not final on it, if it is a leader that is ready.
     pub leadership: Result<u64, NotReady>,
 }
@@ -161,6 +163,9 @@ pub struct Watchdog {
     obstacle: Option<(u64, NotReady)>,
     /// When each peer last reported that it can sign.
     signers: BTreeMap<u16, u64>,
+    is_disk_low: bool,
+    /// The peers whose last report said that their disk space is low.
+    low_disks: BTreeSet<u16>,
     /// The term, commit index and end of the log at the last tick, and whether they were examined.
     tail: ((u64, Option<u64>, Option<u64>), bool),
     /// The height and time of the last uncommitted block that was examined.
@@ -198,6 +203,31 @@ impl Watchdog {
     /// Records the height and time of the log's last uncommitted block.
     pub fn set_uncommitted(&mut self, block: Option<(u64, u64)>) {
         self.uncommitted = block;
+    }
+
+    /// Records whether this member's free disk space is below the reserve for operators.
+    pub fn set_disk_low(&mut self, is_low: bool) {
+        self.is_disk_low = is_low;
+    }
+
+    /// Returns whether this member's free disk space is below the reserve for operators.
+    #[must_use]
+    pub fn is_disk_low(&self) -> bool {
+        self.is_disk_low
+    }
+
+    /// Returns whether `peer` can sign at the monotonic time `now_ms`, and has disk space.
+    #[must_use]
+    pub fn peer_has_space(&self, peer: u16, now_ms: u64) -> bool {
+        self.peer_can_sign(peer, now_ms) && !self.low_disks.contains(&peer)
+    }
+
+    /// Returns whether member `me`, as leader, could finalise blocks only with a peer whose disk
+    /// space is low. A peer that the quorum can do without stops nobody.
+    #[must_use]
+    pub fn needs_low_disk(&self, membership: &Membership, me: u16, now_ms: u64) -> bool {
+        self.low_disks.iter().any(|peer| self.peer_can_sign(*peer, now_ms))
+            && !membership.is_quorum(|number| number == me || self.peer_has_space(number, now_ms))
     }
 
     /// Evaluates the member's state. Call it several times per [`STALENESS_MAX_MS`].
@@ -316,7 +346,8 @@ impl Watchdog {
             (Some(_), Some((_, obstacle))) if obstacle != NotReady::CatchingUp => Err(obstacle),
             _ => Err(NotReady::NoLeader),
         };
-        PeerReport { clock: clock.report(), can_sign: self.can_sign, leadership }
+        let (can_sign, is_disk_low) = (self.can_sign, self.is_disk_low);
+        PeerReport { clock: clock.report(), can_sign, is_disk_low, leadership }
     }
 
     /// Takes a peer's response to a ping that was sent at the monotonic time `sent_ms`.
@@ -332,6 +363,10 @@ impl Watchdog {
         match report.can_sign {
             true => self.signers.insert(from, now_ms),
             false => self.signers.remove(&from),
+        };
+        match report.is_disk_low {
+            true => self.low_disks.insert(from),
+            false => self.low_disks.remove(&from),
         };
         if self.leader != Some(from) {
             return;

@@ -300,7 +300,8 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
         clock: api.reader.clock_status(),
         zones: zones::sample(&api),
         disk_free: crate::persist::data::disk_free(&api.data),
-        is_disk_full: api.health.current() == Health::StorageFull,
+        is_disk_full: api.health.current() == Health::StorageFull
+            || api.pipeline.reserve.is_reached(),
         member: api.cluster.as_deref().map(|cluster| {
             let status = crate::cluster::status::status(&api.reader, Some(cluster));
             MemberGauges {

@@ -17,8 +17,9 @@ use kanjo_api::submit::{Submitted, answer};
 use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames, schema};
 use kanjo_auth::Principal;
 use kanjo_gateway::{Transactions, read_transactions};
-use kanjo_limits::Permit;
+use kanjo_limits::{ClientId, Permit, Reason};
 use kanjo_types::outcome::Refusal;
+use kanjo_types::stored::author_of;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{SignedTransaction, codec};
 use std::sync::Arc;
@@ -144,8 +145,23 @@ async fn run(
              look them up by id, or send the same bytes again.",
         )),
     }?;
+    raise_budget_alerts(api, &raws, &outcomes);
     replay::resolve(api, raws, &mut outcomes).await;
     Ok(outcomes)
+}
+
+/// Counts the refusals that protect the log. An alert names the author if its signature was
+/// verified, because that is whom an operator suspends or gives a larger quota.
+fn raise_budget_alerts(api: &Api, raws: &[Bytes], outcomes: &[SubmitOutcome]) {
+    for (raw, outcome) in raws.iter().zip(outcomes) {
+        let SubmitOutcome::Refused { refusal, .. } = outcome else { continue };
+        let culprit = match (refusal, author_of(raw)) {
+            (Refusal::LogBudgetExceeded, Some(user)) => ClientId::Named(user.to_string().into()),
+            (Refusal::EvidenceTooLarge, _) => caller().client().clone(),
+            _ => continue,
+        };
+        api.limiter.alerts.record(&culprit, Reason::LogBudget, 1, Instant::now());
+    }
 }
 
 /// Interval at which a waiting request checks that this node still leads.

@@ -196,7 +196,7 @@ fn register_machine(registry: &mut Registry, gauges: &Gauges) {
     register_gauge(
         registry,
         "disk_full",
-        "1 while writes wait for space",
+        "1 while only the reserve for operators is left, or writes wait for space",
         gauges.is_disk_full.into(),
     );
 }

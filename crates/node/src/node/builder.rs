@@ -14,7 +14,7 @@ use crate::persist::archive::Archiver;
 use crate::persist::checkpointer::{
     CheckpointBases, CheckpointScheduler, Checkpointer, InFlightToken,
 };
-use crate::persist::data::DataError;
+use crate::persist::data::{DataError, disk_free};
 use crate::persist::indexer::Indexer;
 use crate::persist::pacing::{Pacing, Unpaced};
 use crate::persist::recovery::{OpenLedgerError, RecoveredLedger};
@@ -24,6 +24,7 @@ use crate::persist::timelines;
 use crate::persist::watermark::WatermarkFile;
 use crate::pipeline::PipelineHandle;
 use crate::pipeline::admission::{Admission, AdmissionContext, Lane};
+use crate::pipeline::disk_reserve::DiskReserve;
 use crate::pipeline::publish::{BlockStreams, Publisher, WriteBehind, WriteBehindQueues};
 use crate::pipeline::sealer::{CertifyMode, NextStage, SealerThread};
 use crate::pipeline::sequencer::{self, Batch, SequencerHandles, ToSequencer};
@@ -130,10 +131,11 @@ impl NodeBuilder {
         let (to_sealer, batches) = bounded(STAGE_QUEUE);
         let (retain_trees, retained_trees) = bounded(1);
         let streams = BlockStreams::new(STREAM_QUEUE);
+        let reserve = Arc::new(DiskReserve::new(&reader.genesis));
         let mut builder = Self {
             config,
             reader,
-            pipeline: PipelineHandle { admission: admission.clone(), sequencer, streams },
+            pipeline: PipelineHandle { admission: admission.clone(), reserve, sequencer, streams },
             metrics: Arc::default(),
             pacing,
             pending_headers: PendingHeaders::default(),
@@ -145,6 +147,7 @@ impl NodeBuilder {
             cleanup: StartupGuard(Some((health.clone(), admission))),
             health: health.clone(),
         };
+        builder.start_disk_monitor()?;
         builder.start_admission()?;
         builder.start_sequencer(messages, to_sealer)?;
         let (me, history) = (certify_mode.me(), builder.reader.history.clone());
@@ -165,11 +168,30 @@ impl NodeBuilder {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_witness)
     }
 
+    /// Starts the thread that compares the free disk space with the reserve for operators. A member
+    /// reports the result to its peers, and takes theirs into account.
+    fn start_disk_monitor(&mut self) -> Result<(), StartError> {
+        let (dir, reserve_bytes) = (self.config.data.clone(), self.config.disk_reserve());
+        let (cluster, clock) = (self.cluster.clone(), self.reader.clock.clone());
+        let measure = move || {
+            let is_low = disk_free(&dir).is_some_and(|free| free < reserve_bytes);
+            let Some(cluster) = &cluster else { return is_low };
+            let now_ms = clock.now().reading().monotonic_ms;
+            let membership = cluster.membership();
+            let mut watchdog = cluster.watchdog.lock();
+            watchdog.set_disk_low(is_low);
+            is_low || watchdog.needs_low_disk(&membership, cluster.me, now_ms)
+        };
+        let (reserve, health) = (self.pipeline.reserve.clone(), self.health.clone());
+        self.threads.spawn(Group::Background, "disk", move || reserve.monitor(&health, measure))
+    }
+
     fn start_admission(&mut self) -> Result<(), StartError> {
         let context = AdmissionContext {
             chain: self.reader.chain(),
             reader: self.reader.clone(),
             ledger: self.reader.ledger.clone(),
+            reserve: self.pipeline.reserve.clone(),
             health: self.health.clone(),
             metrics: self.metrics.clone(),
         };

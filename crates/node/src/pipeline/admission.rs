@@ -13,6 +13,7 @@
 
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Metrics, Stage};
+use crate::pipeline::disk_reserve::DiskReserve;
 use crate::pipeline::job_queue::{BATCH_MIN, Job, JobQueue, SLOW_JOB_COST, Task};
 use crate::pipeline::sequencer::ToSequencer;
 use crate::pipeline::submission::Submission;
@@ -127,6 +128,7 @@ pub(crate) struct AdmissionContext {
     pub reader: Arc<Reader>,
     /// The source of the authors' keys and of the deduplication window.
     pub ledger: Arc<RwLock<Ledger>>,
+    pub reserve: Arc<DiskReserve>,
     pub health: HealthMonitor,
     pub metrics: Arc<Metrics>,
 }
@@ -201,7 +203,11 @@ fn prepare_all(
     let decoded = decode_all(job.raws.iter().cloned().collect(), context.chain);
     let keys: usize = decoded.iter().flatten().map(DecodedTransaction::keys).sum();
     budget.spend(keys / KEYS_PER_COST)?;
-    Ok(decoded.into_iter().map(|decoded| decoded.and_then(DecodedTransaction::check)).collect())
+    let prepare = |decoded: Result<DecodedTransaction, RefusalError>| {
+        let prepared = decoded?.check()?;
+        context.reserve.check(&prepared.transaction().body).map(|()| prepared)
+    };
+    Ok(decoded.into_iter().map(prepare).collect())
 }
 
 /// Returns the checked job, and adds its signatures to the record of its connection.

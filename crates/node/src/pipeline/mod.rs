@@ -4,6 +4,7 @@
 //! rules of the sequencer and the sealer are in [`kanjo_replica::pipeline`].
 
 pub(crate) mod admission;
+pub(crate) mod disk_reserve;
 pub(crate) mod in_flight;
 pub(crate) mod job_queue;
 pub(crate) mod publish;
@@ -21,6 +22,7 @@ pub(crate) use kanjo_replica::pipeline::submission;
 #[derive(Clone)]
 pub(crate) struct PipelineHandle {
     pub admission: Arc<admission::Admission>,
+    pub reserve: Arc<disk_reserve::DiskReserve>,
     pub sequencer: Sender<sequencer::ToSequencer>,
     pub streams: publish::BlockStreams,
 }

@@ -7,7 +7,8 @@ use crate::common;
 use common::cluster::Cluster;
 use kanjo_api::{SubmitOutcome, frames};
 use kanjo_client::Client;
-use kanjo_types::{ResultCode, codec};
+use kanjo_types::money::Reason;
+use kanjo_types::{Operation, ResultCode, codec};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -62,6 +63,37 @@ fn a_leader_with_a_full_disk_reports_it_transfers_leadership_and_catches_up() {
     });
     cluster.stop_all();
     cluster.assert_audits_clean();
+}
+
+/// A member counts as short of disk space while its reserve is larger than any disk.
+#[test]
+fn the_disk_reserve_stops_customers_only_if_the_quorum_needs_it_and_never_an_operator() {
+    let mut cluster = Cluster::new(3, 0, 4);
+    cluster.options.eject_after = Duration::from_secs(600);
+    cluster.configure = |config| {
+        config.disk_reserve_bytes = config.data.ends_with("node-1").then_some(u64::MAX);
+    };
+    cluster.start_all();
+    wait(&mut cluster, "a member with disk space leads", |cluster| {
+        !cluster.leads(0) && cluster.try_pay(0, 1, 2, 1) == Some(ResultCode::Ok)
+    });
+    let leader = cluster.wait_leader();
+    cluster.stop(3 - leader);
+    cluster.configure = |config| config.disk_reserve_bytes = Some(u64::MAX);
+    cluster.start(3 - leader);
+
+    // Both followers are short of space now, and the leader is not.
+    wait(&mut cluster, "customers are refused", |cluster| {
+        let body = serde_json::to_vec(&cluster.transaction(1, 2, 1)).unwrap();
+        common::post_json(cluster.members[0].api, &body).status == 507
+    });
+    let reason = Reason { code: "FLOODING".to_owned(), reference: String::new() };
+    let suspend = Operation::SuspendUser { user: cluster.users[1], reason };
+    let suspend = cluster.draft(0).operations(vec![suspend]).sign(&common::key(0)).unwrap();
+    wait(&mut cluster, "the operator suspends the user", |cluster| {
+        cluster.record(0, &suspend) == Some(ResultCode::Ok)
+    });
+    cluster.stop_all();
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::common::money::{
     list, proven, record, schedule, signed, start, stop_and_audit, submit_ok,
 };
-use crate::common::{NOON, VSM, client, get, submit_all, succeeded};
+use crate::common::{NOON, VSM, client, get, is_recorded, submit_all, succeeded};
 use kanjo_api::SubmitOutcome;
 use kanjo_proof::Fact;
 use kanjo_types::money::{Condition, Reason};
@@ -44,6 +44,28 @@ fn a_users_quotas_and_suspension_are_shown_and_proven() {
     submit_ok(&client, &signed(&ledger, 0, vec![Operation::ResumeUser { user, reason }]));
     assert!(client.user(user).unwrap().suspension.is_none());
     submit_ok(&client, &payment);
+    stop_and_audit(&ledger, node);
+}
+
+#[test]
+fn failures_fill_the_log_only_up_to_the_budget_and_raise_an_alert_that_names_the_user() {
+    let (ledger, clock, node) = start(3);
+    let (client, user) = (client(&node), ledger.users[1]);
+    let limit = Operation::SetQuota { user, resource: Resource::LogBytes, limit: Some(100_000) };
+    submit_ok(&client, &signed(&ledger, 0, vec![limit]));
+    let failing = || signed(&ledger, 1, vec![ledger.transfer(1, 2, u128::MAX)]);
+    let flood: Vec<_> = (0..500).map(|_| failing()).collect();
+    let recorded = submit_all(&client, &flood).iter().filter(|it| is_recorded(it)).count();
+    assert!((80..90).contains(&recorded), "{recorded}");
+    let alerts = client.alerts().unwrap();
+    assert_eq!((&alerts[0].client, &*alerts[0].reason), (&user.to_string(), "log_budget"));
+    submit_ok(&client, &signed(&ledger, 1, vec![ledger.transfer(1, 2, 5)]));
+    stop_and_audit(&ledger, node);
+
+    let node = ledger.start_with_clock(clock);
+    let client = crate::common::client(&node);
+    assert_eq!(client.submit(&failing()).unwrap_err().code(), Some("log_budget_exceeded"));
+    assert!(client.user(user).unwrap().quotas.unwrap().used.log_bytes > 98_000);
     stop_and_audit(&ledger, node);
 }
 

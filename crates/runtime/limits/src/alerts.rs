@@ -41,17 +41,20 @@ pub enum Reason {
     Eviction,
     /// A request that needs no credential, in a flood of them. It is answered.
     Unverified,
+    /// A transaction beyond its author's log budget, or with evidence that it may not send.
+    LogBudget,
 }
 
 impl Reason {
     /// All reasons.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Authentication,
         Self::Authorization,
         Self::BadSignature,
         Self::Limit,
         Self::Eviction,
         Self::Unverified,
+        Self::LogBudget,
     ];
 
     /// Returns the name used in logs, metrics and the API.
@@ -64,7 +67,14 @@ impl Reason {
             Self::Limit => "limit",
             Self::Eviction => "eviction",
             Self::Unverified => "unverified",
+            Self::LogBudget => "log_budget",
         }
+    }
+
+    /// Returns the number of refusals within [`WINDOW`] that raises an alert. A user has added
+    /// megabytes to the log before it is first refused for that.
+    fn threshold(self) -> u64 {
+        if self == Self::LogBudget { 1 } else { THRESHOLD }
     }
 }
 
@@ -192,13 +202,13 @@ impl State {
         if let Some(raised) = &mut tracked.raised {
             raised.count += count;
         }
-        if tracked.in_window < THRESHOLD {
+        if tracked.in_window < why.threshold() {
             return None;
         }
         let new = Raised { since: now, until: now, count: tracked.in_window };
         let raised = tracked.raised.get_or_insert(new);
         raised.until = now + QUIET;
-        (before < THRESHOLD && class.warnings.take(1, WARNINGS_BURST, now)).then_some(raised.count)
+        (before < why.threshold() && class.warnings.take(1, WARNINGS_BURST, now)).then_some(raised.count)
     }
 }
 
@@ -217,7 +227,7 @@ mod tests {
         let expected = Alert { client: named("eve"), reason: Reason::Limit, count: 30, age, idle };
         assert_eq!(alerts.current(3, at(1_030)), [expected]);
         assert_eq!(alerts.current(3, at(1_030) + QUIET), []);
-        assert_eq!(Reason::ALL.map(|reason| alerts.total(reason)), [0, 0, 0, 130, 0, 0]);
+        assert_eq!(Reason::ALL.map(|reason| alerts.total(reason)), [0, 0, 0, 130, 0, 0, 0]);
     }
 
     #[test]

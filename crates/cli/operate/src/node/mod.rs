@@ -93,6 +93,10 @@ pub struct NodeArgs {
     /// (default: 30m).
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     downtime_max: Option<Duration>,
+    /// Free disk space, in MiB, below which only operators and governors can submit transactions
+    /// (default: 256).
+    #[arg(long, value_name = "MIB")]
+    disk_reserve_mib: Option<u32>,
     /// Size of a block log segment, in bytes. For tests.
     #[arg(long, hide = true)]
     segment_bytes: Option<u64>,
@@ -231,6 +235,7 @@ impl NodeArgs {
         }
         config.confirmed_time_ms = args.confirm_clock;
         config.downtime_max_ms = args.downtime_max.map_or(config.downtime_max_ms, millis);
+        config.disk_reserve_bytes = args.disk_reserve_mib.map(|mib| u64::from(mib) << 20);
         if let Some(bytes) = args.segment_bytes {
             config.segment_bytes = bytes;
         }

@@ -196,16 +196,25 @@ impl<H: Host> Manager<H> {
         }
     }
 
-    /// Reports a full disk in the node's status. A leader with a full disk transfers leadership.
+    /// Reports a full disk in the node's status. A leader with a full disk transfers leadership,
+    /// and so does one that is down to its reserve, if the others can do without it.
     async fn check_disk(&mut self, raft: &RaftStatus) {
         let is_full =
             self.raft.is_disk_full() || self.state().certificates_blocked.load(Ordering::Acquire);
         self.host.perform(Effect::DiskFull(is_full));
-        if !is_full || raft.role != Role::Leader || self.now() < self.next_disk_full_transfer {
+        let is_short = is_full || self.state().watchdog.lock().is_disk_low();
+        if !is_short || raft.role != Role::Leader || self.now() < self.next_disk_full_transfer {
             return;
         }
         self.next_disk_full_transfer = self.now() + self.timeouts.request;
-        let others = failover::other_executors(&self.state().membership(), self.state().me);
+        let membership = self.state().membership();
+        let mut others = failover::other_executors(&membership, self.state().me);
+        if !is_full {
+            let now_ms = self.host.with_clock(|clock| clock.reading().monotonic_ms);
+            let watchdog = self.state().watchdog.lock();
+            let is_replaceable = membership.is_quorum(|peer| watchdog.peer_has_space(peer, now_ms));
+            others.retain(|peer| is_replaceable && watchdog.peer_has_space(*peer, now_ms));
+        }
         self.hand_over(&others).await;
     }
 

@@ -58,7 +58,7 @@ impl Member {
                 let time_ms = BOOT + self.now_ms + error_ms;
                 let clock =
                     ClockReport { ledger_ms: time_ms, wall_ms: time_ms, is_confirmed: false };
-                let report = PeerReport { clock, can_sign, leadership };
+                let report = PeerReport { clock, can_sign, is_disk_low: false, leadership };
                 for peer in &self.up {
                     self.watchdog.receive(&mut self.clock, *peer, self.now_ms, report);
                 }
