@@ -84,6 +84,11 @@ export interface Leg {
 
 export interface Pay extends Leg, Label {}
 
+export interface CapFee extends Pick<Leg, "from" | "amount" | "token"> {
+  /** The highest fee for paying or holding `amount`. */
+  maxFee: AmountInput;
+}
+
 export interface Hold extends Pay {
   /** The funds return to the payer after this time. */
   expiresAt: Time;

@@ -97,6 +97,15 @@ export class TransactionBuilder {
     return this.add({ type: "require", condition });
   }
 
+  /** Makes the transaction fail with `fee_too_high` if the fee for a payment or hold exceeds `maxFee`. */
+  capFee({ from: wallet = this.#author.wallet, amount, token, maxFee, ...rest }: args.CapFee): this {
+    return this.#step(async () => {
+      refuseUnknown(rest);
+      const [payment, fee] = [await this.#money(token, amount), await this.#money(token, maxFee)];
+      return [{ type: "require", condition: { if: "fee_at_most", wallet, ...payment, max_fee: fee.amount } }];
+    });
+  }
+
   /** Adds signers, whose wallets the transaction may then spend from. */
   signedBy(...accounts: Account[]): this {
     for (const account of accounts) if (account.user !== this.#author.user) this.#parties.set(account.user, account);

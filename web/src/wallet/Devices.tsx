@@ -15,13 +15,15 @@ import { Scanner } from "./Scanner";
 const KEYS_MAX = 16;
 
 /**
- * Replaces the keys with what `change` makes of the current ones. If a key `isStolen`, also revokes
- * whatever has been authorised so far.
+ * Replaces the keys with what `change` makes of the current ones. The ledger checks that they are
+ * current, because a node can prove an old list too. If a key `isStolen`, also revokes whatever has
+ * been authorised so far.
  */
 function useKeyChange(onDone: () => void) {
   const [{ user }, submission] = [useOwner(), useChange(onDone)];
   const run = (change: (keys: ledger.PublicKey[]) => ledger.PublicKey[], isStolen = false) =>
-    submission.mutate((builder, access) => {
+    submission.mutate((builder, { access, version }) => {
+      builder.require({ if: "user_is", user, version });
       const rotation = builder.add({ type: "rotate_keys", user, access: accessOf(change(keysOf(access))) });
       return isStolen ? rotation.add({ type: "revoke_authority", user }) : rotation;
     });

@@ -86,7 +86,8 @@ function Confirm({
   const [t, owner, navigate, { token }] = [useT(), useOwner(), useNavigate(), amount];
   const signing = useMutation({
     async mutationFn() {
-      begin(await transaction(owner).pay({ to: request.to, amount, token, reference }).sign());
+      const capped = transaction(owner).capFee({ amount, token, maxFee: fee });
+      begin(await capped.pay({ to: request.to, amount, token, reference }).sign());
       writePaidToken(owner.user, token.id);
       await navigate("/wallet/payment", { replace: true });
     },

@@ -40,8 +40,8 @@ function ensureNewest(id: ledger.UserId | ledger.WalletId, proven: Seen): void {
   else if (proven.version < seen.version) throw new KanjoError("behind", "The node's answer is out of date.");
 }
 
-/** Returns the user's current keys. Throws `session_ended` unless the session's passkey is one. */
-export async function proveAccess({ kanjo, user, passkey }: Session): Promise<ledger.Access> {
+/** Returns the user's current record. Throws `session_ended` unless it has the session's passkey. */
+export async function proveUser({ kanjo, user, passkey }: Session): Promise<ledger.UserRecord> {
   const ended = new KanjoError("session_ended", "The session has ended.");
   const { fact, at } = await kanjo.proveRow("users", idKey(user)).catch((error) => {
     throw error instanceof ApiError && [401, 404].includes(error.status) ? ended : error;
@@ -49,7 +49,7 @@ export async function proveAccess({ kanjo, user, passkey }: Session): Promise<le
   if (fact.kind !== "state" || fact.record.table !== "user") throw ended;
   ensureNewest(user, { height: at.height, version: fact.record.version });
   if (!keysOf(fact.record.access).includes(passkey.publicKey)) throw ended;
-  return fact.record.access;
+  return fact.record;
 }
 
 /** Starts a transaction that this phone's passkey signs. */
@@ -63,9 +63,9 @@ export function transaction({ session, user, access }: Owner): TransactionBuilde
 export function useChange(onDone?: () => void) {
   const owner = useOwner();
   return useMutation({
-    mutationFn: async (build: (builder: TransactionBuilder, access: ledger.Access) => TransactionBuilder) => {
-      const access = await proveAccess(owner.session);
-      return build(transaction({ ...owner, access }), access).submit();
+    mutationFn: async (build: (builder: TransactionBuilder, record: ledger.UserRecord) => TransactionBuilder) => {
+      const record = await proveUser(owner.session);
+      return build(transaction({ ...owner, access: record.access }), record).submit();
     },
     onSettled: refresh,
     onSuccess: onDone,

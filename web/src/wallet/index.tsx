@@ -17,7 +17,7 @@ import { queryClient } from "@/app/queries";
 import { pinOf, setPin, useSession } from "@/app/session";
 import { isForged } from "@/components/ProofMark";
 import { Empty, ErrorBoundary, Loading } from "@/components/states";
-import { OwnerContext, proveAccess } from "./account";
+import { OwnerContext, proveUser } from "./account";
 import { AddDevice, Devices, StrayKey } from "./Devices";
 import { Entrance, Join, type SignedIn } from "./Entrance";
 import { AppointGuardians, Guardians } from "./Guardians";
@@ -64,7 +64,7 @@ function Account({ signedIn, onEnd }: { signedIn: SignedIn; onEnd: (reason: Kanj
   const { kanjo, user } = session;
   const { data: access, error } = useQuery({
     queryKey: ["ledger", "phone", "access", user],
-    queryFn: () => proveAccess(session),
+    queryFn: async () => (await proveUser(session)).access,
     initialData: signedIn.access,
     refetchInterval: POLL_MS,
     // The node behind a gateway that answers may lag.

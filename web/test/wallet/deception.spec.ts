@@ -37,7 +37,32 @@ test("an old proof of the keys cannot bring back a removed device", async ({ nod
   await alice.see("Each of these passkeys");
   await add("e");
   await alice.see("The node's answer is out of date.");
+
+  // A device that has not seen the removal believes the old list, and the ledger stops it.
+  await alice.open("");
+  await alice.page.evaluate((user) => localStorage.removeItem(`kanjo.wallet.seen.${user}`), alice.user);
+  await alice.page.reload();
+  await alice.press("Unlock");
+  await alice.expectBalance("10,000 JPY");
+  await add("e");
+  await alice.see(/Your devices have changed meanwhile/);
   expect(await node.cli("user", "show", alice.user).then(JSON.stringify)).not.toContain("f".repeat(64));
+});
+
+test("a fee that rises after it was shown is not paid", async ({ node, newPhone }) => {
+  const alice = await (await newPhone()).signUp();
+  const fee = { flat: 50n, basis_points: 0, receiver: node.operator.wallet };
+  await node.operator.createToken({ symbol: "FEE", name: "Fee", decimals: 0, policy: { fee } });
+  await node.operator.issue({ to: alice.wallet, amount: "1000", token: "FEE" });
+  const setFee = (flat: string) =>
+    node.cli("token", "policy", "set", "FEE", "--fee-flat", flat, "--fee-to", fee.receiver);
+  await setFee("1");
+  await alice.prepare(node.operator.wallet, "100", "FEE");
+  await alice.see("101 FEE");
+  await setFee("2");
+  await alice.press("Pay with passkey");
+  await alice.expectOutcome("Not paid");
+  await alice.see(/The fee has risen since you saw it/);
 });
 
 test("only what was requested is shown as a success", async ({ node, newPhone }) => {

@@ -82,11 +82,11 @@ export class Phone {
   }
 
   /** Fills in a payment up to its confirmation. */
-  async prepare(to: string, amount: string): Promise<void> {
+  async prepare(to: string, amount: string, token = "JPY"): Promise<void> {
     await this.open("/pay");
     await this.paste(to);
     await this.page.getByLabel("Amount").fill(amount);
-    await this.page.getByLabel("Currency").selectOption("JPY");
+    await this.page.getByLabel("Currency").selectOption(token);
     await this.press("Review");
   }
 

@@ -246,6 +246,10 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
             and 'redeem' can instead be proposed with --reason CODE"
         }
         "second_signer_needed" => "have both sign: repeat --as, or use --draft",
+        "log_budget_exceeded" | "evidence_too_large" => {
+            "an operator can raise the budget: kanjo user quota USER --set log_bytes=BYTES"
+        }
+        "user_changed" => "check the current keys: kanjo user show USER",
         "work_limit" => "split the transaction; reverse or seize a smaller amount at a time",
         "policy_forbids" => "see what the token permits: kanjo token show SYMBOL",
         "against_charter" => "see the limits set by the charter: kanjo token show SYMBOL",

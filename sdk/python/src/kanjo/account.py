@@ -13,7 +13,7 @@ from . import codec, ids
 from . import types as t
 from .errors import InvalidArgumentError
 from .keys import Signer
-from .operations import LabelOptions, Operations, sorted_users
+from .operations import Amount, LabelOptions, Operations, TokenRef, sorted_users
 from .transaction import Receipt, Transaction
 
 if TYPE_CHECKING:
@@ -133,6 +133,19 @@ class TransactionBuilder(Operations["TransactionBuilder"]):
     def require(self, condition: t.Condition) -> TransactionBuilder:
         """Makes the transaction fail unless the condition holds at this point."""
         return self.add(t.OperationRequire(condition=condition))
+
+    def cap_fee(
+        self, *, amount: Amount, token: TokenRef, max_fee: Amount, from_: t.WalletId | None = None
+    ) -> TransactionBuilder:
+        """Fails the transaction with `fee_too_high` if the fee for `amount` exceeds `max_fee`."""
+        unit = self.kanjo.token(token)
+        condition = t.ConditionFeeAtMost(
+            wallet=self._payer(from_),
+            token=unit.id,
+            amount=unit.to_units(amount),
+            max_fee=unit.to_units(max_fee),
+        )
+        return self.require(condition)
 
     def sign(self) -> Transaction:
         """Returns the signed transaction. Every call returns the same one, which is paid once."""

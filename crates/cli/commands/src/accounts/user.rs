@@ -15,6 +15,7 @@ use kanjo_cli_kit::submit::{
     AuthoredOperations, SendOutcome, SignArgs, access_of, pick_signer, send, send_cosigned,
 };
 use kanjo_types::label::LabelTarget;
+use kanjo_types::money::Condition;
 use kanjo_types::record::Record;
 use kanjo_types::{Access, Operation, UserId, WalletId};
 use serde_json::json;
@@ -145,6 +146,10 @@ pub struct RotateArgs {
     /// agreements and approvals that they gave, and dispute their holds.
     #[arg(long)]
     compromised: bool,
+    /// Replace the keys only if the user is still at this version, as 'kanjo user show' printed it.
+    /// Default: the current one, so that a draft cannot undo a later change.
+    #[arg(long, value_name = "N")]
+    if_version: Option<u64>,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -354,10 +359,12 @@ fn rotate(ctx: &Context, args: &RotateArgs) -> CliResult {
     let session = ctx.session()?;
     let id = session.book.user(&args.user)?;
     let access = access_of(&session.client, id)?;
+    let version = args.if_version.unwrap_or(session.client.user(id)?.current.record.version());
     if access == new_access {
         return Err(CliError::new("same_keys", "the user already has these keys"));
     }
-    let mut operations = vec![Operation::RotateKeys { user: id, access: new_access }];
+    let unchanged = Operation::Require { condition: Condition::UserIs { user: id, version } };
+    let mut operations = vec![unchanged, Operation::RotateKeys { user: id, access: new_access }];
     operations.extend(args.compromised.then_some(Operation::RevokeAuthority { user: id }));
     let sent =
         send(ctx, &session, AuthoredOperations { author: id, access, operations }, &args.sign)?;

@@ -4,7 +4,7 @@ use crate::accounts::label::LabelArgs;
 use crate::accounts::wallet;
 use clap::Args;
 use kanjo_api::TokenView;
-use kanjo_cli_kit::args::{ConditionArg, parse_condition};
+use kanjo_cli_kit::args::{ConditionArg, parse_amount_or_zero, parse_condition};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{TimeArg, bold, dim, group_digits, parse_when};
@@ -20,6 +20,7 @@ use serde_json::json;
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  kanjo pay alice bob 12.50 --token VSM --reference \"invoice 7\"\n  \
+    kanjo pay alice bob 12.50 --token VSM --max-fee 0.05\n  \
     kanjo pay alice bob 12.50 --token VSM --require \"balance>=500\" \\\n    \
     --require \"bob balance<=20\" --not-after 2026-12-01T00:00:00Z\n\n\
     The owner of the paying wallet signs locally; the private key is never sent. The command\n\
@@ -72,6 +73,9 @@ pub struct ConditionArgs {
     /// since you read it.
     #[arg(long, value_name = "HASH")]
     if_state: Option<Hash>,
+    /// Pay only if the fee is at most this amount, in tokens.
+    #[arg(long, value_name = "AMOUNT")]
+    max_fee: Option<String>,
 }
 
 impl ConditionArgs {
@@ -80,6 +84,7 @@ impl ConditionArgs {
         session: &Session,
         wallet: WalletId,
         token: &TokenView,
+        amount: Amount,
     ) -> CliResult<Vec<Condition>> {
         let mut conditions = Vec::new();
         for text in &self.require {
@@ -89,7 +94,15 @@ impl ConditionArgs {
         let moment = |when: Option<TimeArg>| when.map(|when| when.ms(now));
         conditions.extend(moment(self.not_before).map(|time_ms| Condition::NotBefore { time_ms }));
         conditions.extend(moment(self.not_after).map(|time_ms| Condition::NotAfter { time_ms }));
+        let parse = |text: &String| parse_amount_or_zero(text, token.decimals);
+        let max_fee = self.max_fee.as_ref().map(parse).transpose()?;
         let token = token.id;
+        conditions.extend(max_fee.map(|max_fee| Condition::FeeAtMost {
+            wallet,
+            token,
+            amount,
+            max_fee,
+        }));
         conditions.extend(self.if_state.map(|state| Condition::StateIs { wallet, token, state }));
         Ok(conditions)
     }
@@ -110,7 +123,7 @@ pub fn pay_with(ctx: &Context, args: &PaymentArgs, sign: &SignArgs) -> CliResult
     let author = wallet::find(&session, from)?.owner;
     let access = access_of(&session.client, author)?;
     let reference = args.reference.clone();
-    let conditions = args.conditions.resolve(&session, from, &token)?;
+    let conditions = args.conditions.resolve(&session, from, &token, amount)?;
     let transfer = Operation::Transfer { token: token.id, from, to, amount, reference };
     let position = u32::try_from(conditions.len()).unwrap_or(u32::MAX);
     let requirements = conditions.into_iter().map(|condition| Operation::Require { condition });

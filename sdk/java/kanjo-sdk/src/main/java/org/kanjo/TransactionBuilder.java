@@ -204,6 +204,15 @@ public final class TransactionBuilder {
     return add(new Operation.Require(condition));
   }
 
+  /**
+   * Makes the transaction fail with {@code fee_too_high} if the fee for paying or holding
+   * {@code amount} exceeds {@code maxFee}.
+   */
+  public TransactionBuilder capFee(Money amount, Money maxFee) {
+    checkToken(amount.token().id(), maxFee);
+    return require(new Condition.FeeAtMost(from, amount.token().id(), amount.units(), maxFee.units()));
+  }
+
   /** Proposes payments that take place together once all {@code parties} have agreed. */
   public TransactionBuilder proposeBundle(Collection<UserId> parties, List<Leg> legs, List<Condition> conditions, Instant expiresAt) {
     return add(new Operation.ProposeBundle(List.copyOf(new TreeSet<>(parties)), conditions, legs, expiresAt.toEpochMilli()));
