@@ -5,7 +5,7 @@ use super::expensive;
 use super::fixture::Fixture;
 use super::tally::{StopSignal, Tally};
 use super::traffic::AttackFn;
-use super::{flood, forge, logins, quotas, replay, slow, streams};
+use super::{flood, forge, log_growth, logins, quotas, replay, slow, streams};
 use kanjo_cli_kit::error::{CliError, CliResult};
 
 /// The attacker's level of access.
@@ -161,6 +161,14 @@ pub static ALL: [Attack; 24] = [
             wallet's balances and its proof come in pages, each complete for a range of \
             tokens.",
         vector: AttackVector::Prepared(quotas::dust),
+    },
+    Attack {
+        name: "log-growth",
+        title: "Large transactions that fail or do nothing",
+        defence: "They count against their author's log budget, here 1 MiB an hour, and beyond it \
+            are refused without a trace. Only those who need it may send more than 2 MiB of \
+            evidence. In the other attacks, the attacker's budget has no limit.",
+        vector: AttackVector::External(log_growth::run),
     },
     Attack {
         name: "suspension",

@@ -13,6 +13,7 @@ use kanjo_cli_operate::error::member_error;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_node::member;
 use kanjo_types::invariant::narrow;
+use kanjo_types::quota::{QUOTA_MAX, Resource};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::OPERATIONS_MAX;
 use kanjo_types::{
@@ -231,6 +232,9 @@ impl Fixture {
         }
         operations.extend(self.victim.create_operations(&[FUNDS]));
         operations.extend(self.attacker.create_operations(&ATTACKER_FUNDS));
+        // The log budget has an attack of its own, and must not cut the others short.
+        let (user, limit) = (self.attacker.user, Some(QUOTA_MAX));
+        operations.push(Operation::SetQuota { user, resource: Resource::LogBytes, limit });
         for committee in &self.multisig_users {
             let access = committee.access.clone();
             operations.push(Operation::CreateUser { access, number: 0 });

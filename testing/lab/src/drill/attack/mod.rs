@@ -17,6 +17,7 @@ mod flood;
 mod forge;
 mod http;
 mod log_flood;
+mod log_growth;
 mod logins;
 mod quotas;
 mod replay;
@@ -48,7 +49,8 @@ pub const HELP: &str = "Example:\n  kanjo drill attack --report attack.md\n  \
     Starts three nodes with their sentinels, sends honest payments throughout, and runs these\n\
     attacks: forge, replay, reorder, double-spend, oversized, malformed, slow, idle, streams,\n\
     abandoned-streams, unread, large-queries, conditions, schedules, dropped-tables, dust,\n\
-    suspension, wrong-keys, log-flood, sql-logins, signatures, bad-signatures, cluster-port,\n\
+    log-growth, suspension, wrong-keys, log-flood, sql-logins, signatures, bad-signatures,\n\
+    cluster-port,\n\
     equivocate.\n\
     Reports the responses to each attack, whether it changed the ledger, and the p99 latency of\n\
     honest payments relative to that without an attack. Fails if an attack succeeded or an\n\

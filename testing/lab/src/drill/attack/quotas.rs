@@ -38,18 +38,18 @@ const FLOOD_REQUESTS: usize = 10;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The attacker's connection to the leader, and the responses so far.
-struct Attacker {
+pub(super) struct Attacker {
     connection: RawConnection,
-    tally: Tally,
+    pub tally: Tally,
 }
 
 impl Attacker {
-    fn new(scene: &Fixture) -> CliResult<Self> {
+    pub fn new(scene: &Fixture) -> CliResult<Self> {
         Ok(Self { connection: RawConnection::new(scene.leader()?), tally: Tally::default() })
     }
 
     /// Submits transactions in one request, and returns how many of them succeeded.
-    fn send(&mut self, sent: &'static str, transactions: &[SignedTransaction]) -> usize {
+    pub fn send(&mut self, sent: &'static str, transactions: &[SignedTransaction]) -> usize {
         let request = submit(&transactions.iter().flat_map(frame).collect::<Vec<u8>>());
         self.tally.bytes += request.len() as u64;
         let responses = self.connection.send(&request).labels();
@@ -59,7 +59,7 @@ impl Attacker {
     }
 
     /// Submits transactions that a quota or a suspension must stop.
-    fn send_forbidden(&mut self, sent: &'static str, transactions: &[SignedTransaction]) {
+    pub fn send_forbidden(&mut self, sent: &'static str, transactions: &[SignedTransaction]) {
         let succeeded = self.send(sent, transactions);
         self.tally.require(succeeded == 0, format!("{sent}: succeeded"));
     }
