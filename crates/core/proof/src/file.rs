@@ -15,6 +15,8 @@ use std::collections::BTreeSet;
 pub const FILE_VERSION: u32 = 2;
 /// Maximum size of a proof file: 64 MiB.
 pub const FILE_BYTES_MAX: usize = 64 << 20;
+/// Maximum memory for parsing a proof file, in bytes.
+const FILE_DECODED_BYTES_MAX: usize = 8 * FILE_BYTES_MAX;
 
 /// A proof and the ledger that it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +55,9 @@ pub enum FileError {
     /// The proof cannot be serialized.
     #[error("cannot serialize the proof as JSON: {0}")]
     Unwritable(String),
+    /// Parsing the file would take too much memory.
+    #[error("the file has too many values; a proof file takes at most 512 MiB once parsed")]
+    TooManyValues,
 }
 
 /// The version field alone, which is parsed before the rest of the file.
@@ -107,6 +112,9 @@ impl ProofFile {
     pub fn from_json(text: &str) -> Result<Self, FileError> {
         if text.len() > FILE_BYTES_MAX {
             return Err(FileError::TooLarge(text.len()));
+        }
+        if kanjo_types::json::decoded_bytes(text.as_bytes()) > FILE_DECODED_BYTES_MAX {
+            return Err(FileError::TooManyValues);
         }
         let head: VersionProbe = serde_json::from_str(text)
             .map_err(|error| FileError::NotAProofFile(error.to_string()))?;

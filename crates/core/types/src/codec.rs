@@ -1,4 +1,11 @@
 //! The canonical binary encoding (Borsh 1.x) and the variable-length integers of the block store.
+//!
+//! # Decoded size
+//! A byte of input can become dozens in memory: a null is one byte encoded and 32 decoded. Every
+//! decoding therefore has a limit on its *decoded size*, in which each field counts as its length
+//! but at least [`FIELD_BYTES`]. A field is an integer, a tag, a count, or a non-empty array or
+//! string of bytes. The size depends only on the value, so it is the same on every platform, and it
+//! is metered at the reader, so it covers every type and stops before the memory is allocated.
 
 use crate::invariant::guaranteed;
 use borsh::io::{Error, ErrorKind, Read, Result as IoResult, Write};
@@ -17,6 +24,95 @@ pub enum DecodeError {
     /// Extra bytes follow the value.
     #[error("{0} bytes left over after the value; send exactly one value")]
     TrailingBytes(usize),
+    /// The value's [decoded size](self) exceeds this limit, in bytes.
+    #[error("the value takes more than {0} bytes once decoded; split it")]
+    TooLarge(usize),
+}
+
+/// The least that a field adds to the [decoded size](self) of a value, in bytes.
+pub const FIELD_BYTES: usize = 32;
+/// The decoded size that [`from_bytes`] allows any input, in bytes.
+pub const DECODED_BYTES_ALLOWED: usize = 128 << 20;
+/// The decoded size that [`from_bytes`] allows a large input for each of its bytes.
+const DECODED_PER_BYTE: usize = 4;
+/// The decoded size for each encoded byte above which a value is *dense*: it consists mostly of
+/// nulls, booleans and empty lists.
+pub const DENSE_RATIO: usize = 8;
+
+/// The sizes of a value, in bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Sizes {
+    /// The length of the canonical encoding.
+    pub encoded: usize,
+    /// The [decoded size](self).
+    pub decoded: usize,
+}
+
+impl Sizes {
+    /// Measures `value`.
+    #[must_use]
+    pub fn of<T: BorshSerialize>(value: &T) -> Self {
+        let mut sizes = Self::default();
+        let measured = value.serialize(&mut sizes).ok().map(|()| sizes);
+        guaranteed(measured, "collections are far below 2^32")
+    }
+
+    /// Returns the encoded size or, for a [dense](DENSE_RATIO) value, its share of the decoded one.
+    #[must_use]
+    pub fn effective(self) -> usize {
+        self.encoded.max(self.decoded / DENSE_RATIO)
+    }
+}
+
+impl Write for Sizes {
+    #[inline]
+    fn write(&mut self, field: &[u8]) -> IoResult<usize> {
+        self.write_all(field).map(|()| field.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, field: &[u8]) -> IoResult<()> {
+        self.encoded += field.len();
+        self.decoded += if field.is_empty() { 0 } else { field.len().max(FIELD_BYTES) };
+        Ok(())
+    }
+
+    fn flush(&mut self) -> IoResult<()> {
+        Ok(())
+    }
+}
+
+/// A reader that fails once the decoded size of what it has yielded exceeds a limit. Borsh reads a
+/// field of fixed size with one `read_exact`, and a string of bytes with one or more `read`s.
+struct Meter<'a> {
+    rest: &'a [u8],
+    /// The decoded size that may still be read; negative once the limit is exceeded.
+    left: isize,
+    is_within_string: bool,
+}
+
+impl Meter<'_> {
+    #[inline]
+    fn charge(&mut self, bytes: usize) -> IoResult<()> {
+        self.left = self.left.wrapping_sub_unsigned(bytes);
+        if self.left < 0 { Err(ErrorKind::OutOfMemory.into()) } else { Ok(()) }
+    }
+}
+
+impl Read for Meter<'_> {
+    #[inline]
+    fn read(&mut self, part: &mut [u8]) -> IoResult<usize> {
+        let length = self.rest.read(part)?;
+        let is_first = !std::mem::replace(&mut self.is_within_string, true);
+        self.charge(if is_first { length.max(FIELD_BYTES) } else { length }).map(|()| length)
+    }
+
+    #[inline]
+    fn read_exact(&mut self, field: &mut [u8]) -> IoResult<()> {
+        self.is_within_string = false;
+        self.rest.read_exact(field)?;
+        self.charge(field.len().max(FIELD_BYTES))
+    }
 }
 
 /// Returns the canonical encoding of `value`.
@@ -43,15 +139,46 @@ pub fn append<T: BorshSerialize>(value: &T, out: &mut Vec<u8>) {
     assert!(result.is_ok(), "encoding into memory can't fail: collections are far below 2^32");
 }
 
-/// Decodes one value that spans all of `bytes`.
+/// Decodes one value that spans all of `bytes`. Its [decoded size](self) may be
+/// [`DECODED_BYTES_ALLOWED`], or four times that of the input if that is more.
 ///
 /// # Errors
-/// Returns [`DecodeError`] if the bytes are not the canonical encoding of exactly one `T`.
+/// Returns [`DecodeError`] if the bytes are not the canonical encoding of exactly one such `T`.
 pub fn from_bytes<T: BorshDeserialize>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let mut rest = bytes;
-    let value =
-        T::deserialize(&mut rest).map_err(|error| DecodeError::Malformed(error.to_string()))?;
-    if rest.is_empty() { Ok(value) } else { Err(DecodeError::TrailingBytes(rest.len())) }
+    let limit = bytes.len().saturating_mul(DECODED_PER_BYTE).max(DECODED_BYTES_ALLOWED);
+    from_bytes_within(bytes, limit).map(|(value, _)| value)
+}
+
+/// Decodes one value that spans all of `bytes`, and returns it with its [decoded size](self).
+///
+/// # Errors
+/// Returns [`DecodeError::TooLarge`] as soon as that size exceeds `limit`, and another
+/// [`DecodeError`] if the bytes are not the canonical encoding of exactly one `T`.
+#[inline]
+pub fn from_bytes_within<T: BorshDeserialize>(
+    mut bytes: &[u8],
+    limit: usize,
+) -> Result<(T, usize), DecodeError> {
+    let taken = take_within(&mut bytes, limit)?;
+    if bytes.is_empty() { Ok(taken) } else { Err(DecodeError::TrailingBytes(bytes.len())) }
+}
+
+/// Works like [`from_bytes_within`] on the first value of `input`, and advances past it.
+#[inline]
+pub(crate) fn take_within<T: BorshDeserialize>(
+    input: &mut &[u8],
+    limit: usize,
+) -> Result<(T, usize), DecodeError> {
+    let allowed = isize::try_from(limit).unwrap_or(isize::MAX);
+    let mut meter = Meter { rest: input, left: allowed, is_within_string: false };
+    match T::deserialize_reader(&mut meter) {
+        Ok(value) => {
+            *input = meter.rest;
+            Ok((value, allowed.abs_diff(meter.left)))
+        }
+        Err(_) if meter.left < 0 => Err(DecodeError::TooLarge(limit)),
+        Err(error) => Err(DecodeError::Malformed(error.to_string())),
+    }
 }
 
 /// Reads a map in canonical (strictly ascending) order. Borsh alone accepts unordered and duplicate
@@ -169,6 +296,19 @@ mod tests {
                 prop_assert_eq!(to_bytes(&value), bytes);
             }
         }
+    }
+
+    #[test]
+    fn each_field_counts_as_its_length_but_at_least_32_bytes() {
+        type Sample = (u8, Option<u64>, [u8; 64], Vec<String>, Vec<u8>);
+        // Borsh reads the last field in two parts, of which the second is short.
+        let long = (1 << 20) + 1;
+        let value: Sample = (1, Some(2), [3; 64], vec![String::new(), "a".into()], vec![4; long]);
+        let (bytes, decoded) = (to_bytes(&value), 32 + 2 * 32 + 64 + 4 * 32 + 32 + long);
+        assert_eq!(Sizes::of(&value), Sizes { encoded: bytes.len(), decoded });
+        assert_eq!(from_bytes_within(&bytes, decoded), Ok((value, decoded)));
+        let refused = from_bytes_within::<Sample>(&bytes, decoded - 1);
+        assert_eq!(refused, Err(DecodeError::TooLarge(decoded - 1)));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! JSON syntax validation (RFC 8259).
+//! JSON syntax validation (RFC 8259), and an estimate of the memory that parsing takes.
 //!
 //! Replicas must always agree on the result, so it is implemented here and cannot change with a
 //! library upgrade. Nesting depth is bounded, and numbers are checked only for syntax.
@@ -11,6 +11,31 @@ pub const JSON_DEPTH_MAX: usize = 64;
 pub fn is_well_formed(text: &str) -> bool {
     let mut reader = Reader { rest: text.as_bytes(), open: Vec::new() };
     reader.document().is_some()
+}
+
+/// Estimates the memory that parsing `text` takes, in bytes, without allocating any. Check it
+/// before parsing untrusted JSON: serde buffers a tagged enum as a tree, in which two bytes of text
+/// can take 128. The text need not be well formed.
+#[must_use]
+pub fn decoded_bytes(text: &[u8]) -> usize {
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    let cost = |&byte: &u8| {
+        if !is_in_string {
+            is_in_string = byte == b'"';
+            // A list or a map starts with space for four items.
+            return match byte {
+                b'{' => 256,
+                b'[' => 128,
+                b',' | b':' => 32,
+                _ => 0,
+            };
+        }
+        is_in_string = is_escaped || byte != b'"';
+        is_escaped = !is_escaped && byte == b'\\';
+        // An error message quotes a string, with escapes, and is copied on its way up.
+        if byte.is_ascii_alphanumeric() || byte == b'"' { 2 } else { 16 }
+    };
+    text.iter().map(cost).fold(0, usize::saturating_add)
 }
 
 struct Reader<'a> {
@@ -216,6 +241,13 @@ mod tests {
         let nested = |depth| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
         assert!(is_well_formed(&nested(JSON_DEPTH_MAX)));
         assert!(!is_well_formed(&nested(JSON_DEPTH_MAX + 1)));
+    }
+
+    #[test]
+    fn the_estimate_counts_structure_only_outside_strings() {
+        assert_eq!(decoded_bytes(b"[[], {}, 0]"), 128 + 128 + 32 + 256 + 32);
+        assert_eq!(decoded_bytes(br#""a[\"["["#), 2 + 16 + 16 + 2 + 16 + 2 + 128);
+        assert_eq!(decoded_bytes(br#""\\"["#), 16 + 16 + 2 + 128);
     }
 
     proptest! {

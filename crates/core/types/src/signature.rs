@@ -16,6 +16,7 @@ use crate::hash::Hash;
 use crate::invariant::{guaranteed, narrow};
 use borsh::{BorshDeserialize, BorshSerialize};
 use ed25519_zebra as zebra;
+pub use kanjo_ed25519::limit_key_cache;
 use kanjo_ed25519::{Signed, X};
 use p256::ecdsa::signature::hazmat::{PrehashSigner, PrehashVerifier};
 use serde::{Deserialize, Serialize};

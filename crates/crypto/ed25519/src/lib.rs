@@ -87,6 +87,13 @@ pub fn verify_with_each_backend(items: &[Signed]) -> Vec<Vec<bool>> {
 /// The little-endian x-coordinate of a key's point, which the compressed encoding omits.
 pub type X = [u8; 32];
 
+/// Keeps the cache of decompressed keys from growing beyond `bytes`; by default 128 MiB.
+#[cfg_attr(not(target_arch = "x86_64"), allow(unused_variables))]
+pub fn limit_key_cache(bytes: usize) {
+    #[cfg(target_arch = "x86_64")]
+    key_cache::limit(bytes);
+}
+
 /// Returns the x-coordinate of a recently decompressed key, for the caller to store as a hint.
 /// Returns `None` if the key is not cached.
 #[must_use]

@@ -24,9 +24,10 @@ impl Auditor {
         }
         let mut ledger = Ledger::new(genesis);
         for partition in (0u16..).take(PARTITIONS) {
-            let rows =
-                codec::from_bytes::<PartitionSnapshot>(&snapshot.encode_partition(partition)?);
-            ledger.load(partition, rows.map_err(InvalidSnapshot::from)?);
+            // The chunks are verified, and only the quotas bound the state.
+            let bytes = snapshot.encode_partition(partition)?;
+            let rows = codec::from_bytes_within::<PartitionSnapshot>(&bytes, usize::MAX);
+            ledger.load(partition, rows.map_err(InvalidSnapshot::from)?.0);
         }
         let (header, trees) = (&manifest.at.header, build_trees(&ledger));
         if trees.root() != header.state_root {

@@ -50,6 +50,11 @@ pub use partial::{IndexedBlock, changes_membership, decode_transactions};
 
 /// The current block format version.
 pub const BLOCK_FORMAT: u8 = 2;
+/// Maximum [decoded size](codec) of one record, in bytes. No transaction can write a larger one.
+const RECORD_DECODED_BYTES_MAX: usize = 32 << 20;
+/// The decoded size of a block's records that is allowed however [dense](codec::DENSE_RATIO) they
+/// are, in bytes. The ledger's limit on the weight of a block keeps valid ones below it.
+const RECORDS_DECODED_BYTES_ALLOWED: usize = 64 << 20;
 
 /// The location of a transaction in the ledger.
 #[derive(
@@ -153,6 +158,14 @@ impl Entry {
         let signed: SignedTransaction =
             codec::from_bytes(&self.raw).map_err(|_| JournalError(self.record.id))?;
         Ok(journal::all_postings(&signed.body.operations, &self.stored_postings))
+    }
+
+    /// Estimates the memory that the entry takes, in bytes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        let boxed = self.rows.iter().filter(|row| row.state().is_none());
+        let boxed: usize = boxed.map(|row| codec::Sizes::of(&row.record).decoded).sum();
+        size_of::<Self>() + 2 * self.raw.len() + size_of_val(self.rows.as_slice()) + boxed
     }
 
     /// Returns the partition of the transaction's author.
@@ -410,6 +423,22 @@ fn take_value<T: BorshDeserialize>(input: &mut &[u8]) -> ReadResult<T> {
     <T as BorshDeserialize>::deserialize(input)
 }
 
+/// Reads a record, and subtracts its decoded size from `left`.
+fn take_record(input: &mut &[u8], left: &mut usize) -> ReadResult<Record> {
+    let taken = codec::take_within(input, RECORD_DECODED_BYTES_MAX.min(*left));
+    let (record, bytes) = taken.map_err(|error| match error {
+        DecodeError::Malformed(why) => invalid(why),
+        _ => invalid("the records take too much memory once decoded"),
+    })?;
+    *left -= bytes;
+    Ok(record)
+}
+
+/// Returns the decoded size that the records in `input` may have together, in bytes.
+fn records_allowance(input: &[u8]) -> usize {
+    input.len().saturating_mul(codec::DENSE_RATIO).saturating_add(RECORDS_DECODED_BYTES_ALLOWED)
+}
+
 /// Reads an item count and bounds it by the remaining input (one byte per item), so that a forged
 /// count cannot cause a large allocation.
 fn take_count(input: &mut &[u8]) -> ReadResult<usize> {
@@ -472,15 +501,16 @@ fn read_block(input: &mut &[u8], chain: ChainId) -> ReadResult<Block> {
     }
     let mut entries = Vec::with_capacity(count.min(16_384));
     let mut inputs = Vec::with_capacity(count.min(16_384));
+    let mut left = records_allowance(input);
     for position in 0..header.transactions {
-        let (entry, hash_input) = read_entry(input, chain, &header, position)?;
+        let (entry, hash_input) = read_entry(input, chain, &header, position, &mut left)?;
         entries.push(entry);
         inputs.push(hash_input);
     }
     let genesis_count = take_count(input)?;
     let mut genesis_rows = Vec::with_capacity(genesis_count.min(65_536));
     for _ in 0..genesis_count {
-        genesis_rows.push(read_row(input, None)?);
+        genesis_rows.push(read_row(input, None, &mut left)?);
     }
     if header.height > 0 && !genesis_rows.is_empty() {
         return Err(invalid("genesis rows in a block above height 0"));
@@ -497,15 +527,16 @@ struct HashInput {
     postings: Postings,
 }
 
-/// Reads an entry without computing its hashes.
+/// Reads an entry without computing its hashes. `left` is as for [`take_record`].
 fn read_entry(
     input: &mut &[u8],
     chain: ChainId,
     header: &Header,
     position: u32,
+    left: &mut usize,
 ) -> ReadResult<(Entry, HashInput)> {
     let raw = read_raw(input, chain)?;
-    let transaction: SignedTransaction = codec::from_bytes(&raw)
+    let transaction = SignedTransaction::decode(&raw)
         .map_err(|error| invalid(format!("transaction {position}: {error}")))?;
     let result = take_value::<ResultCode>(input)?;
     let failed_operation = match Compact::read_u64(input)? {
@@ -523,7 +554,7 @@ fn read_entry(
     let mut implied = ImpliedKeys::new(operations);
     let mut rows = Vec::with_capacity(row_count.min(65_536));
     for _ in 0..row_count {
-        rows.push(read_row(input, Some(&mut implied))?);
+        rows.push(read_row(input, Some(&mut implied), left)?);
     }
     let record = TransactionRecord {
         id: TransactionId(Hash::ZERO),
@@ -654,7 +685,7 @@ pub fn body_length(raw: &[u8], transaction: &SignedTransaction) -> usize {
 /// Returns [`DecodeError`] if the bytes are not the canonical encoding of exactly one signed
 /// transaction.
 pub fn decode_signed(raw: &[u8]) -> Result<(SignedTransaction, TransactionId), DecodeError> {
-    let transaction: SignedTransaction = codec::from_bytes(raw)?;
+    let transaction = SignedTransaction::decode(raw)?;
     let (body, _) = raw.split_at(body_length(raw, &transaction));
     Ok((transaction, id_of_body_bytes(body)))
 }
@@ -673,7 +704,11 @@ pub fn digest_transactions<'a>(
 
 /// Reads a row without computing its hash. `implied` holds the implied keys of the row's entry, or
 /// is `None` for a genesis row.
-fn read_row(input: &mut &[u8], implied: Option<&mut ImpliedKeys>) -> ReadResult<Row> {
+fn read_row(
+    input: &mut &[u8],
+    implied: Option<&mut ImpliedKeys>,
+    left: &mut usize,
+) -> ReadResult<Row> {
     match take_value::<u8>(input)? {
         0 => {
             let key = implied
@@ -682,7 +717,7 @@ fn read_row(input: &mut &[u8], implied: Option<&mut ImpliedKeys>) -> ReadResult<
             read_state(input, key, None, true)
         }
         1 => {
-            let record = take_value::<Record>(input)?;
+            let record = take_record(input, left)?;
             if record.table_and_key().is_none() {
                 return Err(invalid("a transaction record among the rows"));
             }
@@ -708,14 +743,14 @@ fn read_row(input: &mut &[u8], implied: Option<&mut ImpliedKeys>) -> ReadResult<
             }
             read_state(input, (wallet, token), extra, is_next)
         }
-        3 if implied.is_some() => read_retiring_row(input),
+        3 if implied.is_some() => read_retiring_row(input, left),
         3 => Err(invalid("a row of kind 3 in the genesis")),
         other => Err(invalid(format!("unknown row kind {other}; expected 0, 1, 2 or 3"))),
     }
 }
 
-fn read_retiring_row(input: &mut &[u8]) -> ReadResult<Row> {
-    let record = take_value::<Record>(input)?;
+fn read_retiring_row(input: &mut &[u8], left: &mut usize) -> ReadResult<Row> {
+    let record = take_record(input, left)?;
     let retired = RetiredRow { key: take_value(input)?, at: take_location(input)? };
     let can_retire = |(table, key): (crate::record::Table, RowKey)| {
         table.retires_rows() && key != retired.key && key.partition() == retired.key.partition()

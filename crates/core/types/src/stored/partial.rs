@@ -2,8 +2,8 @@
 
 use super::{
     Compact, DecodeError, Entry, Hash, Header, Posting, ReadResult, Record, ResultCode, StateExtra,
-    hash_entries, invalid, read_entry, read_head, read_raw_into, skip_raw, take, take_count,
-    take_location, take_value,
+    hash_entries, invalid, read_entry, read_head, read_raw_into, records_allowance, skip_raw, take,
+    take_count, take_location, take_record, take_value,
 };
 use crate::id::ChainId;
 use borsh::io::Error;
@@ -83,8 +83,9 @@ impl IndexedBlock {
     pub fn entry(&self, position: u32) -> Result<Entry, DecodeError> {
         let offset = self.offsets.get(position as usize);
         let mut input = offset.and_then(|offset| self.bytes.get(*offset..)).unwrap_or_default();
+        let mut left = records_allowance(&self.bytes);
         let (mut entry, hash_input) =
-            read_entry(&mut input, self.header.chain, &self.header, position)
+            read_entry(&mut input, self.header.chain, &self.header, position, &mut left)
                 .map_err(|error| DecodeError::Malformed(error.to_string()))?;
         hash_entries(std::slice::from_mut(&mut entry), &[hash_input]);
         Ok(entry)
@@ -133,7 +134,9 @@ fn skip_row(input: &mut &[u8], visit: &mut impl FnMut(Record)) -> ReadResult<()>
     match take_value::<u8>(input)? {
         0 => {}
         kind @ (1 | 3) => {
-            visit(take_value::<Record>(input)?);
+            // The record is dropped at once, so only the limit for one record applies.
+            let mut left = usize::MAX;
+            visit(take_record(input, &mut left)?);
             take(input, if kind == 3 { 32 } else { 0 })?;
             take_location(input)?;
             return Ok(());

@@ -52,6 +52,9 @@ pub const TRANSACTION_BYTES_MAX: usize = 2 << 20;
 /// Maximum size of a transaction that carries evidence for a reversal or refund, in bytes. The
 /// records that a large batch creates are bigger than the batch, which must remain reversible.
 pub const REVERSAL_BYTES_MAX: usize = 24 << 20;
+/// Maximum [decoded size](codec) of a signed transaction, in bytes; enough for the evidence about
+/// a full batch that also wrote as many rows as it may.
+pub const TRANSACTION_DECODED_BYTES_MAX: usize = 48 << 20;
 
 // A full batch of transfers with maximum-length references fits within the size limit.
 const _: () = assert!(OPERATIONS_MAX * (57 + REFERENCE_BYTES_MAX) + 4_096 <= TRANSACTION_BYTES_MAX);
@@ -757,6 +760,20 @@ impl TransactionBody {
 }
 
 impl SignedTransaction {
+    /// Decodes a transaction whose decoded size is at most [`TRANSACTION_DECODED_BYTES_MAX`].
+    ///
+    /// # Errors
+    /// See [`codec::from_bytes_within`].
+    pub fn decode(raw: &[u8]) -> Result<Self, codec::DecodeError> {
+        codec::from_bytes_within(raw, TRANSACTION_DECODED_BYTES_MAX).map(|(signed, _)| signed)
+    }
+
+    /// Returns the largest decoded size that [`Self::decode`] can reach on `length` bytes.
+    #[must_use]
+    pub fn decoded_bytes_max(length: usize) -> usize {
+        length.saturating_mul(codec::FIELD_BYTES).min(TRANSACTION_DECODED_BYTES_MAX)
+    }
+
     /// Returns the digest of the signatures. Together with the id, it commits to every byte of the
     /// transaction.
     #[must_use]
