@@ -5,6 +5,7 @@
 //! `#[global_allocator] static ALLOCATOR: Allocator = Allocator;` and calls [`configure`] first in
 //! `main`.
 
+use kanjo_limits::Memory;
 pub use mimalloc::MiMalloc as Allocator;
 
 /// `mi_option_purge_delay`: milliseconds until free memory is returned to the operating system.
@@ -14,15 +15,25 @@ const PURGE_DELAY_DEFAULT_MS: std::ffi::c_long = 1_000;
 /// Each block reuses the memory that earlier blocks freed, and page faults cost more than the work.
 const PURGE_DELAY_MS: std::ffi::c_long = 10_000;
 
+/// `mi_option_arena_max_object_size`: KiB above which an object is unmapped as soon as it is freed.
+const OBJECT_SIZE_MAX: libmimalloc_sys::mi_option_t = 45;
+/// Its value in a process with less memory than this, in MiB.
+const SMALL_OBJECT_KIB_MAX: std::ffi::c_long = 8 << 10;
+const SMALL_MEMORY_MIB: usize = 2_048;
+
 /// Makes mimalloc keep free memory for ten seconds, unless `MIMALLOC_PURGE_DELAY` sets another
-/// delay. Call it before any other thread starts.
+/// delay. With little memory it returns large objects at once. Call it before any other thread
+/// starts.
 #[expect(unsafe_code, reason = "mimalloc's options are C functions")]
 pub fn configure() {
-    // SAFETY: both calls only access one integer in mimalloc's option table.
+    // SAFETY: each call only accesses one integer in mimalloc's option table.
     unsafe {
         // The bindings have no name for this option, and another version might renumber it.
         if libmimalloc_sys::mi_option_get(PURGE_DELAY) == PURGE_DELAY_DEFAULT_MS {
             libmimalloc_sys::mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS);
+        }
+        if Memory::of_process().mib < SMALL_MEMORY_MIB {
+            libmimalloc_sys::mi_option_set_default(OBJECT_SIZE_MAX, SMALL_OBJECT_KIB_MAX);
         }
     }
 }

@@ -71,9 +71,9 @@ pub struct LimitArgs {
 }
 
 impl LimitArgs {
-    /// Returns the default limits with the given changes, or a usage error.
+    /// Returns the defaults for this process's memory with the given changes, or a usage error.
     pub fn limits(&self) -> CliResult<Limits> {
-        let mut limits = Limits::default();
+        let mut limits = Limits::within_memory(kanjo_limits::Memory::of_process());
         for setting in &self.settings {
             limits
                 .set(setting)

@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 const VERSION: ABI = ABI::V6;
 /// Shared libraries and their loader, for the sentinel and the SQL server.
 const LIBRARIES: [&str; 4] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64"];
-/// Name resolution, certificate authorities, the boot id and CPU limits. A rule follows an inode,
-/// so one for `resolv.conf` alone would end when that file is replaced.
+/// Name resolution, certificate authorities, the boot id and resource limits. A rule follows an
+/// inode, so one for `resolv.conf` alone would end when that file is replaced.
 const SYSTEM: [&str; 7] = [
     "/dev/urandom",
     "/etc",

@@ -132,6 +132,8 @@ pub struct Limiter {
     requests: Quota,
     /// Bytes of request bodies in memory.
     pub bodies: Quota,
+    /// Bytes of decoded requests in memory.
+    pub decoded: Quota,
     plans: Quota,
     remembered: Mutex<PerClass<Remembered>>,
     unverified: Mutex<Bucket>,
@@ -150,6 +152,7 @@ impl Limiter {
             // The connections bound the requests of all clients together.
             requests: Quota::of_count(usize::MAX, limits.client_requests),
             bodies: Quota::of_size(limits.body_mib << 20, limits.client_body_mib << 20),
+            decoded: Quota::of_size(limits.decoded_mib << 20, limits.client_decoded_mib << 20),
             plans: Quota::of_count(PLANS_MAX, limits.client_plans),
             remembered: Mutex::default(),
             unverified: Mutex::default(),
@@ -251,6 +254,15 @@ impl Caller {
             None => self.limiter.bodies.acquire(&self.client, bytes).map(|it| *permit = Some(it)),
         };
         taken.map_err(|error| LimitError::of_quota(error, "body-mib", "client-body-mib"))
+    }
+
+    /// Reserves `bytes` for the decoded form of a request until the permit is dropped.
+    ///
+    /// # Errors
+    /// Returns [`LimitError`] if there is no memory for them.
+    pub fn take_decoded(&self, bytes: usize) -> Result<Permit, LimitError> {
+        let taken = self.limiter.decoded.acquire(&self.client, bytes);
+        taken.map_err(|error| LimitError::of_quota(error, "decoded-mib", "client-decoded-mib"))
     }
 
     /// Counts transactions as in flight until the permit is dropped.

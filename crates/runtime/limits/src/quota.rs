@@ -103,18 +103,25 @@ impl Permit {
         self.amount = size;
         Ok(())
     }
-}
 
-impl Drop for Permit {
-    fn drop(&mut self) {
+    /// Returns to the quota what exceeds `amount`, for a request that is smaller than was reserved.
+    pub fn shrink_to(&mut self, amount: usize) {
+        let freed = self.amount.saturating_sub(amount);
+        self.amount -= freed;
         let (total, by_client) = &mut *self.quota.0.used.lock();
-        *total -= self.amount;
+        *total -= freed;
         if let Some(own) = by_client.get_mut(&self.client) {
-            *own -= self.amount;
+            *own -= freed;
             if *own == 0 {
                 by_client.remove(&self.client);
             }
         }
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.shrink_to(0);
     }
 }
 

@@ -1,5 +1,6 @@
 //! The configurable limits of an HTTP server, and the file descriptors that they need.
 
+use crate::memory::Memory;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Largest value of any setting.
@@ -45,6 +46,10 @@ pub struct Limits {
     pub body_mib: usize,
     /// Memory for the bodies of one client's submissions, in MiB.
     pub client_body_mib: usize,
+    /// Memory for the decoded form of submissions, in MiB. `transactions` covers small ones.
+    pub decoded_mib: usize,
+    /// Memory for the decoded form of one client's submissions, in MiB.
+    pub client_decoded_mib: usize,
     /// Memory for large responses that their clients have not read yet, in MiB.
     pub response_mib: usize,
     /// Concurrent SQL planning requests of one client.
@@ -68,6 +73,8 @@ impl Default for Limits {
             client_transactions: 131_072,
             body_mib: 512,
             client_body_mib: 256,
+            decoded_mib: 512,
+            client_decoded_mib: 256,
             response_mib: 256,
             client_plans: 4,
             client_plan_rate: 100,
@@ -77,7 +84,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    fn settings(&mut self) -> [(&'static str, &mut usize); 14] {
+    fn settings(&mut self) -> [(&'static str, &mut usize); 16] {
         [
             ("connections", &mut self.connections),
             ("client-connections", &mut self.client_connections),
@@ -89,6 +96,8 @@ impl Limits {
             ("client-transactions", &mut self.client_transactions),
             ("body-mib", &mut self.body_mib),
             ("client-body-mib", &mut self.client_body_mib),
+            ("decoded-mib", &mut self.decoded_mib),
+            ("client-decoded-mib", &mut self.client_decoded_mib),
             ("response-mib", &mut self.response_mib),
             ("client-plans", &mut self.client_plans),
             ("client-plan-rate", &mut self.client_plan_rate),
@@ -96,9 +105,31 @@ impl Limits {
         ]
     }
 
+    /// Returns the default limits for a process with this much memory. However little that is,
+    /// they admit the largest request.
+    #[must_use]
+    pub fn within_memory(memory: Memory) -> Self {
+        let mut limits = Self::default();
+        for (limit, least) in [
+            (&mut limits.connections, 1_024),
+            (&mut limits.client_connections, 512),
+            (&mut limits.streams, 1_024),
+            (&mut limits.transactions, 98_304),
+            (&mut limits.client_transactions, 65_536),
+            (&mut limits.body_mib, 64),
+            (&mut limits.client_body_mib, 32),
+            (&mut limits.decoded_mib, 64),
+            (&mut limits.client_decoded_mib, 48),
+            (&mut limits.response_mib, 32),
+        ] {
+            *limit = memory.scale(*limit).max(least);
+        }
+        limits
+    }
+
     /// Returns the names of all settings.
     #[must_use]
-    pub fn names() -> [&'static str; 14] {
+    pub fn names() -> [&'static str; 16] {
         Self::default().settings().map(|(name, _)| name)
     }
 
@@ -167,6 +198,15 @@ mod tests {
         }
         assert!(limits.set("rate=1").unwrap_err().to_string().contains("client-rate"));
         assert_eq!(limits, Limits { client_rate: 7, ..Limits::default() });
+    }
+
+    #[test]
+    fn the_pools_take_at_most_a_third_of_the_memory() {
+        assert_eq!(Limits::within_memory(Memory { mib: usize::MAX }), Limits::default());
+        for mib in [512, 700, 1_024, 4_096] {
+            let limits = Limits::within_memory(Memory { mib });
+            assert!(limits.body_mib + limits.decoded_mib + limits.response_mib <= mib / 3, "{mib}");
+        }
     }
 
     #[test]
