@@ -45,7 +45,8 @@ pub struct Config {
     pub sub_chains_max: usize,
     /// The payments per second above which the chain, or a sub-chain, splits.
     pub split_rate: u64,
-    /// Size of a block log segment, in bytes.
+    /// Size of a block log segment, in bytes. Scrubbing reads a whole one, so the default is lower
+    /// in a process with little memory.
     pub segment_bytes: u64,
     /// The free disk space below which only operators and governors can submit, in bytes. If
     /// `None`, that of four segments, because the log takes its space a segment at a time.
@@ -143,7 +144,7 @@ impl Config {
             verify_threads: 0,
             sub_chains_max: 0,
             split_rate: 50_000,
-            segment_bytes: 64 << 20,
+            segment_bytes: (kanjo_limits::Memory::of_process().scale(64).max(8) as u64) << 20,
             disk_reserve_bytes: None,
             sql_planner: None,
             limits: Limits::default(),

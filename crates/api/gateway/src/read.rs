@@ -60,7 +60,7 @@ pub(crate) async fn read(
         return ([(header::ALLOW, "")], error.field("method")).into_response();
     }
     let read = if has_body {
-        read_submission(&caller, &parts.headers, body).await
+        read_submission(&caller, &parts, body).await
     } else {
         Ok((Bytes::new(), None))
     };

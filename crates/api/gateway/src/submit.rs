@@ -12,7 +12,7 @@ use bytes::Bytes;
 use kanjo_api::frames::{self, FrameError};
 use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody};
 use kanjo_http::ApiError;
-use kanjo_http::extract::parse_json;
+use kanjo_http::extract::{measure_json, parse_json};
 use kanjo_http::server::read_submission;
 use kanjo_limits::{Caller, FairSemaphore, Permit};
 use kanjo_types::outcome::Refusal;
@@ -25,6 +25,8 @@ const JSON: &str = "application/json";
 /// up the other requests of an HTTP thread.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 const INLINE_ITEMS_MAX: usize = 1_024;
+/// The decoded size up to which a JSON body is covered by the limits on requests, in bytes.
+const UNCHARGED_BYTES_MAX: usize = 16 << 10;
 
 /// Limits large JSON conversions to one at a time.
 static CONVERTERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
@@ -58,16 +60,21 @@ pub async fn read_transactions(
     request: Request,
 ) -> Result<(Transactions, ResponseFormat), Response> {
     let (parts, body) = request.into_parts();
-    let (body, permit) = read_submission(caller, &parts.headers, body).await?;
+    let (body, mut permit) = read_submission(caller, &parts, body).await?;
     let sent = media_type(&parts.headers, header::CONTENT_TYPE);
     let (frames, format) = if sent.starts_with(BINARY_MEDIA_TYPE) {
         let wants_json = media_type(&parts.headers, header::ACCEPT).contains(JSON);
         (body, if wants_json { ResponseFormat::Json } else { ResponseFormat::Binary })
     } else if sent.starts_with(JSON) {
         let is_small = body.len() <= INLINE_BYTES_MAX;
-        let converted = convert(caller, is_small, move || from_json(&body)).await;
+        // The job owns the permit, because it keeps the body when a disconnect drops this future.
+        let client = caller.clone();
+        let work = move || from_json(&client, &body, &mut permit).map(|parsed| (parsed, permit));
         let stopping = || Err(RefusalError::new(Refusal::Stopping, "node").into());
-        converted.unwrap_or_else(stopping).map_err(IntoResponse::into_response)?
+        let converted = convert(caller, is_small, work).await.unwrap_or_else(stopping);
+        let parsed;
+        (parsed, permit) = converted.map_err(IntoResponse::into_response)?;
+        parsed
     } else {
         let detail =
             "Send application/json (one transaction) or application/octet-stream (frames).";
@@ -155,18 +162,35 @@ async fn convert<T: Send + 'static>(
 /// Parses a signed transaction from JSON.
 ///
 /// # Errors
-/// Returns the problem `malformed`, with the invalid field.
+/// Returns the problem `malformed`, with the invalid field, or `too_large`.
 pub fn parse_transaction(json: &[u8]) -> Result<SignedTransaction, ErrorBody> {
+    measure_json(json).map_err(|error| error.body)?;
+    parse_measured(json)
+}
+
+fn parse_measured(json: &[u8]) -> Result<SignedTransaction, ErrorBody> {
     // Tracking the path to a field is slower, so only an invalid body is parsed that way.
-    let parsed = serde_json::from_slice::<SignedTransaction>(json).or_else(|_| parse_json(json));
-    parsed.map_err(|ApiError { body, .. }| {
+    let parsed = serde_json::from_slice::<SignedTransaction>(json).ok();
+    parsed.map_or_else(|| parse_json(json), Ok).map_err(|ApiError { body, .. }| {
         let malformed = RefusalError::new(Refusal::Malformed, body.field.unwrap_or_default());
         ErrorBody { detail: body.detail, ..malformed.into() }
     })
 }
 
-fn from_json(json: &[u8]) -> Result<(Bytes, ResponseFormat), ApiError> {
-    let transaction = parse_transaction(json)?;
+/// Converts a JSON body to a frame. `permit` covers the body, and is grown to cover the result.
+fn from_json(
+    caller: &Caller,
+    json: &[u8],
+    permit: &mut Option<Permit>,
+) -> Result<(Bytes, ResponseFormat), ApiError> {
+    let parsing_bytes = measure_json(json)?;
+    let is_large = parsing_bytes > UNCHARGED_BYTES_MAX;
+    let _parsing = is_large.then(|| caller.take_decoded(parsing_bytes)).transpose()?;
+    let transaction = parse_measured(json)?;
+    if is_large {
+        let codec::Sizes { encoded, decoded } = codec::Sizes::of(&transaction);
+        caller.take_body(permit, (encoded + decoded).saturating_sub(json.len()))?;
+    }
     let mut frame = Vec::new();
     frames::append(&codec::to_bytes(&transaction), &mut frame);
     Ok((frame.into(), ResponseFormat::Transaction(Box::new(transaction.body))))

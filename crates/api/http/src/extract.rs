@@ -5,6 +5,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, FromRequestParts, MatchedPath, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
+use kanjo_types::json;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
 use serde::de::DeserializeOwned;
@@ -17,6 +18,10 @@ pub const KEY_HEADER: &str = "Idempotency-Key";
 pub const KEY_BYTES_MAX: usize = 255;
 /// Timeout for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum [memory for parsing](json::decoded_bytes) a JSON body, in bytes.
+pub const JSON_DECODED_BYTES_MAX: usize = 48 << 20;
+/// Maximum length of the path and of the reason in an error, which quote the request, in bytes.
+const QUOTE_BYTES_MAX: usize = 4_096;
 
 /// The path parameters.
 #[derive(Debug)]
@@ -65,9 +70,11 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
 
 /// Describes a value that cannot be deserialized. `whole` is the field if no part is at fault.
 fn invalid<E: Error>(error: &serde_path_to_error::Error<E>, whole: &str) -> ApiError {
-    let path = error.path().to_string();
+    let [path, reason] = [error.path().to_string(), error.inner().to_string()].map(|mut text| {
+        text.truncate(text.floor_char_boundary(QUOTE_BYTES_MAX));
+        text
+    });
     let field = if matches!(&*path, "." | "?") { whole } else { &path };
-    let reason = error.inner().to_string();
     ApiError::bad_request(format!("Invalid {field}: {}.", reason.trim_end_matches('.')), field)
 }
 
@@ -102,15 +109,28 @@ pub fn require_json(headers: &axum::http::HeaderMap) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Returns the memory that parsing a JSON body takes, in bytes.
+///
+/// # Errors
+/// Returns a 413 if that is more than [`JSON_DECODED_BYTES_MAX`].
+pub fn measure_json(bytes: &[u8]) -> Result<usize, ApiError> {
+    match json::decoded_bytes(bytes) {
+        decoded @ ..=JSON_DECODED_BYTES_MAX => Ok(decoded),
+        _ => Err(RefusalError::new(Refusal::TooLarge, "body: at most 48 MiB decoded").into()),
+    }
+}
+
 /// Parses a request body that must be a JSON object.
 ///
 /// # Errors
-/// Returns a 400 whose field is the path of the invalid value, such as `items[2].amount`.
+/// Returns a 400 whose field is the path of the invalid value, such as `items[2].amount`, or the
+/// error of [`measure_json`].
 pub fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
     // Serde would also read a struct from an array of its fields.
     if !bytes.trim_ascii_start().starts_with(b"{") {
         return Err(ApiError::bad_request("The body must be a JSON object.", "body"));
     }
+    measure_json(bytes)?;
     let mut json = serde_json::Deserializer::from_slice(bytes);
     let value = serde_path_to_error::deserialize(&mut json).map_err(|it| invalid(&it, "body"))?;
     json.end().map_err(|it| ApiError::bad_request(format!("Invalid body: {it}."), "body"))?;

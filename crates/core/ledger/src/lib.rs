@@ -55,8 +55,8 @@ mod transaction;
 mod work;
 
 pub use admission::{
-    DecodedTransaction, PreparedTransaction, SignatureMismatch, VerifiedTransaction, decode,
-    decode_all, prepare, prepare_value, verify, verify_one,
+    DecodedTransaction, PreparedTransaction, SignatureMismatch, Undecoded, VerifiedTransaction,
+    decode, decode_light, prepare, prepare_value, verify, verify_one,
 };
 pub use execute::Ledger;
 pub use execute::parallel::{PARALLEL_RUN_MAX, Parallelism, SubChainTask, SubChainThreads};

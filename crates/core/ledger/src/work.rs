@@ -18,6 +18,10 @@ pub const BLOCK_WORK_MAX: u64 = 1 << 24;
 /// is for submitted transactions.
 pub const DUE_WORK_MAX: u64 = 1 << 20;
 
+/// The weight of written rows after which a block takes no further transaction; timers stop at half
+/// of it. It bounds the memory of a decoded block, in which a unit takes about 1 KiB at most.
+pub(crate) const BLOCK_WEIGHT_MAX: usize = 32_768;
+
 /// The price of a transaction, apart from its bytes and signatures.
 const TRANSACTION: usize = 50;
 const SIGNATURE: usize = 50;

@@ -6,7 +6,9 @@
 
 use super::Api;
 use super::error::ApiError;
+use super::limits;
 use super::record::unknown_row;
+use crate::query::reader::Reader;
 use crate::query::rows::{LedgerRows, WithWrittenItems};
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
@@ -14,10 +16,12 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use kanjo_auth::Principal;
 use kanjo_auth::policy::{Rows, Viewer};
+use kanjo_limits::FairSemaphore;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::SignedTransaction;
-use kanjo_types::{Operation, TransactionBody, WalletId, codec};
+use kanjo_types::{TransactionBody, WalletId};
+use std::sync::LazyLock;
 
 /// The client of a request.
 pub(super) struct Caller(pub Principal);
@@ -43,8 +47,12 @@ pub(super) fn no_select() -> ApiError {
     )
 }
 
-/// Bytes of transactions that are examined before other tasks get a turn.
-const EXAMINED_BYTES_MAX: usize = 64 << 10;
+/// Bytes of transactions that are examined before other tasks get a turn. A larger transaction is
+/// examined on another thread.
+const EXAMINED_BYTES_MAX: usize = 16 << 10;
+
+/// Limits the examination of large transactions to one at a time.
+static EXAMINERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
 
 /// Refuses a submission with a condition on something that its client may not read. Malformed
 /// transactions are left to admission.
@@ -53,24 +61,30 @@ pub(super) async fn check_conditions(
     client: &Principal,
     raws: &[Bytes],
 ) -> Result<(), ApiError> {
-    let viewer = client.viewer();
     // Until there is a user table, a reader of the built-in tables reads everything.
-    if viewer.reads_ledger() && LedgerRows(&api.reader.ledger.read()).has_no_relations() {
+    if client.viewer().reads_ledger() && LedgerRows(&api.reader.ledger.read()).has_no_relations() {
         return Ok(());
     }
     let mut examined = 0;
     for (index, raw) in raws.iter().enumerate() {
         examined += raw.len();
-        if examined > EXAMINED_BYTES_MAX {
-            examined = 0;
-            tokio::task::yield_now().await;
-        }
-        let Ok(SignedTransaction { body, .. }) = codec::from_bytes(raw) else { continue };
-        let has_condition = |it: &Operation| it.discloses().is_through_outcome();
-        if body.operations.iter().any(has_condition)
-            && let Some(operation) =
-                viewer.forbidden_condition(&LedgerRows(&api.reader.ledger.read()), &body)
-        {
+        let operation = if raw.len() > EXAMINED_BYTES_MAX {
+            let (reader, client, raw) = (api.reader.clone(), client.clone(), raw.clone());
+            let caller = limits::caller();
+            let examine = move || {
+                let _memory =
+                    caller.take_decoded(SignedTransaction::decoded_bytes_max(raw.len()))?;
+                Ok(forbidden_condition(&reader, &client, &raw))
+            };
+            limits::run_as_query(&EXAMINERS, examine).await?
+        } else {
+            if examined > EXAMINED_BYTES_MAX {
+                examined = 0;
+                tokio::task::yield_now().await;
+            }
+            forbidden_condition(&api.reader, client, raw)
+        };
+        if let Some(operation) = operation {
             return Err(forbidden(&format!(
                 "Operation {operation} of transaction {index} has a condition on something that \
                  neither the client nor a signer may read, or uses contracts without the scope \
@@ -79,6 +93,13 @@ pub(super) async fn check_conditions(
         }
     }
     Ok(())
+}
+
+/// Returns the index of an operation whose condition `client` may not use.
+fn forbidden_condition(reader: &Reader, client: &Principal, raw: &[u8]) -> Option<usize> {
+    let body = SignedTransaction::decode(raw).ok()?.body;
+    body.operations.iter().find(|it| it.discloses().is_through_outcome())?;
+    client.viewer().forbidden_condition(&LedgerRows(&reader.ledger.read()), &body)
 }
 
 /// What a client sees of a transaction that it may know of.

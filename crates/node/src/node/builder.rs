@@ -58,6 +58,8 @@ const CHECKPOINT_QUEUE: usize = 2;
 const SEQUENCER_QUEUE: usize = 1_024;
 /// Number of final blocks by which a slow stream may lag.
 const STREAM_QUEUE: usize = 64;
+/// Size of the cache of decompressed keys, which anyone can fill; lower with little memory.
+const KEY_CACHE_BYTES: usize = 128 << 20;
 /// Time by which a standalone node's watermark may trail its log.
 const WATERMARK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -187,6 +189,8 @@ impl NodeBuilder {
     }
 
     fn start_admission(&mut self) -> Result<(), StartError> {
+        let memory = kanjo_limits::Memory::of_process();
+        kanjo_types::signature::limit_key_cache(memory.scale(KEY_CACHE_BYTES));
         let context = AdmissionContext {
             chain: self.reader.chain(),
             reader: self.reader.clone(),

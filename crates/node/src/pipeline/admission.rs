@@ -10,6 +10,9 @@
 //! Anyone can send a transaction whose keys or signatures cost as much as thousands of payments,
 //! and it cannot be split. Jobs with such transactions go to the slow lane, a second fair queue
 //! with its own threads.
+//!
+//! A job's decoded size is charged to its client until it has been executed. For large and dense
+//! transactions, the most that they can take is reserved before they are decoded.
 
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Metrics, Stage};
@@ -21,11 +24,14 @@ use crate::query::reader::Reader;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use kanjo_ledger::admission::{AuthorKeys, VerificationBatch, verify_lists};
-use kanjo_ledger::{DecodedTransaction, Ledger, PreparedTransaction, decode_all};
+use kanjo_ledger::{
+    DecodedTransaction, Ledger, PreparedTransaction, Undecoded, decode, decode_light,
+};
+use kanjo_limits::{LimitError, Permit, Reason};
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
 use kanjo_replica::pipeline::run_queue::estimate_us;
 use kanjo_types::outcome::Refusal;
-use kanjo_types::transaction::{RefusalError, TRANSACTION_BYTES_MAX};
+use kanjo_types::transaction::{RefusalError, SignedTransaction};
 use kanjo_types::{ChainId, Hash};
 use parking_lot::RwLock;
 use std::sync::Arc;
@@ -34,8 +40,14 @@ use std::time::Instant;
 
 /// The number of public keys whose validation costs one Ed25519 verification.
 const KEYS_PER_COST: usize = 15;
-/// The number of bytes of an oversized transaction that cost one Ed25519 verification.
-const BYTES_PER_COST: usize = 16 << 10;
+/// The size above which a transaction's bytes have a cost, and the number of them that cost one
+/// Ed25519 verification.
+const LARGE_BYTES: usize = 1 << 20;
+const BYTES_PER_COST: usize = 8 << 10;
+/// The decoded size that costs one Ed25519 verification, in bytes.
+const DECODED_BYTES_PER_COST: usize = 16 << 10;
+/// The decoded size of a transaction that the limit on transactions in flight covers, in bytes.
+const UNCHARGED_BYTES: usize = 1 << 10;
 /// The cost of a proof about a hidden amount, in Ed25519 verifications.
 const PROOF_COST: usize = 25;
 
@@ -117,7 +129,8 @@ fn refuse(context: &AdmissionContext, job: Job, refusal: Refusal, field: &str) -
     let end = first + raws.len();
     context.metrics.refused.fetch_add(raws.len() as u64, Ordering::Relaxed);
     submission.refuse(first..end, refusal, field);
-    CheckedJob { submission, first, end, items: Vec::new().into_iter(), estimate_us: 0 }
+    let items = Vec::new().into_iter();
+    CheckedJob { submission, first, end, items, estimate_us: 0, memory: None }
 }
 
 /// The inputs of a signature check other than the job itself.
@@ -193,14 +206,41 @@ impl LookupGroup {
 }
 
 /// Decodes a job and runs the stateless checks, unless its size or its keys exceed the budget.
+/// Stores the share of its client's memory that the result takes in `memory`.
 fn prepare_all(
     context: &AdmissionContext,
     job: &Job,
     budget: &mut Budget,
+    memory: &mut Option<Permit>,
 ) -> Result<Vec<Result<PreparedTransaction, RefusalError>>, TooExpensive> {
-    let oversized = job.raws.iter().map(Bytes::len).filter(|bytes| *bytes > TRANSACTION_BYTES_MAX);
-    budget.spend(oversized.sum::<usize>() / BYTES_PER_COST)?;
-    let decoded = decode_all(job.raws.iter().cloned().collect(), context.chain);
+    let large = job.raws.iter().map(Bytes::len).filter(|bytes| *bytes > LARGE_BYTES);
+    budget.spend(large.sum::<usize>() / BYTES_PER_COST)?;
+    let light = decode_light(job.raws.iter().cloned().collect(), context.chain);
+    let (mut light_bytes, mut heavy_bytes) = (0, 0);
+    for decoded in &light {
+        match decoded {
+            Ok(decoded) => light_bytes += decoded.decoded_bytes(),
+            Err(Undecoded::Heavy(raw)) => {
+                heavy_bytes += SignedTransaction::decoded_bytes_max(raw.len());
+            }
+            Err(Undecoded::Refused(_)) => {}
+        }
+    }
+    budget.spend(heavy_bytes / DECODED_BYTES_PER_COST)?;
+    if light_bytes + heavy_bytes > light.len() * UNCHARGED_BYTES {
+        match job.submission.caller.take_decoded(light_bytes + heavy_bytes) {
+            Ok(permit) => *memory = Some(permit),
+            Err(error) => return Ok(light.iter().map(|_| Err(refusal_of(job, error))).collect()),
+        }
+    }
+    let decode_rest = |undecoded| match undecoded {
+        Undecoded::Heavy(raw) => decode(raw, context.chain),
+        Undecoded::Refused(refused) => Err(refused),
+    };
+    let decoded: Vec<_> = light.into_iter().map(|it| it.or_else(decode_rest)).collect();
+    if let Some(permit) = memory {
+        permit.shrink_to(decoded.iter().flatten().map(DecodedTransaction::decoded_bytes).sum());
+    }
     let keys: usize = decoded.iter().flatten().map(DecodedTransaction::keys).sum();
     budget.spend(keys / KEYS_PER_COST)?;
     let prepare = |decoded: Result<DecodedTransaction, RefusalError>| {
@@ -210,8 +250,20 @@ fn prepare_all(
     Ok(decoded.into_iter().map(prepare).collect())
 }
 
+/// Returns the refusal of a transaction for which there is no memory, and counts it for the alerts.
+fn refusal_of(job: &Job, error: LimitError) -> RefusalError {
+    let caller = &job.submission.caller;
+    caller.limiter().alerts.record(caller.client(), Reason::Limit, 1, Instant::now());
+    match error {
+        LimitError::TooLarge { limit } => RefusalError::new(Refusal::TooLarge, limit),
+        LimitError::Client { limit, .. } | LimitError::Server { limit } => {
+            RefusalError::new(Refusal::Overloaded, limit)
+        }
+    }
+}
+
 /// Returns the checked job, and adds its signatures to the record of its connection.
-fn finish(job: Job, items: Vec<Item>) -> CheckedJob {
+fn finish(job: Job, items: Vec<Item>, memory: Option<Permit>) -> CheckedJob {
     let Job { submission, first, raws, .. } = job;
     let (mut valid, mut bad, mut estimate) = (0, 0, 0);
     for item in &items {
@@ -225,9 +277,13 @@ fn finish(job: Job, items: Vec<Item>) -> CheckedJob {
             usize::from(matches!(refusal, Some(Refusal::BadSignature | Refusal::InvalidNetting)));
         estimate = estimate.max(prepared.map_or(0, |it| estimate_us(it.transaction())));
     }
+    if bad > 0 && memory.is_some() {
+        // Decoding was the larger cost, so a few large forgeries use up a connection's allowance.
+        bad += bad * raws.iter().map(Bytes::len).sum::<usize>() / raws.len() / BYTES_PER_COST;
+    }
     submission.caller.note_signatures(valid, bad, Instant::now());
     let (end, items) = (first + raws.len(), items.into_iter());
-    CheckedJob { submission, first, end, items, estimate_us: estimate }
+    CheckedJob { submission, first, end, items, estimate_us: estimate, memory }
 }
 
 /// Verifies several jobs as one batch. In the fast lane, expensive jobs are returned unchecked.
@@ -243,17 +299,18 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
             && let Some(job) = jobs.next()
         {
             count += job.raws.len();
-            prepared.push((prepare_all(context, &job, &mut budget), job));
+            let mut memory = None;
+            prepared.push((prepare_all(context, &job, &mut budget, &mut memory), job, memory));
         }
         let mut group = LookupGroup {
             to_verify: Vec::with_capacity(count),
             records: Vec::with_capacity(count),
         };
         let (now_ms, ledger) = (context.reader.block_time_ms().ok(), context.ledger.read());
-        for (items, job) in prepared {
+        for (items, job, memory) in prepared {
             let early_refusals =
                 items.and_then(|items| group.add(&ledger, now_ms, items, &mut budget));
-            looked_up.push((job, early_refusals));
+            looked_up.push((job, early_refusals, memory));
         }
         ledger.resolve_reads(&mut group.to_verify);
         lists.push(group.to_verify);
@@ -261,7 +318,7 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
     }
     let verified = verify_lists(lists).zip(records);
     let mut verified = verified.map(|(checked, record)| Item::new(checked, record));
-    let complete = |(job, early_refusals): (Job, Result<Vec<EarlyRefusal>, TooExpensive>)| {
+    let complete = |(job, early_refusals, memory): (Job, Result<Vec<EarlyRefusal>, _>, _)| {
         let early_refusals = match early_refusals {
             Ok(early_refusals) => early_refusals,
             Err(TooExpensive(cost)) => {
@@ -273,7 +330,7 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
             Some(refused) => Some(Item::Refused(refused)),
             None => verified.next(),
         }));
-        Ok(finish(job, items))
+        Ok(finish(job, items, memory))
     };
     looked_up.into_iter().map(complete).collect()
 }

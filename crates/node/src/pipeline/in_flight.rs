@@ -4,7 +4,7 @@ use kanjo_replica::pipeline::IN_FLIGHT_BLOCKS_MAX;
 use parking_lot::{Condvar, Mutex};
 use std::time::Duration;
 
-/// Maximum total size of the blocks in flight.
+/// Maximum total size of the blocks in flight; lower in a process with little memory.
 const BYTES_MAX: usize = 64 << 20;
 
 /// A limit on the number and size of in-flight blocks.
@@ -27,10 +27,11 @@ impl InFlightLimiter {
     /// Blocks until a block of `bytes` fits within the limits. Returns `false` if the node is
     /// stopping.
     pub(crate) fn acquire(&self, bytes: usize) -> bool {
+        let bytes_max = kanjo_limits::Memory::of_process().scale(BYTES_MAX);
         let mut state = self.state.lock();
         while !state.is_closed
             && (state.blocks >= IN_FLIGHT_BLOCKS_MAX
-                || (state.blocks > 0 && state.bytes.saturating_add(bytes) > BYTES_MAX))
+                || (state.blocks > 0 && state.bytes.saturating_add(bytes) > bytes_max))
         {
             match state.drain_timeout {
                 Some(timeout) => {

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Limits of the [`BlockCache`].
+/// Limits of the [`BlockCache`]. The first is lower in a process with little memory.
 const CACHE_BYTES_MAX: usize = 48 << 20;
 const CACHE_BLOCKS_MAX: usize = 256;
 /// A scan starts no further block after this many, or after this many bytes of them.
@@ -35,9 +35,7 @@ pub(crate) struct BlockCache(Mutex<VecDeque<(Arc<Block>, usize)>>);
 
 /// Estimates the memory of a decoded block.
 fn block_bytes(block: &Block) -> usize {
-    let bytes =
-        |it: &Entry| size_of::<Entry>() + 2 * it.raw.len() + size_of_val(it.rows.as_slice());
-    block.entries.iter().map(bytes).sum()
+    block.entries.iter().map(Entry::memory_bytes).sum()
 }
 
 impl BlockCache {
@@ -56,7 +54,8 @@ impl BlockCache {
         let mut blocks = self.0.lock();
         blocks.retain(|it| !is_it(it));
         let mut bytes = found.1 + blocks.iter().map(|(_, bytes)| bytes).sum::<usize>();
-        while (bytes > CACHE_BYTES_MAX || blocks.len() >= CACHE_BLOCKS_MAX)
+        let bytes_max = kanjo_limits::Memory::of_process().scale(CACHE_BYTES_MAX);
+        while (bytes > bytes_max || blocks.len() >= CACHE_BLOCKS_MAX)
             && let Some((_, evicted)) = blocks.pop_front()
         {
             bytes -= evicted;

@@ -7,7 +7,8 @@ use crate::common::{
 use kanjo_api::SubmitOutcome;
 use kanjo_client::Client;
 use kanjo_node::{Limits, RunningNode};
-use kanjo_types::Refusal;
+use kanjo_types::row::{RowChange, Value};
+use kanjo_types::{Hash, Operation, Refusal, RelationId};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -188,5 +189,33 @@ fn wrong_keys_are_throttled_without_locking_the_right_one_out() {
     assert_eq!((throttled.status, &*throttled.field()), (429, "failed-logins"));
     let alerts = common::admin(&ledger.data()).alerts().unwrap();
     assert_eq!((&*alerts[0].client, &*alerts[0].reason), ("127.0.0.1", "authentication"));
+    node.stop().unwrap();
+}
+
+#[test]
+fn the_decoded_size_of_a_request_is_charged_to_its_client_and_freed() {
+    let (ledger, node) = start(2, Limits { client_decoded_mib: 2, ..Limits::default() });
+    let nulls = |count| {
+        let changes = vec![RowChange::Insert { values: vec![Value::Null; count] }];
+        let (relation, definition) = (RelationId(1), Hash::ZERO);
+        ledger.sign(0, vec![Operation::Write { relation, definition, changes }])
+    };
+    let outcomes = [50_000, 70_000].map(|count| submit_all(&client(&node), &[nulls(count)]));
+    assert!(common::is_recorded(&outcomes[0][0]), "{outcomes:?}");
+    let field = "client-decoded-mib".to_owned();
+    assert_eq!(outcomes[1], [SubmitOutcome::Refused { refusal: Refusal::TooLarge, field }]);
+    for (lists, field) in
+        [(10_000, "client-decoded-mib"), (200_000, "body: at most 48 MiB decoded")]
+    {
+        let json =
+            format!(r#"{{"body":{{"operations":[{{"a":[{}0]}}]}}}}"#, "[[0]],".repeat(lists));
+        let refused = common::post_json(node.address(), json.as_bytes());
+        assert_eq!(
+            (refused.status, &*refused.code(), &*refused.field()),
+            (413, "too_large", field)
+        );
+    }
+    wait_until("the memory is freed", || metric(&node, "kanjo_decoded_bytes") == 0);
+    assert!(pays(&ledger, &node));
     node.stop().unwrap();
 }

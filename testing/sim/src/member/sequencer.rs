@@ -44,7 +44,7 @@ impl Member {
         let (submission, response) = Submission::new(self.caller.clone(), raws, Vec::new());
         let (item, estimate_us) = self.admit(raw).unwrap_or_else(|why| (Item::Refused(why), 0));
         let items = vec![item].into_iter();
-        let job = CheckedJob { submission, first: 0, end: 1, items, estimate_us };
+        let job = CheckedJob { submission, first: 0, end: 1, items, estimate_us, memory: None };
         self.inboxes.sequencer.send(Message::Checked(job)).ok()?;
         Some(match response.await.ok()?.0.pop()? {
             SubmitOutcome::Recorded { id, height, position, result, .. } => {

@@ -15,10 +15,10 @@ use crate::{ApiError, Withheld};
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::StreamExt as _;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use kanjo_api::{Alert, CONNECTION_HEADER, PAGE_MAX, SUBMIT_BYTES_MAX};
@@ -36,6 +36,15 @@ use std::time::{Duration, Instant};
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for which a refusal is held back.
 const REFUSAL_DELAY: Duration = Duration::from_millis(200);
+/// Maximum size of a body from a passkey session, which any stranger can obtain, in bytes. The
+/// largest transaction without evidence fits, also with its bytes in hexadecimal.
+const PHONE_BODY_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of a body that holds no transactions in the ledger's own formats, in bytes.
+const QUERY_BODY_BYTES_MAX: usize = 2 << 20;
+/// Maximum size of a sign-up, which needs no credential, in bytes.
+const SIGN_UP_BODY_BYTES_MAX: usize = 64 << 10;
+/// Bytes of a body after which its declared length is believed, and allocated at once.
+const TRUSTED_BODY_BYTES: usize = 1 << 20;
 /// Size of the chunks in which a response is handed to an HTTP/1 connection.
 const HTTP1_CHUNK_BYTES: usize = 64 << 10;
 
@@ -177,37 +186,62 @@ async fn refuse(error: LimitError, mut rest: BodyDataStream) -> Response {
     ApiError::from(error).into_response()
 }
 
+/// Returns the largest body that a request may have, given its path and its client.
+fn body_bytes_max(request: &Parts) -> usize {
+    let is_phone = request.extensions.get::<Principal>().is_some_and(Principal::is_phone);
+    match request.uri.path() {
+        "/v1/transactions" if is_phone => PHONE_BODY_BYTES_MAX,
+        "/v1/transactions" => SUBMIT_BYTES_MAX,
+        kanjo_auth::session::SIGN_UP_PATH => SIGN_UP_BODY_BYTES_MAX,
+        _ => QUERY_BODY_BYTES_MAX,
+    }
+}
+
 /// Reads the body of a submission within the limits on size, memory and time. The memory is charged
-/// for the bytes received, not for the declared length, until the permit is dropped.
+/// until the permit is dropped: at first for the bytes received, and after 1 MiB for the declared
+/// length, so that a large body is refused early, and is not copied as it grows.
 ///
 /// # Errors
 /// Returns the response for the client.
 pub async fn read_submission(
     caller: &Caller,
-    headers: &HeaderMap,
+    request: &Parts,
     body: Body,
 ) -> Result<(Bytes, Option<Permit>), Response> {
     let too_large =
         || ApiError::from(RefusalError::new(Refusal::TooLarge, "request")).into_response();
-    let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
-    if length.and_then(|it| it.parse().ok()).is_some_and(|it: u64| it > SUBMIT_BYTES_MAX as u64) {
+    let bytes_max = body_bytes_max(request);
+    let declared = request.headers.get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok());
+    let declared: usize = declared.and_then(|it| it.parse().ok()).unwrap_or(0);
+    if declared > bytes_max {
         return Err(too_large());
     }
     let read = async {
-        let (mut bytes, mut permit, mut chunks) = (BytesMut::new(), None, body.into_data_stream());
+        let (mut bytes, mut permit, mut chunks) = (Vec::new(), None, body.into_data_stream());
+        let mut charged = 0;
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk
                 .map_err(|it| ApiError::bad_request(it.to_string(), "request").into_response())?;
-            if bytes.len() + chunk.len() > SUBMIT_BYTES_MAX {
+            let length = bytes.len() + chunk.len();
+            if length > bytes_max {
                 return Err(too_large());
             }
-            if let Err(error) = caller.take_body(&mut permit, chunk.len()) {
-                drop((bytes, permit));
-                return Err(refuse(error, chunks).await);
+            if length > charged {
+                let is_trusted = length > TRUSTED_BODY_BYTES;
+                let needed = if is_trusted { length.max(declared) } else { length };
+                if let Err(error) = caller.take_body(&mut permit, needed - charged) {
+                    drop((bytes, permit));
+                    return Err(refuse(error, chunks).await);
+                }
+                charged = needed;
+                if needed > bytes.capacity() {
+                    let capacity = needed.max(2 * bytes.capacity()).min(bytes_max);
+                    bytes.reserve_exact(capacity - bytes.len());
+                }
             }
             bytes.extend_from_slice(&chunk);
         }
-        Ok((bytes.freeze(), permit))
+        Ok((Bytes::from(bytes), permit))
     };
     let Ok(read) = tokio::time::timeout(BODY_TIMEOUT, read).await else {
         let message = "The request took more than 30 seconds to arrive; nothing was submitted.";

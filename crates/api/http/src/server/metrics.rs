@@ -27,6 +27,7 @@ pub fn register_limit_metrics(registry: &mut Registry, limiter: &Limiter) {
         ("streams", "Open event streams", limiter.streams.used()),
         ("streams_max", "Limit on open event streams", limiter.limits.streams),
         ("body_bytes", "Bytes of request bodies in memory", limiter.bodies.used()),
+        ("decoded_bytes", "Bytes of decoded requests in memory", limiter.decoded.used()),
     ] {
         let gauge: Gauge = Gauge::default();
         gauge.set(signed(value));

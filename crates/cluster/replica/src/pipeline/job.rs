@@ -23,6 +23,8 @@ pub struct CheckedJob {
     pub items: std::vec::IntoIter<Item>,
     /// The [estimated](super::run_queue::estimate_us) execution time of the most expensive one.
     pub estimate_us: u64,
+    /// The share of its client's memory that the decoded transactions take, unless they are small.
+    pub memory: Option<kanjo_limits::Permit>,
 }
 
 impl CheckedJob {

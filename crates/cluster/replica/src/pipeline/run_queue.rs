@@ -161,7 +161,14 @@ mod tests {
         let item = || Item::Refused(RefusalError::new(Refusal::Expired, ""));
         let job = |number| {
             let (submission, items) = (submission.clone(), vec![item(), item()].into_iter());
-            CheckedJob { submission, first: 2 * number, end: 2 * number + 2, items, estimate_us }
+            CheckedJob {
+                submission,
+                first: 2 * number,
+                end: 2 * number + 2,
+                items,
+                estimate_us,
+                memory: None,
+            }
         };
         (0..count).map(job).collect()
     }

@@ -13,6 +13,16 @@ const VOTES_PER_MS: usize = 16;
 /// The bytes of Merkle proofs that can be verified in about a millisecond.
 const BYTES_PER_MS: usize = 128 << 10;
 
+/// The decoded size that evidence may have however dense it is, in bytes.
+const DECODED_BYTES_ALLOWED: usize = 64 << 10;
+
+/// Decodes evidence, which happens before its sender is authenticated. Genuine evidence consists
+/// mostly of hashes and signatures, so it is never dense.
+fn decode<T: borsh::BorshDeserialize>(evidence: &[u8]) -> Result<T, codec::DecodeError> {
+    let limit = DECODED_BYTES_ALLOWED + evidence.len() * codec::DENSE_RATIO;
+    codec::from_bytes_within(evidence, limit).map(|(value, _)| value)
+}
+
 fn invalid(why: impl std::fmt::Display) -> RefusalError {
     RefusalError::new(Refusal::InvalidEvidence, format!("body.operations[0].evidence: {why}"))
 }
@@ -21,10 +31,10 @@ fn invalid(why: impl std::fmt::Display) -> RefusalError {
 pub(crate) fn cost_ms(transaction: &SignedTransaction) -> usize {
     let (bytes, votes) = match transaction.body.operations.first() {
         Some(Operation::RelayPackets { evidence, .. }) => {
-            (evidence.len(), codec::from_bytes(evidence).map(|it| PacketEvidence::votes(&it)))
+            (evidence.len(), decode(evidence).map(|it| PacketEvidence::votes(&it)))
         }
         Some(Operation::ReportMisbehaviour { evidence, .. }) => {
-            (evidence.len(), codec::from_bytes(evidence).map(|it| Misbehaviour::votes(&it)))
+            (evidence.len(), decode(evidence).map(|it| Misbehaviour::votes(&it)))
         }
         _ => return 0,
     };
@@ -38,10 +48,10 @@ pub(crate) fn cost_ms(transaction: &SignedTransaction) -> usize {
 pub(crate) fn check(transaction: &SignedTransaction) -> Result<(), RefusalError> {
     match transaction.body.operations.first() {
         Some(Operation::RelayPackets { evidence, .. }) => {
-            codec::from_bytes::<PacketEvidence>(evidence).map_err(invalid)?.check().map_err(invalid)
+            decode::<PacketEvidence>(evidence).map_err(invalid)?.check().map_err(invalid)
         }
         Some(Operation::ReportMisbehaviour { evidence, .. }) => {
-            codec::from_bytes::<Misbehaviour>(evidence).map_err(invalid)?.check().map_err(invalid)
+            decode::<Misbehaviour>(evidence).map_err(invalid)?.check().map_err(invalid)
         }
         _ => Ok(()),
     }

@@ -13,6 +13,7 @@ use crate::state::resolved::{ResolvedReads, StateSlots};
 use crate::state::table::Slot;
 use bytes::Bytes;
 use kanjo_types::access::KeySignature;
+use kanjo_types::codec::{DENSE_RATIO, DecodeError};
 use kanjo_types::hash::{self, TAG_SIGNERS};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
@@ -20,6 +21,7 @@ use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::{self, KeyHint, SignatureCheck};
 use kanjo_types::transaction::{
     REVERSAL_BYTES_MAX, RefusalError, SignedTransaction, TRANSACTION_BYTES_MAX,
+    TRANSACTION_DECODED_BYTES_MAX,
 };
 use kanjo_types::{
     Access, ChainId, Hash, Operation, PublicKey, TransactionBody, TransactionId, UserId, codec,
@@ -175,9 +177,16 @@ pub struct DecodedTransaction {
     transaction: SignedTransaction,
     id: TransactionId,
     witness: Hash,
+    decoded_bytes: usize,
 }
 
 impl DecodedTransaction {
+    /// Returns the [decoded size](codec), in bytes.
+    #[must_use]
+    pub fn decoded_bytes(&self) -> usize {
+        self.decoded_bytes
+    }
+
     /// Returns the number of public keys in the body. Each must be validated before the sender is
     /// authenticated, and thousands of keys cost as much as thousands of payments.
     #[must_use]
@@ -190,7 +199,7 @@ impl DecodedTransaction {
     /// # Errors
     /// An error of [`kanjo_types::TransactionBody::validate`], or an invalid netting operation.
     pub fn check(self) -> Result<PreparedTransaction, RefusalError> {
-        let Self { raw, transaction, id, witness } = self;
+        let Self { raw, transaction, id, witness, .. } = self;
         let checked = transaction.body.validate();
         checked.map_err(|refused| {
             RefusalError::new(refused.refusal, format!("body.{}", refused.field))
@@ -212,18 +221,40 @@ impl DecodedTransaction {
 /// # Errors
 /// [`Refusal::TooLarge`], [`Refusal::Malformed`] or [`Refusal::WrongChain`].
 pub fn decode(raw: Bytes, chain: ChainId) -> Result<DecodedTransaction, RefusalError> {
-    let mut decoded = decode_unhashed(raw, chain)?;
+    let too_dense = || RefusalError::new(Refusal::TooLarge, "transaction: at most 48 MiB decoded");
+    let decoded = decode_unhashed(raw, chain, TRANSACTION_DECODED_BYTES_MAX);
+    let mut decoded = decoded.map_err(|error| match error {
+        Undecoded::Heavy(_) => too_dense(),
+        Undecoded::Refused(refused) => refused,
+    })?;
     set_digests(std::slice::from_mut(&mut decoded).iter_mut());
     Ok(decoded)
 }
 
-/// Runs [`decode`] on a batch, computing several digests at a time.
+/// A transaction that [`decode_light`] has not decoded.
+#[derive(Debug)]
+pub enum Undecoded {
+    /// It is large or [dense](DENSE_RATIO). Pass it to [`decode`] when there is memory for it.
+    Heavy(Bytes),
+    /// [`decode`] refuses it.
+    Refused(RefusalError),
+}
+
+/// The decoded size up to which a transaction that is not dense is light, in bytes.
+const LIGHT_DECODED_BYTES_MAX: usize = 8 << 20;
+
+/// Runs [`decode`] on a batch, computing several digests at a time. It leaves out the heavy
+/// transactions, so the result's decoded size is at most [`DENSE_RATIO`] times that of the input.
 #[must_use]
-pub fn decode_all(
+pub fn decode_light(
     raws: Vec<Bytes>,
     chain: ChainId,
-) -> Vec<Result<DecodedTransaction, RefusalError>> {
-    let mut decoded: Vec<_> = raws.into_iter().map(|raw| decode_unhashed(raw, chain)).collect();
+) -> Vec<Result<DecodedTransaction, Undecoded>> {
+    let light = |raw: Bytes| {
+        let limit = raw.len().saturating_mul(DENSE_RATIO).min(LIGHT_DECODED_BYTES_MAX);
+        decode_unhashed(raw, chain, limit)
+    };
+    let mut decoded: Vec<_> = raws.into_iter().map(light).collect();
     set_digests(decoded.iter_mut().flatten());
     decoded
 }
@@ -239,24 +270,32 @@ fn set_digests<'a>(decoded: impl Iterator<Item = &'a mut DecodedTransaction>) {
     }
 }
 
-/// Decodes a transaction and leaves its digests unset.
-fn decode_unhashed(raw: Bytes, chain: ChainId) -> Result<DecodedTransaction, RefusalError> {
-    let too_large = || RefusalError::new(Refusal::TooLarge, "transaction");
+/// Decodes a transaction whose decoded size is at most `limit`, and leaves its digests unset.
+fn decode_unhashed(
+    raw: Bytes,
+    chain: ChainId,
+    limit: usize,
+) -> Result<DecodedTransaction, Undecoded> {
+    let refuse = |refusal, field: &str| Undecoded::Refused(RefusalError::new(refusal, field));
+    let too_large = || refuse(Refusal::TooLarge, "transaction");
     if raw.len() > REVERSAL_BYTES_MAX {
         return Err(too_large());
     }
-    let decoded = codec::from_bytes::<SignedTransaction>(&raw);
-    let has_evidence = |transaction: &SignedTransaction| transaction.body.evidence_count() > 0;
-    if raw.len() > TRANSACTION_BYTES_MAX && !decoded.as_ref().is_ok_and(has_evidence) {
+    let (transaction, decoded_bytes) = match codec::from_bytes_within(&raw, limit) {
+        Ok(decoded) => decoded,
+        Err(DecodeError::TooLarge(_)) => return Err(Undecoded::Heavy(raw)),
+        Err(_) if raw.len() > TRANSACTION_BYTES_MAX => return Err(too_large()),
+        Err(error) => return Err(refuse(Refusal::Malformed, &error.to_string())),
+    };
+    let SignedTransaction { body, .. } = &transaction;
+    if raw.len() > TRANSACTION_BYTES_MAX && body.evidence_count() == 0 {
         return Err(too_large());
     }
-    let transaction =
-        decoded.map_err(|error| RefusalError::new(Refusal::Malformed, error.to_string()))?;
-    let body = &transaction.body;
     if body.version == kanjo_types::transaction::BODY_VERSION && body.chain != chain {
-        return Err(RefusalError::new(Refusal::WrongChain, "body.chain"));
+        return Err(refuse(Refusal::WrongChain, "body.chain"));
     }
-    Ok(DecodedTransaction { raw, transaction, id: TransactionId::default(), witness: Hash::ZERO })
+    let (id, witness) = (TransactionId::default(), Hash::ZERO);
+    Ok(DecodedTransaction { raw, transaction, id, witness, decoded_bytes })
 }
 
 /// Runs [`prepare`] on an already decoded value, such as a JSON submission.

@@ -5,18 +5,18 @@
 //! must equal the leader's, including the header, so none of the leader's results is trusted.
 
 use crate::admission::{
-    AuthorKeys, DecodedTransaction, PreparedTransaction, SignatureMismatch, VerificationBatch,
-    VerifiedTransaction, decode_all, verify_lists, verify_one,
+    AuthorKeys, PreparedTransaction, SignatureMismatch, Undecoded, VerificationBatch,
+    VerifiedTransaction, decode_light, prepare, verify_lists, verify_one,
 };
 use crate::execute::Ledger;
 use crate::execute::parallel::Parallelism;
 use crate::state::BlockContext;
 use bytes::Bytes;
-use kanjo_types::invariant::narrow;
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::membership::{Notice, NoticeSignature};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction};
-use kanjo_types::{ChainId, Hash, TransactionId, codec};
+use kanjo_types::{ChainId, Hash, TransactionId};
 use std::collections::VecDeque;
 
 /// Byte range of the author in an encoded transaction, after the version and the chain id.
@@ -67,6 +67,9 @@ pub enum CheckedTransaction {
     /// Must be verified again just before execution, because an earlier transaction may create the
     /// author or change its keys.
     NeedsRecheck(PreparedTransaction),
+    /// Decoded and verified just before execution, so that the blocks that wait for it take memory
+    /// only in proportion to their size.
+    Heavy(Bytes),
 }
 
 impl CheckedTransaction {
@@ -124,7 +127,8 @@ impl CheckedBlock {
 
 /// The decoded transactions of a block, with the keys that must have signed them.
 pub struct DecodedBlock {
-    /// For each position, the bytes of a system transaction, or `None` for the next of `submitted`.
+    /// For each position, the bytes of a system transaction or a heavy one, or `None` for the next
+    /// of `submitted`.
     system: Vec<Option<Bytes>>,
     /// The transactions submitted by clients, in chunks.
     submitted: Vec<VerificationBatch>,
@@ -141,16 +145,23 @@ impl DecodedBlock {
         raws: Vec<Bytes>,
         look_up: impl Fn(&mut [(PreparedTransaction, Option<AuthorKeys>)]),
     ) -> Result<Self, BlockMismatch> {
-        let is_system = |raw: &Bytes| raw.get(AUTHOR_RANGE) == Some(&LEDGER.0);
-        let system: Vec<Option<Bytes>> =
+        let mut system: Vec<Option<Bytes>> =
             raws.iter().map(|raw| is_system(raw).then(|| raw.clone())).collect();
         let mut rest = (0u32..).zip(raws).filter(|(_, raw)| !is_system(raw)).peekable();
         let mut submitted = Vec::new();
         while rest.peek().is_some() {
             let (positions, raws): (Vec<u32>, Vec<Bytes>) = rest.by_ref().take(CHUNK_LEN).unzip();
             let mut chunk = Vec::with_capacity(raws.len());
-            for (position, decoded) in positions.into_iter().zip(decode_all(raws, chain)) {
-                let prepared = decoded.and_then(DecodedTransaction::check);
+            for (position, decoded) in positions.into_iter().zip(decode_light(raws, chain)) {
+                let prepared = match decoded {
+                    Ok(decoded) => decoded.check(),
+                    Err(Undecoded::Refused(refused)) => Err(refused),
+                    Err(Undecoded::Heavy(raw)) => {
+                        let slot = system.get_mut(position as usize);
+                        *guaranteed(slot, "each transaction has a position") = Some(raw);
+                        continue;
+                    }
+                };
                 chunk.push((prepared.map_err(|refused| invalid(position, refused))?, None));
             }
             look_up(&mut chunk);
@@ -195,7 +206,8 @@ fn merge_in_block_order(
         let mut chunk = Vec::with_capacity(system.len());
         for (position, system) in (first..).zip(system) {
             chunk.push(match system {
-                Some(raw) => CheckedTransaction::System(raw.clone()),
+                Some(raw) if is_system(raw) => CheckedTransaction::System(raw.clone()),
+                Some(raw) => CheckedTransaction::Heavy(raw.clone()),
                 None => match verified.next() {
                     Some(Ok(verified)) => CheckedTransaction::Verified(verified),
                     Some(Err(mismatch)) => {
@@ -211,6 +223,10 @@ fn merge_in_block_order(
         block.chunks.push_back(chunk.into_iter());
     }
     Ok(block)
+}
+
+fn is_system(raw: &Bytes) -> bool {
+    raw.get(AUTHOR_RANGE) == Some(&LEDGER.0)
 }
 
 fn invalid(position: u32, why: impl ToString) -> BlockMismatch {
@@ -318,16 +334,21 @@ impl<'a> Reexecution<'a> {
         transaction: CheckedTransaction,
         headers: &mut HeaderSource<'_, E>,
     ) -> Result<Entry, E> {
-        let mut verified = match transaction {
+        let verify = |ledger: &Ledger, prepared: PreparedTransaction| {
+            let keys: Option<AuthorKeys> = ledger.author_keys(prepared.transaction());
+            verify_one(prepared, keys)
+        };
+        let verified = match transaction {
             CheckedTransaction::System(raw) => {
                 return Ok(apply_notice(ledger, self.block, position, &raw)?);
             }
-            CheckedTransaction::Verified(verified) => verified,
-            CheckedTransaction::NeedsRecheck(prepared) => {
-                let keys: Option<AuthorKeys> = ledger.author_keys(prepared.transaction());
-                verify_one(prepared, keys).map_err(|refused| invalid(position, refused))?
+            CheckedTransaction::Verified(verified) => Ok(verified),
+            CheckedTransaction::NeedsRecheck(prepared) => verify(ledger, prepared),
+            CheckedTransaction::Heavy(raw) => {
+                prepare(raw, ledger.chain()).and_then(|prepared| verify(ledger, prepared))
             }
         };
+        let mut verified = verified.map_err(|refused| invalid(position, refused))?;
         if !verified.required_header_heights().is_empty() {
             let known = headers(&verified)?;
             verified.set_headers(known);
@@ -357,7 +378,7 @@ fn apply_notice(
 }
 
 fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<NoticeSignature>)> {
-    let transaction: SignedTransaction = codec::from_bytes(raw).ok()?;
+    let transaction = SignedTransaction::decode(raw).ok()?;
     let mut operations = transaction.body.operations.into_iter();
     match (operations.next(), operations.next()) {
         (Some(Operation::ApplyNotice { notice, signatures }), None) => Some((*notice, signatures)),

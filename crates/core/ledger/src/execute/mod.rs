@@ -119,6 +119,8 @@ impl Ledger {
         }
         self.accept(block, transaction.prepared());
         self.state.changes.work += work;
+        // A failed transaction writes none of what it has staged.
+        self.state.changes.weight += if failure.is_none() { self.writes.weight } else { 0 };
         self.remember_outcome(block, position, transaction.prepared(), failure);
         Ok(Attempt { author_record, failure })
     }

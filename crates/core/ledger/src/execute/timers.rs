@@ -11,7 +11,7 @@ use crate::ops::apply;
 use crate::state::BlockContext;
 use crate::transaction::commit::TransactionParts;
 use crate::transaction::{Context, Transaction};
-use crate::work::{self, DUE_WORK_MAX};
+use crate::work::{self, BLOCK_WEIGHT_MAX, DUE_WORK_MAX};
 use bytes::Bytes;
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{BODY_VERSION, LEDGER};
@@ -31,7 +31,7 @@ impl Ledger {
         for (position, (table, key)) in (0u32..).zip(due) {
             let Some(operation) = self.timer_operation(table, key) else { continue };
             entries.push(self.run_timer(block, position, &operation));
-            if self.changes.work >= DUE_WORK_MAX {
+            if self.changes.work >= DUE_WORK_MAX || self.changes.weight >= BLOCK_WEIGHT_MAX / 2 {
                 break;
             }
         }
@@ -86,6 +86,7 @@ impl Ledger {
             assert_eq!(apply(tx, operation), Ok(()), "a due timer always succeeds");
         });
         self.state.changes.work += self.transaction_work();
+        self.state.changes.weight += self.writes.weight;
         entry
     }
 }

@@ -11,7 +11,7 @@ use crate::state::table::{PutResult, Slot};
 use crate::state::timers::TimerKeys;
 use crate::state::undo::UndoLog;
 use crate::state::{BlockContext, State, prefetch};
-use crate::work::BLOCK_WORK_MAX;
+use crate::work::{BLOCK_WEIGHT_MAX, BLOCK_WORK_MAX};
 use kanjo_proof::state::{LeafUpdate, leaf_group_size};
 use kanjo_types::block::{SupplyChange, TokenAmount};
 use kanjo_types::invariant::narrow;
@@ -43,6 +43,8 @@ pub(crate) struct BlockChanges {
     fees: BTreeMap<TokenId, Amount>,
     /// The work done, in units.
     pub work: u64,
+    /// The weight of the rows written.
+    pub weight: usize,
 }
 
 impl State {
@@ -228,6 +230,7 @@ impl State {
         let fees = std::mem::take(&mut self.changes.fees).into_iter();
         let fees = fees.map(|(token, amount)| TokenAmount { token, amount }).collect();
         self.changes.work = 0;
+        self.changes.weight = 0;
         self.relation_index.free_retired();
         self.undo.iter_mut().for_each(UndoLog::end);
         BlockEffects { leaves, supply, fees }
@@ -275,6 +278,7 @@ impl State {
         self.changes.touched_tokens.clear();
         self.changes.fees.clear();
         self.changes.work = 0;
+        self.changes.weight = 0;
     }
 
     /// Returns the work of the current block so far, in units.
@@ -283,11 +287,12 @@ impl State {
         self.changes.work
     }
 
-    /// Returns `true` if the current block has used its budget. [`crate::Ledger::execute`] then
+    /// Returns `true` if the current block has used its budget of work or weight.
+    /// [`crate::Ledger::execute`] then
     /// refuses every transaction, so a block that contains another one is invalid.
     #[must_use]
     pub fn is_block_full(&self) -> bool {
-        self.changes.work >= BLOCK_WORK_MAX
+        self.changes.work >= BLOCK_WORK_MAX || self.changes.weight >= BLOCK_WEIGHT_MAX
     }
 
     /// Remembers the key of a transaction that is recorded at `time_ms`.

@@ -40,7 +40,8 @@ pub(super) struct Holding {
 pub(crate) struct Cost {
     /// The encoded size of the record.
     pub(super) bytes: usize,
-    /// 1, plus 1 for each part of a variable-size record. A part is at most 128 bytes.
+    /// 1, plus 1 for each part of a variable-size record. A part is at most 128 bytes
+    /// encoded, and 1 KiB decoded.
     pub weight: usize,
     /// The storage that a new row is charged for good, or `None` if it is exempt. Retiring the row
     /// does not release it, because a row does not record who was charged.
@@ -51,7 +52,8 @@ pub(crate) struct Cost {
 impl Cost {
     #[expect(clippy::too_many_lines, reason = "one arm for each table")]
     pub(crate) fn of(record: &Record) -> Self {
-        let bytes = codec::length(record);
+        let sizes = codec::Sizes::of(record);
+        let bytes = sizes.encoded;
         // The first byte is the variant of the record.
         let content = bytes - 1;
         let plain = Self {
@@ -60,7 +62,7 @@ impl Cost {
             permanent_bytes: Some(ROW_BYTES + bytes),
             holdings: [None; 2],
         };
-        let by_size = Self { weight: 1 + content / 128, ..plain };
+        let by_size = Self { weight: 1 + (sizes.effective() - 1) / 128, ..plain };
         let one = |holder, resource, is_open: bool| {
             [is_open.then_some(Holding { holder, counted: Some(resource), storage_bytes: 0 }), None]
         };

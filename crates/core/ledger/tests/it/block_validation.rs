@@ -4,12 +4,16 @@ use crate::common::{self, Chain, KeySet, START_MS};
 use bytes::Bytes;
 use kanjo_ledger::block::genesis_block;
 use kanjo_ledger::block::validate::{
-    BlockMismatch, CheckedBlock, DecodedBlock, check_all, reexecute,
+    BlockMismatch, CheckedBlock, CheckedTransaction, DecodedBlock, check_all, reexecute,
 };
-use kanjo_ledger::{BlockContext, Ledger};
-use kanjo_types::outcome::ResultCode;
+use kanjo_ledger::{BlockContext, Ledger, prepare_value};
+use kanjo_types::outcome::{Refusal, ResultCode};
+use kanjo_types::row::{RowChange, Value};
 use kanjo_types::stored::Entry;
-use kanjo_types::{Amount, Operation, SignedTransaction, TokenId, UserId, WalletId, codec};
+use kanjo_types::transaction::TRANSACTION_DECODED_BYTES_MAX;
+use kanjo_types::{
+    Amount, Hash, Operation, RelationId, SignedTransaction, TokenId, UserId, WalletId, codec,
+};
 
 const BLOCK: BlockContext = BlockContext { height: 1, time_ms: START_MS + 1 };
 
@@ -45,6 +49,15 @@ impl World {
         let (token, amount) = (TokenId(1), Amount(1));
         let (from, to, reference) = (wallet(0), wallet(1), String::new());
         self.signed(by, salt, Operation::Transfer { token, from, to, amount, reference })
+    }
+
+    fn write_of_nulls(&self, by: &KeySet, nulls: usize) -> SignedTransaction {
+        let changes = vec![RowChange::Insert { values: vec![Value::Null; nulls] }];
+        self.signed(
+            by,
+            0,
+            Operation::Write { relation: RelationId(1), definition: Hash::ZERO, changes },
+        )
     }
 
     fn decode(&self, ledger: &Ledger, transactions: &[SignedTransaction]) -> DecodedBlock {
@@ -97,4 +110,38 @@ fn a_signature_is_verified_again_if_the_key_was_rotated_after_the_look_up() {
     assert_eq!(done[0].result, ResultCode::Ok);
     let refused = execute(&mut ledger, checked.next().expect("the payment"));
     assert!(matches!(refused, Err(BlockMismatch::Transaction { .. })), "{:?}", refused.err());
+}
+
+#[test]
+fn a_dense_transaction_waits_undecoded_and_is_verified_in_its_place() {
+    let world = World::new();
+    let run = |all: &[SignedTransaction]| {
+        let mut ledger = world.ledger();
+        let block = check_all(vec![world.decode(&ledger, all)]).expect("well formed").remove(0);
+        let is_heavy = |it: &CheckedTransaction| matches!(it, CheckedTransaction::Heavy(_));
+        assert_eq!(block.iter().filter(|it| is_heavy(it)).count(), 1);
+        execute(&mut ledger, block)
+    };
+    let [first, last] = [1, 2].map(|salt| world.payment(&world.keys, salt));
+    let mut all = [first, world.write_of_nulls(&world.keys, 1_000), last];
+    let done = run(&all).expect("all are signed");
+    assert!(done.iter().map(|entry| entry.record.id).eq(all.iter().map(|it| it.body.id())));
+    all[1] = world.write_of_nulls(&KeySet::single("thief"), 1_000);
+    assert!(matches!(run(&all), Err(BlockMismatch::Transaction { position: 1, .. })));
+}
+
+#[test]
+fn leaders_followers_and_readers_have_the_same_limit_on_the_decoded_size() {
+    let world = World::new();
+    let empty = codec::Sizes::of(&world.write_of_nulls(&world.keys, 0)).decoded;
+    let most = (TRANSACTION_DECODED_BYTES_MAX - empty) / codec::FIELD_BYTES;
+    for (nulls, refusal) in [(most, None), (most + 1, Some(Refusal::TooLarge))] {
+        let (signed, mut ledger) = (world.write_of_nulls(&world.keys, nulls), world.ledger());
+        let admitted = prepare_value(&signed, world.chain.chain());
+        assert_eq!(admitted.err().map(|refused| refused.refusal), refusal);
+        let read = kanjo_types::stored::decode_signed(&codec::to_bytes(&signed));
+        assert_eq!(read.is_ok(), refusal.is_none());
+        let block = check_all(vec![world.decode(&ledger, &[signed])]).expect("deferred").remove(0);
+        assert_eq!(execute(&mut ledger, block).is_ok(), refusal.is_none());
+    }
 }

@@ -70,6 +70,33 @@ fn range_conditions_fill_a_block_and_followers_reject_a_longer_one() {
 }
 
 #[test]
+fn rows_of_nulls_weigh_their_decoded_size_in_a_transaction_and_in_a_block() {
+    let mut fixture = Fixture::new();
+    let column = |number| Column::new(format!("c{number}"), ColumnType::Bigint);
+    let wide = Definition {
+        columns: (0..1_600).map(column).collect(),
+        key: vec![0],
+        ..Definition::default()
+    };
+    assert_eq!(fixture.run(vec![create("t", wide)]).result, ResultCode::Ok);
+    // A row has 1.8 KB encoded and 52 KB decoded, so it weighs 51 instead of 14.
+    let mut write = |ids: std::ops::Range<i64>| {
+        let values = |id| [vec![Value::Integer(id)], vec![Value::Null; 1_599]].concat();
+        let changes = ids.map(|id| RowChange::Insert { values: values(id) }).collect();
+        let write = fixture.write(changes);
+        fixture.sign(vec![write])
+    };
+    let all = [0..400, 0..300, 300..600, 600..700, 700..701].map(&mut write);
+    let outcomes = fixture.chain.block(START_MS, &admitted(&fixture, &all));
+    let results =
+        outcomes.iter().map(|it| it.as_ref().map(|it| it.result).map_err(|it| it.refusal));
+    let ok = Ok(ResultCode::Ok);
+    let expected = [Ok(ResultCode::WorkLimit), ok, ok, ok, Err(Refusal::Overloaded)];
+    assert_eq!(results.collect::<Vec<_>>(), expected);
+    assert!(fixture.chain.work < BLOCK_WORK_MAX);
+}
+
+#[test]
 fn a_transaction_stops_when_its_budget_is_used() {
     let mut fixture = Fixture::new();
     let (text, zero) =

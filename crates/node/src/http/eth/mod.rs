@@ -39,6 +39,8 @@ use std::time::Instant;
 const BATCH_MAX: usize = 100;
 /// Maximum size of a request, in bytes.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// Maximum memory for parsing a request, in bytes.
+const REQUEST_DECODED_BYTES_MAX: usize = 4 << 20;
 /// The size of a response after which the remaining calls of its batch are refused, in bytes.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const SEND: &str = "eth_sendRawTransaction";
@@ -123,11 +125,10 @@ pub(super) async fn serve(
 ) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
     kanjo_http::extract::require_json(&parts.headers)?;
-    let (body, _permit) =
-        match kanjo_http::server::read_submission(&caller(), &parts.headers, body).await {
-            Ok(read) => read,
-            Err(refused) => return Ok(refused),
-        };
+    let (body, _permit) = match kanjo_http::server::read_submission(&caller(), &parts, body).await {
+        Ok(read) => read,
+        Err(refused) => return Ok(refused),
+    };
     let code = ResultCode::ContractsDisabled;
     let rules = api.reader.genesis.rules.contracts.as_ref();
     let rules = rules.ok_or_else(|| ApiError::not_found(code.code(), code.message(), "path"))?;
@@ -152,6 +153,9 @@ pub(super) async fn serve(
 fn split(body: &[u8]) -> Result<(Vec<Result<Call<'_>, RpcError>>, bool), RpcError> {
     if body.len() > REQUEST_BYTES_MAX {
         return Err(RpcError::limit("a request may have at most 1 MiB"));
+    }
+    if kanjo_types::json::decoded_bytes(body) > REQUEST_DECODED_BYTES_MAX {
+        return Err(RpcError::limit("a request may take at most 4 MiB once decoded"));
     }
     let whole: &RawValue = serde_json::from_slice(body).map_err(RpcError::parse)?;
     match serde_json::from_str::<Vec<&RawValue>>(whole.get()) {
