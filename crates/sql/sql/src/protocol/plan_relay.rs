@@ -5,7 +5,7 @@ use crate::error::{SqlError, code};
 use crate::session::planner::{Plan, Planner};
 use crate::session::summary::{describe_literally, summarize};
 use kanjo_api::ErrorBody;
-use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, RelayedRequest, RelayedTask, SqlPlan};
+use kanjo_api::sql::{RelayedRequest, RelayedTask, SqlPlan};
 use kanjo_auth::policy::Reach;
 use kanjo_auth::{ApiKey, Fingerprint};
 use std::io;
@@ -15,6 +15,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
+/// Maximum size of a request, which is read before its secret is known, in bytes. A node accepts
+/// bodies of half this size.
+const REQUEST_BYTES_MAX: u64 = 4 << 20;
 /// Maximum number of open connections. Further ones wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 16;
 /// Time limit of a connection, which is also the node's limit for the request.
@@ -47,7 +50,7 @@ pub(crate) async fn accept(listener: TcpListener, planner: Planner, secret: Fing
 
 async fn respond(mut socket: TcpStream, planner: &Planner, secret: Fingerprint) -> io::Result<()> {
     let mut request = Vec::new();
-    (&mut socket).take(PLAN_MESSAGE_BYTES_MAX).read_to_end(&mut request).await?;
+    (&mut socket).take(REQUEST_BYTES_MAX).read_to_end(&mut request).await?;
     let request: RelayedRequest = serde_json::from_slice(&request)?;
     if !request.secret.parse::<ApiKey>().is_ok_and(|key| key.fingerprint() == secret) {
         return Err(io::ErrorKind::PermissionDenied.into());

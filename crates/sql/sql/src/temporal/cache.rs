@@ -98,8 +98,8 @@ impl CachedLog {
 
 /// Estimates the memory that a decoded block uses.
 fn estimated_bytes(block: &Block) -> usize {
-    let entries = block.entries.iter().map(|entry| 2 * entry.raw.len() + 400 * entry.rows.len());
-    entries.sum::<usize>() + 400 * (block.entries.len() + block.genesis_rows.len())
+    let entries = block.entries.iter().map(kanjo_types::stored::Entry::memory_bytes);
+    entries.sum::<usize>() + 400 * block.genesis_rows.len()
 }
 
 #[cfg(test)]
