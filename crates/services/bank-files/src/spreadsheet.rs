@@ -73,7 +73,7 @@ pub(crate) fn read(text: &str, decimals: u8) -> Result<Vec<Result<Payment, Probl
         .delimiter(delimiter)
         .has_headers(false)
         .flexible(true)
-        .from_reader(text.as_bytes());
+        .from_reader(std::io::Read::take(text.as_bytes(), 0));
     let (mut lines, mut row) = (LineCounter::new(text), StringRecord::new());
     let (mut header, mut entries) = (None, Vec::new());
     let offset = |position: &csv::Position| usize::try_from(position.byte()).unwrap_or(usize::MAX);
@@ -81,6 +81,9 @@ pub(crate) fn read(text: &str, decimals: u8) -> Result<Vec<Result<Payment, Probl
         let rest = text.get(offset(reader.position())..).unwrap_or_default();
         let start = text.len() - rest.trim_start_matches(['\r', '\n']).len();
         let line = lines.line(start);
+        // Each delimiter takes eight bytes in memory, so an overlong row is not read to its end.
+        let blank_bytes = start - (text.len() - rest.len());
+        reader.get_mut().set_limit((blank_bytes + 2 * ROW_BYTES_MAX) as u64);
         let malformed = |why: String| Fault::Syntax("CSV", why).at(line);
         if !reader.read_record(&mut row).map_err(|error| malformed(error.to_string()))? {
             return Ok(entries);

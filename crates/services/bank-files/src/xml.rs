@@ -16,6 +16,10 @@ use std::rc::Rc;
 const DEPTH_MAX: usize = 64;
 /// Maximum number of elements, which bounds a tree to a few hundred megabytes.
 const ELEMENTS_MAX: usize = 1_500_000;
+/// A file may have this many elements, and one more for every [`BYTES_PER_ELEMENT`] bytes. Messages
+/// have over 20 bytes for each; an empty element has 4, and takes over 100 in memory.
+const ELEMENTS_ALLOWED: usize = 10_000;
+const BYTES_PER_ELEMENT: usize = 16;
 /// Maximum size of a start tag, in bytes.
 const TAG_BYTES_MAX: usize = 4_096;
 
@@ -44,6 +48,7 @@ pub(crate) fn parse(text: &str) -> Result<Element, Problem> {
     reader.config_mut().expand_empty_elements = true;
     let mut current = Element { line: 1, ..Element::default() };
     let (mut parents, mut namespaces, mut count) = (Vec::new(), BTreeSet::new(), 0);
+    let elements_max = ELEMENTS_MAX.min(ELEMENTS_ALLOWED + text.len() / BYTES_PER_ELEMENT);
     loop {
         let line = lines.line(usize::try_from(reader.buffer_position()).unwrap_or(usize::MAX));
         let (namespace, event) =
@@ -52,8 +57,8 @@ pub(crate) fn parse(text: &str) -> Result<Element, Problem> {
             Event::Start(_) if parents.len() == DEPTH_MAX => {
                 return Err(malformed(format!("more than {DEPTH_MAX} levels of elements")).at(line));
             }
-            Event::Start(_) if count == ELEMENTS_MAX => {
-                return Err(Fault::Limit(ELEMENTS_MAX, "elements").at(line));
+            Event::Start(_) if count == elements_max => {
+                return Err(Fault::Limit(elements_max, "elements").at(line));
             }
             Event::Start(tag) => {
                 count += 1;

@@ -153,3 +153,15 @@ fn a_status_report_is_valid_and_names_each_transfer() {
         );
     }
 }
+
+#[test]
+fn a_file_of_empty_elements_or_cells_is_refused_before_it_is_expanded() {
+    let first_problem = |text: String| {
+        kanjo_bank_files::interbank::read(text.as_bytes(), 2).remove(0).unwrap_err().to_string()
+    };
+    let elements = first_problem(format!("<Document>{}</Document>", "<a/>".repeat(20_000)));
+    assert!(elements.contains("elements"), "{elements}");
+    let blank_lines = "\n".repeat(200_000);
+    let cells = first_problem(format!("to,amount,reference{blank_lines}{}", ",".repeat(200_000)));
+    assert!(cells.contains("a row has more than"), "{cells}");
+}
