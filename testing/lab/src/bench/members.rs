@@ -97,9 +97,23 @@ impl TestCluster {
         sentinel: Option<&PathBuf>,
         limits: Limits,
     ) -> CliResult<(Self, Genesis)> {
+        Self::start_through(&[], ledger, dir, nodes, witnesses, sentinel, limits)
+    }
+
+    /// Works like [`Self::start`], but runs all processes through the command `wrapper`.
+    pub fn start_through(
+        wrapper: &[std::ffi::OsString],
+        ledger: GenesisPlan,
+        dir: &Path,
+        nodes: usize,
+        witnesses: usize,
+        sentinel: Option<&PathBuf>,
+        limits: Limits,
+    ) -> CliResult<(Self, Genesis)> {
         let binaries = Binaries::find(None, sentinel.cloned())?;
         let plan = ClusterPlan::local(ledger, nodes, witnesses, &binaries.kanjo)?;
         let (mut cluster, genesis) = Cluster::create(&plan, dir, &binaries)?;
+        cluster.members.iter_mut().for_each(|member| member.wrapper = wrapper.to_vec());
         cluster.start()?;
         let clients =
             cluster.members.iter().map(|member| Client::with_limits(member.api(), limits));

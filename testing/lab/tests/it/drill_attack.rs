@@ -6,13 +6,16 @@ use serde_json::Value;
 
 /// Honest payments during each attack.
 const PAYMENTS: u64 = 200;
-const ATTACKS: [&str; 24] = [
+const ATTACKS: [&str; 28] = [
     "forge",
     "replay",
     "reorder",
     "double-spend",
     "oversized",
     "malformed",
+    "expansion",
+    "dense-flood",
+    "dense-log",
     "slow",
     "idle",
     "streams",
@@ -81,6 +84,8 @@ fn every_attack_is_refused_and_honest_payments_go_through() {
         "{json:#}"
     );
     for (name, response) in [
+        ("expansion", "HTTP 413 too_large"),
+        ("dense-log", "recorded as failed"),
         ("streams", "HTTP/1.1 429 Too Many Requests"),
         ("abandoned-streams", "HTTP 400"),
         ("conditions", "recorded as failed: row_changed"),

@@ -1,6 +1,7 @@
 //! The catalogue of attacks, in execution order, with the defence against each.
 
 use super::cluster_port;
+use super::expansion;
 use super::expensive;
 use super::fixture::Fixture;
 use super::tally::{StopSignal, Tally};
@@ -34,7 +35,7 @@ pub struct Attack {
 pub const SLOW: &str = "slow";
 
 /// All attacks. The last one takes a node offline temporarily.
-pub static ALL: [Attack; 24] = [
+pub static ALL: [Attack; 28] = [
     Attack {
         name: "forge",
         title: "Forged payments",
@@ -75,7 +76,7 @@ pub static ALL: [Attack; 24] = [
         defence: "A request is limited to 32 MiB and 65,536 transactions, and a transaction to 2 \
             MiB. An excessive Content-Length is refused before the body is read; a body \
             without one is counted as it arrives. All in-flight requests at a node share a \
-            budget of 512 MiB, of which one client gets half.",
+            budget of an eighth of its memory, of which one client gets half.",
         vector: AttackVector::External(flood::oversized),
     },
     Attack {
@@ -84,6 +85,27 @@ pub static ALL: [Attack; 24] = [
         defence: "A transaction has one canonical encoding, and the decoder bounds every length and \
             the nesting depth. Anything else is refused before any further processing.",
         vector: AttackVector::External(flood::malformed),
+    },
+    Attack {
+        name: "expansion",
+        title: "Requests that are 30 to 60 times larger once decoded",
+        defence: "A transaction may take 48 MiB once decoded. The binary decoder meters that as it \
+            reads, and JSON is measured before it is parsed.",
+        vector: AttackVector::Prepared(expansion::large),
+    },
+    Attack {
+        name: "dense-flood",
+        title: "Many transactions of nulls at once",
+        defence: "The most that a dense transaction can take is reserved from its client's share \
+            of memory before it is decoded, which happens on the slow lane.",
+        vector: AttackVector::Prepared(expansion::concurrent),
+    },
+    Attack {
+        name: "dense-log",
+        title: "Transactions of nulls that enter the log",
+        defence: "Followers and readers apply the same limit as the leader, and hold only one \
+            dense transaction in its decoded form at a time.",
+        vector: AttackVector::Prepared(expansion::recorded),
     },
     Attack {
         name: SLOW,
@@ -96,7 +118,7 @@ pub static ALL: [Attack; 24] = [
     Attack {
         name: "idle",
         title: "Thousands of idle connections",
-        defence: "A new connection never waits. A client may hold 1,024 and a node 4,096; beyond \
+        defence: "A new connection never waits. A client may hold 512 and a node 1,024; beyond \
             that, the client that holds most loses its idlest connection, and those that have \
             never made a successful request go first.",
         vector: AttackVector::External(slow::idle_connections),
@@ -120,7 +142,7 @@ pub static ALL: [Attack; 24] = [
         name: "unread",
         title: "Responses that are never read",
         defence: "A connection that accepts no data for 30 seconds is closed. Unread responses \
-            hold no permit that others wait for, and share 256 MiB; beyond that, the oldest of \
+            hold no permit that others wait for, and share 32 MiB here; beyond that, the oldest of \
             the client that has most are dropped.",
         vector: AttackVector::External(streams::unread),
     },

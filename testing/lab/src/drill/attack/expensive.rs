@@ -99,5 +99,5 @@ pub fn large_queries(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
             get(&format!("/v1/proofs/ranges?of={ranges}")),
         ),
     ];
-    hammer(&scene.apis(), until, &requests)
+    hammer(&scene.servers(), until, &requests)
 }

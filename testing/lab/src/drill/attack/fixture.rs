@@ -159,6 +159,8 @@ pub struct Fixture {
     pub chain: ChainId,
     /// The cluster's nodes.
     pub nodes: Vec<Node>,
+    /// Address of the gateway in front of them.
+    pub gateway: SocketAddr,
     /// The user whose money is targeted.
     pub victim: TestUser,
     /// The attacking user.
@@ -181,6 +183,7 @@ impl Fixture {
     /// Creates all users and wallets on a running cluster.
     pub fn new(
         members: &TestCluster,
+        gateway: SocketAddr,
         genesis: &Genesis,
         operator: SecretKey,
         rate: u64,
@@ -198,6 +201,7 @@ impl Fixture {
         let scene = Self {
             chain,
             nodes,
+            gateway,
             victim: TestUser::new(chain, SEED_VICTIM, 0)?,
             attacker: TestUser::new(chain, SEED_ATTACKER, 0)?,
             multisig_users: vec![
@@ -285,6 +289,11 @@ impl Fixture {
     /// Returns the API addresses of all nodes.
     pub fn apis(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.api).collect()
+    }
+
+    /// Returns the API addresses of all nodes and of the gateway.
+    pub fn servers(&self) -> Vec<SocketAddr> {
+        self.apis().into_iter().chain([self.gateway]).collect()
     }
 
     /// Returns a connection to each node.

@@ -39,7 +39,7 @@ pub fn oversized(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
         AttackRequest::new("a transaction of 2 MiB plus one byte", submit(&large)),
         AttackRequest::new("65,537 transactions in a request", submit(&empty)),
     ];
-    Ok(hammer(&scene.apis(), until, &requests)?.expect_no_success())
+    Ok(hammer(&scene.servers(), until, &requests)?.expect_no_success())
 }
 
 /// Sends random bytes, truncated, overlong and deeply nested input, and payments with one bit
@@ -68,7 +68,7 @@ pub fn malformed(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
             submit(&with_bit_flipped(&payment, number)),
         )
     }));
-    Ok(hammer(&scene.apis(), until, &requests)?.expect_no_success())
+    Ok(hammer(&scene.servers(), until, &requests)?.expect_no_success())
 }
 
 /// Returns `payment` with one bit flipped after the length prefix. `number` spreads the flips over

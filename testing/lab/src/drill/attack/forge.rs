@@ -25,7 +25,7 @@ const IDENTITY: [u8; 32] = [
 /// Sends every kind of forged payment to all nodes.
 pub fn run(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
     let requests: Vec<AttackRequest> = (0..VARIANTS).flat_map(|_| forged(scene)).collect();
-    Ok(hammer(&scene.apis(), until, &requests)?.expect_no_success())
+    Ok(hammer(&scene.servers(), until, &requests)?.expect_no_success())
 }
 
 fn forged(scene: &Fixture) -> [AttackRequest; 6] {

@@ -4,13 +4,14 @@
 //!  honest payers ── paced, small requests ───────▶ node-1 ◀─▶ node-2 ◀─▶ node-3
 //!  attacker ─────── forged, replayed, oversized ─▶    each with its sentinel
 //!     first, without an attack: measure the baseline
-//!     after each attack: check balances, supply and the table roots of all nodes
+//!     after each attack: check balances, supply, table roots, and that no server has exited
 //!     at the end: verify the whole ledger
 //! ```
 
 mod catalogue;
 mod cluster_port;
 mod equivocate;
+mod expansion;
 mod expensive;
 mod fixture;
 mod flood;
@@ -22,6 +23,7 @@ mod logins;
 mod quotas;
 mod replay;
 mod report;
+mod servers;
 mod slow;
 mod streams;
 mod tally;
@@ -36,6 +38,7 @@ use equivocate::CompromisedMember;
 use fixture::{Balances, Fixture};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::process::Process;
 use report::{AttackResult, Report};
 use slow::TimeoutMonitor;
 use std::path::PathBuf;
@@ -46,15 +49,16 @@ use traffic::{RESPONSE_TIMEOUT, Traffic, TrafficStats};
 /// Help text with examples.
 pub const HELP: &str = "Example:\n  kanjo drill attack --report attack.md\n  \
     kanjo drill attack --only replay --only double-spend --seconds 2\n\n\
-    Starts three nodes with their sentinels, sends honest payments throughout, and runs these\n\
-    attacks: forge, replay, reorder, double-spend, oversized, malformed, slow, idle, streams,\n\
+    Starts three nodes with their sentinels and a gateway, each limited to 512 MiB of memory,\n\
+    sends honest payments throughout, and runs these attacks: forge, replay, reorder,\n\
+    double-spend, oversized, malformed, expansion, dense-flood, dense-log, slow, idle, streams,\n\
     abandoned-streams, unread, large-queries, conditions, schedules, dropped-tables, dust,\n\
     log-growth, suspension, wrong-keys, log-flood, sql-logins, signatures, bad-signatures,\n\
     cluster-port,\n\
     equivocate.\n\
     Reports the responses to each attack, whether it changed the ledger, and the p99 latency of\n\
-    honest payments relative to that without an attack. Fails if an attack succeeded or an\n\
-    honest payment was lost.";
+    honest payments relative to that without an attack. Fails if an attack succeeded, a server\n\
+    exited or an honest payment was lost.";
 
 /// Number of executors.
 const NODES: usize = 3;
@@ -100,10 +104,13 @@ pub fn run(ctx: &Context, args: &AttackArgs) -> CliResult {
     plan.open_tokens = true;
     kanjo_limits::raise_descriptor_limit();
     let sentinel = args.sentinel.as_ref();
+    let (wrapper, limits) = (servers::memory_limit(), retrying_limits(RESPONSE_TIMEOUT));
     let (mut members, genesis) =
-        TestCluster::start(plan, &dir, NODES, 0, sentinel, retrying_limits(RESPONSE_TIMEOUT))?;
-    let scene = Fixture::new(&members, &genesis, operator, args.rate)?;
-    let (baseline, trials) = run_all(ctx, args, &scene, &mut members, &attacks)?;
+        TestCluster::start_through(&wrapper, plan, &dir, NODES, 0, sentinel, limits)?;
+    let (mut gateway, address) = servers::start_gateway(&mut members, &dir)?;
+    let scene = Fixture::new(&members, address, &genesis, operator, args.rate)?;
+    let (baseline, trials) = run_all(ctx, args, &scene, &mut members, &mut gateway, &attacks)?;
+    drop(gateway);
     let dirs = members.dirs();
     members.stop()?;
     let verified = verify(ctx, &dirs)?;
@@ -123,6 +130,7 @@ fn run_all(
     args: &AttackArgs,
     scene: &Fixture,
     members: &mut TestCluster,
+    gateway: &mut Process,
     attacks: &[&'static Attack],
 ) -> CliResult<(TrafficStats, Vec<AttackResult>)> {
     let traffic = Traffic::new(ctx, scene, members, args.rate)?;
@@ -136,7 +144,8 @@ fn run_all(
     let monitor = first.map(|node| TimeoutMonitor::start(node.api, MONITOR_MAX));
     let mut trials = Vec::new();
     for attack in attacks {
-        let trial = trial(args, scene, &traffic, members, attack)?;
+        let mut trial = trial(args, scene, &traffic, members, attack)?;
+        servers::check(members, gateway, &mut trial.tally)?;
         if !ctx.json {
             trial.print(&baseline);
         }

@@ -22,7 +22,7 @@ a second history for someone who has not seen the first. See docs/concepts/integ
 - **The host itself**: its operating system, administrators, memory, side channels and physical\n  \
 attacks on chips.\n\
 - **Data at rest**: `kanjo drill tamper` covers modified files of a stopped node.\n\
-- **SQL statements, the gateway and client libraries**, and stolen payer keys, whose payments every node\n  \
+- **SQL statements and client libraries**, and stolen payer keys, whose payments every node\n  \
 accepts as valid.\n\
 - **Multiple machines**: attackers, payers and nodes shared one machine. CPU-intensive attacks\n  \
 therefore slowed nodes and payers alike, and there was no network latency.\n";

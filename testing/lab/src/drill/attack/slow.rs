@@ -82,7 +82,7 @@ impl SlowRequest {
 
 /// Runs slow senders on many connections to every node.
 pub fn senders(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
-    let apis = scene.apis();
+    let apis = scene.servers();
     run_threads(apis.len(), |number| {
         let mut tally = Tally::default();
         let Some(address) = apis.get(number) else { return tally };
@@ -107,7 +107,7 @@ pub fn senders(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
 /// Holds over a thousand idle connections to every node while new clients send requests.
 pub fn idle_connections(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
     const HELD: &str = "an idle connection";
-    let apis = scene.apis();
+    let apis = scene.servers();
     run_threads(apis.len(), |number| {
         let mut tally = Tally::default();
         let Some(address) = apis.get(number) else { return tally };

@@ -100,16 +100,16 @@ pub struct Traffic<'a> {
 pub type AttackFn<'a> = dyn Fn(&StopSignal) -> CliResult<Tally> + Sync + 'a;
 
 impl<'a> Traffic<'a> {
-    /// Creates a generator for `rate` payments per second, spread over all nodes with failover.
+    /// Creates a generator for `rate` payments per second, spread over the nodes and the gateway.
     pub fn new(
         ctx: &'a Context,
         scene: &'a Fixture,
         members: &TestCluster,
         rate: u64,
     ) -> CliResult<Self> {
-        let clients = (0..scene.nodes.len()).map(|index| {
-            Client::with_limits(&members.addresses_from(index), retrying_limits(RESPONSE_TIMEOUT))
-        });
+        let urls = (0..scene.nodes.len()).map(|index| members.addresses_from(index));
+        let urls = urls.chain([format!("http://{}", scene.gateway)]);
+        let clients = urls.map(|url| Client::with_limits(&url, retrying_limits(RESPONSE_TIMEOUT)));
         let clients = clients.collect::<Result<_, _>>()?;
         Ok(Self { ctx, scene, clients, rate })
     }
