@@ -32,6 +32,9 @@ pub fn decode_signed_transaction(data: &[u8]) {
         assert!(decode_signed(data).is_err(), "one decoder rejects what the other accepts");
         return;
     };
+    let metered = codec::from_bytes_within::<SignedTransaction>(data, usize::MAX);
+    let measured = codec::Sizes::of(&signed).decoded;
+    assert!(metered.is_ok_and(|(_, bytes)| bytes == measured), "two decoded sizes of one value");
     let decoded = decode_signed(data);
     assert!(decoded.as_ref().is_ok_and(|(same, id)| *same == signed && *id == signed.body.id()));
     let shape = signed.body.validate();

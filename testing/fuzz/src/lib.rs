@@ -11,6 +11,7 @@
 //! 3. Copy a file in `libfuzzer/fuzz_targets/` under the new name, and add its `[[bin]]` to
 //!    `libfuzzer/Cargo.toml`.
 //! 4. Add valid inputs for it to `tests/it/corpus/mod.rs`.
+//! 5. If it allocates much for each byte of input, state that bound in `tests/memory.rs`.
 //!
 //! A test fails if these are out of sync.
 #![forbid(unsafe_code)]
