@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// Honest payments during each attack.
 const PAYMENTS: u64 = 200;
-const ATTACKS: [&str; 28] = [
+const ATTACKS: [&str; 29] = [
     "forge",
     "replay",
     "reorder",
@@ -29,6 +29,7 @@ const ATTACKS: [&str; 28] = [
     "log-growth",
     "suspension",
     "wrong-keys",
+    "revoked-key",
     "log-flood",
     "sql-logins",
     "signatures",

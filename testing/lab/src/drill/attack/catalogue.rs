@@ -35,7 +35,7 @@ pub struct Attack {
 pub const SLOW: &str = "slow";
 
 /// All attacks. The last one takes a node offline temporarily.
-pub static ALL: [Attack; 28] = [
+pub static ALL: [Attack; 29] = [
     Attack {
         name: "forge",
         title: "Forged payments",
@@ -205,6 +205,13 @@ pub static ALL: [Attack; 28] = [
         defence: "Keys are too long to be guessed. After 200 failures, an address gets its \
             refusals slowly, and an alert names it.",
         vector: AttackVector::External(logins::wrong_keys),
+    },
+    Attack {
+        name: "revoked-key",
+        title: "A key that was revoked at one member, after an old credentials file came back",
+        defence: "Members and gateways replicate the credentials, and merge each file into what \
+            they know. No copy lifts a revocation.",
+        vector: AttackVector::Prepared(super::revoked_key::prepare),
     },
     Attack {
         name: "log-flood",

@@ -65,6 +65,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub struct Node {
     /// Member number.
     pub number: u16,
+    /// Data directory.
+    pub dir: std::path::PathBuf,
     /// Address of the client API.
     pub api: SocketAddr,
     /// Address of the node-to-node port.
@@ -196,7 +198,7 @@ impl Fixture {
             let file = member::read(&dir).map_err(member_error)?;
             let api = file.listen().ok_or_else(|| CliError::new("address", "no API address"))?;
             let (link, transport_key) = (file.certificate.address, file.certificate.transport_key);
-            nodes.push(Node { number, api, peer_address: link, transport_key });
+            nodes.push(Node { number, dir, api, peer_address: link, transport_key });
         }
         let scene = Self {
             chain,

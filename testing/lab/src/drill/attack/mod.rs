@@ -23,6 +23,7 @@ mod logins;
 mod quotas;
 mod replay;
 mod report;
+mod revoked_key;
 mod servers;
 mod slow;
 mod streams;
@@ -53,9 +54,8 @@ pub const HELP: &str = "Example:\n  kanjo drill attack --report attack.md\n  \
     sends honest payments throughout, and runs these attacks: forge, replay, reorder,\n\
     double-spend, oversized, malformed, expansion, dense-flood, dense-log, slow, idle, streams,\n\
     abandoned-streams, unread, large-queries, conditions, schedules, dropped-tables, dust,\n\
-    log-growth, suspension, wrong-keys, log-flood, sql-logins, signatures, bad-signatures,\n\
-    cluster-port,\n\
-    equivocate.\n\
+    log-growth, suspension, wrong-keys, revoked-key, log-flood, sql-logins, signatures,\n\
+    bad-signatures, cluster-port, equivocate.\n\
     Reports the responses to each attack, whether it changed the ledger, and the p99 latency of\n\
     honest payments relative to that without an attack. Fails if an attack succeeded, a server\n\
     exited or an honest payment was lost.";
