@@ -2972,6 +2972,17 @@ export type CreatedKey = {
 };
 export const CreatedKey: c.Codec<CreatedKey> = c.struct({ key: c.string, credential: CredentialView });
 
+/** The result of revoking a credential. */
+export type CredentialRevocation = {
+  /** The revoked credential. */
+  credential: CredentialView;
+  /** The credentials that it had created, directly or not, and that this request has revoked. */
+  also_revoked: string[];
+  /** The members that could not be reached. They learn of it before they serve data again. */
+  unreachable: string[];
+};
+export const CredentialRevocation: c.Codec<CredentialRevocation> = c.struct({ credential: CredentialView, also_revoked: c.list(c.string), unreachable: c.list(c.string) });
+
 /** A page of a server's audit log, newest line first. */
 export type AuditPage = {
   /** The lines as they are stored, so that the client can check the hash chain. Each is a JSON object whose member `previous` is the SHA-256 of the line before it. */

@@ -111,7 +111,7 @@ pub(crate) async fn change(
         let error = ApiError::new(StatusCode::FORBIDDEN, "forbidden", message);
         return error.field("authorization").into_response();
     };
-    let (body, _permit) = match read_submission(&caller, &parts.headers, body).await {
+    let (body, _permit) = match read_submission(&caller, &parts, body).await {
         Ok(read) => read,
         Err(refused) => return refused,
     };

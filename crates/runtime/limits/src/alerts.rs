@@ -208,7 +208,8 @@ impl State {
         let new = Raised { since: now, until: now, count: tracked.in_window };
         let raised = tracked.raised.get_or_insert(new);
         raised.until = now + QUIET;
-        (before < why.threshold() && class.warnings.take(1, WARNINGS_BURST, now)).then_some(raised.count)
+        (before < why.threshold() && class.warnings.take(1, WARNINGS_BURST, now))
+            .then_some(raised.count)
     }
 }
 

@@ -3751,6 +3751,13 @@ class CreatedKey:
     credential: CredentialView  # The credential.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class CredentialRevocation:
+    "The result of revoking a credential."
+    credential: CredentialView  # The revoked credential.
+    also_revoked: List[str]  # The credentials that it had created, directly or not, and that this request has revoked.
+    unreachable: List[str]  # The members that could not be reached. They learn of it before they serve data again.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class AuditPage:
     "A page of a server's audit log, newest line first."
     lines: List[str]  # The lines as they are stored, so that the client can check the hash chain. Each is a JSON object whose member `previous` is the SHA-256 of the line before it.

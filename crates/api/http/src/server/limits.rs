@@ -14,6 +14,7 @@ use super::evictable::EvictableBody;
 use crate::{ApiError, Withheld};
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
+use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
