@@ -88,12 +88,15 @@ struct Meter<'a> {
     rest: &'a [u8],
     /// The decoded size that may still be read; negative once the limit is exceeded.
     left: isize,
+    /// Whether the input's own length has been charged in advance.
+    is_prepaid: bool,
     is_within_string: bool,
 }
 
 impl Meter<'_> {
     #[inline]
-    fn charge(&mut self, bytes: usize) -> IoResult<()> {
+    fn charge(&mut self, length: usize, least: usize) -> IoResult<()> {
+        let bytes = length.max(least) - if self.is_prepaid { length } else { 0 };
         self.left = self.left.wrapping_sub_unsigned(bytes);
         if self.left < 0 { Err(ErrorKind::OutOfMemory.into()) } else { Ok(()) }
     }
@@ -104,14 +107,14 @@ impl Read for Meter<'_> {
     fn read(&mut self, part: &mut [u8]) -> IoResult<usize> {
         let length = self.rest.read(part)?;
         let is_first = !std::mem::replace(&mut self.is_within_string, true);
-        self.charge(if is_first { length.max(FIELD_BYTES) } else { length }).map(|()| length)
+        self.charge(length, if is_first { FIELD_BYTES } else { 0 }).map(|()| length)
     }
 
     #[inline]
     fn read_exact(&mut self, field: &mut [u8]) -> IoResult<()> {
         self.is_within_string = false;
         self.rest.read_exact(field)?;
-        self.charge(field.len().max(FIELD_BYTES))
+        self.charge(field.len(), FIELD_BYTES)
     }
 }
 
@@ -152,14 +155,15 @@ pub fn from_bytes<T: BorshDeserialize>(bytes: &[u8]) -> Result<T, DecodeError> {
 /// Decodes one value that spans all of `bytes`, and returns it with its [decoded size](self).
 ///
 /// # Errors
-/// Returns [`DecodeError::TooLarge`] as soon as that size exceeds `limit`, and another
+/// Returns [`DecodeError::TooLarge`] as soon as that size must exceed `limit`, and another
 /// [`DecodeError`] if the bytes are not the canonical encoding of exactly one `T`.
 #[inline]
 pub fn from_bytes_within<T: BorshDeserialize>(
     mut bytes: &[u8],
     limit: usize,
 ) -> Result<(T, usize), DecodeError> {
-    let taken = take_within(&mut bytes, limit)?;
+    // Each byte counts at least once, so charging them first refuses a large input earlier.
+    let taken = take_metered(&mut bytes, limit, true)?;
     if bytes.is_empty() { Ok(taken) } else { Err(DecodeError::TrailingBytes(bytes.len())) }
 }
 
@@ -169,8 +173,18 @@ pub(crate) fn take_within<T: BorshDeserialize>(
     input: &mut &[u8],
     limit: usize,
 ) -> Result<(T, usize), DecodeError> {
+    take_metered(input, limit, false)
+}
+
+#[inline]
+fn take_metered<T: BorshDeserialize>(
+    input: &mut &[u8],
+    limit: usize,
+    is_prepaid: bool,
+) -> Result<(T, usize), DecodeError> {
     let allowed = isize::try_from(limit).unwrap_or(isize::MAX);
-    let mut meter = Meter { rest: input, left: allowed, is_within_string: false };
+    let left = allowed.wrapping_sub_unsigned(if is_prepaid { input.len() } else { 0 });
+    let mut meter = Meter { rest: input, left, is_prepaid, is_within_string: false };
     match T::deserialize_reader(&mut meter) {
         Ok(value) => {
             *input = meter.rest;
