@@ -82,6 +82,8 @@ get_each("/tokens/{id}", id="GBP")
 for user in get("/v1/users")["users"]:
     get_each("/users/{id}", id=user["id"])
     get("/v1/payments", external_id="order-1", namespace=user["id"])
+for hold in get("/v1/holds")["holds"]:
+    get("/v1/holds/{id}", id=hold["id"])
 for wallet, token in itertools.product(get("/v1/wallets")["wallets"], ["GBP", "JPY"]):
     get_each("/wallets/{id}", id=wallet["id"], token=token)
 get_each("/wallets/{id}/statement", id=wallet["id"], token="JPY", format="csv")

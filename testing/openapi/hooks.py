@@ -22,7 +22,9 @@ RULES = [
     # The form of a key depends on its table, and only some tables are listed.
     ("get_record|list_record.*|prove_record|prove_ranges", "table|key|of|id"),
     # The namespace has a default only for a credential with one user.
-    ("find_payments", "namespace"),
+    ("find_payments|find_holds", "namespace"),
+    # Some statuses are only those of holds or of payments, and amounts have 128 bits.
+    ("find_payments|find_holds", "status|min_amount|max_amount"),
     # A generated transaction is not signed, and breaks one of the rules in spec/codes.md.
     ("submit", ".*"),
     # An amount is above zero and has at most the decimal places of its token.

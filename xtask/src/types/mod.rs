@@ -59,6 +59,7 @@ const API_ROOTS: &[&str] = &[
     "JournalPage",
     "Statement",
     "PaymentPage",
+    "HoldPage",
     "TrialBalance",
     "EventPage",
     "Notification",

@@ -4,11 +4,14 @@
 //! A *debit* takes money out of an account and a *credit* puts money into it, as on a bank
 //! statement. Amounts are in the token's smallest unit.
 
+use crate::payments::{PaymentStatus, PaymentStep};
 use crate::schema;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use kanjo_types::journal::{Account, JournalLine, PostingKind, Side};
-use kanjo_types::{Amount, PaymentId, SignedAmount, TokenId, TransactionId, UserId, WalletId};
+use kanjo_types::{
+    Amount, PaymentId, ResultCode, SignedAmount, TokenId, TransactionId, UserId, WalletId,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -155,8 +158,12 @@ pub struct JournalEntry {
     /// The payment that the posting refunds.
     #[schema(value_type = Option<schema::PaymentId>)]
     pub refunded_payment: Option<PaymentId>,
-    /// The operation's label, if it has one that the client may read. Proofs do not cover it.
+    /// The operation's label, completed by that of the hold, bundle or payment from which the
+    /// posting stems, as far as the client may read them. Proofs do not cover it.
     pub label: Option<OperationLabel>,
+    /// Whether a label that the entry may inherit is in a block that the node could not read.
+    #[serde(default)]
+    pub label_unavailable: bool,
     /// The wallet's balance less its overdraft after this entry; null without a wallet.
     #[schema(value_type = Option<schema::SignedAmount>)]
     pub balance: Option<SignedAmount>,
@@ -196,6 +203,7 @@ impl JournalEntry {
             payment_id: line.payment(),
             refunded_payment: line.refunded_payment(),
             label: None,
+            label_unavailable: false,
             balance: line.after.map(|after| after.balance),
             reserved: line.after.map(|after| after.reserved),
             reference: line.posting.reference,
@@ -212,12 +220,18 @@ pub struct JournalPage {
     pub next_cursor: Option<String>,
 }
 
-/// A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle.
+/// A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can
+/// also be a refund, or a payment or hold that failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PaymentView {
     /// Payment id.
     #[schema(value_type = schema::PaymentId)]
     pub id: PaymentId,
+    /// The present status.
+    pub status: PaymentStatus,
+    /// The reason if the status is `failed`.
+    #[schema(value_type = Option<schema::ResultCode>)]
+    pub failure: Option<ResultCode>,
     /// Id of the transaction.
     #[schema(value_type = schema::TransactionId)]
     pub transaction_id: TransactionId,
@@ -253,28 +267,41 @@ pub struct PaymentView {
     /// The sum of the refunds so far.
     #[schema(value_type = schema::Amount)]
     pub refunded: Amount,
+    /// What is left to refund after all refunds and reversals so far.
+    #[schema(value_type = schema::Amount)]
+    pub refundable: Amount,
+    /// The sum of the reversals so far, including what the payee still owes as a claim.
+    #[schema(value_type = schema::Amount)]
+    pub reversed: Amount,
     /// The reference, or empty.
     #[schema(examples("invoice 17"))]
     pub reference: String,
     /// The id of the hold, bundle or schedule that made the payment.
     pub item: Option<String>,
-    /// The operation's label, if it has one that the client may read.
+    /// Its own or inherited label, if it has one that the client may read.
     pub label: Option<OperationLabel>,
+    /// What has happened to it, oldest first.
+    pub timeline: Vec<PaymentStep>,
+    /// False if blocks that the node could not read, such as pruned ones, may hold the label or
+    /// further steps. The status and the sums do not depend on them.
+    pub is_complete: bool,
     /// The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the
-    /// receiver's balance, so it is null for a client that may not read the wallet `to`.
+    /// receiver's balance, so it is null for a client that may not read the wallet `to`. It is also
+    /// null in a list, and for a failed payment.
     #[schema(examples("00"))]
     pub evidence: Option<String>,
 }
 
-/// The result of a search by external id.
+/// A page of payments, or the result of a search by external id.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PaymentPage {
-    /// The transaction that assigned the external id; null if none did.
+    /// The transaction that assigned the external id that was asked for; null if none did.
     #[schema(value_type = Option<schema::TransactionId>)]
     pub transaction_id: Option<TransactionId>,
-    /// The payments of the labelled operation, or of the hold or bundle that it created. There are
-    /// none if it is an issue, a redemption, a refund, interest or a schedule.
+    /// The payments. A page can be short or empty although more follow.
     pub payments: Vec<PaymentView>,
+    /// Pass as `cursor`, with the same filters, to get the next page; null on the last page.
+    pub next_cursor: Option<String>,
 }
 
 /// The balances of all accounts of one token at one height, summed by category.

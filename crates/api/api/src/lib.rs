@@ -1,7 +1,8 @@
 //! Request and response types of the HTTP API under `/v1`, shared by the node and the client.
 //!
 //! The API uses JSON, plus a binary encoding for clients that submit thousands of payments per
-//! request ([`frames`]). This crate contains only data types.
+//! request ([`frames`]). This crate contains data types and their derivation from blocks and rows,
+//! and does no I/O.
 //!
 //! # Invariants
 //! - Responses reflect only final blocks, that is, blocks that are certified and on disk.
@@ -17,6 +18,7 @@ pub mod frames;
 pub mod health;
 pub mod journal;
 pub mod passkey;
+pub mod payments;
 mod problem;
 pub mod relay;
 pub mod retry;

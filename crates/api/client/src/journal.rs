@@ -6,7 +6,8 @@ use kanjo_api::TokenRef;
 use kanjo_api::journal::{
     JournalPage, PaymentPage, PaymentView, Statement, StatementQuery, TrialBalance,
 };
-use kanjo_types::{TokenId, UserId, WalletId};
+use kanjo_api::payments::{HoldPage, HoldView, PaymentQuery};
+use kanjo_types::{PendingId, TokenId, UserId, WalletId};
 use std::ops::Range;
 
 /// Encodes the parameters that have a value.
@@ -26,6 +27,22 @@ fn statement_path(wallet: WalletId, query: &StatementQuery, cursor: Option<&str>
         ("cursor", cursor),
     ]);
     format!("/v1/wallets/{wallet}/statement?{query}")
+}
+
+fn encode_payment_query(query: &PaymentQuery) -> String {
+    encode([
+        ("wallet", query.wallet.map(|it| it.to_string())),
+        ("token", query.token.as_ref().map(ToString::to_string)),
+        ("status", query.status.map(|it| it.name().to_owned())),
+        ("from_ms", query.from_ms.map(|it| it.to_string())),
+        ("to_ms", query.to_ms.map(|it| it.to_string())),
+        ("min_amount", query.min_amount.map(|it| it.0.to_string())),
+        ("max_amount", query.max_amount.map(|it| it.0.to_string())),
+        ("external_id", query.external_id.clone()),
+        ("namespace", query.namespace.map(|it| it.to_string())),
+        ("cursor", query.cursor.clone()),
+        ("limit", query.limit.map(|it| it.to_string())),
+    ])
 }
 
 impl Client {
@@ -109,11 +126,32 @@ impl Client {
         namespace: UserId,
         external_id: &str,
     ) -> Result<PaymentPage, ClientError> {
-        let query = encode([
-            ("namespace", Some(namespace.to_string())),
-            ("external_id", Some(external_id.to_owned())),
-        ]);
-        self.transport.get_json(&format!("/v1/payments?{query}"))
+        let (namespace, external_id) = (Some(namespace), Some(external_id.to_owned()));
+        self.payments(&PaymentQuery { namespace, external_id, ..PaymentQuery::default() })
+    }
+
+    /// Fetches a page of the payments that match a query.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn payments(&self, query: &PaymentQuery) -> Result<PaymentPage, ClientError> {
+        self.transport.get_json(&format!("/v1/payments?{}", encode_payment_query(query)))
+    }
+
+    /// Fetches a hold with its status and timeline.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn hold(&self, id: PendingId) -> Result<HoldView, ClientError> {
+        self.transport.get_json(&format!("/v1/holds/{id}"))
+    }
+
+    /// Fetches a page of the holds that match a query.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn holds(&self, query: &PaymentQuery) -> Result<HoldPage, ClientError> {
+        self.transport.get_json(&format!("/v1/holds?{}", encode_payment_query(query)))
     }
 
     /// Fetches the trial balance of a token.

@@ -11,7 +11,7 @@ use super::proof::{blocking_file, query_state, state_proof, state_version_proof}
 use super::{Api, ApiResult, timeline};
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys::VERSION_STRIDE;
-use crate::query::journal::{Labeller, Labels, labels, token_unit};
+use crate::query::journal::{Labeller, token_unit};
 use crate::query::proofs::ProofTarget;
 use crate::query::reader::Reader;
 use crate::query::state_history::{ScanError, Start, StateHistory, StoredVersion};
@@ -30,9 +30,9 @@ use kanjo_limits::FairSemaphore;
 use kanjo_proof::account_statement::StatementAnchor;
 use kanjo_proof::proof::StateProof;
 use kanjo_proof::{Proof, ProofFile, StatementProof};
+use kanjo_types::WalletId;
 use kanjo_types::journal::Balances;
-use kanjo_types::stored::{Entry, Location};
-use kanjo_types::{SignedTransaction, WalletId, codec};
+use kanjo_types::stored::Location;
 use serde::Deserialize;
 use std::sync::{Arc, LazyLock};
 use utoipa::ToSchema;
@@ -126,16 +126,16 @@ impl Selection {
         }
         let Some(newest) = newest else { return Ok((self, EntryPage::default())) };
         blocking(move || {
-            let labels = |entry: &Entry| match codec::from_bytes::<SignedTransaction>(&entry.raw) {
-                Ok(signed) => labels(&api.reader.ledger, caller.0.viewer(), &signed.body),
-                Err(_) => Labels::new(),
-            };
             let (start, skipped) = match self.cursor {
                 Some((version, skipped)) => (Start::After(version - 1), skipped.min(PAGE_MAX)),
                 None => (Start::Time(self.period.from_ms), 0),
             };
-            let mut history =
-                StateHistory::new(&api.reader, (self.wallet, self.unit.id), newest, &labels);
+            let mut history = StateHistory::new(
+                &api.reader,
+                (self.wallet, self.unit.id),
+                newest,
+                Some(caller.0.viewer()),
+            );
             // One posting more shows whether there is a next page.
             let versions = history.page(start, self.period.to_ms, skipped + self.limit + 1)?;
             let mut page = self.entries(versions, start, newest.0)?;
@@ -332,14 +332,11 @@ fn add_versions(
     proof: &mut StatementProof,
     (current, at): (u64, Location),
 ) -> Result<(), ApiError> {
-    let (key, no_labels) = ((proof.wallet, proof.token), |_: &Entry| Labels::new());
+    let key = (proof.wallet, proof.token);
     let (start, range) =
         (proof.after.map_or(Start::Time(proof.from_ms), Start::After), proof.from_ms..proof.to_ms);
-    let page = StateHistory::new(reader, key, (current, at), &no_labels).page(
-        start,
-        proof.to_ms,
-        PAGE_MAX,
-    )?;
+    let page =
+        StateHistory::new(reader, key, (current, at), None).page(start, proof.to_ms, PAGE_MAX)?;
     proof.versions = page.into_iter().map(|stored| stored.version).collect();
     let base = proof.versions.first().filter(|base| range.contains(&base.journal.time_ms));
     if proof.after.is_some() && proof.after != base.map(|base| base.state.version) {

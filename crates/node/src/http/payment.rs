@@ -1,139 +1,103 @@
-//! Payments: the lookup by id, with the evidence for a refund, and the search by external id.
+//! Payments and holds: the lookup by id, with the evidence for a refund, the search by external id,
+//! and lists.
 
-use super::access::Caller;
+use super::access::{Caller, forbidden};
 use super::accounts::keys_after;
+use super::coverage::first_indexed;
 use super::error::ApiError;
 use super::extract::{Path, Query};
-use super::lookup::{blocking, parse, wait_final};
+use super::lookup::{
+    blocking, page_limit, parse, unknown_cursor, unknown_wallet, wait_final, wait_indexed,
+};
 use super::proof::state_version_proof;
+use super::record::{parse_row_cursor, row_cursor, unknown_row};
+use super::retired::{locate_row, newest_locations};
 use super::transaction::{find_location, withheld_transaction};
 use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
-use crate::query::journal::{labels, token_unit};
+use crate::persist::index_keys;
+use crate::query::payment_list::{Bounds, Filter, IndexScan, Place, Source, hold_keys};
+use crate::query::payments::{HoldDraft, PaymentDraft};
+use crate::query::reader::Reader;
+use crate::query::rows::LedgerRows;
+use crate::query::transactions::TransactionReader;
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::journal::{OperationLabel, PaymentPage, PaymentView, TokenUnit};
+use kanjo_api::journal::{PaymentPage, PaymentView};
+use kanjo_api::payments::{
+    HoldPage, HoldView, PAYMENTS_PAGE_MAX, PaymentQuery, PaymentStatus, row_versions,
+};
 use kanjo_api::schema;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_proof::payment::PaymentEvidence;
-use kanjo_types::journal::{Item, Posting, PostingIndex, PostingKind, Postings, StateJournal};
+use kanjo_store::log::ReadError;
+use kanjo_types::journal::{Item, Posting, PostingIndex, PostingKind, StateJournal};
 use kanjo_types::label::{LabelKind, LabelSubject};
-use kanjo_types::record::{RowKey, TransactionRecord};
-use kanjo_types::stored::{Block, Location, decode_signed};
+use kanjo_types::record::RowKey;
+use kanjo_types::stored::Location;
 use kanjo_types::{
-    Amount, BundleId, Operation, PaymentId, PendingId, Record, Table, TransactionBody,
-    TransactionId, UserId, codec,
+    BundleId, Operation, PaymentId, PendingId, Record, Table, TokenId, TransactionId, UserId,
+    WalletId, codec,
 };
-use serde::Deserialize;
 use std::sync::Arc;
+
+/// Maximum number of tokens in a wallet whose payments are listed together.
+const TOKENS_MAX: usize = 64;
 
 fn unknown_payment() -> ApiError {
     ApiError::not_found("unknown_payment", "No final block holds a payment with this id.", "id")
 }
 
-/// A recorded transaction with its postings.
-struct StoredTransaction {
-    block: Block,
-    record: TransactionRecord,
-    body: TransactionBody,
-    postings: Postings,
+/// Runs `work` on a blocking thread, with a reader for the client.
+async fn read<T: Send + 'static>(
+    (api, caller): (&Arc<Api>, &Caller),
+    work: impl FnOnce(&mut TransactionReader<'_>) -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let (reader, client) = (api.reader.clone(), caller.0.clone());
+    blocking(move || work(&mut TransactionReader::new(&reader, client.viewer()))).await
 }
 
-impl StoredTransaction {
-    fn read(api: &Api, at: Location) -> Result<Self, HistoryError> {
-        let block = api.reader.store.log.read(at.height)?;
-        let parts = block.entries.get(at.position as usize).and_then(|entry| {
-            Some((
-                entry.record.clone(),
-                decode_signed(&entry.raw).ok()?.0.body,
-                entry.postings().ok()?,
-            ))
-        });
-        let (record, body, postings) =
-            parts.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
-        Ok(Self { block, record, body, postings })
+/// Returns the evidence of a payment that was made, if the client may read the receiver's balance.
+fn evidence(
+    history: &TransactionReader<'_>,
+    draft: &PaymentDraft,
+) -> Result<Option<String>, ApiError> {
+    let (reader, PaymentDraft { view, transaction, .. }) = (history.reader, draft);
+    if view.failure.is_some()
+        || !history.viewer.may_read_wallet(&LedgerRows(&reader.ledger.read()), view.to)
+    {
+        return Ok(None);
     }
+    let (key, block) = ((view.to, view.token), reader.store.log.read(view.height)?);
+    let proof = state_version_proof(&block, key, transaction.at())?;
+    let postings = PostingIndex::new(&transaction.postings);
+    let journal = StateJournal::new(&transaction.entry.record, &postings, key);
+    Ok(PaymentEvidence::new(proof, journal).map(|it| hex::encode(codec::to_bytes(&it))))
+}
 
-    fn label(&self, api: &Api, caller: &Caller, operation: u32) -> Option<OperationLabel> {
-        labels(&api.reader.ledger, caller.0.viewer(), &self.body).remove(&operation)
-    }
-
-    /// Returns the payments that the client signed for, made or received, with their numbers.
-    fn payments(&self, api: &Api, caller: &Caller) -> Vec<(u32, &Posting)> {
-        let mut signers = std::iter::once(&self.body.author).chain(self.body.parties());
-        let is_signer = signers.any(|signer| caller.0.viewer().may_read_user(*signer));
-        caller.ask(api, |viewer, rows| {
-            let is_visible = |posting: &Posting| {
-                // Anyone may net queued payments, which gives no right to read them.
-                (is_signer && posting.kind != PostingKind::Netting)
-                    || posting.states().any(|(wallet, _)| viewer.may_read_wallet(rows, wallet))
-            };
-            let all = (0..).zip(&self.postings);
-            all.filter(|(_, posting)| posting.kind.is_payment() && is_visible(posting)).collect()
-        })
-    }
-
-    /// Returns a payment without its label and evidence, and the height that its refunds reflect.
-    fn view(&self, api: &Api, (number, posting): (u32, &Posting)) -> Option<(PaymentView, u64)> {
-        let id = PaymentId { transaction: self.record.id, posting: number };
-        let ledger = api.reader.ledger.read();
-        let TokenUnit { id: token, symbol, decimals } = token_unit(&ledger, posting.token)?;
-        let row = ledger.auxiliary(Table::Refunds).get(&RowKey::refund(id));
-        let refunded = match row.map(|row| &row.record) {
-            Some(Record::Refund(record)) => record.refunded,
-            _ => Amount::ZERO,
-        };
-        let fee =
-            self.postings.get(number as usize + 1).filter(|next| next.kind == PostingKind::Fee);
-        let view = PaymentView {
-            id,
-            transaction_id: id.transaction,
-            height: self.record.height,
-            time_ms: self.record.time_ms,
-            operation: posting.operation,
-            kind: posting.kind,
-            token,
-            symbol,
-            decimals,
-            from: posting.from.wallet()?,
-            to: posting.to.wallet()?,
-            amount: posting.amount,
-            fee: fee.map_or(Amount::ZERO, |fee| fee.amount),
-            refunded,
-            reference: posting.reference.clone(),
-            item: posting.item.map(|item| item.to_string()),
-            label: None,
-            evidence: None,
-        };
-        Some((view, row.map_or(0, |row| row.location().height)))
-    }
-
-    /// Returns the evidence of a payment, if the client may read the receiver's balance.
-    fn evidence(
-        &self,
-        api: &Api,
-        caller: &Caller,
-        payment: &PaymentView,
-    ) -> Result<Option<String>, ApiError> {
-        if !caller.ask(api, |viewer, rows| viewer.may_read_wallet(rows, payment.to)) {
-            return Ok(None);
+/// Completes drafts once their rows are final.
+async fn payment_views(
+    client: (&Arc<Api>, &Caller),
+    drafts: Vec<PaymentDraft>,
+    with_evidence: bool,
+) -> Result<Vec<PaymentView>, ApiError> {
+    wait_final(client.0, drafts.iter().map(|it| it.rows.height()).max().unwrap_or(0)).await?;
+    read(client, move |history| {
+        let mut views = Vec::new();
+        for draft in drafts {
+            let evidence = if with_evidence { evidence(history, &draft)? } else { None };
+            views.push(PaymentView { evidence, ..history.payment_view(draft)? });
         }
-        let (key, record) = ((payment.to, payment.token), &self.record);
-        let proof = state_version_proof(
-            &self.block,
-            key,
-            Location { height: record.height, position: record.position },
-        )?;
-        let journal = StateJournal::new(record, &PostingIndex::new(&self.postings), key);
-        Ok(PaymentEvidence::new(proof, journal)
-            .map(|evidence| hex::encode(codec::to_bytes(&evidence))))
-    }
+        Ok(views)
+    })
+    .await
 }
 
-/// Returns a payment, with the sum of its refunds and the evidence that a `refund` operation needs.
+/// Returns a payment with its present status, its timeline and the evidence that a `refund`
+/// operation needs. A payment or hold that failed has the status `failed`.
 #[utoipa::path(get, path = "/v1/payments/{id}", tag = "journal", operation_id = "get_payment",
     params(("id" = String, Path, pattern = "^[0-9a-f]{64}(-[0-9]+)?$",
-        description = "The payment's id, or the id of a transaction that made exactly one payment.")),
+        description = "The id of a payment or refund, or that of a transaction with exactly one payment.")),
     responses((status = 200, body = PaymentView, description = "The payment."), (status = 404), (status = 410)))]
 pub(super) async fn payment(
     State(api): State<Arc<Api>>,
@@ -145,47 +109,43 @@ pub(super) async fn payment(
         false => (parse(&id, "id")?, None),
     };
     let (at, shared) = (find_location(&api, id).await?.ok_or_else(unknown_payment)?, api.clone());
-    let (view, height) = blocking(move || {
-        let (api, transaction) = (&shared, StoredTransaction::read(&shared, at)?);
-        let mut payments = transaction.payments(api, &caller);
-        payments.retain(|(found, _)| number.is_none_or(|number| number == *found));
-        let found = match payments.as_slice() {
-            [] if caller.reads_ledger() => return Err(unknown_payment()),
-            [] => return Err(withheld_transaction(api, unknown_payment())),
-            [payment] => transaction.view(api, *payment),
+    let draft = read((&api, &caller), move |history| {
+        let transaction = history.read(at)?;
+        let refunds = (0..).zip(&transaction.postings);
+        let refunds = refunds.filter(|(_, it)| number.is_some() && it.kind == PostingKind::Refund);
+        let is_wanted = |(found, posting): &(u32, &Posting)| {
+            number.is_none_or(|it| it == *found) && history.may_read_posting(&transaction, posting)
+        };
+        let found: Vec<_> =
+            transaction.payments().chain(refunds).filter(is_wanted).take(2).collect();
+        match found.as_slice() {
+            [] if history.viewer.reads_ledger() => Err(unknown_payment()),
+            [] => Err(withheld_transaction(&shared, unknown_payment())),
+            [payment] => history.payment_draft(&transaction, *payment).ok_or_else(unknown_payment),
             [(first, _), ..] => {
                 let message = format!(
                     "The transaction made several payments; specify one, such as {id}-{first}."
                 );
-                return Err(ApiError::bad_request(message, "id"));
+                Err(ApiError::bad_request(message, "id"))
             }
-        };
-        let (mut view, height) = found.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
-        view.label = transaction.label(api, &caller, view.operation);
-        view.evidence = transaction.evidence(api, &caller, &view)?;
-        Ok((view, height))
-    })
-    .await?;
-    wait_final(&api, height).await?;
-    Ok(Json(view))
+        }
+    });
+    let drafts = vec![draft.await?];
+    let view = payment_views((&api, &caller), drafts, true).await?.pop();
+    view.map(Json).ok_or_else(unknown_payment)
 }
 
-#[derive(Debug, Deserialize)]
-pub(super) struct PaymentQuery {
-    external_id: String,
-    namespace: Option<UserId>,
-}
-
-/// Returns the location and index of the operation that has an external id.
+/// Returns the location, transaction and index of the operation that has an external id.
 fn labelled_operation(
     api: &Api,
     caller: &Caller,
-    query: &PaymentQuery,
-) -> Result<Option<(Location, u32)>, ApiError> {
+    external_id: &str,
+    namespace: Option<UserId>,
+) -> Result<Option<(Location, TransactionId, u32)>, ApiError> {
     let (ledger, viewer) = (api.reader.ledger.read(), caller.0.viewer());
     let rows = ledger.auxiliary(Table::ExternalIds);
-    let key = |namespace| RowKey::external_id(LabelKind::Payment, &query.external_id, namespace);
-    let keys: Vec<RowKey> = match query.namespace {
+    let key = |namespace| RowKey::external_id(LabelKind::Payment, external_id, namespace);
+    let keys: Vec<RowKey> = match namespace {
         Some(user) => viewer.may_read_user(user).then(|| key(user)).into_iter().collect(),
         None if viewer.reads_ledger() => {
             let (first, last) = (key(UserId::default()), key(UserId([u8::MAX; 16])));
@@ -196,7 +156,9 @@ fn labelled_operation(
     let mut found =
         keys.iter().filter_map(|key| rows.get(key)).filter_map(|row| match &row.record {
             Record::ExternalId(record) => match record.subject {
-                LabelSubject::Payment { operation, .. } => Some((row.location(), operation)),
+                LabelSubject::Payment { transaction, operation } => {
+                    Some((row.location(), transaction, operation))
+                }
                 _ => None,
             },
             _ => None,
@@ -210,63 +172,273 @@ fn labelled_operation(
     }
 }
 
-/// Returns the hold or bundle that an operation created, and the location of its newest version,
-/// once that is final. That is where it was paid, if it was.
-async fn created_item(
-    api: &Arc<Api>,
-    transaction: &StoredTransaction,
-    operation: u32,
-) -> Result<Option<(Item, Location)>, ApiError> {
-    let id = transaction.record.id;
+/// Returns the payments of an operation, or of the hold or bundle that it created.
+async fn payments_of_operation(
+    (api, caller): (&Arc<Api>, &Caller),
+    (at, id, operation): (Location, TransactionId, u32),
+    filter: Filter,
+) -> Result<Vec<PaymentDraft>, ApiError> {
+    wait_final(api, at.height).await?;
+    let labelled = read((api, caller), move |history| Ok(history.read(at)?)).await?;
     let (hold, bundle) = (PendingId::derive(id, operation, 0), BundleId::derive(id, operation, 0));
-    let (item, table, key) = match transaction.body.operations.get(operation as usize) {
-        Some(Operation::Reserve { .. }) => (Item::Pending(hold), Table::PendingPayments, hold.0),
-        Some(Operation::ProposeBundle { .. }) => (Item::Bundle(bundle), Table::Bundles, bundle.0),
-        _ => return Ok(None),
+    let created = match labelled.body.operations.get(operation as usize) {
+        Some(Operation::Reserve { .. }) => {
+            Some((Item::Pending(hold), Table::PendingPayments, hold.0))
+        }
+        Some(Operation::ProposeBundle { .. }) => {
+            Some((Item::Bundle(bundle), Table::Bundles, bundle.0))
+        }
+        _ => None,
     };
-    let found = super::retired::newest_locations(api, table, &[RowKey::item(key)]).await?.pop();
-    Ok(found.flatten().map(|at| (item, at)))
+    let newest = match created {
+        Some((_, table, id)) => {
+            newest_locations(api, table, &[RowKey::item(id)]).await?.pop().flatten()
+        }
+        None => None,
+    };
+    read((api, caller), move |history| {
+        let paying = match created.zip(newest) {
+            Some(((_, table, id), at)) => {
+                // A block that is not held must not pass for one without payments.
+                history.read(at)?;
+                let versions = row_versions(history, (table, RowKey::item(id)), at)?;
+                versions.into_iter().map(|it| it.transaction).collect()
+            }
+            None => vec![labelled],
+        };
+        let mut drafts = Vec::new();
+        for transaction in &paying {
+            for payment @ (_, it) in transaction.payments() {
+                let is_own =
+                    created.map_or(it.operation == operation, |(item, ..)| it.item == Some(item));
+                if is_own && history.may_read_posting(transaction, it) {
+                    drafts.extend(history.matching_draft(&filter, transaction, payment)?);
+                }
+            }
+        }
+        Ok(drafts)
+    })
+    .await
 }
 
-/// Finds the payments of the operation that has an external id. The label of a hold or bundle also
-/// finds what it paid later. A single payment comes with its evidence.
+fn parse_cursor(text: &str) -> Result<Place, ApiError> {
+    let (item, posting) = text.rsplit_once('.').ok_or_else(unknown_cursor)?;
+    Ok(Place {
+        item: parse_row_cursor(item)?,
+        posting: posting.parse().map_err(|_| unknown_cursor())?,
+    })
+}
+
+fn cursor_text(place: Place) -> String {
+    format!("{}.{}", row_cursor(place.item), place.posting)
+}
+
+/// Checks a query, and returns its filter, cursor and limit. A list whose cursors would show where
+/// other customers' payments are is refused.
+fn parse_query(
+    api: &Api,
+    caller: &Caller,
+    query: &PaymentQuery,
+) -> Result<(Filter, Option<Place>, usize), ApiError> {
+    if query.token.is_none() && query.min_amount.or(query.max_amount).is_some() {
+        return Err(ApiError::bad_request("A filter on the amount needs a token.", "token"));
+    }
+    let is_failed = query.status == Some(PaymentStatus::Failed);
+    if query.namespace.is_some() && query.external_id.is_none() && !is_failed {
+        let message = "`namespace` needs `external_id`, or the status `failed`.";
+        return Err(ApiError::bad_request(message, "namespace"));
+    }
+    let author = query.namespace.filter(|_| is_failed);
+    let is_permitted = match (query.wallet, author) {
+        (Some(wallet), _) => {
+            caller.check_wallet(api, wallet)?;
+            api.reader.ledger.read().wallets().get(&wallet).ok_or_else(unknown_wallet)?;
+            true
+        }
+        (None, Some(author)) => caller.0.viewer().may_read_user(author),
+        (None, None) => caller.reads_ledger() || (query.external_id.is_some() && !is_failed),
+    };
+    if !is_permitted {
+        return Err(forbidden(
+            "Without the scope read-all, specify one of your wallets as `wallet`.",
+        ));
+    }
+    let filter = Filter {
+        wallet: query.wallet,
+        token: query.token.as_ref().map(|token| api.token(token)).transpose()?,
+        status: query.status,
+        time_ms: query.from_ms.unwrap_or(0)..query.to_ms.unwrap_or(u64::MAX),
+        amount: query.min_amount.map_or(0, |it| it.0)
+            ..=query.max_amount.map_or(u128::MAX, |it| it.0),
+        author,
+        external_id: query.external_id.clone().filter(|_| is_failed),
+    };
+    let cursor = query.cursor.as_deref().map(parse_cursor).transpose()?;
+    Ok((filter, cursor, page_limit(query.limit).min(PAYMENTS_PAGE_MAX)))
+}
+
+/// Returns the token, number and location of the newest version of each state of a wallet, or of
+/// the one in `token`.
+fn states_of(
+    api: &Api,
+    wallet: WalletId,
+    token: Option<TokenId>,
+) -> Result<Vec<(TokenId, u64, Location)>, ApiError> {
+    let ledger = api.reader.ledger.read();
+    let (states, before) = (ledger.states(), TokenId(token.map_or(0, |it| it.0.saturating_sub(1))));
+    let floor = states.floor(RowKey::wallet(wallet).partition(), &(wallet, before));
+    let slots = std::iter::successors(states.successor(floor), |slot| states.successor(*slot));
+    let own = slots
+        .map_while(|slot| states.at(slot))
+        .take_while(|it| it.wallet == wallet && token.is_none_or(|token| token == it.token));
+    let found: Vec<_> =
+        own.take(TOKENS_MAX + 1).map(|it| (it.token, it.version, it.location())).collect();
+    if found.len() > TOKENS_MAX {
+        let message = format!("The wallet has held more than {TOKENS_MAX} tokens; specify one.");
+        return Err(ApiError::bad_request(message, "token"));
+    }
+    Ok(found)
+}
+
+/// Returns the height from which the lists of the index are complete and their blocks are held.
+fn complete_from(reader: &Reader) -> Result<u64, ApiError> {
+    Ok(first_indexed(reader)?.max(reader.store.log.first_available()))
+}
+
+/// Lists payments, newest first. Without the scope `read-all`, it needs `wallet` or `external_id`.
+/// The work for a page is bounded, so a page may be short or empty; continue with its
+/// `next_cursor`. A list that reaches pruned blocks ends with `dropped`.
+///
+/// An external id finds the payments of its operation, or those that its hold or bundle made, in
+/// one page. A single one comes with its evidence. Failed payments and holds are listed only with
+/// the status `failed`. Refunded and reversed ones are in the order of their first refund or
+/// reversal.
 #[utoipa::path(get, path = "/v1/payments", tag = "journal", operation_id = "find_payments",
-    params(
-        ("external_id" = String, Query, example = "order-1042", description = "The external id."),
-        ("namespace" = Option<schema::UserId>, Query,
-            description = "The author of the transaction. It is required if several have used the id.")),
-    responses((status = 200, body = PaymentPage, description = "The payments; none if the id is unused."), (status = 410)))]
+    params(PaymentQuery),
+    responses((status = 200, body = PaymentPage, description = "A page of payments."), (status = 404), (status = 410)))]
 pub(super) async fn payments(
     State(api): State<Arc<Api>>,
     caller: Caller,
     Query(query): Query<PaymentQuery>,
 ) -> ApiResult<PaymentPage> {
-    let Some((at, operation)) = labelled_operation(&api, &caller, &query)? else {
-        return Ok(Json(PaymentPage::default()));
-    };
-    wait_final(&api, at.height).await?;
-    let shared = api.clone();
-    let labelled = blocking(move || Ok(StoredTransaction::read(&shared, at)?)).await?;
-    let (transaction_id, label) =
-        (Some(labelled.record.id), labelled.label(&api, &caller, operation));
-    let item = created_item(&api, &labelled, operation).await?;
-    let shared = api.clone();
-    let (payments, height) = blocking(move || {
-        let api = &shared;
-        let paying = item.map_or(Ok(labelled), |(_, at)| StoredTransaction::read(api, at))?;
-        let mut found = paying.payments(api, &caller);
-        found.retain(|(_, it)| {
-            item.map_or(it.operation == operation, |(item, _)| it.item == Some(item))
-        });
-        let (mut views, heights): (Vec<_>, Vec<_>) =
-            found.into_iter().filter_map(|it| paying.view(api, it)).unzip();
-        views.iter_mut().for_each(|view| view.label.clone_from(&label));
-        if let [only] = views.as_mut_slice() {
-            only.evidence = paying.evidence(api, &caller, only)?;
-        }
-        Ok((views, heights.into_iter().max().unwrap_or(0)))
+    use PaymentStatus::{Expired, Failed, Held, Released};
+    if matches!(query.status, Some(Held | Released | Expired)) {
+        return Err(ApiError::bad_request("Only holds have this status; see /v1/holds.", "status"));
+    }
+    let (filter, cursor, limit) = parse_query(&api, &caller, &query)?;
+    if let Some(external_id) = query.external_id.as_deref().filter(|_| query.status != Some(Failed))
+    {
+        let Some(labelled) = labelled_operation(&api, &caller, external_id, query.namespace)?
+        else {
+            return Ok(Json(PaymentPage::default()));
+        };
+        let drafts = payments_of_operation((&api, &caller), labelled, filter).await?;
+        let is_single = drafts.len() == 1;
+        let payments = payment_views((&api, &caller), drafts, is_single).await?;
+        return Ok(Json(PaymentPage {
+            transaction_id: Some(labelled.1),
+            payments,
+            next_cursor: None,
+        }));
+    }
+    let states =
+        filter.wallet.map_or(Ok(Vec::new()), |wallet| states_of(&api, wallet, filter.token))?;
+    wait_final(&api, states.iter().map(|(.., at)| at.height).max().unwrap_or(0)).await?;
+    wait_indexed(&api).await?;
+    let (drafts, next) = read((&api, &caller), move |history| {
+        let reader = history.reader;
+        let source = Source::new(reader, &filter, cursor, (&states, complete_from(reader)?))?;
+        Ok(history.payment_page((source, &filter), cursor, limit)?)
     })
     .await?;
-    wait_final(&api, height).await?;
-    Ok(Json(PaymentPage { transaction_id, payments }))
+    let payments = payment_views((&api, &caller), drafts, false).await?;
+    Ok(Json(PaymentPage { transaction_id: None, payments, next_cursor: next.map(cursor_text) }))
+}
+
+/// Completes drafts once their rows are final.
+async fn hold_views(
+    client: (&Arc<Api>, &Caller),
+    drafts: Vec<HoldDraft>,
+) -> Result<Vec<HoldView>, ApiError> {
+    let heights = drafts.iter().flat_map(|it| &it.captures).map(|it| it.rows.height());
+    let height = heights.max().unwrap_or(0);
+    wait_final(client.0, height).await?;
+    read(client, |history| drafts.into_iter().map(|it| Ok(history.hold_view(it)?)).collect()).await
+}
+
+/// Returns a hold with its present status and its timeline, even if its row has been retired.
+#[utoipa::path(get, path = "/v1/holds/{id}", tag = "journal", operation_id = "get_hold",
+    params(("id" = schema::PendingId, Path, description = "The hold.")),
+    responses((status = 200, body = HoldView, description = "The hold."), (status = 404), (status = 410)))]
+pub(super) async fn hold(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Path(id): Path<PendingId>,
+) -> ApiResult<HoldView> {
+    let (key, unknown) = (RowKey::item(id.0), || unknown_row(Table::PendingPayments));
+    let at = locate_row(&api, &caller, Table::PendingPayments, key).await?.ok_or_else(unknown)?;
+    let draft = read((&api, &caller), move |history| Ok(history.hold_draft(key, at)?)).await?;
+    hold_views((&api, &caller), Vec::from_iter(draft)).await?.pop().map(Json).ok_or_else(unknown)
+}
+
+/// Lists holds, newest first. Without the scope `read-all`, it needs `wallet` or `external_id`. The
+/// work for a page is bounded, so a page may be short or empty; continue with its `next_cursor`. A
+/// list that reaches pruned blocks ends with `dropped`.
+#[utoipa::path(get, path = "/v1/holds", tag = "journal", operation_id = "find_holds",
+    params(PaymentQuery),
+    responses((status = 200, body = HoldPage, description = "A page of holds."), (status = 404), (status = 410)))]
+pub(super) async fn holds(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Query(query): Query<PaymentQuery>,
+) -> ApiResult<HoldPage> {
+    if matches!(query.status, Some(PaymentStatus::Paid | PaymentStatus::Failed)) {
+        let message = "No hold has this status. /v1/payments lists those that failed.";
+        return Err(ApiError::bad_request(message, "status"));
+    }
+    let (filter, cursor, limit) = parse_query(&api, &caller, &query)?;
+    let (table, is_search) = (Table::PendingPayments, query.external_id.is_some());
+    let (keys, next) = if let Some(external_id) = &query.external_id {
+        let labelled = labelled_operation(&api, &caller, external_id, query.namespace)?;
+        let key = labelled.map(|(_, id, index)| RowKey::item(PendingId::derive(id, index, 0).0));
+        (Vec::from_iter(key), None)
+    } else {
+        wait_indexed(&api).await?;
+        let (reader, filter) = (api.reader.clone(), filter.clone());
+        blocking(move || {
+            let subject =
+                filter.wallet.map(index_keys::wallet).or(filter.token.map(index_keys::token));
+            let list = (subject.unwrap_or_else(index_keys::all), table as u8);
+            let bounds = Bounds::new(&reader, &filter.time_ms, cursor)?;
+            let scan = IndexScan::new(list, bounds, complete_from(&reader)?);
+            Ok(hold_keys(&reader, (scan, &filter), limit)?)
+        })
+        .await?
+    };
+    let locations = newest_locations(&api, table, &keys).await?;
+    if is_search && locations.contains(&None) {
+        super::coverage::require_full_history(&api, "this hold, which may have been retired")?;
+    }
+    let drafts = read((&api, &caller), move |history| {
+        let mut drafts = Vec::new();
+        for (key, at) in keys.into_iter().zip(locations).filter_map(|(key, at)| Some((key, at?))) {
+            match history.hold_draft(key, at) {
+                // The end of the list reports these.
+                Err(HistoryError::Read(ReadError::Dropped { .. })) if !is_search => {}
+                draft => drafts.extend(draft?),
+            }
+        }
+        drafts.retain(|HoldDraft { view, .. }| {
+            filter.status.is_none_or(|status| status == view.status)
+                && filter.has_terms(
+                    [view.from, view.to].map(Some),
+                    (view.token, view.amount),
+                    view.created_ms,
+                )
+        });
+        Ok(drafts)
+    });
+    let drafts = drafts.await?;
+    let holds = hold_views((&api, &caller), drafts).await?;
+    Ok(Json(HoldPage { holds, next_cursor: next.map(cursor_text) }))
 }

@@ -11,14 +11,13 @@ use super::record::{parse_row_cursor, row_cursor};
 use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys::find_references;
-use crate::query::journal::entries;
+use crate::query::journal::unlabelled_entries;
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::PAGE_MAX;
 use kanjo_api::journal::{JournalEntry, JournalPage};
 use kanjo_store::log::ReadError;
 use kanjo_types::journal::Side;
-use kanjo_types::stored::decode_signed;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -65,16 +64,14 @@ pub(super) async fn references(
                 Err(HistoryError::Read(ReadError::Dropped { .. })) if last.is_some() => break,
                 block => block?.entries.get(at.position as usize).ok_or_else(damaged)?,
             };
-            let body = decode_signed(&entry.raw).map_err(|_| damaged())?.0.body;
             let is_match = |it: &JournalEntry| {
                 it.direction == Side::Debit
                     && it.reference == query.reference
                     && operations.iter().any(|at| at.row == it.operation)
             };
-            let all = entries(&api.reader.ledger, caller.0.viewer(), entry, &body)?;
             // Labels are left out, because their size is bounded only per transaction.
-            let without_label = |entry| JournalEntry { label: None, ..entry };
-            page.extend(all.into_iter().rev().filter(is_match).map(without_label));
+            let all = unlabelled_entries(&api.reader, caller.0.viewer(), entry)?;
+            page.extend(all.into_iter().rev().filter(is_match));
             last = Some(at);
         }
         let next = last.filter(|last| Some(*last) != found.last());

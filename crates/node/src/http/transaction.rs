@@ -104,8 +104,7 @@ fn view(
     let entry = block.entries.get(at.position as usize).ok_or_else(unknown)?;
     let (mut transaction, _) = decode_signed(&entry.raw).map_err(|_| unknown())?;
     let visible = caller.visible(api, entry, &transaction.body).ok_or_else(unknown)?;
-    let entries =
-        journal::entries(&api.reader.ledger, caller.0.viewer(), entry, &transaction.body)?;
+    let entries = journal::entries(&api.reader, caller.0.viewer(), entry, &transaction.body)?;
     let mut record = entry.record.clone();
     if !visible.has_all_operations() {
         let body = &mut transaction.body;

@@ -120,6 +120,7 @@ impl NodeBuilder {
             .map_err(|source| DataError::Io { path: timelines::path(&config.data), source })
             .map_err(OpenLedgerError::from)?;
         let reader = Arc::new(Reader {
+            indexed_blocks: Default::default(),
             timelines: Arc::new(RwLock::new(timelines)),
             genesis,
             ledger: Arc::new(RwLock::new(ledger)),

@@ -5,13 +5,14 @@
 //! - A list that a customer can page through holds no row that was never readable to it. Filtering
 //!   a page afterwards would show such a row in the page's length and cursor.
 
+use kanjo_api::payments::StoredTransaction;
 use kanjo_api::zones::order_payload;
 use kanjo_auth::policy::{Reach, Rows, Viewer};
 use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation, Subject};
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::Scope;
 use kanjo_types::record::{IndexSubject, RowKey, Table, TransactionRecord, WalletStateRecord};
-use kanjo_types::stored::Location;
+use kanjo_types::stored::{Entry, Location};
 use kanjo_types::{Address, BridgeId, ClientId, OrderId, Record, TokenId, UserId, WalletId, codec};
 use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
@@ -30,6 +31,8 @@ const ALL: u8 = 22;
 const OWN_USER: u8 = 32;
 const OWN_WALLET: u8 = 33;
 const RECOVERIES: u8 = 34;
+const FAILURES: u8 = 35;
+const RETURNS: u8 = 36;
 const GAP: u8 = 255;
 
 /// The tables in which a row can be hidden from a user or wallet that it is listed under. Each such
@@ -119,7 +122,7 @@ pub(crate) fn bridge(id: BridgeId) -> Subject {
     subject(BRIDGE, &id.0)
 }
 
-/// Returns the subject of all contracts, EVM receipts and bridges.
+/// Returns the subject of all holds, contracts, EVM receipts and bridges.
 pub(crate) fn all() -> Subject {
     subject(ALL, &[])
 }
@@ -146,7 +149,7 @@ pub(crate) fn first_indexed(index: &Index) -> Result<u64, IndexError> {
 pub(crate) fn lifetime(subject: &Subject, table: u8, is_current_order: bool) -> Lifetime {
     let retires = |it: &Table| *it as u8 == table && it.retires_items();
     match subject {
-        [STATE_VERSION | REFERENCE, ..] => Lifetime::Block,
+        [STATE_VERSION | REFERENCE | FAILURES | RETURNS, ..] => Lifetime::Block,
         [ORDER | ZONE, ..] if !is_current_order => Lifetime::Block,
         _ if Table::AUXILIARY.iter().any(retires) => Lifetime::UntilRetired,
         _ => Lifetime::Unlimited,
@@ -213,6 +216,67 @@ pub(crate) fn find_references(
     after: Option<RowLocation>,
 ) -> Result<Vec<RowLocation>, IndexError> {
     Ok(index.rows_of(&reference(text), 0, limit, after)?.into_iter().map(|(at, _)| at).collect())
+}
+
+/// Returns the subject of the transactions with failed payments: those that `payer` signed or
+/// scheduled, or all.
+pub(crate) fn failures(payer: Option<UserId>) -> Subject {
+    subject(FAILURES, &Sha256::digest(codec::to_bytes(&payer)))
+}
+
+/// Appends the index entries of a transaction whose payments failed. They are not listed under the
+/// wallets that it names, because anyone can name any wallet.
+pub(crate) fn failure_items(entry: &Entry, index_items: &mut Vec<IndexEntry>) {
+    let scheduler = match entry.rows.first().map(|row| &row.record) {
+        Some(Record::Schedule(it)) if entry.stored_postings.is_empty() => Some(it.payer),
+        _ if entry.result.is_ok() => return,
+        _ => None,
+    };
+    let Ok(StoredTransaction { body, postings, failure: Some(_), .. }) =
+        StoredTransaction::new(entry.clone())
+    else {
+        return;
+    };
+    let payers =
+        std::iter::once(scheduler.unwrap_or(body.author)).chain(body.parties().iter().copied());
+    let (table, key, position) = (0, entry.record.id.0.0, entry.record.position);
+    for payer in payers.map(Some).chain([None]).filter(|_| !postings.is_empty()) {
+        let (subject, row, may_repeat) = (failures(payer), 0, false);
+        index_items.push(IndexEntry::RowOfSubject {
+            subject,
+            table,
+            key,
+            position,
+            row,
+            may_repeat,
+        });
+    }
+}
+
+/// Returns the subject of the transactions of which money went back: to or from `wallet`, or at
+/// all. An entry is located at the first refund or reversal, and holds the original's id.
+pub(crate) fn returns(wallet: Option<WalletId>) -> Subject {
+    subject(RETURNS, &Sha256::digest(codec::to_bytes(&wallet)))
+}
+
+/// Appends the index entries of a row of refunds or reversals.
+fn return_items(record: &Record, position: u32, row: u32, index_items: &mut Vec<IndexEntry>) {
+    let (original, wallets) = match record {
+        Record::Refund(it) => (it.payment.transaction, vec![it.payer, it.payee]),
+        Record::Reversal(it) => (it.original, it.moves.iter().map(|it| it.wallet).collect()),
+        _ => return,
+    };
+    let (table, key, may_repeat) = (0, original.0.0, true);
+    for subject in wallets.into_iter().map(Some).chain([None]).map(returns) {
+        index_items.push(IndexEntry::RowOfSubject {
+            subject,
+            table,
+            key,
+            position,
+            row,
+            may_repeat,
+        });
+    }
 }
 
 /// Returns the subject of the row versions that hold an order which was exchanged with `client`.
@@ -362,6 +426,7 @@ fn version_items(
     }
     order_items(record, position, row, index_items);
     group_items(record, index_items);
+    return_items(record, position, row, index_items);
     let Some((table, key)) = record.table_and_key() else { return };
     let is_first = record.version() <= 1 || is_first_seen;
     if is_first && let Record::Mirror(it) = record {
@@ -378,7 +443,8 @@ fn version_items(
     };
     let may_repeat = table.descriptor().subjects_can_change;
     if is_first || may_repeat {
-        list(record.subjects().into_iter().map(encode).collect(), may_repeat);
+        let of_all = (table == Table::PendingPayments).then(all);
+        list(record.subjects().into_iter().map(encode).chain(of_all).collect(), may_repeat);
     }
     // An action that was proposed enters its target's list with the version that executes it.
     let may_repeat = may_repeat || table == Table::Actions;

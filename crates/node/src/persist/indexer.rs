@@ -69,6 +69,7 @@ pub(crate) fn add_index_entries(entries: &[Entry], index_items: &mut Vec<IndexEn
         });
         index_items.push(IndexEntry::Transaction { id: record.id.0.0, position: record.position });
         add_row_index_entries(rows, record.position, index_items);
+        index_keys::failure_items(entry, index_items);
         let states = rows.iter().filter_map(Row::state);
         index_items.extend(states.filter_map(|it| index_keys::state_version_entry(it, record)));
     }

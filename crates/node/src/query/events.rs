@@ -144,7 +144,7 @@ impl EventScan<'_> {
         {
             return Ok(Vec::new());
         }
-        let mut entries = journal::entries(ledger, viewer, entry, &body)?;
+        let mut entries = journal::entries(self.reader, viewer, entry, &body)?;
         entries.retain(|it| self.wallet.is_none() || it.wallet == self.wallet);
         let mut parts = BTreeMap::<u32, (Vec<JournalEntry>, Vec<OrderUpdate>)>::new();
         for (number, order) in self.orders_of(entry, &entries) {

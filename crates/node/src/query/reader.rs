@@ -5,6 +5,7 @@ use crate::persist::blocks::HistoryError;
 use crate::persist::store::{BlockStore, Tip};
 use crate::query::history::BlockCursor;
 use crate::query::memberships::MembershipProofCache;
+use crate::query::transactions::IndexedBlockCache;
 use kanjo_api::health::ClockStatus;
 use kanjo_api::timeline::Timelines;
 use kanjo_ledger::Ledger;
@@ -25,6 +26,7 @@ pub(crate) struct Reader {
     pub store: Arc<BlockStore>,
     pub clock: Arc<NodeClock>,
     pub memberships: MembershipProofCache,
+    pub indexed_blocks: IndexedBlockCache,
     pub timelines: Arc<RwLock<Timelines>>,
 }
 

@@ -10,12 +10,14 @@
 
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys::{VERSION_STRIDE, find_state_version};
-use crate::query::journal::Labels;
 use crate::query::reader::Reader;
+use crate::query::transactions::TransactionReader;
+use kanjo_api::payments::{PostingLabels, posting_labels};
+use kanjo_auth::policy::Viewer;
 use kanjo_proof::account_statement::StatementVersion;
 use kanjo_store::index::IndexError;
-use kanjo_types::journal::{PostingIndex, StateJournal};
-use kanjo_types::stored::{Entry, IndexedBlock, Location, Row};
+use kanjo_types::journal::{PostingIndex, StateJournal, all_postings};
+use kanjo_types::stored::{Entry, IndexedBlock, Location, Row, decode_signed};
 use kanjo_types::{TokenId, WalletId};
 use std::collections::VecDeque;
 
@@ -57,10 +59,10 @@ impl Start {
     }
 }
 
-/// A version of a wallet state, with its journal and the labels of its operations.
+/// A version of a wallet state, with its journal and the labels of its postings.
 pub(crate) struct StoredVersion {
     pub version: StatementVersion,
-    pub labels: Labels,
+    pub labels: PostingLabels,
 }
 
 impl StoredVersion {
@@ -80,7 +82,8 @@ pub(crate) struct StateHistory<'a> {
     key: (WalletId, TokenId),
     /// The number and location of the newest version, which must be final.
     newest: (u64, Location),
-    labels: &'a dyn Fn(&Entry) -> Labels,
+    /// The reader of labels, if they are wanted.
+    labels: Option<TransactionReader<'a>>,
     /// The block that was read last.
     block: Option<IndexedBlock>,
     read_bytes: usize,
@@ -91,8 +94,9 @@ impl<'a> StateHistory<'a> {
         reader: &'a Reader,
         key: (WalletId, TokenId),
         newest: (u64, Location),
-        labels: &'a dyn Fn(&Entry) -> Labels,
+        labels_for: Option<Viewer<'a>>,
     ) -> Self {
+        let labels = labels_for.map(|viewer| TransactionReader::new(reader, viewer));
         Self { reader, key, newest, labels, block: None, read_bytes: 0 }
     }
 
@@ -122,7 +126,8 @@ impl<'a> StateHistory<'a> {
                     return Ok(page);
                 }
             }
-            if last != stride * VERSION_STRIDE || self.read_bytes > READ_BYTES_MAX {
+            let read_bytes = self.read_bytes + self.labels.as_ref().map_or(0, |it| it.read_bytes);
+            if last != stride * VERSION_STRIDE || read_bytes > READ_BYTES_MAX {
                 return Ok(page);
             }
             stride += 1;
@@ -196,16 +201,18 @@ impl<'a> StateHistory<'a> {
             let found = block.genesis_rows.iter().enumerate().find(|(_, row)| is_own(row));
             return Ok(found.and_then(|(index, row)| {
                 let journal = StateJournal::of_genesis(genesis, index, key, row.state()?.balance);
-                stored(row, journal, Labels::new())
+                stored(row, journal, PostingLabels::new())
             }));
         }
         let entry = self.entry(at)?;
-        let Ok(postings) = entry.postings() else { return Ok(None) };
+        let Ok((signed, _)) = decode_signed(&entry.raw) else { return Ok(None) };
+        let postings = all_postings(&signed.body.operations, &entry.stored_postings);
         let journal = StateJournal::new(&entry.record, &PostingIndex::new(&postings), key);
-        let mut all = (self.labels)(&entry);
-        let labels =
-            journal.postings.iter().filter_map(|it| all.remove_entry(&it.posting.operation));
-        let labels = labels.collect();
+        let wanted: Vec<u32> = journal.postings.iter().map(|it| it.number).collect();
+        let labels = match &mut self.labels {
+            Some(history) => posting_labels(history, (&entry, &signed.body), &postings, &wanted)?,
+            None => PostingLabels::new(),
+        };
         Ok(entry.rows.iter().find(|row| is_own(row)).and_then(|row| stored(row, journal, labels)))
     }
 

@@ -40,6 +40,7 @@ mod journal;
 mod money;
 mod overload;
 mod passkeys;
+mod payments;
 mod quotas;
 mod records;
 mod retirement;

@@ -49,6 +49,8 @@ pub fn assert_retired(genesis: &kanjo_types::Genesis, client: &Client, hold: Pen
     assert_eq!(client.record(table, key).unwrap().record, last);
     let versions = client.record_history(table, key, Page::default()).unwrap().versions;
     assert_eq!(Vec::from_iter(versions.iter().map(|it| it.hash)), [last.hash(), last.previous()]);
+    let view = client.hold(hold).unwrap();
+    assert_eq!((view.status.name(), view.timeline.len(), view.is_complete), ("captured", 2, true));
 }
 
 #[test]

@@ -43,6 +43,7 @@ fn statement(symbol: &str, decimals: u8, reference: &str) -> Statement {
             payment_id: None,
             refunded_payment: None,
             label: None,
+            label_unavailable: false,
             balance: Some(SignedAmount::between(after.0, after.1)),
             reserved: None,
         };

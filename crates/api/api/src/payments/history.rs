@@ -1,0 +1,147 @@
+//! Recorded transactions, and the versions of a row that they wrote.
+
+use super::{PaymentStep, PaymentStepKind};
+use kanjo_types::codec::DecodeError;
+use kanjo_types::journal::{Account, Item, Posting, PostingKind, Postings, all_postings};
+use kanjo_types::record::RowKey;
+use kanjo_types::stored::{Entry, Location, decode_signed};
+use kanjo_types::{Amount, Operation, Record, ResultCode, Table, TransactionBody};
+use std::sync::Arc;
+
+/// Maximum number of versions of one row that are read.
+const VERSIONS_MAX: usize = 256;
+
+/// The final transactions of a ledger, as one client reads them.
+pub trait History {
+    /// The error of a failed read.
+    type Error;
+
+    /// Returns a transaction, or `None` if its block is not available.
+    ///
+    /// # Errors
+    /// Fails if the block is damaged.
+    fn transaction(&mut self, at: Location) -> Result<Option<Arc<StoredTransaction>>, Self::Error>;
+
+    /// Returns whether the client may read a `label` operation of `body`.
+    fn may_read_label(&self, body: &TransactionBody, label: &Operation) -> bool;
+}
+
+/// A recorded transaction with its postings.
+#[derive(Debug)]
+pub struct StoredTransaction {
+    /// The entry of its block.
+    pub entry: Entry,
+    /// What was signed.
+    pub body: TransactionBody,
+    /// Its postings or, if there is a `failure`, the payments and holds that it attempted.
+    pub postings: Postings,
+    /// The reason why the transaction, or the scheduled payment that it ran, failed.
+    pub failure: Option<ResultCode>,
+}
+
+/// Returns the payment or hold that an operation asks for.
+fn attempt((operation, request): (u32, &Operation)) -> Option<Posting> {
+    let (kind, token, from, to, amount, reference) = match request {
+        Operation::Transfer { token, from, to, amount, reference } => {
+            (PostingKind::Payment, token, from, to, amount, reference)
+        }
+        Operation::Reserve { token, from, to, amount, reference, .. } => {
+            (PostingKind::Hold, token, from, to, amount, reference)
+        }
+        _ => return None,
+    };
+    let posting =
+        Posting::new(kind, *token, (Account::Balance(*from), Account::Balance(*to)), *amount);
+    Some(Posting { operation, ..posting.with_reference(reference) })
+}
+
+/// Returns the scheduled payment that a transaction could not make, and the reason.
+fn bounced(entry: &Entry, body: &TransactionBody) -> Option<(Posting, ResultCode)> {
+    let [Operation::RunSchedule { .. }] = body.operations.as_slice() else { return None };
+    let Record::Schedule(it) = &entry.rows.first()?.record else { return None };
+    let result = it.last_attempt.as_ref()?.result;
+    let accounts = (Account::Balance(it.from), Account::Balance(it.to));
+    let posting = Posting::new(PostingKind::Schedule, it.token, accounts, it.amount);
+    let posting = posting.with_reference(&it.reference).with_item(Item::Schedule(it.id));
+    (!result.is_ok()).then_some((posting, result))
+}
+
+impl StoredTransaction {
+    /// Decodes an entry.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError`] if the entry is not from a valid block.
+    pub fn new(entry: Entry) -> Result<Self, DecodeError> {
+        let body = decode_signed(&entry.raw)?.0.body;
+        let (postings, failure) = if !entry.result.is_ok() {
+            ((0..).zip(&body.operations).filter_map(attempt).collect(), Some(entry.result))
+        } else if let Some((posting, result)) = bounced(&entry, &body) {
+            ([posting].into(), Some(result))
+        } else {
+            (all_postings(&body.operations, &entry.stored_postings), None)
+        };
+        Ok(Self { entry, body, postings, failure })
+    }
+
+    /// Returns the location of the transaction.
+    #[must_use]
+    pub fn at(&self) -> Location {
+        Location { height: self.entry.record.height, position: self.entry.record.position }
+    }
+
+    /// Returns the payments, made or failed, with their numbers.
+    pub fn payments(&self) -> impl Iterator<Item = (u32, &Posting)> {
+        (0..).zip(&self.postings).filter(|(_, it)| self.failure.is_some() || it.kind.is_payment())
+    }
+
+    /// Returns the fee of the posting with this number.
+    #[must_use]
+    pub fn fee(&self, number: u32) -> Amount {
+        let next = self.postings.get(number as usize + 1);
+        next.filter(|next| next.kind == PostingKind::Fee).map_or(Amount::ZERO, |fee| fee.amount)
+    }
+
+    /// Returns a step that this transaction made.
+    #[must_use]
+    pub fn step(&self, kind: PaymentStepKind, amount: Amount) -> PaymentStep {
+        let (record, Location { height, position }) = (&self.entry.record, self.at());
+        let (transaction_id, time_ms) = (record.id, record.time_ms);
+        PaymentStep { kind, amount, transaction_id, height, position, time_ms }
+    }
+}
+
+/// A version of a row.
+#[derive(Debug)]
+pub struct RowVersion {
+    /// The version.
+    pub record: Record,
+    /// The transaction that wrote it.
+    pub transaction: Arc<StoredTransaction>,
+}
+
+/// Returns the versions of a row up to the one at `at`, oldest first. The oldest are missing if
+/// their blocks are not available, or if there are too many.
+///
+/// # Errors
+/// Fails if `history` does.
+pub fn row_versions<H: History>(
+    history: &mut H,
+    row: (Table, RowKey),
+    mut at: Location,
+) -> Result<Vec<RowVersion>, H::Error> {
+    let mut versions = Vec::new();
+    while versions.len() < VERSIONS_MAX
+        && let Some(transaction) = history.transaction(at)?
+        && let Some(found) =
+            transaction.entry.rows.iter().find(|it| it.record.table_and_key() == Some(row))
+    {
+        at = found.previous_at;
+        versions
+            .push(RowVersion { record: found.record.clone(), transaction: transaction.clone() });
+        if found.record.version() <= 1 {
+            break;
+        }
+    }
+    versions.reverse();
+    Ok(versions)
+}

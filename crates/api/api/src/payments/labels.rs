@@ -1,0 +1,197 @@
+//! Label inheritance: a posting has the label of its operation, completed by that of the hold,
+//! bundle or payment from which it stems.
+//!
+//! # Invariants
+//! - A client sees an inherited label only if it may read it in the transaction that gave it.
+//! - No index is needed: a row points to its previous version, and the evidence of a refund or
+//!   reversal has the location of the original.
+
+use super::history::{History, row_versions};
+use crate::journal::OperationLabel;
+use kanjo_proof::payment::PaymentEvidence;
+use kanjo_types::journal::{Item, Posting, PostingKind};
+use kanjo_types::label::LabelTarget;
+use kanjo_types::money::ReversalEvidence;
+use kanjo_types::record::RowKey;
+use kanjo_types::stored::{Entry, Location};
+use kanjo_types::{BundleId, Operation, Table, TransactionBody, codec};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The label of a posting.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PostingLabel {
+    /// The label, if there is one that the client may read.
+    pub label: Option<Arc<OperationLabel>>,
+    /// Whether a label that it may inherit is in a block that could not be read.
+    pub is_unavailable: bool,
+}
+
+/// Labels by the number of their posting.
+pub type PostingLabels = BTreeMap<u32, PostingLabel>;
+
+const UNAVAILABLE: PostingLabel = PostingLabel { label: None, is_unavailable: true };
+
+impl PostingLabel {
+    /// Completes `own` with this inherited label. The labels of two authors are never mixed.
+    fn under(self, own: Option<Arc<OperationLabel>>) -> Self {
+        let label = match (own, self.label) {
+            (Some(own), Some(inherited)) if own.namespace == inherited.namespace => {
+                let (own, mut merged) =
+                    (Arc::unwrap_or_clone(own), Arc::unwrap_or_clone(inherited));
+                merged.external_id = own.external_id.or(merged.external_id);
+                merged.category = own.category.or(merged.category);
+                merged.metadata.extend(own.metadata);
+                Some(Arc::new(merged))
+            }
+            (own, inherited) => own.or(inherited),
+        };
+        Self { label, is_unavailable: self.is_unavailable }
+    }
+}
+
+/// Returns the label of the operation with this index, if the client may read it.
+fn own_label(
+    history: &impl History,
+    body: &TransactionBody,
+    index: u32,
+) -> Option<Arc<OperationLabel>> {
+    body.operations.iter().skip(index as usize).find_map(|operation| {
+        let (target, label) = operation.as_label()?;
+        (target == LabelTarget::Operation(index) && history.may_read_label(body, operation))
+            .then(|| Arc::new(OperationLabel::new(body.author, label)))
+    })
+}
+
+/// Returns the labels of those of a transaction's `postings` whose numbers are `wanted`.
+///
+/// # Errors
+/// Fails if `history` does.
+pub fn posting_labels<H: History>(
+    history: &mut H,
+    (entry, body): (&Entry, &TransactionBody),
+    postings: &[Posting],
+    wanted: &[u32],
+) -> Result<PostingLabels, H::Error> {
+    let mut labels = PostingLabels::new();
+    let mut previous: Option<(&Posting, PostingLabel)> = None;
+    for &number in wanted {
+        let is_fee = postings.get(number as usize).is_some_and(|it| it.kind == PostingKind::Fee);
+        let cause = postings.get((number as usize).saturating_sub(is_fee.into()));
+        let Some(posting) = cause else { continue };
+        let is_alike = |other: &Posting| {
+            (other.operation, other.item) == (posting.operation, posting.item)
+                && posting.kind != PostingKind::Reversal
+        };
+        let label = match previous.take().filter(|(other, _)| is_alike(other)) {
+            Some((_, label)) => label,
+            None => {
+                let own = own_label(history, body, posting.operation);
+                inherited(history, (entry, body), posting)?.under(own)
+            }
+        };
+        if label != PostingLabel::default() {
+            labels.insert(number, label.clone());
+        }
+        previous = Some((posting, label));
+    }
+    Ok(labels)
+}
+
+fn inherited<H: History>(
+    history: &mut H,
+    (entry, body): (&Entry, &TransactionBody),
+    posting: &Posting,
+) -> Result<PostingLabel, H::Error> {
+    match (posting.item, body.operations.get(posting.operation as usize)) {
+        (Some(item @ Item::Pending(id)), _) => {
+            of_item(history, (entry, body), item, (Table::PendingPayments, RowKey::item(id.0)))
+        }
+        (Some(item @ Item::Bundle(id)), _) => {
+            of_item(history, (entry, body), item, (Table::Bundles, RowKey::item(id.0)))
+        }
+        (Some(Item::Payment(payment)), Some(Operation::Refund { evidence, .. })) => {
+            let evidence = codec::from_bytes::<PaymentEvidence>(evidence);
+            let Ok(journal) = evidence.map(|it| it.version.journal) else { return Ok(UNAVAILABLE) };
+            let at = Location { height: journal.height, position: journal.position };
+            Ok(of_postings(history, at, &[payment.posting])?.pop().unwrap_or_default())
+        }
+        (
+            _,
+            Some(Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. }),
+        ) if posting.kind == PostingKind::Reversal => of_reversed(history, posting, evidence),
+        _ => Ok(PostingLabel::default()),
+    }
+}
+
+/// Returns the label of the operation that created a hold or bundle, whose row `entry` wrote.
+fn of_item<H: History>(
+    history: &mut H,
+    (entry, body): (&Entry, &TransactionBody),
+    item: Item,
+    row: (Table, RowKey),
+) -> Result<PostingLabel, H::Error> {
+    let written = entry.rows.iter().find(|it| it.record.table_and_key() == Some(row));
+    let first = match written.filter(|it| it.record.version() > 1) {
+        None => None,
+        Some(written) => {
+            match row_versions(history, row, written.previous_at)?.into_iter().next() {
+                Some(first) if first.record.version() <= 1 => Some(first.transaction),
+                _ => return Ok(UNAVAILABLE),
+            }
+        }
+    };
+    let (entry, body) = first.as_deref().map_or((entry, body), |it| (&it.entry, &it.body));
+    let proposes = |(index, operation): &(u32, &Operation)| {
+        matches!(operation, Operation::ProposeBundle { .. })
+            && item == Item::Bundle(BundleId::derive(entry.record.id, *index, 0))
+    };
+    let index = match item {
+        Item::Bundle(_) => (0..).zip(&body.operations).find(proposes).map(|(index, _)| index),
+        _ => entry.stored_postings.iter().find(|it| it.item == Some(item)).map(|it| it.operation),
+    };
+    let label = index.and_then(|index| own_label(history, body, index));
+    Ok(PostingLabel { label, is_unavailable: false })
+}
+
+/// Returns the label of each of these postings of an earlier transaction.
+fn of_postings<H: History>(
+    history: &mut H,
+    at: Location,
+    numbers: &[u32],
+) -> Result<Vec<PostingLabel>, H::Error> {
+    let Some(it) = history.transaction(at)? else { return Ok(vec![UNAVAILABLE]) };
+    let mut labels = posting_labels(history, (&it.entry, &it.body), &it.postings, numbers)?;
+    Ok(numbers.iter().map(|number| labels.remove(number).unwrap_or_default()).collect())
+}
+
+/// Returns the label that all postings have in common which `reversal` takes back: those to the
+/// wallet that it debits or, if it debits none, those from the wallet that it credits.
+fn of_reversed<H: History>(
+    history: &mut H,
+    reversal: &Posting,
+    originals: &[ReversalEvidence],
+) -> Result<PostingLabel, H::Error> {
+    let is_undone = |it: &Posting| {
+        let (from, to) = (it.from.wallet(), it.to.wallet());
+        let is_mirror = match reversal.from.wallet() {
+            None => from == reversal.to.wallet(),
+            debited => to == debited,
+        };
+        it.token == reversal.token && from != to && is_mirror
+    };
+    let mut labels: Vec<PostingLabel> = Vec::new();
+    for ReversalEvidence { record, postings, .. } in originals {
+        let undone = (0..).zip(postings).filter(|(_, it)| is_undone(it));
+        let numbers: Vec<u32> = undone.map(|(number, _)| number).collect();
+        if !numbers.is_empty() {
+            let at = Location { height: record.height, position: record.position };
+            labels.extend(of_postings(history, at, &numbers)?);
+            labels.dedup();
+        }
+    }
+    Ok(match labels.as_slice() {
+        [common] => common.clone(),
+        all => PostingLabel { label: None, is_unavailable: all.iter().any(|it| it.is_unavailable) },
+    })
+}
