@@ -102,4 +102,5 @@ pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
     builtin("bridges", &["id"], &[("escrow", "wallets")]),
     builtin("bridge_tokens", &["bridge", "token"], &[("bridge", "bridges"), ("token", "tokens")]),
     builtin("bridge_transfers", &["bridge", "direction", "sequence"], &[("bridge", "bridges")]),
+    builtin("payment_statuses", &["id"], &[("transaction_id", "transactions")]),
 ];

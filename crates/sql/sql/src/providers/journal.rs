@@ -7,7 +7,8 @@
 use super::cursor::{KeyScan, batched};
 use super::keys::{self, Range};
 use super::names::LEDGER_SCHEMA;
-use super::read_log::{BlockScan, LOGGED_ROWS, decode, find, heights};
+use super::payments::{LogHistory, stored};
+use super::read_log::{BlockScan, LOGGED_ROWS, find, heights};
 use super::read_rows::token_unit;
 use super::rows::{TokenCache, WALLET_AND_TOKEN};
 use super::scope::{Scope, scope_of};
@@ -15,6 +16,7 @@ use super::values::{Kind, Value, check_read_only, index, read_columns, table_sch
 use crate::error::{Result, SqlError, code};
 use crate::temporal::{ChainWalker, PendingVersion, rows_of};
 use kanjo_api::journal::OperationLabel;
+use kanjo_api::payments::{StoredTransaction, posting_labels};
 use kanjo_sql_engine::catalog::{self, Cursor, Index, Privilege, ScanRequest, TableSchema};
 use kanjo_sql_types::Environment;
 use kanjo_types::journal::{JournalLine, Side, block_lines, entry_lines};
@@ -191,39 +193,46 @@ impl Source {
     }
 }
 
-/// Converts lines to rows, with the symbols and decimals that it has seen, and the labels of the
-/// latest transaction.
+/// Converts lines to rows, with the symbols and decimals that it has seen, and the latest
+/// transaction whose labels were read.
 struct RowReader {
     scope: Arc<Scope>,
     is_read: Vec<bool>,
     tokens: TokenCache,
-    labels: (Option<TransactionId>, BTreeMap<u32, OperationLabel>),
+    transaction: Option<Arc<StoredTransaction>>,
 }
 
 impl RowReader {
-    fn row(&mut self, block: &Block, line: &JournalLine) -> Result<catalog::Row> {
-        let needs_labels = self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read);
-        if needs_labels && self.labels.0 != Some(line.transaction) {
-            let body = block
-                .entries
-                .get(line.position as usize)
-                .map(decode)
-                .transpose()?
-                .map(|it| it.body);
-            let labels = body.iter().flat_map(|body| {
-                body.payment_labels()
-                    .into_iter()
-                    .map(|(at, label)| (at, OperationLabel::new(body.author, label)))
-            });
-            self.labels = (Some(line.transaction), labels.collect());
+    fn label(
+        &mut self,
+        block: &Block,
+        line: &JournalLine,
+        env: &dyn Environment,
+    ) -> Result<Option<Arc<OperationLabel>>> {
+        if line.height == 0
+            || !self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read)
+        {
+            return Ok(None);
         }
-        let (symbol, decimals) = token_unit(&mut self.tokens, &self.scope, line.posting.token)?;
-        let cell = Cell {
-            line,
-            label: self.labels.1.get(&line.posting.operation),
-            symbol,
-            decimals: *decimals,
+        let it = match self.transaction.take().filter(|it| it.entry.record.id == line.transaction) {
+            Some(it) => it,
+            None => stored(block, line.position as usize)?,
         };
+        let (it, mut history) = (self.transaction.insert(it), LogHistory::new(&self.scope, env));
+        let mut labels =
+            posting_labels(&mut history, (&it.entry, &it.body), &it.postings, &[line.number])?;
+        Ok(labels.remove(&line.number).and_then(|it| it.label))
+    }
+
+    fn row(
+        &mut self,
+        block: &Block,
+        line: &JournalLine,
+        env: &dyn Environment,
+    ) -> Result<catalog::Row> {
+        let label = self.label(block, line, env)?;
+        let (symbol, decimals) = token_unit(&mut self.tokens, &self.scope, line.posting.token)?;
+        let cell = Cell { line, label: label.as_deref(), symbol, decimals: *decimals };
         read_columns(COLUMNS, &self.is_read, |(.., get)| Ok(get(&cell)))
     }
 }
@@ -259,13 +268,15 @@ impl catalog::Table for JournalTable {
                 Source::wallets(keys::merged(ranges), &scope, env)?
             }
         };
-        let (is_read, tokens, labels) =
-            (request.columns.to_vec(), BTreeMap::new(), Default::default());
-        let mut reader = RowReader { scope: Arc::clone(&scope), is_read, tokens, labels };
+        let (is_read, tokens) = (request.columns.to_vec(), BTreeMap::new());
+        let mut reader =
+            RowReader { scope: Arc::clone(&scope), is_read, tokens, transaction: None };
         let with_block = |(block, lines): Batch| lines.into_iter().zip(std::iter::repeat(block));
         Ok(batched(
             move |env| Ok(source.next(&scope, newest, env)?.map(with_block)),
-            move |(line, block): (JournalLine, Arc<Block>), _| reader.row(&block, &line).map(Some),
+            move |(line, block): (JournalLine, Arc<Block>), env| {
+                reader.row(&block, &line, env).map(Some)
+            },
         ))
     }
 }

@@ -12,6 +12,7 @@ pub(crate) mod keys;
 mod logs;
 pub(crate) mod names;
 mod orders;
+mod payments;
 pub(crate) mod read_log;
 pub(crate) mod read_rows;
 pub(crate) mod relation;

@@ -281,7 +281,9 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
         .unwrap();
     let payment = history.client.payment(paid).unwrap();
     let (evidence, amount) = (hex::decode(payment.evidence.unwrap()).unwrap(), Amount(100));
-    let (payment, reference) = (payment.id, String::new());
+    let (height, payment, reference) = (payment.height, payment.id, String::new());
+    let too_much = history.draft(BOB).operations([history.pay(BOB, CAROL, 987_654_321)]);
+    assert!(history.try_submit(BOB, too_much).is_err());
     history.run(
         CAROL,
         [Operation::Refund {
@@ -311,7 +313,19 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
         ),
         (
             format!("SELECT sum(amount), count(metadata) FROM journal WHERE refunded_payment = '{payment}' AND direction = 'credit'"),
-            "100|0".to_owned(),
+            "100|1".to_owned(),
+        ),
+        (
+            format!("SELECT id, status, refunded, reversed, external_id FROM payment_statuses WHERE transaction_id = '{paid}'"),
+            format!("{payment}|partly_refunded|100|0|order-1"),
+        ),
+        (
+            format!("SELECT status FROM payment_statuses FOR SYSTEM_TIME AS OF {height} WHERE height = {height}"),
+            "paid".to_owned(),
+        ),
+        (
+            "SELECT failure, amount FROM payment_statuses WHERE status = 'failed' AND amount = 987654321".to_owned(),
+            "insufficient_funds|987654321".to_owned(),
         ),
         (
             format!("SELECT kind, namespace, external_id, metadata FROM labels WHERE subject = '{from}'"),

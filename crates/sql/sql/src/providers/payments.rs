@@ -1,0 +1,243 @@
+//! The table `kanjo.payment_statuses`: every payment in the block log, made or failed, with its
+//! present status. It is not called `payments`, because many applications have such a table.
+
+use super::cursor::{KeyScan, batched};
+use super::keys;
+use super::names::LEDGER_SCHEMA;
+use super::read_log::{BlockScan, LOGGED_ROWS, find, heights};
+use super::read_rows::token_unit;
+use super::rows::TokenCache;
+use super::scope::{Scope, scope_of};
+use super::values::{Kind, Value, check_read_only, index, read_columns, table_schema};
+use crate::error::{Result, SqlError, code};
+use kanjo_api::journal::OperationLabel;
+use kanjo_api::payments::{
+    History, PaymentStatus, ReturnRows, Returns, StoredTransaction, posting_labels,
+};
+use kanjo_mvcc::Content;
+use kanjo_sql_engine::catalog::{self, Cursor, Index, Privilege, ScanRequest, TableSchema};
+use kanjo_sql_types::Environment;
+use kanjo_types::journal::Posting;
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::stored::{Block, Location};
+use kanjo_types::{Operation, PaymentId, TransactionBody, TransactionId};
+use std::collections::VecDeque;
+use std::sync::{Arc, LazyLock};
+
+/// The position of the index on `height`. That on the transaction id follows it.
+const BY_HEIGHT: usize = 0;
+
+/// Decodes the transaction at a position of a block.
+pub(super) fn stored(block: &Block, position: usize) -> Result<Arc<StoredTransaction>> {
+    let damaged = || {
+        let height = block.header.height;
+        SqlError::new(code::IO, format!("cannot decode transaction {position} of block {height}"))
+    };
+    let entry = block.entries.get(position).ok_or_else(damaged)?;
+    StoredTransaction::new(entry.clone()).map(Arc::new).map_err(|_| damaged())
+}
+
+/// The block log as the source of inherited labels. A block that cannot be read is an error,
+/// because NULL would say that there is no label.
+pub(super) struct LogHistory<'a> {
+    scope: &'a Scope,
+    env: &'a dyn Environment,
+    last: Option<Arc<StoredTransaction>>,
+}
+
+impl<'a> LogHistory<'a> {
+    pub(super) fn new(scope: &'a Scope, env: &'a dyn Environment) -> Self {
+        Self { scope, env, last: None }
+    }
+}
+
+impl History for LogHistory<'_> {
+    type Error = SqlError;
+
+    fn transaction(&mut self, at: Location) -> Result<Option<Arc<StoredTransaction>>> {
+        self.env.check_interrupt()?;
+        if self.last.as_ref().is_none_or(|last| last.at() != at) {
+            let block = self.scope.storage.past.block(at.height, self.env)?;
+            self.last = Some(stored(&block, at.position as usize)?);
+        }
+        Ok(self.last.clone())
+    }
+
+    fn may_read_label(&self, _: &TransactionBody, _: &Operation) -> bool {
+        true
+    }
+}
+
+/// The data from which the columns of one row are computed.
+struct Cell<'a> {
+    transaction: &'a StoredTransaction,
+    number: u32,
+    posting: &'a Posting,
+    returns: Returns,
+    label: Option<&'a OperationLabel>,
+    unit: Option<&'a (String, u8)>,
+}
+
+impl Cell<'_> {
+    fn id(&self) -> PaymentId {
+        PaymentId { transaction: self.transaction.entry.record.id, posting: self.number }
+    }
+
+    fn status(&self) -> PaymentStatus {
+        let made = self.returns.status(self.posting.kind, self.posting.amount);
+        self.transaction.failure.map_or(made, |_| PaymentStatus::Failed)
+    }
+
+    fn label(&self, field: fn(&OperationLabel) -> &Option<String>) -> Value {
+        Value::option(self.label.and_then(|label| field(label).as_ref()), Value::text)
+    }
+}
+
+/// A column's name, kind, nullability and accessor.
+type Column = (&'static str, Kind, bool, fn(&Cell<'_>) -> Value);
+
+const COLUMNS: &[Column] = &[
+    ("id", Kind::Text, false, |it| Value::text(it.id())),
+    ("status", Kind::Text, false, |it| Value::text(it.status().name())),
+    ("failure", Kind::Text, true, |it| {
+        Value::option(it.transaction.failure, |result| Value::text(result.code()))
+    }),
+    ("transaction_id", Kind::Text, false, |it| Value::text(it.id().transaction)),
+    ("height", Kind::Bigint, false, |it| Value::Bigint(it.transaction.at().height)),
+    ("position", Kind::Bigint, false, |it| Value::Bigint(it.transaction.at().position.into())),
+    ("time", Kind::Time, false, |it| Value::Time(it.transaction.entry.record.time_ms)),
+    ("kind", Kind::Text, false, |it| Value::text(it.posting.kind.name())),
+    ("token", Kind::Bigint, false, |it| Value::Bigint(it.posting.token.0.into())),
+    ("symbol", Kind::Text, true, |it| Value::option(it.unit, |unit| Value::text(&unit.0))),
+    ("from_wallet", Kind::Text, true, |it| Value::option(it.posting.from.wallet(), Value::text)),
+    ("to_wallet", Kind::Text, true, |it| Value::option(it.posting.to.wallet(), Value::text)),
+    ("amount", Kind::Units, false, |it| Value::units(it.posting.amount)),
+    ("display_amount", Kind::Display, true, |it| {
+        Value::option(it.unit, |unit| Value::Display(it.posting.amount.0, unit.1))
+    }),
+    ("fee", Kind::Units, false, |it| Value::units(it.transaction.fee(it.number))),
+    ("refunded", Kind::Units, false, |it| Value::units(it.returns.refunded)),
+    ("reversed", Kind::Units, false, |it| Value::units(it.returns.reversed)),
+    ("reference", Kind::Text, false, |it| Value::text(&it.posting.reference)),
+    ("item", Kind::Text, true, |it| Value::option(it.posting.item, Value::text)),
+    ("namespace", Kind::Text, true, |it| Value::option(it.label, |it| Value::text(it.namespace))),
+    ("external_id", Kind::Text, true, |it| it.label(|label| &label.external_id)),
+    ("category", Kind::Text, true, |it| it.label(|label| &label.category)),
+    ("metadata", Kind::Jsonb, true, |it| {
+        Value::option(it.label, |it| Value::metadata(&it.metadata))
+    }),
+];
+/// The number of columns at the end of [`COLUMNS`] that need the label.
+const LABEL_COLUMNS: usize = 4;
+
+static SCHEMA: LazyLock<TableSchema> = LazyLock::new(|| {
+    let columns = COLUMNS.iter().map(|(name, kind, nullable, _)| kind.column(name, *nullable));
+    let mut schema = table_schema(LEDGER_SCHEMA, "payment_statuses", columns.collect());
+    schema.indexes = vec![
+        Index { is_ordered: true, ..index(&schema, "height_idx", &["height"]) },
+        Index { has_ranges: false, ..index(&schema, "id_idx", &["transaction_id"]) },
+    ];
+    schema
+});
+
+/// The payments and their statuses, at the snapshot's height or an earlier one.
+pub(super) struct PaymentTable {
+    pub as_of: Option<u64>,
+}
+
+/// Converts payments to rows.
+struct RowReader {
+    scope: Arc<Scope>,
+    as_of: Option<u64>,
+    is_read: Vec<bool>,
+    tokens: TokenCache,
+}
+
+impl RowReader {
+    fn record(
+        &self,
+        (table, key): (Table, RowKey),
+        env: &dyn Environment,
+    ) -> Result<Option<(Arc<Record>, Location)>> {
+        let mut scan = KeyScan::new(table, vec![(key, key)], false, env);
+        let found = scan.next_rows(&self.scope, self.as_of, env)?.and_then(|mut rows| rows.pop());
+        Ok(found.and_then(|(_, version)| match &version.content {
+            Content::Record(record) => Some((Arc::clone(record), version.at())),
+            _ => None,
+        }))
+    }
+
+    fn row(
+        &mut self,
+        transaction: &StoredTransaction,
+        number: u32,
+        env: &dyn Environment,
+    ) -> Result<Option<catalog::Row>> {
+        let StoredTransaction { entry, body, postings, failure } = transaction;
+        let Some(posting) = postings.get(number as usize) else { return Ok(None) };
+        let lookup = |table, key| self.record((table, key), env);
+        let returns = ReturnRows::read(transaction, (number, posting), lookup)?.returns();
+        let needs_label = self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read);
+        let (wanted, mut history) =
+            (needs_label.then_some(number), LogHistory::new(&self.scope, env));
+        let labels = posting_labels(&mut history, (entry, body), postings, wanted.as_slice())?;
+        let label = labels.get(&number).and_then(|it| it.label.as_deref());
+        let unit = match token_unit(&mut self.tokens, &self.scope, posting.token) {
+            // A payment can fail because its token does not exist.
+            Err(_) if failure.is_some() => None,
+            unit => Some(unit?),
+        };
+        let cell = Cell { transaction, number, posting, returns, label, unit };
+        read_columns(COLUMNS, &self.is_read, |(.., get)| Ok(get(&cell))).map(Some)
+    }
+}
+
+impl catalog::Table for PaymentTable {
+    fn schema(&self) -> &TableSchema {
+        &SCHEMA
+    }
+
+    fn check_privilege(&self, privilege: Privilege) -> Result<()> {
+        check_read_only(&SCHEMA, privilege)
+    }
+
+    fn estimate_rows(&self, _: &dyn Environment) -> u64 {
+        LOGGED_ROWS
+    }
+
+    fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
+        let (scope, as_of) = (Arc::clone(scope_of(env)?), self.as_of);
+        let newest = as_of.unwrap_or_else(|| scope.snapshot.height());
+        let by_id = request.index.as_ref().filter(|scan| scan.index != BY_HEIGHT);
+        let mut ids: Option<VecDeque<TransactionId>> = by_id
+            .map(|scan| scan.ranges.iter().filter_map(|it| keys::id(it.prefix.first()?)).collect());
+        let by_height = request.index.as_ref().filter(|scan| scan.index == BY_HEIGHT);
+        let mut blocks = BlockScan::new(
+            heights(by_height.map(|scan| scan.ranges.as_slice()), newest),
+            by_height.is_some_and(|scan| scan.is_reversed),
+        );
+        let (is_read, tokens) = (request.columns.to_vec(), TokenCache::new());
+        let mut reader = RowReader { scope: Arc::clone(&scope), as_of, is_read, tokens };
+        let fill = move |env: &dyn Environment| {
+            let selection = match ids.as_mut().map(VecDeque::pop_front) {
+                Some(Some(id)) => find(&scope, id, newest, env)?,
+                Some(None) => return Ok(None),
+                None => match blocks.next(&scope, env)? {
+                    Some(block) => Some((Arc::clone(&block), 0..block.entries.len())),
+                    None => return Ok(None),
+                },
+            };
+            let mut payments = Vec::new();
+            if let Some((block, positions)) = selection {
+                for position in positions {
+                    let it = stored(&block, position)?;
+                    payments.extend(it.payments().map(|(number, _)| (Arc::clone(&it), number)));
+                }
+            }
+            Ok(Some(payments))
+        };
+        Ok(batched(fill, move |(it, number): (Arc<StoredTransaction>, u32), env| {
+            reader.row(&it, number, env)
+        }))
+    }
+}
