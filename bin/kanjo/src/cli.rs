@@ -21,6 +21,7 @@ use kanjo_cli_commands::money::bundle::BundleCommand;
 use kanjo_cli_commands::money::hold::HoldCommand;
 use kanjo_cli_commands::money::interest::InterestCommand;
 use kanjo_cli_commands::money::pay::PayArgs;
+use kanjo_cli_commands::money::payment::PaymentCommand;
 use kanjo_cli_commands::money::refund::RefundArgs;
 use kanjo_cli_commands::money::schedule::ScheduleCommand;
 use kanjo_cli_commands::money::terms::TermsCommand;
@@ -124,6 +125,9 @@ pub enum Command {
     Token(TokenCommand),
     /// Pay from one wallet to another.
     Pay(PayArgs),
+    /// Payments: show the status and timeline of one, or list them.
+    #[command(subcommand)]
+    Payment(PaymentCommand),
     /// Return all or part of a payment to its payer.
     Refund(RefundArgs),
     /// Holds: set funds aside now, and capture or release them later.

@@ -67,6 +67,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Pay(args) => money::pay::pay(ctx, &args),
         Command::Statement(args) => inspect::statement::statement(ctx, &args),
         Command::TrialBalance(args) => inspect::statement::trial_balance(ctx, &args),
+        Command::Payment(command) => money::payment::payment(ctx, command),
         Command::Refund(args) => money::refund::refund(ctx, &args),
         Command::Hold(command) => money::hold::hold(ctx, command),
         Command::Bundle(command) => money::bundle::bundle(ctx, command),

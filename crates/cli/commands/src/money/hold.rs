@@ -1,10 +1,12 @@
 //! `kanjo hold`: two-phase payments. The types and the JSON call a hold `pending`.
 
+use super::payment::{SearchArgs, print_timeline, search_holds, status_words};
 use crate::accounts::label::LabelArgs;
 use crate::accounts::wallet;
 use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
 use kanjo_api::RecordView;
+use kanjo_api::payments::HoldView;
 use kanjo_cli_kit::args::{LegArg, parse_leg};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
@@ -41,7 +43,7 @@ pub enum HoldCommand {
     #[command(after_help = "Example:\n  kanjo hold release kjp1…")]
     #[command(alias = "void")]
     Release(SettleArgs),
-    /// Show a hold.
+    /// Show a hold with its timeline.
     #[command(after_help = "Example:\n  kanjo hold show kjp1…")]
     Show {
         /// Hold id.
@@ -50,6 +52,10 @@ pub enum HoldCommand {
     /// List the holds of a wallet, an agent or a token, newest first.
     #[command(after_help = "Example:\n  kanjo hold list alice")]
     List(ListArgs),
+    /// Find holds by wallet, status, time, amount or external id, newest first.
+    #[command(after_help = "Example:\n  kanjo hold search alice --status held\n  \
+        kanjo hold search --external-id order-1042")]
+    Search(SearchArgs),
 }
 
 /// Options of `kanjo hold create`.
@@ -115,6 +121,7 @@ pub fn hold(ctx: &Context, command: HoldCommand) -> CliResult {
         HoldCommand::Release(args) => settle(ctx, &args, None),
         HoldCommand::Show { hold } => show(ctx, hold),
         HoldCommand::List(list) => show_list(ctx, &list),
+        HoldCommand::Search(args) => search_holds(ctx, &args),
     }
 }
 
@@ -244,6 +251,15 @@ fn status_text(record: &PendingRecord, is_disputed: Option<bool>, labels: &Label
     }
 }
 
+/// Returns what to add to the status of a hold if some of its capture has gone back.
+fn returned_text(hold: &HoldView) -> String {
+    if hold.status.is_returned() {
+        format!(", {}", status_words(hold.status))
+    } else {
+        String::new()
+    }
+}
+
 /// The JSON output of `kanjo hold show`.
 #[derive(serde::Serialize)]
 struct Shown<'a> {
@@ -251,6 +267,8 @@ struct Shown<'a> {
     record: &'a PendingRecord,
     /// `null` if the credential may not read the payer's rows.
     disputed: Option<bool>,
+    /// The status and timeline, which are not proven.
+    reported: &'a HoldView,
 }
 
 /// Returns whether a hold is open, and its payer has revoked its standing authority since. Returns
@@ -275,9 +293,14 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
     let agents = agents(&session, &record)?;
     let view = session.client.record(LedgerTable::PendingPayments, RowKey::item(id.0))?;
     let is_disputed = is_disputed(&session, &view)?;
-    ctx.output(&json!(Shown { record: &record, disputed: is_disputed }), || {
+    let reported = &session.client.hold(id)?;
+    ctx.output(&json!(Shown { record: &record, disputed: is_disputed, reported }), || {
         say!("Hold {}", bold(&id.to_string()));
-        say!("  status   {}", status_text(&record, is_disputed, &labels));
+        say!(
+            "  status   {}{}",
+            status_text(&record, is_disputed, &labels),
+            returned_text(reported)
+        );
         say!("  from     {}", session.wallet_label(record.from));
         say!("  to       {}", session.wallet_label(record.to));
         say!("  amount   {}", labels.money(record.token, record.amount));
@@ -297,6 +320,8 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
         for member in &record.members {
             say!("  with     {member}");
         }
+        let timeline = (reported.timeline.as_slice(), reported.is_complete);
+        print_timeline(&session, record.token, reported.label.as_ref(), timeline);
     })
 }
 
@@ -313,14 +338,21 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
         ("until", Align::Left),
     ]);
     let mut disputed = std::collections::BTreeMap::new();
+    let mut returned = std::collections::BTreeMap::new();
     for view in page.records.iter().filter(|_| !ctx.json) {
+        if let Record::Pending(hold) = &view.record
+            && hold.status != PendingStatus::Open
+        {
+            returned.insert(hold.id, returned_text(&session.client.hold(hold.id)?));
+        }
         disputed.insert(view.record.table_and_key(), is_disputed(&session, view)?);
     }
     let is_disputed = |record: &Record| disputed.get(&record.table_and_key()).copied().flatten();
     listing::print_page(ctx, &page, table, |record| match record {
         Record::Pending(one) => Some(vec![
             one.id.to_string(),
-            status_text(one, is_disputed(record), &labels),
+            status_text(one, is_disputed(record), &labels)
+                + returned.get(&one.id).map_or("", String::as_str),
             session.wallet_label(one.from),
             session.wallet_label(one.to),
             labels.money(one.token, one.amount),

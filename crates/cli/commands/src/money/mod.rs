@@ -5,6 +5,7 @@ mod calendar;
 pub mod hold;
 pub mod interest;
 pub mod pay;
+pub mod payment;
 pub mod refund;
 pub mod schedule;
 pub mod terms;

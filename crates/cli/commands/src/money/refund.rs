@@ -47,6 +47,11 @@ pub fn refund(ctx: &Context, args: &RefundArgs) -> CliResult {
             "the node returned another payment, {id}"
         )));
     }
+    if let Some(result) = paid.failure {
+        let message =
+            format!("the payment failed ({}), so there is nothing to refund", result.code());
+        return Err(CliError::new("not_refundable", message));
+    }
     let evidence =
         paid.evidence.as_ref().and_then(|hex| hex::decode(hex).ok()).ok_or_else(|| {
             CliError::new(

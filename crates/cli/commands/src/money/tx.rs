@@ -1,7 +1,10 @@
 //! `kanjo tx`: shows transactions, and collects several signatures in a draft file.
 
 use super::pay::{PaymentArgs, pay_with};
+use super::payment::status_text;
 use clap::{Args, Subcommand};
+use kanjo_api::TransactionView;
+use kanjo_api::journal::PaymentView;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::describe::{Labels, describe, operation_text};
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -202,6 +205,15 @@ pub fn sign_file(
     })
 }
 
+/// The JSON output of `kanjo tx show`.
+#[derive(serde::Serialize)]
+struct Shown<'a> {
+    #[serde(flatten)]
+    view: &'a TransactionView,
+    /// The first payments of the transaction, with their present status.
+    payments: &'a [PaymentView],
+}
+
 fn show(ctx: &Context, id: TransactionId) -> CliResult {
     let session = ctx.session()?;
     let view = session.client.transaction(id).map_err(|error| {
@@ -216,13 +228,28 @@ fn show(ctx: &Context, id: TransactionId) -> CliResult {
         }
     })?;
     let labels = Labels::of(&session);
-    ctx.output(&view, || {
+    // The mirror money of an order is issued, not paid from a wallet.
+    let of_wallets =
+        view.entries.iter().filter(|it| it.wallet.is_some() && it.counterparty.starts_with("kjw1"));
+    let mut ids: Vec<_> = of_wallets.filter_map(|entry| entry.payment_id).collect();
+    ids.dedup();
+    let mut payments = Vec::new();
+    for id in ids.iter().take(OPERATIONS_SHOWN_MAX) {
+        payments.push(PaymentView { evidence: None, ..session.client.payment(id)? });
+    }
+    ctx.output(&Shown { view: &view, payments: &payments }, || {
         say!("Transaction {}", bold(&id.to_string()));
         let result = view.result.to_string();
         say!("  result    {}", if view.result.is_ok() { green(&result) } else { red(&result) });
         say!("  block     {}, position {}", view.height, view.position);
         say!("  time      {}", utc(view.time_ms));
         describe(&view.transaction.body, &labels, OPERATIONS_SHOWN_MAX);
+        for payment in &payments {
+            say!("  payment   {}: {}", payment.id, status_text(payment));
+        }
+        if let more @ 1.. = ids.len() - payments.len() {
+            say!("  payment   {more} more; 'kanjo payment show' has the status of each");
+        }
         if view.result.is_ok() && view.withheld_operations.is_empty() {
             for order in orders_of(&view.transaction.body, id) {
                 say!("  order     {order}; 'kanjo zone order' shows whether it was paid");

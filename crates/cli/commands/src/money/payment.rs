@@ -1,0 +1,271 @@
+//! `kanjo payment`: the status and timeline of a payment, and lists of payments and holds. These
+//! are as the node reports them.
+
+use clap::{Args, Subcommand};
+use kanjo_api::TokenRef;
+use kanjo_api::journal::{OperationLabel, PaymentPage, PaymentView};
+use kanjo_api::payments::{HoldPage, PaymentQuery, PaymentStatus, PaymentStep};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, dim, label_text, parse_when, utc};
+use kanjo_cli_kit::parse::{millis, parse_amount};
+use kanjo_cli_kit::say;
+use kanjo_client::now_ms;
+use kanjo_types::{Amount, TokenId, WalletId};
+
+/// Number of pages after which a list stops and prints its cursor.
+const PAGES_MAX: usize = 100;
+
+/// Payments.
+#[derive(Debug, Subcommand)]
+pub enum PaymentCommand {
+    /// Show a payment with its present status and its timeline.
+    #[command(after_help = "Example:\n  kanjo payment show 3f9c…e1")]
+    Show {
+        /// Payment id, as in a statement, or the id of a transaction with exactly one payment.
+        payment: String,
+    },
+    /// List payments, newest first.
+    #[command(after_help = "Example:\n  kanjo payment list alice --since 7d\n  \
+        kanjo payment list --status reversed --token JPY --min-amount 10000\n  \
+        kanjo payment list --external-id order-1042\n\n\
+        Payments and holds that failed are listed only with --status failed.")]
+    List(SearchArgs),
+}
+
+/// Options that select payments or holds.
+#[derive(Debug, Args)]
+pub struct SearchArgs {
+    /// The wallet that pays or is paid: id or local name. Default: all.
+    wallet: Option<String>,
+    /// Token symbol or number.
+    #[arg(long, value_name = "SYMBOL")]
+    token: Option<String>,
+    /// The present status: captured, partly_refunded, refunded, partly_reversed or reversed; for a
+    /// payment also paid or failed; for a hold also held, released or expired.
+    #[arg(long)]
+    status: Option<PaymentStatus>,
+    /// Only those from this time on: a UTC time, or a duration before now such as 7d.
+    #[arg(long, value_name = "TIME", value_parser = parse_when)]
+    since: Option<TimeArg>,
+    /// Only those before this time.
+    #[arg(long, value_name = "TIME", value_parser = parse_when)]
+    until: Option<TimeArg>,
+    /// The least amount, in tokens.
+    #[arg(long, value_name = "AMOUNT", requires = "token")]
+    min_amount: Option<String>,
+    /// The greatest amount, in tokens.
+    #[arg(long, value_name = "AMOUNT", requires = "token")]
+    max_amount: Option<String>,
+    /// Only those with this external id.
+    #[arg(long, value_name = "ID")]
+    external_id: Option<String>,
+    /// The user who gave the external id, if several have used it.
+    #[arg(long, value_name = "USER")]
+    namespace: Option<String>,
+    /// Maximum number to list.
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
+    limit: u16,
+    /// Continue an earlier listing.
+    #[arg(long, value_name = "CURSOR")]
+    cursor: Option<String>,
+}
+
+/// A page of items, and the cursor of the next one.
+type Page<T> = (Vec<T>, Option<String>);
+
+impl SearchArgs {
+    /// Fetches pages until the limit is reached, because a filtered page can be short or empty.
+    fn collect<T>(
+        &self,
+        session: &Session,
+        fetch: impl Fn(&PaymentQuery) -> CliResult<Page<T>>,
+    ) -> CliResult<Page<T>> {
+        let token = self.token.as_ref().map(|token| session.token(token)).transpose()?;
+        let amount = |text: Option<&String>| {
+            text.zip(token.as_ref()).map(|(text, it)| parse_amount(text, it.decimals)).transpose()
+        };
+        let past_ms = |time| match time {
+            TimeArg::In(ago) => now_ms().saturating_sub(millis(ago)),
+            TimeArg::At(ms) => ms,
+        };
+        let mut query = PaymentQuery {
+            wallet: self.wallet.as_ref().map(|it| session.book.wallet(it)).transpose()?,
+            token: token.as_ref().map(|it| TokenRef::Number(it.id)),
+            status: self.status,
+            from_ms: self.since.map(past_ms),
+            to_ms: self.until.map(past_ms),
+            min_amount: amount(self.min_amount.as_ref())?,
+            max_amount: amount(self.max_amount.as_ref())?,
+            external_id: self.external_id.clone(),
+            namespace: self.namespace.as_ref().map(|it| session.book.user(it)).transpose()?,
+            cursor: self.cursor.clone(),
+            limit: None,
+        };
+        let mut items = Vec::new();
+        for _ in 0..PAGES_MAX {
+            query.limit = Some(usize::from(self.limit) - items.len());
+            let (page, next) = match fetch(&query) {
+                // Show what was found. The printed cursor leads to the error.
+                Err(_) if !items.is_empty() => break,
+                page => page?,
+            };
+            items.extend(page);
+            query.cursor = next;
+            if query.cursor.is_none() || items.len() >= usize::from(self.limit) {
+                break;
+            }
+        }
+        Ok((items, query.cursor))
+    }
+}
+
+/// Runs `kanjo payment`.
+pub fn payment(ctx: &Context, command: PaymentCommand) -> CliResult {
+    match command {
+        PaymentCommand::Show { payment } => show(ctx, &payment),
+        PaymentCommand::List(args) => list(ctx, &args),
+    }
+}
+
+/// Returns a status in words.
+pub(super) fn status_words(status: PaymentStatus) -> String {
+    status.name().replace('_', " ")
+}
+
+/// Returns the status of a payment in words, with the reason for a failure.
+pub(super) fn status_text(payment: &PaymentView) -> String {
+    let reason = payment.failure.map(|result| format!(": {}", result.code()));
+    status_words(payment.status) + &reason.unwrap_or_default()
+}
+
+/// Prints the label and the timeline of a payment or hold.
+pub(super) fn print_timeline(
+    session: &Session,
+    token: TokenId,
+    label: Option<&OperationLabel>,
+    (steps, is_complete): (&[PaymentStep], bool),
+) {
+    if let Some(it) = label {
+        say!(
+            "  label    {}",
+            label_text(it.external_id.as_ref(), it.category.as_ref(), &it.metadata)
+        );
+    }
+    let (left, labels) = (Align::Left, Labels::of(session));
+    let columns = [("time", left), ("step", left), ("amount", Align::Right), ("transaction", left)];
+    let mut table = Table::new(&columns).indented(2);
+    for step in steps {
+        let (kind, money) = (step.kind.name().replace('_', " "), labels.money(token, step.amount));
+        table.row([utc(step.time_ms), kind, money, step.transaction_id.to_string()]);
+    }
+    say!();
+    table.print();
+    if !is_complete {
+        say!("  {}", dim("Steps or a label may be missing: the node could not read some blocks."));
+    }
+}
+
+fn show(ctx: &Context, id: &str) -> CliResult {
+    let session = ctx.session()?;
+    let payment = PaymentView { evidence: None, ..session.client.payment(id)? };
+    ctx.output(&payment, || {
+        let labels = Labels::of(&session);
+        say!("Payment {}", bold(&payment.id.to_string()));
+        say!("  status   {}", status_text(&payment));
+        say!("  from     {}", session.wallet_label(payment.from));
+        say!("  to       {}", session.wallet_label(payment.to));
+        let sums = [
+            ("amount", payment.amount),
+            ("fee", payment.fee),
+            ("refunded", payment.refunded),
+            ("reversed", payment.reversed),
+        ];
+        for (name, amount) in sums.into_iter().filter(|(_, amount)| *amount != Amount::ZERO) {
+            say!("  {name:8} {}", labels.money(payment.token, amount));
+        }
+        if !payment.reference.is_empty() {
+            say!("  for      {}", payment.reference);
+        }
+        let timeline = (payment.timeline.as_slice(), payment.is_complete);
+        print_timeline(&session, payment.token, payment.label.as_ref(), timeline);
+    })
+}
+
+/// A line of a list.
+struct Line<'a> {
+    id: String,
+    time_ms: u64,
+    status: String,
+    wallets: [WalletId; 2],
+    money: (TokenId, Amount),
+    label: Option<&'a OperationLabel>,
+}
+
+fn print_list(session: &Session, lines: Vec<Line<'_>>, next_cursor: Option<&String>) {
+    let titles = ["time", "status", "from", "to", "amount", "external id", "id"];
+    let columns = titles.map(|it| (it, if it == "amount" { Align::Right } else { Align::Left }));
+    let (mut table, labels, is_empty) =
+        (Table::new(&columns), Labels::of(session), lines.is_empty());
+    for Line { id, time_ms, status, wallets, money, label } in lines {
+        let [from, to] = wallets.map(|wallet| session.wallet_label(wallet));
+        let external_id = label.and_then(|it| it.external_id.clone()).unwrap_or_default();
+        table.row([
+            utc(time_ms),
+            status,
+            from,
+            to,
+            labels.money(money.0, money.1),
+            external_id,
+            id,
+        ]);
+    }
+    match (is_empty, next_cursor) {
+        (true, None) => say!("None."),
+        (true, Some(_)) => say!("None so far."),
+        (false, _) => table.print(),
+    }
+    if let Some(cursor) = next_cursor {
+        say!("{}", dim(&format!("More: add --cursor {cursor}")));
+    }
+}
+
+fn list(ctx: &Context, args: &SearchArgs) -> CliResult {
+    let session = ctx.session()?;
+    let (payments, next_cursor) = args.collect(&session, |query| {
+        Ok(session.client.payments(query).map(|page| (page.payments, page.next_cursor))?)
+    })?;
+    let page = PaymentPage { transaction_id: None, payments, next_cursor };
+    ctx.output(&page, || {
+        let lines = page.payments.iter().map(|it| Line {
+            id: it.id.to_string(),
+            time_ms: it.time_ms,
+            status: status_text(it),
+            wallets: [it.from, it.to],
+            money: (it.token, it.amount),
+            label: it.label.as_ref(),
+        });
+        print_list(&session, lines.collect(), page.next_cursor.as_ref());
+    })
+}
+
+/// Runs `kanjo hold search`.
+pub(super) fn search_holds(ctx: &Context, args: &SearchArgs) -> CliResult {
+    let session = ctx.session()?;
+    let (holds, next_cursor) = args.collect(&session, |query| {
+        Ok(session.client.holds(query).map(|page| (page.holds, page.next_cursor))?)
+    })?;
+    let page = HoldPage { holds, next_cursor };
+    ctx.output(&page, || {
+        let lines = page.holds.iter().map(|it| Line {
+            id: it.id.to_string(),
+            time_ms: it.created_ms,
+            status: status_words(it.status),
+            wallets: [it.from, it.to],
+            money: (it.token, it.amount),
+            label: it.label.as_ref(),
+        });
+        print_list(&session, lines.collect(), page.next_cursor.as_ref());
+    })
+}
