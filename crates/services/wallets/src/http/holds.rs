@@ -6,6 +6,7 @@
 
 use super::command::{Command, Rights};
 use super::fields::{Decimal, Label, NoFields, labelled_request};
+use super::lists::{ListParameters, Step, timeline};
 use super::payments::Payment;
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
@@ -15,13 +16,15 @@ use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
+use kanjo_api::payments::{HoldView, PaymentStatus};
 use kanjo_api::{TokenRef, schema};
-use kanjo_client::{Page, now_ms};
+use kanjo_client::now_ms;
 use kanjo_http::ApiError;
 use kanjo_http::extract::{Path, Query};
-use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{Operation, PendingId, TransactionBody, TransactionId, UserId};
+use kanjo_types::{
+    Operation, PaymentId, PendingId, TokenId, TransactionBody, TransactionId, UserId, WalletId,
+};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::{IntoParams, ToSchema};
@@ -54,25 +57,11 @@ labelled_request! {
 }
 
 labelled_request! {
-    /// The capture of a hold. Its label is that of the payment, not that of the hold.
+    /// The capture of a hold. The payment has the hold's label, except for the fields given here.
     struct Capture {
         /// The amount to pay; by default all of the hold. The rest returns to the payer.
         amount: Option<Decimal>,
     }
-}
-
-/// The state of a hold.
-#[derive(Debug, Clone, Copy, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum HoldStatus {
-    /// The money is reserved.
-    Open,
-    /// All or part of it was paid, and the rest was released.
-    Captured,
-    /// It was released on request.
-    Released,
-    /// It was released because the hold expired.
-    Expired,
 }
 
 /// Money that is held for a payment.
@@ -81,8 +70,8 @@ pub(super) struct Hold {
     /// The hold's id.
     #[schema(value_type = schema::PendingId)]
     id: PendingId,
-    /// Its state.
-    status: HoldStatus,
+    /// Its status. After a capture, it is that of the captured money.
+    status: PaymentStatus,
     /// The token's symbol.
     #[schema(examples("JPY"))]
     token: String,
@@ -100,16 +89,38 @@ pub(super) struct Hold {
     reference: String,
     #[serde(flatten)]
     label: Label,
-    /// The transaction that placed it.
-    #[schema(value_type = schema::TransactionId)]
-    transaction_id: TransactionId,
+    /// The transaction that placed it; null if the ledger has pruned its block.
+    #[schema(value_type = Option<schema::TransactionId>)]
+    transaction_id: Option<TransactionId>,
 }
 
-/// The holds that a search found: at most one.
+/// A hold with what has become of it.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct HoldDetails {
+    #[serde(flatten)]
+    hold: Hold,
+    /// The time of its creation, in milliseconds since 1970-01-01 UTC.
+    created_ms: u64,
+    /// The part of the captured amount that was refunded.
+    refunded: Decimal,
+    /// The part of the captured amount that was reversed.
+    reversed: Decimal,
+    /// Its captures, which can be refunded.
+    #[schema(value_type = Vec<schema::PaymentId>)]
+    payments: Vec<PaymentId>,
+    /// What has happened to it, oldest first.
+    timeline: Vec<Step>,
+    /// False if blocks that the ledger has pruned may hold its label, captures or further steps.
+    is_complete: bool,
+}
+
+/// A page of holds, newest first.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct HoldList {
-    /// The holds.
-    holds: Vec<Hold>,
+    /// The holds. A page can be short or empty although more follow.
+    holds: Vec<HoldDetails>,
+    /// Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
+    next_cursor: Option<String>,
 }
 
 /// The path of a hold.
@@ -121,18 +132,9 @@ pub(super) struct HoldPath {
     id: PendingId,
 }
 
-/// The parameters of a search.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(super) struct HoldQuery {
-    /// The external id that the hold was given.
-    #[param(example = "order-1042")]
-    external_id: String,
-}
-
 /// A hold that the manager may settle.
 struct OwnHold {
-    record: PendingRecord,
+    token: TokenId,
     from: Party,
     to: Party,
     /// The customer who is its agent, unless the manager is.
@@ -140,26 +142,34 @@ struct OwnHold {
 }
 
 impl Manager {
-    /// Returns the hold in `record` if it concerns one of the manager's wallets, and its agent is
-    /// the manager or the customer that it pays. Linked holds are settled together, which this API
-    /// cannot show, so they are left out.
-    fn own_hold(&self, record: Option<Record>) -> Result<Option<OwnHold>> {
-        let Some(Record::Pending(record)) = record else { return Ok(None) };
-        let (from, to) = (self.party_of(record.from)?, self.party_of(record.to)?);
+    /// Returns a hold if it concerns one of the manager's wallets, and its agent is the manager or
+    /// the customer that it pays. Linked holds are settled together, which this API cannot show, so
+    /// they are left out.
+    fn own_hold(
+        &self,
+        (token, from, to): (TokenId, WalletId, WalletId),
+        agent: Option<UserId>,
+        is_linked: bool,
+    ) -> Result<Option<OwnHold>> {
+        let (from, to) = (self.party_of(from)?, self.party_of(to)?);
         let payee = if to.kind == PartyKind::Treasury { Some(self.user) } else { to.customer };
-        let Some(agent) = record.agent.or(payee) else { return Ok(None) };
+        let Some(agent) = agent.or(payee) else { return Ok(None) };
         let is_own = (agent == self.user || Some(agent) == payee)
             && (from.kind != PartyKind::External || payee.is_some())
-            && (record.chain == record.id && record.members.is_empty());
+            && !is_linked;
         let agent = (agent != self.user).then_some(agent);
-        Ok(is_own.then_some(OwnHold { record: *record, from, to, agent }))
+        Ok(is_own.then_some(OwnHold { token, from, to, agent }))
     }
 
     /// Returns one of the manager's holds from its proven record.
     fn hold(&self, id: PendingId) -> Result<OwnHold> {
+        let unknown = || problem::unknown("hold", "id");
         let record = self.prover.record(Table::PendingPayments, RowKey::item(id.0));
-        self.own_hold(record.map_err(problem::of_proof)?)?
-            .ok_or_else(|| problem::unknown("hold", "id"))
+        let Some(Record::Pending(it)) = record.map_err(problem::of_proof)? else {
+            return Err(unknown());
+        };
+        let is_linked = it.chain != it.id || !it.members.is_empty();
+        self.own_hold((it.token, it.from, it.to), it.agent, is_linked)?.ok_or_else(unknown)
     }
 
     /// Returns the customer who pays a hold, if it may have to sign the capture too: replacing a
@@ -196,7 +206,7 @@ impl Manager {
         let token = self.token_of(*token)?;
         Ok(Some(Hold {
             id: PendingId::derive(transaction_id, index, 0),
-            status: HoldStatus::Open,
+            status: PaymentStatus::Held,
             amount: Decimal::new(*amount, token.decimals),
             token: token.symbol,
             captured: None,
@@ -205,46 +215,42 @@ impl Manager {
             expires_ms: *expires_ms,
             reference: reference.clone(),
             label: Label::of(body),
-            transaction_id,
+            transaction_id: Some(transaction_id),
+        }))
+    }
+
+    /// Describes a node's view of a hold, if it is one of the manager's.
+    fn hold_details(&self, view: HoldView) -> Result<Option<HoldDetails>> {
+        let own = self.own_hold((view.token, view.from, view.to), view.agent, view.is_linked)?;
+        let Some(OwnHold { from, to, .. }) = own else { return Ok(None) };
+        let decimal = |amount| Decimal::new(amount, view.decimals);
+        let hold = Hold {
+            id: view.id,
+            status: view.status,
+            token: view.symbol,
+            amount: decimal(view.amount),
+            captured: (view.captured.0 > 0).then(|| decimal(view.captured)),
+            from,
+            to,
+            expires_ms: view.expires_ms,
+            reference: view.reference,
+            label: self.own_label(view.label),
+            transaction_id: view.transaction_id,
+        };
+        Ok(Some(HoldDetails {
+            hold,
+            created_ms: view.created_ms,
+            refunded: decimal(view.refunded),
+            reversed: decimal(view.reversed),
+            payments: view.payments,
+            timeline: timeline(view.timeline, view.decimals),
+            is_complete: view.is_complete,
         }))
     }
 
     /// Describes one of the manager's holds as it is now.
-    fn current(&self, id: PendingId) -> Result<Option<Hold>> {
-        // A hold has at most two versions: open and settled.
-        let history =
-            self.client.record_history(Table::PendingPayments, RowKey::item(id.0), Page::default());
-        let versions = problem::optional(history)?.map(|page| page.versions).unwrap_or_default();
-        let latest = self.own_hold(versions.first().map(|version| version.record.clone()))?;
-        let Some((latest, first)) = latest.zip(versions.last()) else { return Ok(None) };
-        let (OwnHold { record, from, to, .. }, transaction_id) = (latest, first.transaction_id);
-        let body =
-            self.client.transaction(transaction_id).map_err(problem::of_query)?.transaction.body;
-        // Another author's label is that author's business.
-        let placed =
-            if body.author == self.user { self.placed(transaction_id, &body)? } else { None };
-        let token = self.token_of(record.token)?;
-        let (status, captured) = match record.status {
-            PendingStatus::Open => (HoldStatus::Open, None),
-            PendingStatus::Posted(amount) => {
-                (HoldStatus::Captured, Some(Decimal::new(amount, token.decimals)))
-            }
-            PendingStatus::Voided => (HoldStatus::Released, None),
-            PendingStatus::Expired => (HoldStatus::Expired, None),
-        };
-        Ok(Some(Hold {
-            id,
-            status,
-            amount: Decimal::new(record.amount, token.decimals),
-            token: token.symbol,
-            captured,
-            from,
-            to,
-            expires_ms: record.expires_ms,
-            reference: record.reference,
-            label: placed.filter(|hold| hold.id == id).map(|hold| hold.label).unwrap_or_default(),
-            transaction_id,
-        }))
+    fn current(&self, id: PendingId) -> Result<Option<HoldDetails>> {
+        problem::optional(self.client.hold(id))?.map_or(Ok(None), |view| self.hold_details(view))
     }
 }
 
@@ -288,7 +294,7 @@ pub(super) async fn capture(
 ) -> Result<Response> {
     let plan = move |manager: &Manager, rights, request: Capture| {
         let hold = manager.hold(path.id)?;
-        let token = manager.token_of(hold.record.token)?;
+        let token = manager.token_of(hold.token)?;
         let amount = request.amount.as_ref().map(|amount| amount.units(&token)).transpose()?;
         let signers = hold.agent.into_iter().chain(manager.disputing_payer(&hold, rights)?);
         Ok(request.label().around(Operation::Post { pending: path.id, amount }, signers))
@@ -310,37 +316,40 @@ pub(super) async fn release(
     // A released hold never changes again.
     let render = |manager: &Manager, receipt: &Receipt| match receipt.body.operations.last() {
         Some(Operation::Void { pending }) => {
-            let hold = manager.current(*pending)?.ok_or_else(|| unexpected(receipt))?;
-            Ok(Hold { status: HoldStatus::Released, ..hold })
+            let hold = manager.current(*pending)?.ok_or_else(|| unexpected(receipt))?.hold;
+            Ok(Hold { status: PaymentStatus::Released, ..hold })
         }
         _ => Err(unexpected(receipt)),
     };
     command.run(plan, render).await
 }
 
-/// Returns a hold.
+/// Returns a hold with its status and timeline.
 #[utoipa::path(get, path = "/v1/holds/{id}", tag = "holds", operation_id = "get_hold",
-    params(HoldPath), responses((status = 200, description = "The hold.", body = Hold)))]
+    params(HoldPath), responses((status = 200, description = "The hold.", body = HoldDetails)))]
 pub(super) async fn get(
     State(api): State<Arc<Api>>,
     Path(path): Path<HoldPath>,
-) -> Result<Json<Hold>> {
+) -> Result<Json<HoldDetails>> {
     let hold = api.blocking(move |manager| manager.current(path.id)).await?;
     hold.map(Json).ok_or_else(|| problem::unknown("hold", "id"))
 }
 
-/// Finds the hold with an external id.
+/// Lists holds, newest first. A page may be short or empty; continue with its `next_cursor`.
 #[utoipa::path(get, path = "/v1/holds", tag = "holds", operation_id = "find_holds",
-    params(HoldQuery), responses((status = 200, description = "The hold, if any.", body = HoldList)))]
+    params(ListParameters), responses((status = 200, description = "A page of holds.", body = HoldList), (status = 422)))]
 pub(super) async fn find(
     State(api): State<Arc<Api>>,
-    Query(query): Query<HoldQuery>,
+    Query(parameters): Query<ListParameters>,
 ) -> Result<Json<HoldList>> {
     api.blocking(move |manager| {
-        let operation = manager.labelled_operation(&query.external_id)?;
-        let id = operation.map(|(transaction, index)| PendingId::derive(transaction, index, 0));
-        let hold = id.map(|id| manager.current(id)).transpose()?.flatten();
-        Ok(Json(HoldList { holds: hold.into_iter().collect() }))
+        let page =
+            manager.client.holds(&manager.list_query(parameters)?).map_err(problem::of_query)?;
+        let mut holds = Vec::new();
+        for view in page.holds {
+            holds.extend(manager.hold_details(view)?);
+        }
+        Ok(Json(HoldList { holds, next_cursor: page.next_cursor }))
     })
     .await
 }

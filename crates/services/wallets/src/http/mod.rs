@@ -4,6 +4,7 @@ mod command;
 mod customers;
 mod fields;
 mod holds;
+mod lists;
 mod monitoring;
 mod payments;
 mod statements;

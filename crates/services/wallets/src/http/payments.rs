@@ -7,6 +7,7 @@
 
 use super::command::{Command, Rights};
 use super::fields::{Decimal, Label, labelled_request};
+use super::lists::{ListParameters, Step, timeline};
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
@@ -16,7 +17,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use kanjo_api::journal::JournalEntry;
+use kanjo_api::journal::{JournalEntry, PaymentView};
+use kanjo_api::payments::{PaymentStatus, PaymentStepKind};
 use kanjo_api::{TokenRef, TransactionView, schema};
 use kanjo_http::ApiError;
 use kanjo_http::extract::{Path, Query};
@@ -25,9 +27,9 @@ use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::Role;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Amount, Operation, PaymentId, ResultCode, TokenId, TransactionId};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use std::sync::Arc;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::ToSchema;
 
 labelled_request! {
     /// A payment to make.
@@ -78,7 +80,7 @@ labelled_request! {
     }
 }
 
-/// A movement of money that is final.
+/// A movement of money that is final. Its label includes that of the hold or payment in `item`.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Payment {
     /// The id, as statements and events have it.
@@ -110,33 +112,37 @@ pub(super) struct Payment {
     height: u64,
 }
 
-/// A payment with its time, its fee and its refunds so far.
+/// A payment with its present status and its timeline.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct PaymentDetails {
     #[serde(flatten)]
     payment: Payment,
+    /// The present status.
+    status: PaymentStatus,
+    /// The reason if the status is `failed`.
+    #[schema(value_type = Option<schema::ResultCode>)]
+    failure: Option<ResultCode>,
     /// The time of its block, in milliseconds since 1970-01-01 UTC.
     time_ms: u64,
     /// The fee that the payer paid on top.
     fee: Decimal,
     /// The sum of its refunds.
     refunded: Decimal,
+    /// The sum of its reversals.
+    reversed: Decimal,
+    /// What has happened to it, oldest first.
+    timeline: Vec<Step>,
+    /// False if blocks that the ledger has pruned may hold its label or further steps.
+    is_complete: bool,
 }
 
-/// The payments that a search found: at most one.
+/// A page of payments, newest first.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct PaymentList {
-    /// The payments.
+    /// The payments. A page can be short or empty although more follow.
     payments: Vec<PaymentDetails>,
-}
-
-/// The parameters of a search.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(super) struct PaymentQuery {
-    /// The external id that the payment was given.
-    #[param(example = "order-1042")]
-    external_id: String,
+    /// Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
+    next_cursor: Option<String>,
 }
 
 impl Manager {
@@ -164,28 +170,20 @@ impl Manager {
         use {Operation as Op, PostingKind as Kind};
         let operation = receipt.body.operations.iter().find(|it| it.can_be_labelled());
         let none = String::new();
-        let (kind, token, amount, sides, reference, item) = match operation.cloned() {
+        let (kind, token, amount, sides, reference) = match operation.cloned() {
             Some(Op::Transfer { token, from, to, amount, reference }) => {
-                (Kind::Payment, token, amount, [Some(from), Some(to)], reference, None)
+                (Kind::Payment, token, amount, [Some(from), Some(to)], reference)
             }
             Some(Op::Issue { token, to, amount }) => {
-                (Kind::Issue, token, amount, [None, Some(to)], none, None)
+                (Kind::Issue, token, amount, [None, Some(to)], none)
             }
             Some(Op::Redeem { token, from, amount }) => {
-                (Kind::Redeem, token, amount, [Some(from), None], none, None)
+                (Kind::Redeem, token, amount, [Some(from), None], none)
             }
-            Some(Op::Refund { payment, token, from, to, amount, reference, .. }) => (
-                Kind::Refund,
-                token,
-                amount,
-                [Some(from), Some(to)],
-                reference,
-                Some(payment.to_string()),
-            ),
-            Some(Op::Post { .. }) => {
-                // The operation names neither the wallets nor the number of its posting.
-                let capture = self.payment_in(receipt.id, |_| true)?;
-                return capture.map(|it| it.payment).ok_or_else(|| unexpected(receipt));
+            Some(Op::Post { .. } | Op::Refund { .. }) => {
+                // Only the journal has the label that these inherit.
+                let found = self.payment_in(receipt.id, |_| true)?;
+                return found.map(|(payment, _)| payment).ok_or_else(|| unexpected(receipt));
             }
             _ => return Err(unexpected(receipt)),
         };
@@ -200,7 +198,7 @@ impl Manager {
             from: from?,
             to: to?,
             reference,
-            item,
+            item: None,
             label: Label::of(&receipt.body),
             transaction_id: receipt.id,
             height: receipt.height,
@@ -208,12 +206,12 @@ impl Manager {
     }
 
     /// Describes the first posting of a transaction that `is_wanted`, unless it concerns none of
-    /// the manager's wallets.
+    /// the manager's wallets. Also returns its debit.
     fn payment_in(
         &self,
         transaction: TransactionId,
         is_wanted: impl Fn(&JournalEntry) -> bool,
-    ) -> Result<Option<PaymentDetails>> {
+    ) -> Result<Option<(Payment, JournalEntry)>> {
         let view = problem::optional(self.client.transaction(transaction))?;
         let entries = view.map(|view: TransactionView| view.entries).unwrap_or_default();
         let side =
@@ -232,32 +230,87 @@ impl Manager {
         if from.iter().chain(&to).all(|party| party.kind == PartyKind::External) {
             return Ok(None);
         }
-        let (fee, refunded) = match debit.payment_id {
-            Some(id) => self
-                .client
-                .payment(id)
-                .map(|it| (it.fee, it.refunded))
-                .map_err(problem::of_query)?,
-            None => (Amount::ZERO, Amount::ZERO),
-        };
-        let decimal = |amount| Decimal::new(amount, debit.decimals);
-        // Another author's label is that author's business.
-        let label = debit.label.clone().filter(|label| label.namespace == self.user);
         let payment = Payment {
             id: PaymentId { transaction, posting: debit.posting },
             kind: debit.kind,
             token: debit.symbol.clone(),
-            amount: decimal(debit.amount),
+            amount: Decimal::new(debit.amount, debit.decimals),
             from,
             to,
             reference: debit.reference.clone(),
             item: debit.item.clone(),
-            label: label.map(Label::from).unwrap_or_default(),
+            label: self.own_label(debit.label.clone()),
             transaction_id: transaction,
             height: debit.height,
         };
-        let (fee, refunded) = (decimal(fee), decimal(refunded));
-        Ok(Some(PaymentDetails { payment, time_ms: debit.time_ms, fee, refunded }))
+        Ok(Some((payment, debit.clone())))
+    }
+
+    /// Describes a node's view of a payment, unless it concerns none of the manager's wallets.
+    fn details(&self, view: PaymentView) -> Result<Option<PaymentDetails>> {
+        let (from, to) = (self.party_of(view.from)?, self.party_of(view.to)?);
+        if [&from, &to].iter().all(|party| party.kind == PartyKind::External) {
+            return Ok(None);
+        }
+        let decimal = |amount| Decimal::new(amount, view.decimals);
+        let payment = Payment {
+            id: view.id,
+            kind: view.kind,
+            token: view.symbol,
+            amount: decimal(view.amount),
+            from: Some(from),
+            to: Some(to),
+            reference: view.reference,
+            item: view.item,
+            label: self.own_label(view.label),
+            transaction_id: view.transaction_id,
+            height: view.height,
+        };
+        Ok(Some(PaymentDetails {
+            payment,
+            status: view.status,
+            failure: view.failure,
+            time_ms: view.time_ms,
+            fee: decimal(view.fee),
+            refunded: decimal(view.refunded),
+            reversed: decimal(view.reversed),
+            timeline: timeline(view.timeline, view.decimals),
+            is_complete: view.is_complete,
+        }))
+    }
+
+    /// Describes the payment, refund, top-up or withdrawal with this id as it is now.
+    fn current_payment(&self, id: PaymentId) -> Result<Option<PaymentDetails>> {
+        if let Some(view) = problem::optional(self.client.payment(id))? {
+            let author =
+                || self.client.transaction(id.transaction).map(|it| it.transaction.body.author);
+            // Anyone can record a failed payment that names a customer's wallet.
+            if view.failure.is_some() && author().map_err(problem::of_query)? != self.user {
+                return Ok(None);
+            }
+            return self.details(view);
+        }
+        // What remains is an issue or a redemption, which is neither refunded nor reversed.
+        let found = self.payment_in(id.transaction, |entry| entry.posting == id.posting)?;
+        Ok(found.map(|(payment, JournalEntry { time_ms, decimals, transaction_id, .. })| {
+            let (zero, amount) = (Decimal::new(Amount::ZERO, decimals), payment.amount.clone());
+            PaymentDetails {
+                payment,
+                status: PaymentStatus::Paid,
+                failure: None,
+                time_ms,
+                fee: zero.clone(),
+                refunded: zero.clone(),
+                reversed: zero,
+                timeline: vec![Step {
+                    kind: PaymentStepKind::Paid,
+                    amount,
+                    time_ms,
+                    transaction_id,
+                }],
+                is_complete: true,
+            }
+        }))
     }
 }
 
@@ -323,9 +376,9 @@ pub(super) async fn refund(command: Command<NewRefund>) -> Result<Response> {
     let plan = |manager: &Manager, rights: Rights, request: NewRefund| {
         let (payment, unknown) = (request.payment, || problem::unknown("payment", "payment"));
         // The ledger checks the token and both wallets against the evidence, so they need no proof.
-        let Some(paid) = problem::optional(manager.client.payment(payment))? else {
-            let other =
-                manager.payment_in(payment.transaction, |it| it.posting == payment.posting)?;
+        let paid = problem::optional(manager.client.payment(payment))?;
+        let Some(paid) = paid.filter(|it| it.failure.is_none() && it.kind.is_payment()) else {
+            let other = manager.current_payment(payment)?;
             return Err(other.map_or_else(unknown, |_| failure(ResultCode::NotRefundable)));
         };
         let payee = manager.party_of(paid.to)?;
@@ -356,7 +409,8 @@ fn failure(result: ResultCode) -> ApiError {
         .field("payment")
 }
 
-/// Returns a payment, capture, refund, top-up or withdrawal.
+/// Returns a payment, capture, refund, top-up or withdrawal, with its status and timeline. The id
+/// of a payment or hold that failed is that of its transaction, followed by `-0`.
 #[utoipa::path(get, path = "/v1/payments/{id}", tag = "payments", operation_id = "get_payment",
     params(("id" = schema::PaymentId, Path, description = "The payment's id.")),
     responses((status = 200, description = "The payment.", body = PaymentDetails)))]
@@ -365,37 +419,45 @@ pub(super) async fn get(
     Path(id): Path<PaymentId>,
 ) -> Result<Json<PaymentDetails>> {
     api.blocking(move |manager| {
-        let found = manager.payment_in(id.transaction, |entry| entry.posting == id.posting)?;
-        found.map(Json).ok_or_else(|| problem::unknown("payment", "id"))
+        manager.current_payment(id)?.map(Json).ok_or_else(|| problem::unknown("payment", "id"))
     })
     .await
 }
 
-/// Finds the payment, capture, refund, top-up or withdrawal with an external id.
+/// Lists payments and captures, newest first. A page may be short or empty; continue with its
+/// `next_cursor`. Payments and holds that failed are listed only with the status `failed`.
+///
+/// The external id of a hold finds its capture. Without other filters, an external id also finds a
+/// refund, top-up or withdrawal.
 #[utoipa::path(get, path = "/v1/payments", tag = "payments", operation_id = "find_payments",
-    params(PaymentQuery), responses((status = 200, description = "The payment, if any.", body = PaymentList)))]
+    params(ListParameters), responses((status = 200, description = "A page of payments.", body = PaymentList), (status = 422)))]
 pub(super) async fn find(
     State(api): State<Arc<Api>>,
-    Query(query): Query<PaymentQuery>,
+    Query(parameters): Query<ListParameters>,
 ) -> Result<Json<PaymentList>> {
     api.blocking(move |manager| {
-        let found = match manager.labelled_operation(&query.external_id)? {
-            Some((transaction, operation)) => {
+        let external_id = parameters.only_external_id();
+        let page =
+            manager.client.payments(&manager.list_query(parameters)?).map_err(problem::of_query)?;
+        let mut payments = Vec::new();
+        for view in page.payments {
+            payments.extend(manager.details(view)?);
+        }
+        if let Some(external_id) = external_id.filter(|_| payments.is_empty())
+            && let Some((transaction, operation)) = manager.labelled_operation(&external_id)?
+            && let Some((other, _)) =
                 manager.payment_in(transaction, |it| it.operation == operation)?
-            }
-            None => None,
-        };
-        Ok(Json(PaymentList { payments: found.into_iter().collect() }))
+        {
+            payments.extend(manager.current_payment(other.id)?);
+        }
+        Ok(Json(PaymentList { payments, next_cursor: page.next_cursor }))
     })
     .await
 }
 
 impl Manager {
     /// Returns the transaction and the index of the payment or hold with an external id.
-    pub(super) fn labelled_operation(
-        &self,
-        external_id: &str,
-    ) -> Result<Option<(TransactionId, u32)>> {
+    fn labelled_operation(&self, external_id: &str) -> Result<Option<(TransactionId, u32)>> {
         let key = RowKey::external_id(LabelKind::Payment, external_id, self.user);
         let view = problem::optional(self.client.record(Table::ExternalIds, key))?;
         Ok(view.and_then(|view| match view.record {

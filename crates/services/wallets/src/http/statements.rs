@@ -84,6 +84,8 @@ pub(super) struct Entry {
     payment_id: Option<PaymentId>,
     #[serde(flatten)]
     label: Label,
+    /// Whether a label that the entry may inherit is in a block that the ledger has pruned.
+    label_unavailable: bool,
     /// The transaction.
     #[schema(value_type = schema::TransactionId)]
     transaction_id: TransactionId,
@@ -146,6 +148,7 @@ fn in_decimals(statement: journal::Statement) -> Statement {
         item: entry.item,
         payment_id: entry.payment_id,
         label: entry.label.map(Label::from).unwrap_or_default(),
+        label_unavailable: entry.label_unavailable,
         transaction_id: entry.transaction_id,
     };
     Statement {

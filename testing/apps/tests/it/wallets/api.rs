@@ -28,7 +28,7 @@ fn what_was_posted_can_be_read_back() {
     app.post("payments", "", order).is(422, "external_id_taken");
     let hold = app.post("holds", "", with(yen("200"), "external_id", "fuel"));
     let (hold_path, id) = (format!("holds/{}", hold.id()), payment.id());
-    assert_eq!(app.get(&hold_path).ok(), hold.ok());
+    assert_includes(&app.get(&hold_path).ok(), &hold.ok());
     let capture = app.post(&format!("{hold_path}/capture"), "", json!({ "amount": "150" }));
     assert_includes(
         &app.get("holds?external_id=fuel").ok()["holds"][0],
@@ -220,7 +220,7 @@ fn the_holds_of_other_users_are_settled_only_if_they_are_shown() {
         [(alice, &["--category", "eve"][..]), (alice, &["--agent", "operator"]), (treasury, &[])]
     {
         let [captured, released] = [(); 2].map(|()| reserve(to, options));
-        let open = json!({ "status": "open", "amount": "10", "category": null });
+        let open = json!({ "status": "held", "amount": "10", "category": null });
         assert_includes(&app.get(&captured).ok(), &open);
         let capture = json!({ "amount": "7", "category": "sale" });
         assert_includes(
@@ -228,9 +228,50 @@ fn the_holds_of_other_users_are_settled_only_if_they_are_shown() {
             &capture,
         );
         let release = app.post(&format!("{released}/release"), "", json!({})).ok();
-        assert_eq!((&release["status"], &app.get(&released).ok()), (&json!("released"), &release));
+        assert_eq!(release["status"], "released");
+        assert_includes(&app.get(&released).ok(), &release);
     }
     assert_eq!(app.balance("alice"), "1013");
+}
+
+#[test]
+fn an_order_is_followed_from_its_hold_to_its_reversal_and_listed() {
+    let (dev, app) = start();
+    kanjo(&dev, "token create EUR --name Euro --decimals 2 --issuer operator --reversible 7d");
+    let euros = |amount| with(yen(amount), "token", "EUR");
+    app.post("top-ups", "", with(funding("100"), "token", "EUR")).ok();
+    let order = with(with(euros("50"), "external_id", "order-4"), "metadata", json!({ "a": "b" }));
+    let hold = app.post("holds", "", order).id();
+    let capture = app.post(&format!("holds/{hold}/capture"), "", json!({ "amount": "30" })).ok();
+    let refund = app.post("refunds", "", json!({ "payment": capture["id"], "amount": "5" })).ok();
+    let transaction = capture["transaction_id"].as_str().unwrap();
+    kanjo(&dev, &format!("reverse {transaction} --token EUR --reason FRAUD --as operator"));
+    app.post("payments", "", euros("999")).is(422, "insufficient_funds");
+
+    let label = json!({ "external_id": "order-4", "metadata": { "a": "b" } });
+    let statement = app.get("customers/shop/statement?token=EUR").ok();
+    let entries = statement["entries"].as_array().unwrap();
+    assert_eq!(entries.len(), 3);
+    entries.iter().chain([&capture, &refund]).for_each(|it| assert_includes(it, &label));
+    let found = app.get("payments?external_id=order-4").ok()["payments"].take();
+    let sums = json!({ "status": "reversed", "refunded": "5.00", "reversed": "25.00" });
+    assert_includes(&found[0], &sums);
+    let steps = found[0]["timeline"].as_array().unwrap().iter().map(|it| &it["kind"]);
+    assert_eq!(json!(Vec::from_iter(steps)), json!(["held", "captured", "refunded", "reversed"]));
+    for query in ["customer=shop&token=EUR&min_amount=30", "status=reversed", "token=EUR"] {
+        assert_eq!(app.get(&format!("payments?{query}")).ok()["payments"], found, "{query}");
+    }
+    assert_includes(&app.get("holds?customer=alice&status=reversed").ok()["holds"][0], &sums);
+    let failed = app.get("payments?customer=alice&status=failed").ok()["payments"][0].take();
+    assert_includes(&failed, &json!({ "amount": "999.00", "failure": "insufficient_funds" }));
+    app.post("refunds", "", json!({ "payment": failed["id"] })).is(422, "not_refundable");
+
+    // The command line agrees.
+    assert_eq!(kanjo(&dev, &format!("payment show {transaction}"))["status"], "reversed");
+    assert_eq!(kanjo(&dev, &format!("tx show {transaction}"))["payments"][0]["reversed"], "2500");
+    let listed = kanjo(&dev, "payment list --token EUR --min-amount 30 --since 1h");
+    assert_eq!(listed["payments"][0]["id"], capture["id"]);
+    assert_eq!(kanjo(&dev, "hold search --status reversed")["holds"][0]["id"], hold);
 }
 
 #[test]
