@@ -2053,14 +2053,16 @@ export type JournalEntry = {
   payment_id: PaymentId | null;
   /** The payment that the posting refunds. */
   refunded_payment: PaymentId | null;
-  /** The operation's label, if it has one that the client may read. Proofs do not cover it. */
+  /** The operation's label, completed by that of the hold, bundle or payment from which the posting stems, as far as the client may read them. Proofs do not cover it. */
   label: OperationLabel | null;
+  /** Whether a label that the entry may inherit is in a block that the node could not read. */
+  label_unavailable: boolean;
   /** The wallet's balance less its overdraft after this entry; null without a wallet. */
   balance: SignedAmount | null;
   /** The wallet's held funds after this entry; null without a wallet. */
   reserved: Amount | null;
 };
-export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(OperationLabel), balance: c.option(SignedAmount), reserved: c.option(Amount) });
+export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(OperationLabel), label_unavailable: c.or(c.bool, false), balance: c.option(SignedAmount), reserved: c.option(Amount) });
 
 /** A transaction in a final block. */
 export type TransactionView = {
@@ -2252,10 +2254,39 @@ export type Statement = {
 };
 export const Statement: c.Codec<Statement> = c.struct({ wallet: WalletId, token: TokenId, symbol: c.string, decimals: c.u8, from: c.option(c.string), to: c.option(c.string), time_zone: c.string, from_ms: c.u64, to_ms: c.u64, opening_balance: SignedAmount, opening_reserved: Amount, total_debits: Amount, total_credits: Amount, closing_balance: SignedAmount, closing_reserved: Amount, entries: c.list(JournalEntry), is_final: c.bool, next_cursor: c.option(c.string) });
 
-/** A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. */
+/** The present status of a payment or hold. */
+export type PaymentStatus = "held" | "paid" | "captured" | "released" | "expired" | "failed" | "partly_refunded" | "refunded" | "partly_reversed" | "reversed";
+export const PaymentStatus: c.Codec<PaymentStatus> = c.union(["held", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["partly_refunded", null], ["refunded", null], ["partly_reversed", null], ["reversed", null]);
+
+/** What happened to a payment or hold. */
+export type PaymentStepKind = "held" | "paid" | "captured" | "released" | "expired" | "failed" | "refunded" | "refund_reversed" | "reversed";
+export const PaymentStepKind: c.Codec<PaymentStepKind> = c.union(["held", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["refunded", null], ["refund_reversed", null], ["reversed", null]);
+
+/** One step in the timeline of a payment or hold. */
+export type PaymentStep = {
+  /** What happened. */
+  kind: PaymentStepKind;
+  /** The amount of this step, without fees. */
+  amount: Amount;
+  /** The transaction that did it. */
+  transaction_id: TransactionId;
+  /** Height of its block. */
+  height: number;
+  /** Position of the transaction in the block. */
+  position: number;
+  /** Time of the block, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+};
+export const PaymentStep: c.Codec<PaymentStep> = c.struct({ kind: PaymentStepKind, amount: Amount, transaction_id: TransactionId, height: c.u64, position: c.u32, time_ms: c.u64 });
+
+/** A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can also be a refund, or a payment or hold that failed. */
 export type PaymentView = {
   /** Payment id. */
   id: PaymentId;
+  /** The present status. */
+  status: PaymentStatus;
+  /** The reason if the status is `failed`. */
+  failure: ResultCode | null;
   /** Id of the transaction. */
   transaction_id: TransactionId;
   /** Height of the block. */
@@ -2282,25 +2313,91 @@ export type PaymentView = {
   fee: Amount;
   /** The sum of the refunds so far. */
   refunded: Amount;
+  /** What is left to refund after all refunds and reversals so far. */
+  refundable: Amount;
+  /** The sum of the reversals so far, including what the payee still owes as a claim. */
+  reversed: Amount;
   /** The reference, or empty. */
   reference: string;
   /** The id of the hold, bundle or schedule that made the payment. */
   item: string | null;
-  /** The operation's label, if it has one that the client may read. */
+  /** Its own or inherited label, if it has one that the client may read. */
   label: OperationLabel | null;
-  /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. */
+  /** What has happened to it, oldest first. */
+  timeline: PaymentStep[];
+  /** False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. The status and the sums do not depend on them. */
+  is_complete: boolean;
+  /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, and for a failed payment. */
   evidence: string | null;
 };
-export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, amount: Amount, fee: Amount, refunded: Amount, reference: c.string, item: c.option(c.string), label: c.option(OperationLabel), evidence: c.option(c.string) });
+export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, amount: Amount, fee: Amount, refunded: Amount, refundable: Amount, reversed: Amount, reference: c.string, item: c.option(c.string), label: c.option(OperationLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
 
-/** The result of a search by external id. */
+/** A page of payments, or the result of a search by external id. */
 export type PaymentPage = {
-  /** The transaction that assigned the external id; null if none did. */
+  /** The transaction that assigned the external id that was asked for; null if none did. */
   transaction_id: TransactionId | null;
-  /** The payments of the labelled operation, or of the hold or bundle that it created. There are none if it is an issue, a redemption, a refund, interest or a schedule. */
+  /** The payments. A page can be short or empty although more follow. */
   payments: PaymentView[];
+  /** Pass as `cursor`, with the same filters, to get the next page; null on the last page. */
+  next_cursor: string | null;
 };
-export const PaymentPage: c.Codec<PaymentPage> = c.struct({ transaction_id: c.option(TransactionId), payments: c.list(PaymentView) });
+export const PaymentPage: c.Codec<PaymentPage> = c.struct({ transaction_id: c.option(TransactionId), payments: c.list(PaymentView), next_cursor: c.option(c.string) });
+
+/** A hold, with what has become of the money that it paid. */
+export type HoldView = {
+  /** Hold id. */
+  id: PendingId;
+  /** The present status. After a capture, it is that of the captured money. */
+  status: PaymentStatus;
+  /** The transaction that placed the hold; null if its block is not available. */
+  transaction_id: TransactionId | null;
+  /** Token id. */
+  token: TokenId;
+  /** Token symbol. */
+  symbol: string;
+  /** Decimal places of the token. */
+  decimals: number;
+  /** The wallet that pays. */
+  from: WalletId;
+  /** The wallet that is paid. */
+  to: WalletId;
+  /** The user who captures or releases the hold; null for the owner of `to`. */
+  agent: UserId | null;
+  /** Whether it is captured or released together with other holds. */
+  is_linked: boolean;
+  /** The most that can be captured. */
+  amount: Amount;
+  /** The amount that was captured. */
+  captured: Amount;
+  /** The part of `captured` that was refunded. */
+  refunded: Amount;
+  /** The part of `captured` that was reversed. */
+  reversed: Amount;
+  /** The time of its creation, in milliseconds since 1970-01-01 UTC. */
+  created_ms: number;
+  /** The last time at which it can be captured. */
+  expires_ms: number;
+  /** The reference, or empty. */
+  reference: string;
+  /** The hold's label, if it has one that the client may read. */
+  label: OperationLabel | null;
+  /** Its captures, which can be refunded. */
+  payments: PaymentId[];
+  /** What has happened to it, oldest first. */
+  timeline: PaymentStep[];
+  /** False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. If `payments` lacks a capture, its refunds and reversals are unknown too. */
+  is_complete: boolean;
+};
+export const HoldView: c.Codec<HoldView> = c.struct({ id: PendingId, status: PaymentStatus, transaction_id: c.option(TransactionId), token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, agent: c.option(UserId), is_linked: c.bool, amount: Amount, captured: Amount, refunded: Amount, reversed: Amount, created_ms: c.u64, expires_ms: c.u64, reference: c.string, label: c.option(OperationLabel), payments: c.list(PaymentId), timeline: c.list(PaymentStep), is_complete: c.bool });
+
+/** A page of holds, newest first. */
+export type HoldPage = {
+  /** The holds. A page can be short or empty although more follow. */
+  holds: HoldView[];
+  /** Pass as `cursor`, with the same filters, to get the next page; null on the last page. */
+  next_cursor: string | null;
+};
+export const HoldPage: c.Codec<HoldPage> = c.struct({ holds: c.list(HoldView), next_cursor: c.option(c.string) });
 
 /** The accounts of one kind and category. */
 export type TrialBalanceLine = {

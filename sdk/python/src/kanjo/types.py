@@ -3219,7 +3219,8 @@ class JournalEntry:
     item: str | None = None  # The id of the hold, bundle, schedule, action, claim or refunded payment behind the posting.
     payment_id: PaymentId | None = None  # The posting's id if it is a payment, which its receiver can refund.
     refunded_payment: PaymentId | None = None  # The payment that the posting refunds.
-    label: OperationLabel | None = None  # The operation's label, if it has one that the client may read. Proofs do not cover it.
+    label: OperationLabel | None = None  # The operation's label, completed by that of the hold, bundle or payment from which the posting stems, as far as the client may read them. Proofs do not cover it.
+    label_unavailable: bool = False  # Whether a label that the entry may inherit is in a block that the node could not read.
     balance: SignedAmount | None = None  # The wallet's balance less its overdraft after this entry; null without a wallet.
     reserved: Amount | None = None  # The wallet's held funds after this entry; null without a wallet.
 
@@ -3336,10 +3337,26 @@ class Statement:
     is_final: bool  # Whether this is the last page and the ledger has a block after the period, so that no entry can be added.
     next_cursor: str | None = None  # Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
 
+PaymentStatus: TypeAlias = Literal["held", "paid", "captured", "released", "expired", "failed", "partly_refunded", "refunded", "partly_reversed", "reversed"]  # The present status of a payment or hold.
+
+PaymentStepKind: TypeAlias = Literal["held", "paid", "captured", "released", "expired", "failed", "refunded", "refund_reversed", "reversed"]  # What happened to a payment or hold.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PaymentStep:
+    "One step in the timeline of a payment or hold."
+    kind: PaymentStepKind  # What happened.
+    amount: Amount  # The amount of this step, without fees.
+    transaction_id: TransactionId  # The transaction that did it.
+    height: int  # Height of its block.
+    position: int  # Position of the transaction in the block.
+    time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PaymentView:
-    "A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle."
+    "A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can also be a refund, or a payment or hold that failed."
     id: PaymentId  # Payment id.
+    status: PaymentStatus  # The present status.
+    failure: ResultCode | None = None  # The reason if the status is `failed`.
     transaction_id: TransactionId  # Id of the transaction.
     height: int  # Height of the block.
     time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
@@ -3353,16 +3370,52 @@ class PaymentView:
     amount: Amount  # The amount, without the fee.
     fee: Amount  # The fee that the payer paid on top.
     refunded: Amount  # The sum of the refunds so far.
+    refundable: Amount  # What is left to refund after all refunds and reversals so far.
+    reversed: Amount  # The sum of the reversals so far, including what the payee still owes as a claim.
     reference: str  # The reference, or empty.
     item: str | None = None  # The id of the hold, bundle or schedule that made the payment.
-    label: OperationLabel | None = None  # The operation's label, if it has one that the client may read.
-    evidence: str | None = None  # The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`.
+    label: OperationLabel | None = None  # Its own or inherited label, if it has one that the client may read.
+    timeline: List[PaymentStep]  # What has happened to it, oldest first.
+    is_complete: bool  # False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. The status and the sums do not depend on them.
+    evidence: str | None = None  # The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, and for a failed payment.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PaymentPage:
-    "The result of a search by external id."
-    transaction_id: TransactionId | None = None  # The transaction that assigned the external id; null if none did.
-    payments: List[PaymentView]  # The payments of the labelled operation, or of the hold or bundle that it created. There are none if it is an issue, a redemption, a refund, interest or a schedule.
+    "A page of payments, or the result of a search by external id."
+    transaction_id: TransactionId | None = None  # The transaction that assigned the external id that was asked for; null if none did.
+    payments: List[PaymentView]  # The payments. A page can be short or empty although more follow.
+    next_cursor: str | None = None  # Pass as `cursor`, with the same filters, to get the next page; null on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class HoldView:
+    "A hold, with what has become of the money that it paid."
+    id: PendingId  # Hold id.
+    status: PaymentStatus  # The present status. After a capture, it is that of the captured money.
+    transaction_id: TransactionId | None = None  # The transaction that placed the hold; null if its block is not available.
+    token: TokenId  # Token id.
+    symbol: str  # Token symbol.
+    decimals: int  # Decimal places of the token.
+    from_: WalletId  # The wallet that pays.
+    to: WalletId  # The wallet that is paid.
+    agent: UserId | None = None  # The user who captures or releases the hold; null for the owner of `to`.
+    is_linked: bool  # Whether it is captured or released together with other holds.
+    amount: Amount  # The most that can be captured.
+    captured: Amount  # The amount that was captured.
+    refunded: Amount  # The part of `captured` that was refunded.
+    reversed: Amount  # The part of `captured` that was reversed.
+    created_ms: int  # The time of its creation, in milliseconds since 1970-01-01 UTC.
+    expires_ms: int  # The last time at which it can be captured.
+    reference: str  # The reference, or empty.
+    label: OperationLabel | None = None  # The hold's label, if it has one that the client may read.
+    payments: List[PaymentId]  # Its captures, which can be refunded.
+    timeline: List[PaymentStep]  # What has happened to it, oldest first.
+    is_complete: bool  # False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. If `payments` lacks a capture, its refunds and reversals are unknown too.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class HoldPage:
+    "A page of holds, newest first."
+    holds: List[HoldView]  # The holds. A page can be short or empty although more follow.
+    next_cursor: str | None = None  # Pass as `cursor`, with the same filters, to get the next page; null on the last page.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TrialBalanceLine:
