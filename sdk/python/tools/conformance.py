@@ -35,6 +35,10 @@ class Driver:
         for name in {"expires", "first"} & {name.removesuffix("_ms") for name in arguments}:
             elapsed = timedelta(milliseconds=arguments.pop(f"{name}_ms"))
             arguments[f"{name}_at"] = datetime.fromtimestamp(0, timezone.utc) + elapsed
+        for name in {"since", "until"} & {name.removesuffix("_ms") for name in arguments}:
+            arguments[name] = datetime.fromtimestamp(
+                arguments.pop(f"{name}_ms") / 1e3, timezone.utc
+            )
         if "months" in arguments:
             months, zone = arguments.pop("months"), arguments.pop("time_zone")
             arguments["every"] = self.kanjo.every(months, "months", zone)
@@ -85,6 +89,18 @@ class Driver:
 
     def find_payment(self, **query: str) -> Any:
         return (payment := self.kanjo.find_payment(**query)) and payment.id
+
+    def get_payment(self, id: str) -> Any:
+        return codec.to_json(self.kanjo.payment(id))
+
+    def get_hold(self, id: str) -> Any:
+        return codec.to_json(self.kanjo.hold(id))
+
+    def payments(self, limit: int, **filters: Any) -> Any:
+        return list(map(codec.to_json, self.kanjo.payments(page_size=limit, **filters)))
+
+    def holds(self, limit: int, **filters: Any) -> Any:
+        return list(map(codec.to_json, self.kanjo.holds(page_size=limit, **filters)))
 
     def outcome_of_key(self, user: str, key: str) -> Receipt | None:
         return self.kanjo.outcome_of_key(user, key)

@@ -216,6 +216,7 @@ export class TransactionBuilder {
   refund({ payment: id, amount, reference, ...label }: args.Refund): this {
     return this.#labelled(label, async () => {
       const payment = await this.#kanjo.payment(id, { signal: this.#signal });
+      if (payment.failure !== null) throw new InvalidArgumentError("payment", "failed, so it cannot be refunded");
       const { token, evidence, from: to, to: from } = payment;
       if (evidence === null) throw new ApiError("forbidden", "This API key may not read the receiver's wallet.", 403);
       const money = amount === undefined ? { token, amount: payment.amount } : await this.#money(token, amount);

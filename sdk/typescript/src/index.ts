@@ -36,7 +36,7 @@ export type { Balances, JournalLine, VerifiedStatement } from "./proof/statement
 export type { TrustReport } from "./proof/trust.js";
 export { type TrustPolicy, type Verified, verifyProof } from "./proof/verify.js";
 export type { ClientTrust } from "./prover.js";
-export type { AccountFilter, EventOptions, ExternalId, Paging, StatementOptions } from "./reader.js";
+export type { AccountFilter, EventOptions, ExternalId, Paging, PaymentFilter, StatementOptions } from "./reader.js";
 export { type Session, SignIn } from "./session.js";
 export { type Receipt, SignedTransaction } from "./transaction.js";
 export { verifyWebhook } from "./webhook.js";

@@ -3,15 +3,15 @@
  * amounts as `bigint` in smallest units. They see every transaction that this client has submitted.
  */
 
-import type { Cancellable, ReadContract } from "./arguments.js";
-import { type Codec, parseField, string, stringify } from "./codec.js";
+import type { Cancellable, ReadContract, Time } from "./arguments.js";
+import { type Codec, parseField, string, stringify, u64 } from "./codec.js";
 import { CallResponse, digitsOf, type Hex, outputOf, throwIfTemporary } from "./contract.js";
 import { Deadline } from "./deadline.js";
 import { ApiError, InvalidArgumentError, refuseUnknown } from "./errors.js";
 import { subscribe } from "./events.js";
 import * as ledger from "./ledger.js";
 import { TransactionId, UserId, WalletId } from "./ledger.js";
-import { Token, type TokenInput } from "./money.js";
+import { type AmountInput, Token, type TokenInput } from "./money.js";
 import { checkPageCount, type Period } from "./period.js";
 import { receiptOf } from "./submitter.js";
 import type { Receipt } from "./transaction.js";
@@ -30,6 +30,20 @@ export interface Paging extends Cancellable {
 
 export interface AccountFilter extends Paging, Partial<ExternalId> {
   category?: string;
+}
+
+export interface PaymentFilter extends Paging, Partial<ExternalId> {
+  /** The wallet that pays or is paid. Without the scope `read-all`, this or `externalId` is required. */
+  wallet?: WalletId;
+  token?: TokenInput;
+  status?: ledger.PaymentStatus;
+  /** The start of the period in which it was made. */
+  since?: Time;
+  /** The first moment after that period. */
+  until?: Time;
+  /** The least amount. It needs `token`, and so does `maxAmount`. */
+  minAmount?: AmountInput;
+  maxAmount?: AmountInput;
 }
 
 export interface StatementOptions extends Period, Cancellable {
@@ -62,13 +76,15 @@ function searchQuery({ externalId, namespace }: ExternalId): Query {
 }
 
 /** The queries of a {@link Kanjo} client. They throw {@link ApiError}, or `UnreachableError`. */
-export class Reader {
+export abstract class Reader {
   readonly #transport: Transport;
 
   /** @internal */
   constructor(transport: Transport) {
     this.#transport = transport;
   }
+
+  abstract token(token: TokenInput, options?: Cancellable): Promise<Token>;
 
   #get<T>(codec: Codec<T>, path: string, query: Query, options?: Cancellable): Promise<T> {
     return this.#transport.get(codec, `/v1/${path}`, query, signalOf(options));
@@ -131,7 +147,10 @@ export class Reader {
     return this.#get(ledger.TransactionView, `transactions/${parseField("id", TransactionId, id)}`, {}, options);
   }
 
-  /** Returns a payment, by its id or by that of a transaction with exactly one payment. */
+  /**
+   * Returns a payment, by its id or by that of a transaction with exactly one payment. Check its
+   * `status`: it may have failed, or have been refunded or reversed.
+   */
   async payment(id: string, options?: Cancellable): Promise<ledger.PaymentView> {
     const asked = parseField("payment", id?.length === 64 ? TransactionId : ledger.PaymentId, id);
     const payment = await this.#get(ledger.PaymentView, `payments/${asked}`, {}, options);
@@ -144,6 +163,37 @@ export class Reader {
       (await this.#get(ledger.PaymentPage, "payments", searchQuery({ externalId, namespace }), options)).payments[0] ??
       null
     );
+  }
+
+  /** Returns a hold with its status and timeline. */
+  async hold(id: ledger.PendingId, options?: Cancellable): Promise<ledger.HoldView> {
+    return this.#get(ledger.HoldView, `holds/${parseField("hold", ledger.PendingId, id)}`, {}, options);
+  }
+
+  async #paymentQuery(filter: PaymentFilter): Promise<[Query, Paging]> {
+    const { wallet, token, status, since, until, minAmount, maxAmount, externalId, namespace, ...paging } = filter;
+    const unit = token === undefined ? undefined : await this.token(token, { signal: paging.signal });
+    const units = (amount?: AmountInput) => {
+      if (amount === undefined) return undefined;
+      if (!unit) throw new InvalidArgumentError("token", "is required with a filter on the amount");
+      return `${unit.amount(amount).units}`;
+    };
+    const ms = (name: string, time?: Time) => time && parseField(name, u64, +time);
+    const period = { from_ms: ms("since", since), to_ms: ms("until", until) };
+    const amounts = { token: unit?.id, min_amount: units(minAmount), max_amount: units(maxAmount) };
+    return [{ wallet, status, ...period, ...amounts, external_id: externalId, namespace }, paging];
+  }
+
+  /** Yields the payments that match all filters, newest first. Failed ones need `status: "failed"`. */
+  async *payments(filter: PaymentFilter = {}): AsyncGenerator<ledger.PaymentView, void> {
+    const [query, paging] = await this.#paymentQuery(filter);
+    for await (const page of this.#pages(ledger.PaymentPage, "payments", query, paging)) yield* page.payments;
+  }
+
+  /** Yields the holds that match all filters, newest first. */
+  async *holds(filter: PaymentFilter = {}): AsyncGenerator<ledger.HoldView, void> {
+    const [query, paging] = await this.#paymentQuery(filter);
+    for await (const page of this.#pages(ledger.HoldPage, "holds", query, paging)) yield* page.holds;
   }
 
   async findUser(search: ExternalId): Promise<ledger.UserSummary | null> {

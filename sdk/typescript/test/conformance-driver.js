@@ -5,7 +5,13 @@ import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Kanjo, KanjoError, Key, stringify } from "../dist/index.js";
 
-const RENAMED = { expires_ms: "expiresAt", first_ms: "firstAt", limit: "pageSize" };
+const RENAMED = {
+  expires_ms: "expiresAt",
+  first_ms: "firstAt",
+  limit: "pageSize",
+  since_ms: "since",
+  until_ms: "until",
+};
 const camel = (name) => RENAMED[name] ?? name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
 const camelKeys = (json) => Object.fromEntries(Object.entries(json).map(([name, value]) => [camel(name), value]));
 const receipt = (it) => it && { id: it.id, replayed: it.replayed, created: it.created.map(({ id }) => id) };
@@ -52,6 +58,10 @@ const CALLS = {
   wallets: async (filter) => (await collect(kanjo.wallets(filter))).map(({ id }) => id),
   findUser: async (search) => (await kanjo.findUser(search))?.id,
   findPayment: async (search) => (await kanjo.findPayment(search))?.id,
+  getPayment: ({ id }) => kanjo.payment(id),
+  getHold: ({ id }) => kanjo.hold(id),
+  payments: (filter) => collect(kanjo.payments(filter)),
+  holds: (filter) => collect(kanjo.holds(filter)),
   outcomeOfKey: async ({ user, key }) => receipt(await kanjo.outcomeOfKey(user, key)),
   async statement({ wallet, ...options }) {
     const { opening_balance, closing_balance, entries } = await kanjo.statement(wallet, options);

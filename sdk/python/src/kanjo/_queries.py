@@ -10,9 +10,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from datetime import date
-from typing import Protocol, TypeVar
+from datetime import date, datetime
+from typing import Protocol, TypedDict, TypeVar
 from urllib.parse import quote
+
+from typing_extensions import Unpack
 
 from . import codec
 from . import types as t
@@ -21,7 +23,7 @@ from ._text import parse_prefixed
 from ._transport import JSON_RPC_PATH, Query, Transport, decode, is_temporary
 from .errors import ApiError, InvalidArgumentError, KanjoError, Revert, RevertedError
 from .money import Balance, Token
-from .operations import TokenRef
+from .operations import Amount, TokenRef, milliseconds
 from .transaction import Receipt
 
 #: A statement is held in memory, so its length is bounded. `journal` has no such limit.
@@ -36,6 +38,21 @@ class _Page(Protocol):
 
 
 Page = TypeVar("Page", bound=_Page)
+
+
+class PaymentFilter(TypedDict, total=False):
+    """The filters of a list of payments or holds. `until` is the first moment after the period."""
+
+    wallet: t.WalletId
+    token: TokenRef
+    status: t.PaymentStatus
+    since: datetime
+    until: datetime
+    min_amount: Amount
+    max_amount: Amount
+    external_id: str
+    namespace: t.UserId
+    page_size: int
 
 
 def checked(kind: str, text: str) -> str:
@@ -148,7 +165,10 @@ class Queries(ABC):
         return receipt_of(outcome, True, None)
 
     def payment(self, payment: str) -> t.PaymentView:
-        """Returns a payment by its id, or by the id of a transaction with one payment."""
+        """Returns a payment by its id, or by the id of a transaction with one payment.
+
+        Check its `status`: it may have failed, or have been refunded or reversed.
+        """
         payment = checked("PaymentId" if "-" in str(payment) else "Hash", payment)
         found = self._transport.read(t.PaymentView, f"/v1/payments/{payment}")
         if payment not in (found.id, found.id.partition("-")[0]):
@@ -162,6 +182,46 @@ class Queries(ABC):
         """
         query = {"external_id": external_id, "namespace": namespace}
         return next(iter(self._transport.read(t.PaymentPage, "/v1/payments", query).payments), None)
+
+    def hold(self, hold: t.PendingId) -> t.HoldView:
+        """Returns a hold with its status and timeline."""
+        return self._transport.read(t.HoldView, f"/v1/holds/{checked('PendingId', hold)}")
+
+    def _payment_query(self, filters: PaymentFilter) -> Query:
+        if unknown := filters.keys() - PaymentFilter.__annotations__.keys():
+            raise InvalidArgumentError(f"there is no filter {min(unknown)!r}")
+        token = None if (name := filters.get("token")) is None else self.token(name)
+
+        def units(amount: Amount | None) -> int | None:
+            if amount is None:
+                return None
+            if token is None:
+                raise InvalidArgumentError("a filter on the amount needs a token")
+            return token.to_units(amount)
+
+        since, until = filters.get("since"), filters.get("until")
+        return {
+            **{key: filters.get(key) for key in ("wallet", "status", "external_id", "namespace")},
+            "token": token and token.id,
+            "from_ms": since and milliseconds(since),
+            "to_ms": until and milliseconds(until),
+            "min_amount": units(filters.get("min_amount")),
+            "max_amount": units(filters.get("max_amount")),
+            "limit": filters.get("page_size"),
+        }
+
+    def payments(self, **filters: Unpack[PaymentFilter]) -> Iterator[t.PaymentView]:
+        """Iterates over the payments that match all filters, newest first.
+
+        Those that failed are listed only with `status="failed"`.
+        """
+        for page in self._pages(t.PaymentPage, "/v1/payments", self._payment_query(filters)):
+            yield from page.payments
+
+    def holds(self, **filters: Unpack[PaymentFilter]) -> Iterator[t.HoldView]:
+        """Iterates over the holds that match all filters, newest first."""
+        for page in self._pages(t.HoldPage, "/v1/holds", self._payment_query(filters)):
+            yield from page.holds
 
     def find_user(self, *, external_id: str, namespace: t.UserId) -> t.UserSummary | None:
         """Returns the user to which the user `namespace` gave this external id."""

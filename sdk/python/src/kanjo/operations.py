@@ -208,6 +208,8 @@ class Operations(ABC, Generic[R]):
         """
         # The ledger compares the token and the wallets with the evidence, so a node cannot lie.
         paid = self.kanjo.payment(payment)
+        if paid.failure is not None:
+            raise InvalidArgumentError("the payment failed, so it cannot be refunded")
         if paid.evidence is None:
             raise ApiError(403, "forbidden", "a refund needs the right to read the payee's wallet")
         operation = t.OperationRefund(

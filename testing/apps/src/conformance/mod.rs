@@ -43,6 +43,9 @@ pub fn run(mut command: Command) {
         let Value::Object(step) = substitute(step, &saved) else { panic!("a step is an object") };
         if step["call"] == "failover" {
             fail_over(&mut driver, &step, &harness, &cluster.announcement);
+        } else if step["call"] == "command" {
+            let args = step["args"].as_array().expect("arguments").iter().filter_map(Value::as_str);
+            harness.cli(leader(&harness), &Vec::from_iter(args));
         } else {
             perform(&mut driver, step, &mut saved);
         }

@@ -206,7 +206,7 @@ public final class Kanjo implements AutoCloseable {
     return new ContractReader(transport).call(to, input, sender);
   }
 
-  /** Returns a payment. */
+  /** Returns a payment. Check its status: it may have failed, or have been refunded or reversed. */
   public PaymentView payment(PaymentId id) {
     return payment(id.toString(), id::equals);
   }
@@ -219,6 +219,22 @@ public final class Kanjo implements AutoCloseable {
   /** Finds the payment to which the user {@code namespace} gave an external id. */
   public Optional<PaymentView> findPayment(UserId namespace, String externalId) {
     return transport.get(search("/v1/payments", namespace, externalId), PaymentPage.CODEC).payments().stream().findFirst();
+  }
+
+  /** Lists payments, newest first. Those that failed are listed only with that status. */
+  public Stream<PaymentView> payments(PaymentFilter filter) {
+    return pages(filter.query("/v1/payments", pageSize), PaymentPage.CODEC, PaymentPage::nextCursor)
+        .flatMap(page -> page.payments().stream());
+  }
+
+  /** Returns a hold with its status and timeline. */
+  public HoldView hold(PendingId id) {
+    return transport.get("/v1/holds/" + id, HoldView.CODEC);
+  }
+
+  /** Lists holds, newest first. */
+  public Stream<HoldView> holds(PaymentFilter filter) {
+    return pages(filter.query("/v1/holds", pageSize), HoldPage.CODEC, HoldPage::nextCursor).flatMap(page -> page.holds().stream());
   }
 
   /** Finds the user to which the user {@code namespace} gave an external id. */

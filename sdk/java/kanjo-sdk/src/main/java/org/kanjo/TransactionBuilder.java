@@ -175,6 +175,7 @@ public final class TransactionBuilder {
    */
   public TransactionBuilder refund(PaymentView payment, Money amount) {
     checkToken(payment.token(), amount);
+    InvalidArgumentException.check(payment.failure() == null, "the payment failed, so it cannot be refunded");
     InvalidArgumentException.check(payment.evidence() != null, "this client may not read the wallet that received the payment");
     return add(new Operation.Refund(payment.id(), payment.token(), payment.to(), payment.from(), amount.units(), "",
         Bytes.parse(payment.evidence())));

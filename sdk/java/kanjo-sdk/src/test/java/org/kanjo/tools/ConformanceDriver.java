@@ -33,10 +33,13 @@ import org.kanjo.Key;
 import org.kanjo.Label;
 import org.kanjo.LedgerRestoredException;
 import org.kanjo.Money;
+import org.kanjo.PaymentFilter;
 import org.kanjo.Token;
 import org.kanjo.TransactionBuilder;
 import org.kanjo.TransactionReceipt;
+import org.kanjo.api.HoldView;
 import org.kanjo.api.JournalEntry;
+import org.kanjo.api.PaymentStatus;
 import org.kanjo.api.PaymentView;
 import org.kanjo.api.Statement;
 import org.kanjo.api.UserSummary;
@@ -104,6 +107,10 @@ final class ConformanceDriver {
       case "wallets" -> kanjo.wallets(user(it, "owner"), null).map(WalletSummary::id).toList();
       case "find_user" -> kanjo.findUser(user(it, "namespace"), text(it, "external_id")).map(UserSummary::id).orElse(null);
       case "find_payment" -> kanjo.findPayment(user(it, "namespace"), text(it, "external_id")).map(PaymentView::id).orElse(null);
+      case "get_payment" -> PaymentView.CODEC.toJson(payment(text(it, "id")));
+      case "get_hold" -> HoldView.CODEC.toJson(kanjo.hold(PendingId.parse(text(it, "id"))));
+      case "payments" -> kanjo.payments(filter(it)).map(PaymentView.CODEC::toJson).toList();
+      case "holds" -> kanjo.holds(filter(it)).map(HoldView.CODEC::toJson).toList();
       case "outcome_of_key" -> kanjo.outcomeOfKey(user(it, "user"), text(it, "key")).orElse(null);
       case "statement" -> {
         List<Statement> pages = kanjo.statementPages(wallet(it, "wallet"), token(it), dates(it)).toList();
@@ -160,8 +167,7 @@ final class ConformanceDriver {
       }
       case "release" -> transaction.release(PendingId.parse(text(it, "hold")));
       case "refund" -> {
-        String id = text(it, "payment");
-        PaymentView payment = id.contains("-") ? kanjo.payment(PaymentId.parse(id)) : kanjo.payment(Hash.parse(id));
+        PaymentView payment = payment(text(it, "payment"));
         yield it.has("amount") ? transaction.refund(payment, money(it, payment.token())) : transaction.refund(payment);
       }
       case "schedule" -> transaction.schedule(wallet(it, "to"), money(it), time(it, "first_ms"),
@@ -245,6 +251,20 @@ final class ConformanceDriver {
 
   private Money money(JsonNode request, long token) {
     return kanjo.token(token).amount(text(request, "amount"));
+  }
+
+  private PaymentView payment(String id) {
+    return id.contains("-") ? kanjo.payment(PaymentId.parse(id)) : kanjo.payment(Hash.parse(id));
+  }
+
+  private PaymentFilter filter(JsonNode it) {
+    return PaymentFilter.ALL.withWallet(it.has("wallet") ? wallet(it, "wallet") : null)
+        .withToken(it.has("token") ? token(it) : null)
+        .withStatus(it.has("status") ? PaymentStatus.CODEC.fromJson(it.get("status")) : null)
+        .withPeriod(it.has("since_ms") ? time(it, "since_ms") : null, it.has("until_ms") ? time(it, "until_ms") : null)
+        .withAmount(it.has("min_amount") ? token(it).amount(text(it, "min_amount")) : null,
+            it.has("max_amount") ? token(it).amount(text(it, "max_amount")) : null)
+        .withExternalId(it.has("namespace") ? user(it, "namespace") : null, text(it, "external_id"));
   }
 
   private static WalletId wallet(JsonNode request, String name) {
