@@ -13,6 +13,7 @@ import { Empty } from "@/components/states";
 import { Amount, SafeText, Time } from "@/components/values";
 import { balanceOf, statesOf, useBalanceOrder, useBalances, useOwner, useRecoveries } from "./account";
 import { Problem, Proven, Screen, useT } from "./parts";
+import { Returned } from "./Returned";
 import { readPayment } from "./storage";
 
 const RECENT_LINES = 4;
@@ -47,7 +48,8 @@ function linesOf(lines: JournalLine[]): JournalLine[] {
   return lines.filter(({ side, posting }) => isOfBalance(side === "debit" ? posting.from : posting.to)).reverse();
 }
 
-function Line({ line: { posting, side, time_ms, after }, hasBalance }: { line: JournalLine; hasBalance: boolean }) {
+function Line({ line, hasBalance }: { line: JournalLine; hasBalance: boolean }) {
+  const { posting, side, time_ms, after } = line;
   const [t, { wallet }, isCredit] = [useT(), useOwner(), side === "credit"];
   const other = walletOf(isCredit ? posting.from : posting.to);
   const kind =
@@ -70,6 +72,7 @@ function Line({ line: { posting, side, time_ms, after }, hasBalance }: { line: J
           )}
         </strong>
         {posting.reference && <SafeText>{posting.reference}</SafeText>}
+        <Returned line={line} />
         <small>
           <Time ms={time_ms} />
         </small>

@@ -1,5 +1,5 @@
 import { walletId } from "@kanjo/sdk";
-import { type DevNode, expect, expectAccessible, tamper } from "../support";
+import { type DevNode, expect, expectAccessible, inspect, tamper } from "../support";
 import { test } from "./phone";
 
 const yen = async (node: DevNode, wallet: string) => `${(await node.kanjo.balance(wallet, "JPY")).balance}`;
@@ -220,4 +220,27 @@ test("the wallet is installable, starts offline, and caches no answer of the API
   await expect(page.getByText("The node cannot be reached")).toBeVisible();
   await node.start();
   await expect(page.getByRole("button", { name: "Unlock" })).toBeVisible();
+});
+
+test("a reversed payment says so in the passbook and in the explorer", async ({ page, node, newPhone }) => {
+  const [alice, shop] = [await (await newPhone()).signUp(), await node.customer("Shop", "0")];
+  await node.cli(..."token create EUR --name Euro --decimals 2 --issuer operator --reversible 7d".split(" "));
+  await node.operator.issue({ to: shop.wallet, amount: "90", token: "EUR" });
+  const terms = { amount: "50", token: "EUR", expiresAt: Date.now() + 3_600_000, externalId: "order-4" };
+  const hold = (await shop.hold({ ...terms, to: alice.wallet, agent: shop.user })).created[0]!.id;
+  const { id } = await shop.capture({ hold, amount: "30" });
+  await node.cli("reverse", id, "--token", "EUR", "--reason", "FRAUD", "--as", "operator");
+
+  await alice.open("/passbook/3");
+  await alice.see("Reversed, says the node");
+  await alice.inspect("reversed");
+  for (const [name, route] of Object.entries({
+    payment: `transactions/${id}`,
+    hold: `records/pending_payments/${hold}`,
+  })) {
+    await page.goto(`/#/${route}`);
+    const panel = page.getByRole("region", { name: "Status and timeline" });
+    await expect(panel).toContainText(/Reversed.*order-4.*Held.*50\.00.*Captured.*30\.00.*Reversed.*30\.00/);
+    await inspect(page, `reversed-${name}`);
+  }
 });

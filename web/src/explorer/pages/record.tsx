@@ -7,6 +7,7 @@ import { useParams } from "react-router";
 import { Fields } from "../fields";
 import { LinkGraph } from "../graph/LinkGraph";
 import { useT, useTerm } from "../i18n";
+import { StatusPanel } from "../payments";
 import { Absence, Proven, Reported } from "../proven";
 
 /** Returns the key of a row, from its id or its 64 digits. */
@@ -37,6 +38,7 @@ export function RecordPage() {
           )
         }
       </Proven>
+      {record && record.table === "pending" && <StatusPanel ids={[record.id]} />}
       {record && <LinkGraph root={record} />}
     </Page>
   );

@@ -25,6 +25,7 @@ import { Fields, Items, Outcome } from "../fields";
 import { LinkGraph } from "../graph/LinkGraph";
 import { versionOf } from "../graph/links";
 import { useT, useTerm } from "../i18n";
+import { statusIdsOf, StatusPanel } from "../payments";
 import { ensureSame, Proven, Reported } from "../proven";
 import { RowLink } from "../related";
 
@@ -153,6 +154,7 @@ function Effects({ view: { entries, rows } }: { view: ledger.TransactionView }) 
   const [t, term] = [useT(), useTerm()];
   return (
     <>
+      <StatusPanel ids={statusIdsOf(entries)} />
       {entries.length > 0 && (
         <Reported title={t("transaction.postings")} flush>
           <PostingTable label={t("transaction.postings")} entries={entries} />
