@@ -39,6 +39,8 @@ pub struct PreparedTransaction {
     id: TransactionId,
     witness: Hash,
     proofs: usize,
+    /// Whether it takes more memory than the largest ordinary transaction that is not dense.
+    pub(crate) is_bulky: bool,
     /// Boxed, because most transactions have no idempotency key.
     fingerprint: Option<Box<Fingerprint>>,
 }
@@ -199,7 +201,9 @@ impl DecodedTransaction {
     /// # Errors
     /// An error of [`kanjo_types::TransactionBody::validate`], or an invalid netting operation.
     pub fn check(self) -> Result<PreparedTransaction, RefusalError> {
-        let Self { raw, transaction, id, witness, .. } = self;
+        let Self { raw, transaction, id, witness, decoded_bytes } = self;
+        let is_bulky =
+            decoded_bytes > DENSE_RATIO * kanjo_types::transaction::TRANSACTION_BYTES_MAX;
         let checked = transaction.body.validate();
         checked.map_err(|refused| {
             RefusalError::new(refused.refusal, format!("body.{}", refused.field))
@@ -211,7 +215,7 @@ impl DecodedTransaction {
         let proofs = proofs + evidence::cost_ms(&transaction);
         let proofs = proofs + usize::from(transaction.body.ethereum().is_some());
         let fingerprint = Fingerprint::of(&transaction.body).map(Box::new);
-        Ok(PreparedTransaction { raw, transaction, id, witness, proofs, fingerprint })
+        Ok(PreparedTransaction { raw, transaction, id, witness, proofs, is_bulky, fingerprint })
     }
 }
 

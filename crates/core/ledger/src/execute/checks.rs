@@ -66,9 +66,9 @@ impl State {
     ///
     /// # Errors
     /// The first of [`Refusal::Expired`], [`Refusal::ValidTooLong`], [`Refusal::AlreadyUsed`],
-    /// [`Refusal::SignerSuspended`] and [`Refusal::EvidenceTooLarge`] that applies. An Ethereum
-    /// transaction has
-    /// [`Refusal::InvalidEthereum`] and [`Refusal::NonceTooLow`] in place of the first three.
+    /// [`Refusal::SignerSuspended`], [`Refusal::EvidenceTooLarge`] and [`Refusal::TooLarge`] that
+    /// applies. An Ethereum transaction has [`Refusal::InvalidEthereum`] and
+    /// [`Refusal::NonceTooLow`] in place of the first three.
     pub fn check_validity(
         &self,
         transaction: &PreparedTransaction,
@@ -90,6 +90,11 @@ impl State {
         let bytes = transaction.raw().len();
         if bytes > TRANSACTION_BYTES_MAX && !self.may_send_large(body, bytes as u64) {
             return Err(RefusalError::new(Refusal::EvidenceTooLarge, "body.operations"));
+        }
+        // Everyone who reads its block decodes it again.
+        if transaction.is_bulky && !self.may_send_large(body, TRANSACTION_BYTES_MAX as u64) {
+            let field = "transaction: at most 16 MiB decoded, except for senders of large evidence";
+            return Err(RefusalError::new(Refusal::TooLarge, field));
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ mod timers;
 
 use crate::admission::VerifiedTransaction;
 use crate::state::{BlockContext, State};
-use crate::transaction::commit::{TransactionParts, result_of};
+use crate::transaction::commit::TransactionParts;
 use crate::transaction::relations::Violation;
 use crate::transaction::write_set::WriteSet;
 use kanjo_types::outcome::ResultCode;
@@ -111,9 +111,8 @@ impl Ledger {
         let author_record = self.admit(block, transaction)?;
         let failure = self.state.run_operations(&mut self.writes, block, transaction);
         let work = self.transaction_work() + self.writes.gas_work;
-        let (author, result) =
-            (transaction.prepared().transaction().body.author, result_of(failure).0);
-        if let Err(refused) = self.check_log_budget(&self.writes, author, block.time_ms, result) {
+        let sent = (&transaction.prepared().transaction().body, transaction.prepared().raw().len());
+        if let Err(refused) = self.check_log_budget(&self.writes, sent, block.time_ms, failure) {
             self.refused_work += work;
             return Err(refused);
         }

@@ -9,6 +9,8 @@
 //! - Only the author is charged, and nobody if an operator signs.
 //! - The bucket is part of the author's row in `quotas`. No row is written for an author who does
 //!   not exist.
+//! - A refusal is no dry run. A transaction is refused only if it could not have been recorded as a
+//!   plain failure either, and the refusal is then the same whether or not it would have succeeded.
 //! - A single transfer that succeeds is free, and does not read that row.
 
 use crate::state::table::Row as _;
@@ -21,7 +23,7 @@ use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::{Entry, Location, Row};
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Hash, Operation, UserId, codec};
+use kanjo_types::{Hash, Operation, TransactionBody, UserId, codec};
 
 /// The time in which a bucket drains by its limit, in milliseconds.
 const PERIOD_MS: u64 = 3_600_000;
@@ -30,6 +32,8 @@ const PERIOD_MS: u64 = 3_600_000;
 const OVERHEAD_BYTES: usize = 1_024;
 /// The allowance for a changed balance or contract slot, or for a new user or wallet, in bytes.
 const ITEM_BYTES: usize = 1_024;
+/// The allowance for a posting, in bytes. It covers a transfer with the longest reference.
+const POSTING_BYTES: usize = 128;
 /// The allowance for another row beyond its own size, in bytes.
 const ROW_BYTES: usize = 512;
 /// The allowance for a row that evidence from another zone has changed, in bytes.
@@ -151,7 +155,8 @@ impl Transaction<'_> {
             }
         }
         let is_relay = matches!(operations.first(), Some(Operation::RelayPackets { .. }));
-        let mut allowance = ITEM_BYTES * items;
+        let postings = if balances > 0 { writes.postings.len() } else { 0 };
+        let mut allowance = ITEM_BYTES * items + POSTING_BYTES * postings;
         for (_, record) in self.staged() {
             match RowClass::of(record, is_relay) {
                 RowClass::Charged => bytes += codec::length(record),
@@ -175,7 +180,8 @@ impl State {
         let limits = record.limits(defaults);
         let elapsed_ms = time_ms.saturating_sub(record.log_charged_ms);
         let drained = u128::from(limits.log_bytes) * u128::from(elapsed_ms) / u128::from(PERIOD_MS);
-        let log_bytes = record.used.log_bytes.min(limits.log_bytes);
+        // The last transaction may overdraw the budget, and an operator may have lowered it.
+        let log_bytes = record.used.log_bytes.min(limits.log_bytes.saturating_mul(2));
         let log_bytes = log_bytes.saturating_sub(drained.try_into().unwrap_or(u64::MAX));
         (Quotas { log_bytes, ..record.used }, limits)
     }
@@ -197,25 +203,27 @@ impl State {
         used.log_bytes + bytes <= limits.log_bytes || self.is_operator(&author)
     }
 
-    /// Checks that the author's budget covers the transaction in `writes`, which had `result`.
+    /// Checks that the author's budget covers a transaction with this body and size in bytes, whose
+    /// effects are in `writes`.
     pub(crate) fn check_log_budget(
         &self,
         writes: &WriteSet,
-        author: UserId,
+        (body, bytes): (&TransactionBody, usize),
         time_ms: u64,
-        result: ResultCode,
+        failure: Option<(ResultCode, u32)>,
     ) -> Result<(), RefusalError> {
-        let charge = writes.log_charge;
-        if charge == 0 {
+        if writes.log_charge == 0 {
             return Ok(());
         }
-        let is_kept = result.is_ok() || writes.survives_failure;
-        let exists =
-            self.users().find(&author).is_some() || is_kept && writes.users.get(&author).is_some();
-        let (used, limits) = self.quotas_at(author, time_ms);
-        let limit = if exists { limits.log_bytes } else { UNREGISTERED_BYTES };
+        let TransactionBody { author, operations, .. } = body;
+        let (used, limits) = self.quotas_at(*author, time_ms);
+        let limit_if = |exists| if exists { limits.log_bytes } else { UNREGISTERED_BYTES };
+        let existed = self.users().find(author).is_some();
+        let is_kept = failure.is_none() || writes.survives_failure;
+        let exists = existed || is_kept && writes.users.get(author).is_some();
+        let (charge, limit) = (failure_charge(bytes), limit_if(existed));
         let missing = (used.log_bytes + charge).saturating_sub(limit);
-        if missing == 0 {
+        if missing == 0 || used.log_bytes + writes.log_charge <= limit_if(exists) {
             return Ok(());
         }
         let advice = if charge > limit {
@@ -225,9 +233,22 @@ impl State {
                 (u128::from(missing) * u128::from(PERIOD_MS / 1_000)).div_ceil(limit.into());
             format!("retry in {wait_s} s")
         };
-        let result = result.code();
+        // A single transfer that succeeds is never refused, and no payment fails in a table.
+        let reveals_nothing = |index: u32| {
+            matches!(operations[..], [Operation::Transfer { .. }])
+                || matches!(
+                    operations.get(index as usize),
+                    Some(
+                        Operation::Define { .. }
+                            | Operation::Write { .. }
+                            | Operation::RequireUnchanged { .. }
+                    )
+                )
+        };
+        let result = failure.filter(|(_, index)| reveals_nothing(*index));
+        let result = result.map(|(it, _)| format!("; {UNRECORDED_RESULT}{}", it.code()));
         let field =
-            format!("body.author: it needs {charge} bytes, {advice}; {UNRECORDED_RESULT}{result}");
+            format!("body.author: it needs {charge} bytes, {advice}{}", result.unwrap_or_default());
         Err(RefusalError::new(Refusal::LogBudgetExceeded, field))
     }
 

@@ -30,6 +30,7 @@ impl World {
         genesis.wallets.push(common::genesis_wallet("payer", 0, &[("JPY", 10)]));
         genesis.wallets.push(common::genesis_wallet("payer", 1, &[]));
         genesis.tokens.push(common::genesis_token("JPY", "payer"));
+        genesis.rules.operators = vec!["payer".to_owned()];
         Self { chain: Chain::new(genesis), keys }
     }
 

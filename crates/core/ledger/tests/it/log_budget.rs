@@ -6,10 +6,12 @@ use crate::common::rules::used;
 use crate::common::{self, Chain, START_MS};
 use kanjo_ledger::ops::money::reversal::inclusion;
 use kanjo_ledger::{BlockContext, VerifiedTransaction};
-use kanjo_types::money::{ActionRequest, AdminAction, Reason};
+use kanjo_types::money::{ActionRequest, AdminAction, Condition, Reason};
 use kanjo_types::quota::{Resource, unrecorded_result};
+use kanjo_types::row::{RowChange, Value};
 use kanjo_types::{
-    Amount, Genesis, Operation, PaymentId, Refusal, ResultCode, Table, TokenId, TransactionId,
+    Amount, Genesis, Operation, PaymentId, Refusal, RelationId, ResultCode, Table, TokenId,
+    TransactionId,
 };
 
 fn fixture(change: impl FnOnce(&mut Genesis)) -> Fixture {
@@ -117,4 +119,31 @@ fn only_operators_reversers_and_users_with_a_quota_for_it_send_large_evidence() 
     assert_eq!([refusal(operator, &raise), refusal(1, &refund)], [None, None]);
     assert_eq!(refusal(1, &refund), Some(Refusal::LogBudgetExceeded));
     assert!(used(&fixture.chain.ledger, user).log_bytes > 2 << 20);
+}
+
+#[test]
+fn a_refusal_does_not_tell_whether_a_padded_payment_would_have_succeeded() {
+    let mut fixture = fixture(|genesis| genesis.rules.quotas.log_bytes = 3_000);
+    let padding = Operation::Require { condition: Condition::NotBefore { time_ms: 0 } };
+    let refusals = [1, 11].map(|amount| {
+        let mut operations = fixture.body(1, 2, amount, 0).operations;
+        operations.extend(vec![padding.clone(); 1_000]);
+        let probe = signed(&fixture, 1, operations);
+        fixture.chain.block(START_MS, &[probe]).pop().unwrap().unwrap_err()
+    });
+    assert_eq!((refusals[0].refusal, &refusals[0]), (Refusal::LogBudgetExceeded, &refusals[1]));
+}
+
+#[test]
+fn only_a_sender_of_large_evidence_records_a_transaction_of_over_16_mib_decoded() {
+    let mut fixture = fixture(|genesis| genesis.rules.operators = vec!["0".to_owned()]);
+    let mut refusal = |author, nulls| {
+        let changes = vec![RowChange::Insert { values: vec![Value::Null; nulls] }];
+        let (relation, definition) = (RelationId(1), kanjo_types::Hash::ZERO);
+        let write =
+            signed(&fixture, author, vec![Operation::Write { relation, definition, changes }]);
+        fixture.chain.block(START_MS, &[write]).pop().unwrap().err().map(|it| it.refusal)
+    };
+    let refusals = [refusal(1, 500_000), refusal(1, 550_000), refusal(0, 550_000)];
+    assert_eq!(refusals, [None, Some(Refusal::TooLarge), None]);
 }

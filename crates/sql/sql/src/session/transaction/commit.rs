@@ -15,9 +15,7 @@ use kanjo_sql_types::ErrorSubject;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::quota::unrecorded_result;
 use kanjo_types::relation::UniqueKey;
-use kanjo_types::transaction::{
-    Operation, SignedTransaction, TRANSACTION_BYTES_MAX, TRANSACTION_DECODED_BYTES_MAX,
-};
+use kanjo_types::transaction::{Operation, SignedTransaction, TRANSACTION_BYTES_MAX};
 use kanjo_types::{TransactionId, UserId, codec};
 use std::time::Duration;
 
@@ -25,7 +23,6 @@ use std::time::Duration;
 /// does not fit into one ledger transaction.
 const SINGLE_ROWS_MAX: usize = 8_192;
 const SINGLE_BYTES_MAX: usize = TRANSACTION_BYTES_MAX - 4_096;
-const SINGLE_DECODED_BYTES_MAX: usize = TRANSACTION_DECODED_BYTES_MAX / 2;
 /// The pause after a commit that met another transaction's lease, so that retries outlast a short
 /// one.
 const LOCKED_PAUSE: Duration = Duration::from_millis(500);
@@ -97,10 +94,7 @@ pub(crate) fn assemble(
 fn single_transaction(changes: &Changes<'_>) -> Option<Vec<Operation>> {
     let operations =
         (changes.writes.rows.len() <= SINGLE_ROWS_MAX).then(|| changes.single_transaction());
-    operations.filter(|operations| {
-        let sizes = codec::Sizes::of(operations);
-        sizes.encoded <= SINGLE_BYTES_MAX && sizes.decoded <= SINGLE_DECODED_BYTES_MAX
-    })
+    operations.filter(|operations| codec::Sizes::of(operations).effective() <= SINGLE_BYTES_MAX)
 }
 
 /// Commits a transaction with the key of `role`, in one ledger transaction or under a lease.

@@ -93,7 +93,7 @@ impl Staging<'_> {
         for (relation, changed) in &changes.relations {
             let (mut rows, mut bytes) = (Vec::new(), 0);
             for change in changes.row_changes(changed) {
-                bytes += codec::length(&change);
+                bytes += codec::Sizes::of(&change).effective();
                 rows.push(change);
                 if rows.len() >= STEP_ROWS_MAX || bytes >= STEP_BYTES_MAX {
                     self.write(*relation, &std::mem::take(&mut rows))?;
