@@ -20,7 +20,7 @@ use kanjo_api::{
 };
 use kanjo_auth::Scope;
 use kanjo_ledger::state::table::Row as _;
-use kanjo_limits::FairSemaphore;
+use kanjo_limits::{FairSemaphore, Memory};
 use kanjo_store::index::IndexError;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::outcome::Refusal;
@@ -105,7 +105,7 @@ pub(super) async fn wait_reached(api: &Api, height: u64, field: &str) -> Result<
 
 /// Limits concurrent disk reads, so that readers cannot take the CPU from payments.
 pub(super) static READERS: LazyLock<FairSemaphore> =
-    LazyLock::new(|| FairSemaphore::new(READERS_MAX));
+    LazyLock::new(|| FairSemaphore::new(Memory::of_process().scale(READERS_MAX).max(2)));
 const READERS_MAX: usize = 4;
 
 /// Runs a disk read on a blocking thread, off the HTTP worker threads, when it is the client's

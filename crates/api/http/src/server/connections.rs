@@ -20,7 +20,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use kanjo_auth::{Gate, Peer, TrustedProxies};
-use kanjo_limits::{ClientId, Lease, Limiter, Permit};
+use kanjo_limits::{ClientId, Lease, Limiter, Memory, Permit};
 use parking_lot::Mutex;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
@@ -48,10 +48,12 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 const LISTEN_BACKLOG: i32 = 4_096;
 /// Number of evicted connections that may still be open.
 const CLOSING_MAX: usize = 32;
-/// Size limit of a connection's buffers, and so of a request's headers.
-const BUFFER_BYTES_MAX: usize = 128 << 10;
-/// Concurrent requests on an HTTP/2 connection.
-const HTTP2_STREAMS_MAX: u32 = 128;
+/// Size limit of a connection's buffers, and so of a request's headers. A connection that is
+/// receiving a body holds about four times as much.
+const BUFFER_BYTES_MAX: usize = 32 << 10;
+/// Concurrent requests on an HTTP/2 connection, with enough memory and with little.
+const HTTP2_STREAMS_MAX: usize = 128;
+const HTTP2_STREAMS_MIN: usize = 32;
 /// Size limit of the headers of an HTTP/2 request.
 const HTTP2_HEADER_BYTES_MAX: u32 = 32 << 10;
 /// Flow-control window for the request bodies of an HTTP/2 connection, in bytes.
@@ -299,9 +301,10 @@ fn builder() -> auto::Builder<TokioExecutor> {
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(BUFFER_BYTES_MAX);
+    let streams = Memory::of_process().scale(HTTP2_STREAMS_MAX).max(HTTP2_STREAMS_MIN);
     builder
         .http2()
-        .max_concurrent_streams(HTTP2_STREAMS_MAX)
+        .max_concurrent_streams(u32::try_from(streams).ok())
         .max_header_list_size(HTTP2_HEADER_BYTES_MAX)
         .initial_connection_window_size(HTTP2_WINDOW_BYTES)
         .initial_stream_window_size(HTTP2_WINDOW_BYTES)

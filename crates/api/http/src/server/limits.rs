@@ -46,6 +46,8 @@ const QUERY_BODY_BYTES_MAX: usize = 2 << 20;
 const SIGN_UP_BODY_BYTES_MAX: usize = 64 << 10;
 /// Bytes of a body after which its declared length is believed, and allocated at once.
 const TRUSTED_BODY_BYTES: usize = 1 << 20;
+/// Size of a request's URL and headers up to which they are not charged, in bytes.
+const FREE_HEAD_BYTES: usize = 2 << 10;
 /// Size of the chunks in which a response is handed to an HTTP/1 connection.
 const HTTP1_CHUNK_BYTES: usize = 64 << 10;
 
@@ -69,6 +71,18 @@ fn kind_of(request: &Request) -> RequestKind {
     }
 }
 
+/// Charges a large URL and headers like a body, because they are held while the request waits.
+fn charge_head(
+    caller: &Caller,
+    request: &Request,
+    permit: &mut Option<Permit>,
+) -> Result<(), LimitError> {
+    let headers = request.headers().iter().map(|(name, it)| name.as_str().len() + it.len());
+    let url = request.uri().path_and_query().map_or(0, |it| it.as_str().len());
+    let bytes = url + headers.sum::<usize>();
+    if bytes > FREE_HEAD_BYTES { caller.take_body(permit, bytes) } else { Ok(()) }
+}
+
 /// Admits or refuses an authenticated request. Handlers find its [`Caller`] in the extensions.
 pub(crate) async fn enforce(mut request: Request, next: Next) -> Response {
     let extensions = request.extensions();
@@ -83,9 +97,11 @@ pub(crate) async fn enforce(mut request: Request, next: Next) -> Response {
         caller.note_unverified(Instant::now());
     }
     let kind = kind_of(&request);
+    let mut head = None;
     let permit = match request.uri().path().starts_with("/health/") {
         true => Ok(None),
-        false => caller.begin(kind, Instant::now()).map(Some),
+        false => charge_head(&caller, &request, &mut head)
+            .and_then(|()| caller.begin(kind, Instant::now()).map(Some)),
     };
     let (mut response, permit) = match permit {
         Ok(permit) => (next.run(request).await, permit),
