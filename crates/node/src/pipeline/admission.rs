@@ -173,7 +173,7 @@ impl LookupGroup {
     /// Looks up a job's keys and adds its transactions, unless they exceed the budget.
     fn add(
         &mut self,
-        ledger: &Ledger,
+        (ledger, reserve): (&Ledger, &DiskReserve),
         now_ms: Option<u64>,
         items: Vec<Result<PreparedTransaction, RefusalError>>,
         budget: &mut Budget,
@@ -188,6 +188,13 @@ impl LookupGroup {
             };
             let author = authors.next().flatten();
             if let Err(refused) = precheck(ledger, now_ms, &item) {
+                return Some(refused);
+            }
+            // A repeat writes nothing, and its client must learn that it was paid.
+            let is_repeat = || now_ms.and_then(|it| ledger.first_outcome(&item, it)).is_some();
+            if let Err(refused) = reserve.check(&item.transaction().body)
+                && !is_repeat()
+            {
                 return Some(refused);
             }
             let keys = ledger.author_keys_at(item.transaction(), author);
@@ -243,11 +250,7 @@ fn prepare_all(
     }
     let keys: usize = decoded.iter().flatten().map(DecodedTransaction::keys).sum();
     budget.spend(keys / KEYS_PER_COST)?;
-    let prepare = |decoded: Result<DecodedTransaction, RefusalError>| {
-        let prepared = decoded?.check()?;
-        context.reserve.check(&prepared.transaction().body).map(|()| prepared)
-    };
-    Ok(decoded.into_iter().map(prepare).collect())
+    Ok(decoded.into_iter().map(|decoded| decoded?.check()).collect())
 }
 
 /// Returns the refusal of a transaction for which there is no memory, and counts it for the alerts.
@@ -308,8 +311,9 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
         };
         let (now_ms, ledger) = (context.reader.block_time_ms().ok(), context.ledger.read());
         for (items, job, memory) in prepared {
-            let early_refusals =
-                items.and_then(|items| group.add(&ledger, now_ms, items, &mut budget));
+            let early_refusals = items.and_then(|items| {
+                group.add((&ledger, &context.reserve), now_ms, items, &mut budget)
+            });
             looked_up.push((job, early_refusals, memory));
         }
         ledger.resolve_reads(&mut group.to_verify);

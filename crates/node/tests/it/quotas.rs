@@ -124,3 +124,25 @@ fn a_wallet_with_dust_in_4100_tokens_is_read_and_proven_in_pages() {
     assert_eq!(held, all);
     stop_and_audit(&ledger, node);
 }
+
+#[test]
+fn within_the_disk_reserve_a_repeated_payment_still_gets_its_outcome() {
+    let ledger = crate::common::TestLedger::new(3);
+    let keyed = || {
+        let draft = ledger.draft(1).operations([ledger.transfer(1, 2, 1)]).idempotency_key("k");
+        draft.sign(&crate::common::key(1)).unwrap()
+    };
+    let (node, paid) = (ledger.start(), [ledger.pay(1, 2, 1), keyed()]);
+    assert!(submit_all(&client(&node), &paid).iter().all(succeeded));
+    node.stop().unwrap();
+
+    let mut config = ledger.config();
+    config.disk_reserve_bytes = Some(u64::MAX);
+    let node = kanjo_node::start(config).unwrap();
+    let is_refused = || !is_recorded(&submit_all(&client(&node), &[ledger.pay(1, 2, 1)])[0]);
+    assert!((0..10_000).any(|_| is_refused()), "the reserve is never reached");
+    for outcome in submit_all(&client(&node), &[&paid[..], &[keyed()]].concat()) {
+        assert!(matches!(outcome, SubmitOutcome::Recorded { replayed: true, .. }), "{outcome:?}");
+    }
+    node.stop().unwrap();
+}
