@@ -437,11 +437,14 @@ fn one_command_replaces_a_member_and_revokes_its_api_key() {
     bank.assert_refused("a", "cluster replace c --new other/d --reason disk", "wrong_chain");
     assert!(!bank.harness.dir.join("d").exists());
 
-    let replace = "cluster replace c --new d --reason disk";
+    // The members have moved out of the directory in which the new one is created.
+    bank.shell("mkdir -m 700 admin; cp -a auth admin/");
+    let replace = "cluster replace c --new admin/d --reason disk";
     bank.run("a", &format!("{replace} --draft unsigned.json"));
     assert_eq!(bank.shell(&read), "200", "a draft revokes nothing");
     bank.run("a", replace);
     wait("the removal has revoked its key", || bank.shell(&read) == "401");
+    bank.shell("mv admin/d d");
     bank.start(&["d"]);
     bank.wait_until_settled(&["a", "b", "d"]);
     bank.pay("d");

@@ -136,7 +136,12 @@ fn a_node_that_others_can_reach_has_tls_and_credentials() {
     node.stop();
     let audit = shell.run("api-key audit --data bank --limit 1000").to_string();
     assert!(audit.contains("revoked auditor") && audit.contains("local-admin"), "{audit}");
-    assert_eq!(shell.run("api-key list --data bank")["credentials"][1]["status"], "revoked");
+    let (file, old) = (shell.path("bank/auth/credentials.json"), shell.path("old.json"));
+    std::fs::copy(&file, &old).unwrap();
+    shell.run("api-key revoke staff --data bank");
+    std::fs::copy(&old, &file).unwrap();
+    let listed = shell.run("api-key list --data bank")["credentials"].take();
+    assert_eq!([0, 1, 2].map(|it| &listed[it]["status"]), ["active", "revoked", "revoked"]);
 }
 
 #[test]

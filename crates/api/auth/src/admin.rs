@@ -110,11 +110,23 @@ impl Gate {
             if index.bytes >= FULL_BYTES {
                 return Err(AuthError::TooManyCredentials.into());
             }
-            new.created_by = own.map(|own| own.name.clone());
+            new.created_by = creator.name().map(str::to_owned);
             index.set.check_new(&new)?;
             Ok(vec![new.clone()])
         })?;
         Ok(new)
+    }
+
+    /// Checks that `created` still has its name, which another member may have given out too.
+    ///
+    /// # Errors
+    /// Returns [`AdminError::File`] if an older key has taken it.
+    pub fn confirm_credential(&self, created: &Credential) -> Result<(), AdminError> {
+        let index = self.store.index();
+        match index.set.named(&created.name) {
+            Some(found) if found.fingerprint == created.fingerprint => Ok(()),
+            _ => Ok(index.set.check_new(created)?),
+        }
     }
 
     /// Revokes a client's credential and all that it has created, at the request of `client`.

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 /// Maximum length of a credential's name, in bytes.
 const NAME_BYTES_MAX: usize = 64;
@@ -280,6 +281,11 @@ impl Credential {
         }
     }
 
+    /// Returns its line of a credentials file.
+    pub(crate) fn line(&self) -> Arc<str> {
+        serde_json::to_string(self).unwrap_or_default().into()
+    }
+
     /// Returns `active`, `expired` or `revoked`, at the time `now_ms`.
     #[must_use]
     pub fn status(&self, now_ms: u64) -> &'static str {
@@ -316,6 +322,11 @@ impl Credential {
             return Ok(());
         }))
     }
+}
+
+/// Returns the text of a credentials file with these [lines](Credential::line).
+pub(crate) fn file_text(lines: &[Arc<str>]) -> String {
+    format!("{{\"credentials\":[\n{}\n]}}\n", lines.join(",\n"))
 }
 
 /// Returns the items of both lists. Lists that differ give a sorted one, so that copies converge.
@@ -375,19 +386,12 @@ impl Credentials {
         Ok(parsed)
     }
 
-    /// Returns the text of a credentials file, with one line for each credential.
-    pub(crate) fn to_json(&self) -> String {
-        let line = |it| serde_json::to_string(it).unwrap_or_default();
-        let lines: Vec<String> = self.credentials.iter().map(line).collect();
-        format!("{{\"credentials\":[\n{}\n]}}\n", lines.join(",\n"))
-    }
-
     /// Replaces a credentials file atomically.
     ///
     /// # Errors
     /// Returns [`AuthError`] if the file cannot be written, or would be too large to be read.
     pub fn write(&self, path: &Path) -> Result<(), AuthError> {
-        let json = self.to_json();
+        let json = file_text(&self.credentials.iter().map(Credential::line).collect::<Vec<_>>());
         if json.len() as u64 > FILE_BYTES_MAX {
             return Err(AuthError::content(path, "too many credentials"));
         }

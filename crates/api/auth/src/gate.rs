@@ -264,10 +264,10 @@ impl Gate {
     fn with_recorder(self, dir: &AuthDir) -> Result<Self, AuthError> {
         let recorder = Recorder::open(dir)?;
         // Changes that were made while the server was down show as a difference in this line.
-        let set = &self.store.index().set;
-        if !set.all().is_empty() {
-            let digest = hex::encode(<sha2::Sha256 as sha2::Digest>::digest(set.to_json()));
-            recorder.note("credentials", format!("loaded {}: {digest}", set.all().len()));
+        let index = self.store.index();
+        if !index.set.all().is_empty() {
+            let digest = hex::encode(<sha2::Sha256 as sha2::Digest>::digest(index.text()));
+            recorder.note("credentials", format!("loaded {}: {digest}", index.set.all().len()));
         }
         *self.recorder.write() = Some(recorder);
         Ok(self)
@@ -361,15 +361,6 @@ impl Gate {
         Ok(index.set.all().iter().skip(start).take(limit).cloned().collect())
     }
 
-    /// Checks that the credential of `client`, if this server knows it, is still active.
-    ///
-    /// # Errors
-    /// Returns the [`Denial`].
-    pub fn check_active(&self, client: &Principal) -> Result<(), Denial> {
-        let Some(name) = client.name().filter(|_| !client.is_local()) else { return Ok(()) };
-        self.credentials()?.set.named(name).map_or(Ok(()), check_active)
-    }
-
     /// Returns the directory of the audit log, if the server has one.
     #[must_use]
     pub fn audit_directory(&self) -> Option<PathBuf> {
@@ -432,7 +423,7 @@ impl Gate {
         let client = caller.client_in(header.as_bytes()).ok_or(Denial::OnBehalfOf)?;
         match client.name() {
             // The proxy has authenticated its client, but may not have learned of a revocation yet.
-            Some(_) => self.check_active(&client)?,
+            Some(name) => self.credentials()?.set.named(name).map_or(Ok(()), check_active)?,
             None if self.admits_anonymous() => {}
             None => return Err(Denial::NoCredential),
         }

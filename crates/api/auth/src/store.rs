@@ -14,8 +14,8 @@
 //! - The set stays below [`SET_BYTES_MAX`], except for revocations, which are always accepted.
 
 use crate::AuthError;
-use crate::credentials::{Credential, Credentials, Fingerprint};
-use crate::files::{FILE_BYTES_MAX, FileVersion};
+use crate::credentials::{Credential, Credentials, Fingerprint, file_text};
+use crate::files::{FILE_BYTES_MAX, FileVersion, write_private};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -56,6 +56,8 @@ pub(crate) struct Index {
     positions: BTreeMap<Fingerprint, usize>,
     /// The number of each credential's last change, in the order of `set`.
     changes: Vec<u64>,
+    /// Each credential as JSON, in the same order, so that a change encodes only what it changes.
+    lines: Vec<Arc<str>>,
     pub last_change: u64,
     pub bytes: usize,
     pub has_clients: bool,
@@ -63,8 +65,8 @@ pub(crate) struct Index {
 
 impl Index {
     fn new(set: Credentials, before: &Self) -> Self {
-        let (mut positions, mut changes, mut last_change) =
-            (BTreeMap::new(), Vec::new(), before.last_change);
+        let (mut positions, mut changes, mut lines, mut last_change) =
+            (BTreeMap::new(), Vec::new(), Vec::new(), before.last_change);
         for (position, new) in set.all().iter().enumerate() {
             // Two servers can register one certificate under two names. Any revocation counts.
             if new.revoked_ms.is_some() || !positions.contains_key(&new.fingerprint) {
@@ -75,9 +77,16 @@ impl Index {
             let change = unchanged.and_then(|old| before.changes.get(old).copied());
             last_change += u64::from(change.is_none());
             changes.push(change.unwrap_or(last_change));
+            let line = unchanged.and_then(|old| before.lines.get(old).cloned());
+            lines.push(line.unwrap_or_else(|| new.line()));
         }
-        let (bytes, has_clients) = (set.to_json().len(), set.has_clients());
-        Self { set, positions, changes, last_change, bytes, has_clients }
+        let (bytes, has_clients) = (lines.iter().map(|it| it.len() + 2).sum(), set.has_clients());
+        Self { set, positions, changes, lines, last_change, bytes, has_clients }
+    }
+
+    /// Returns the set as the text of a credentials file.
+    pub(crate) fn text(&self) -> String {
+        file_text(&self.lines)
     }
 
     pub(crate) fn find(&self, fingerprint: &Fingerprint) -> Option<&Credential> {
@@ -124,6 +133,8 @@ struct Loaded {
     listed: Vec<String>,
     index: Arc<Index>,
     is_usable: bool,
+    /// Whether the server's own file may differ from `index`.
+    is_dirty: bool,
 }
 
 impl Loaded {
@@ -148,6 +159,7 @@ impl Loaded {
             }
         }
         new.changed_after(old.last_change).into_iter().for_each(|it| record(old.describe(it.1)));
+        self.is_dirty |= new.last_change > old.last_change;
         self.index = Arc::new(new);
         result
     }
@@ -187,8 +199,8 @@ pub(crate) struct CredentialStore {
     known: Option<PathBuf>,
     run: u64,
     loaded: Mutex<Loaded>,
-    /// The last change that is in `known`, and whether the last attempt to write it has failed.
-    saved: Mutex<(u64, bool)>,
+    /// Whether the last attempt to write `known` has failed. It is locked during each attempt.
+    has_failed: Mutex<bool>,
 }
 
 impl CredentialStore {
@@ -196,12 +208,12 @@ impl CredentialStore {
     pub(crate) fn open(source: Option<PathBuf>, known: Option<PathBuf>) -> Result<Self, AuthError> {
         let read = |path: Option<&Path>| path.map_or(Ok(Credentials::default()), Credentials::read);
         let index = Arc::new(Index::new(read(known.as_deref())?, &Index::default()));
-        let saved = Mutex::new((index.last_change, false));
         let version = source.as_deref().map_or(FileVersion::Missing, FileVersion::of);
-        let mut loaded = Loaded { version, listed: Vec::new(), index, is_usable: true };
+        let mut loaded =
+            Loaded { version, listed: Vec::new(), index, is_usable: true, is_dirty: false };
         loaded.load(&read(source.as_deref())?, drop);
         let run = getrandom::u64().map_err(|_| AuthError::Randomness)?;
-        Ok(Self { source, known, run, loaded: Mutex::new(loaded), saved })
+        Ok(Self { source, known, run, loaded: Mutex::new(loaded), has_failed: Mutex::new(false) })
     }
 
     /// Returns the current credentials, or `None` while the file is unusable. Passes a description
@@ -213,7 +225,8 @@ impl CredentialStore {
             match Credentials::read(path) {
                 Ok(file) => {
                     loaded.load(&file, record);
-                    (loaded.version, loaded.is_usable) = (version, true);
+                    // A command that revokes a key writes this server's own file too.
+                    (loaded.version, loaded.is_usable, loaded.is_dirty) = (version, true, true);
                 }
                 Err(error) => {
                     if loaded.is_usable {
@@ -256,19 +269,14 @@ impl CredentialStore {
 
     /// Writes the credentials to the server's own file, unless they are there already.
     pub(crate) fn save(&self) -> Result<(), AuthError> {
-        let mut saved = self.saved.lock();
-        let index = self.index();
-        let Some(path) = self.known.as_deref().filter(|_| index.last_change > saved.0) else {
-            return Ok(());
-        };
-        let written = index.set.write(path);
-        match &written {
-            Ok(()) => *saved = (index.last_change, false),
-            Err(error) if !std::mem::replace(&mut saved.1, true) => {
-                tracing::error!(%error, "cannot save the credentials; a restart would lose changes");
-            }
-            Err(_) => {}
+        let mut has_failed = self.has_failed.lock();
+        let is_due = std::mem::take(&mut self.loaded.lock().is_dirty) || *has_failed;
+        let Some(path) = self.known.as_deref().filter(|_| is_due) else { return Ok(()) };
+        let written = write_private(path, self.index().text().as_bytes());
+        if let Some(error) = written.as_ref().err().filter(|_| !*has_failed) {
+            tracing::error!(%error, "cannot save the credentials; a restart would lose changes");
         }
+        *has_failed = written.is_err();
         written
     }
 

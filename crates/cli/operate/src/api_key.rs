@@ -113,6 +113,11 @@ pub struct CreateArgs {
     certificate: Option<PathBuf>,
 }
 
+fn is_service(dir: &Path) -> bool {
+    let settings = [WALLETS_MANAGER_FILE, BANK_LINK_FILE, CORE_BANK_FILE];
+    settings.iter().any(|file| dir.join(file).exists())
+}
+
 /// Returns `dir` and the directories in it that belong to a member or a gateway.
 pub(crate) fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
     let has_auth = |dir: &Path| AuthDir::of(dir).path().is_dir();
@@ -124,11 +129,6 @@ pub(crate) fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
     let entries = std::fs::read_dir(dir).map_err(|error| CliError::file(dir, error))?;
     let inside = entries.filter_map(Result::ok).map(|entry| entry.path());
     // A credential for the ledger must not gain rights at a service in its directory.
-    let is_service = |path: &Path| {
-        [WALLETS_MANAGER_FILE, BANK_LINK_FILE, CORE_BANK_FILE]
-            .iter()
-            .any(|file| path.join(file).exists())
-    };
     let inside = inside.filter(|path| has_auth(path) && !is_service(path));
     let inside: BTreeSet<PathBuf> = inside.collect();
     Ok([dir.to_owned()].into_iter().chain(inside).collect())
@@ -141,7 +141,8 @@ pub(crate) fn chain_file(dir: &Path) -> PathBuf {
 
 /// Returns the directories of nodes among `dirs`. A cluster's own directory may have a genesis too.
 pub(crate) fn node_dirs(dirs: &[PathBuf]) -> impl Iterator<Item = &PathBuf> {
-    dirs.iter().filter(|dir| dir.join("genesis.json").exists() && !chain_file(dir).exists())
+    let with_genesis = dirs.iter().filter(|dir| dir.join("genesis.json").exists());
+    with_genesis.filter(|dir| !chain_file(dir).exists() && !is_service(dir))
 }
 
 /// Credentials files, read under a lock that keeps concurrent commands from losing each other's
@@ -292,7 +293,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         shown.iter().for_each(|key| say!("  key      {}  (shown only once)", key.expose()));
         args.out.iter().for_each(|path| say!("  key      {}", path.display()));
         credential.expires_ms.iter().for_each(|at| say!("  expires  {}", utc(*at)));
-        credential.created_by.iter().for_each(|name| say!("  revoked with {name}, its creator"));
+        credential.created_by.iter().for_each(|name| say!("  creator  {name}"));
         files.iter().for_each(Files::print_paths);
     })
 }
@@ -409,8 +410,17 @@ fn revoke_in_files(
         )
         .hint("list them with 'kanjo api-key list'; without --data, it asks the node"));
     }
-    files.write()?;
+    // A stopped server must not lose the revocation if its file is replaced before it starts. A
+    // running one saves its own copy again once it has read the file.
     let dirs = location.dirs()?;
+    for dir in dirs.iter().map(|dir| AuthDir::of(dir)).filter(|dir| dir.audit().exists()) {
+        let mut known = Credentials::of_server(&dir)?;
+        if let Some(found) = known.named(name).cloned() {
+            known.merge([Credential { revoked_ms, keeps_created, ..found }]);
+            known.write(&dir.known_credentials())?;
+        }
+    }
+    files.write()?;
     if node_dirs(&dirs).next().is_some() && !node_dirs(&dirs).any(|dir| is_running(dir)) {
         note(
             "warning: no node runs from this directory, so other servers accept the credential \

@@ -27,8 +27,9 @@ use std::time::Duration;
 
 /// Interval between two rounds of requests.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// Timeout of one request.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout of a request for changes, and of one that the peer must save first.
+const PULL_TIMEOUT: Duration = Duration::from_secs(2);
+const PUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request on [`Topic::Credentials`]. The response is a page of [`kanjo_auth::Changes`].
 #[derive(Serialize, Deserialize)]
@@ -92,7 +93,8 @@ impl CredentialSync {
         let fetch = |cursor| async move {
             let request = Request { credentials: credentials.to_vec(), cursor };
             let body = serde_json::to_vec(&request).ok()?.into();
-            self.cluster.bus.call(peer, Topic::Credentials, body, TIMEOUT).await.ok()
+            let timeout = if credentials.is_empty() { PULL_TIMEOUT } else { PUSH_TIMEOUT };
+            self.cluster.bus.call(peer, Topic::Credentials, body, timeout).await.ok()
         };
         let pulled = kanjo_gateway::credentials::pull(&self.gate, name, cursor, fetch).await;
         pulled.map(|cursor| self.cursors.lock().insert(peer, cursor)).is_some()

@@ -102,6 +102,7 @@ pub(super) async fn create(
     let new = blocking(move || gate.create_credential(&client, new).map_err(problem)).await?;
     // The key exists whoever answers, and withholding its secret would only waste its name.
     exchange(&api, std::slice::from_ref(&new)).await;
+    api.gate.confirm_credential(&new).map_err(problem)?;
     let created = CreatedKey { key: key.into(), credential: view(new) };
     Ok(([(header::CACHE_CONTROL, "no-store")], Json(created)))
 }

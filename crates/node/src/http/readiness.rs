@@ -10,6 +10,9 @@
 //! | a new submission | 503 `no_leader`: nothing was accepted |
 //! | a submission in flight | 503 `outcome_unknown` |
 //!
+//! Until a member has learned what was revoked while it was down, it gives the holder of a
+//! replicated credential nothing but its own status and administration.
+//!
 //! The data of a single-node ledger is always current, so only its submissions are affected.
 
 use super::error::ApiError;
@@ -27,6 +30,7 @@ use futures_util::StreamExt as _;
 use kanjo_api::health::{
     ALLOW_STALE_HEADER, ClockStatus, ConfirmClockRequest, Problem, STALE_HEADER,
 };
+use kanjo_auth::Principal;
 use kanjo_replica::watchdog::NotReady;
 use kanjo_types::outcome::Refusal;
 use std::sync::Arc;
@@ -173,8 +177,31 @@ pub(super) fn stale_error(reason: NotReady) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", message).field("node")
 }
 
+/// Returns whether a request reads something that a key with an unknown revocation must not get.
+fn may_be_revoked(api: &Api, request: &Request) -> bool {
+    let is_replicated = |client: &Principal| client.name().is_some() && !client.is_local();
+    if api.credentials.as_ref().is_none_or(|it| it.is_current())
+        || !request.extensions().get().is_some_and(is_replicated)
+    {
+        return false;
+    }
+    let path = request.uri().path();
+    match kind(request.method(), path) {
+        Kind::Immutable | Kind::Current | Kind::Stream => true,
+        // The leader checks the credential.
+        Kind::Submission => false,
+        Kind::Independent => {
+            request.method() != Method::POST
+                && (path.ends_with("/credentials") || path.starts_with("/v1/feed/"))
+        }
+    }
+}
+
 /// Applies the node's readiness to a request under `/v1`.
 pub(super) async fn require_ready(api: Arc<Api>, request: Request, next: Next) -> Response {
+    if may_be_revoked(&api, &request) {
+        return stale(staleness(&api, Duration::ZERO).unwrap_or(NotReady::CatchingUp));
+    }
     match kind(request.method(), request.uri().path()) {
         Kind::Submission => submit(&api, request, next).await,
         Kind::Independent => next.run(request).await,
@@ -200,10 +227,6 @@ async fn read(api: &Api, request: Request, next: Next) -> Response {
             return stale(reason);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        // The member may have learned meanwhile that the client's credential is revoked.
-        if let Some(Err(denial)) = request.extensions().get().map(|it| api.gate.check_active(it)) {
-            return ApiError::from(denial).into_response();
-        }
     }
     let mark = staleness(api, Duration::ZERO).filter(|_| allows_stale);
     // The handler may be waiting for a block that this node will not see become final.

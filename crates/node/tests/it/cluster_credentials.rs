@@ -4,6 +4,7 @@ use crate::common::cluster::Cluster;
 use crate::common::{TestLedger, admin, key, request};
 use kanjo_api::SubmitOutcome;
 use kanjo_api::access::CreateKeyRequest;
+use kanjo_api::health::ALLOW_STALE_HEADER;
 use kanjo_auth::{ApiKey, AuthDir, ClientAuth, Credential, Credentials, Scopes};
 use kanjo_backup::{Backup, RestoreKey, Target};
 use kanjo_client::{Client, ClientError, Limits};
@@ -136,6 +137,11 @@ fn a_member_that_missed_a_revocation_serves_nothing_to_the_key_and_an_operator_n
     cluster.stop(0);
     cluster.stop(1);
     cluster.start(2);
+    for path in ["/v1/admin/credentials", "/v1/blocks/1", "/v1/tokens"] {
+        let bearer = format!("Bearer {}", thief.expose());
+        let headers = [("authorization", bearer.as_str()), (ALLOW_STALE_HEADER, "1")];
+        assert_eq!(request(apis[2], "GET", path, &headers, b"").code(), "not_ready", "{path}");
+    }
     let alone = client(apis[2], &thief);
     assert_eq!(alone.revoke_credential("owner").unwrap_err().code(), Some("no_quorum"));
     assert_eq!(try_create(&alone, "heir").unwrap_err().code(), Some("no_quorum"));

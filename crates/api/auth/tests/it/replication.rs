@@ -99,6 +99,22 @@ fn a_revocation_reaches_keys_that_were_created_where_it_was_not_known_yet() {
 }
 
 #[test]
+fn of_two_keys_that_got_one_name_at_once_only_the_older_is_confirmed() {
+    let servers = [Server::start(), Server::start()];
+    let created = [0, 1].map(|number| {
+        let (server, key) = (&servers[number], ApiKey::generate().unwrap());
+        let new = credential("shop", &key, &[Scope::Administer]);
+        let creator = server.administrator(&format!("admin{number}"));
+        let new = Credential { created_ms: number as u64, ..new };
+        server.gate.create_credential(&creator, new).unwrap()
+    });
+    servers[0].pull(&servers[1], Cursor::default());
+    servers[1].pull(&servers[0], Cursor::default());
+    let confirmed = [0, 1].map(|it| servers[it].gate.confirm_credential(&created[it]).is_ok());
+    assert_eq!(confirmed, [true, false]);
+}
+
+#[test]
 fn a_revocation_that_spares_created_keys_can_be_widened_later() {
     let server = Server::start();
     let (owner, old) = (server.administrator("owner"), server.administrator("old"));

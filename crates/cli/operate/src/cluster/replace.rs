@@ -18,6 +18,7 @@ use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::SendOutcome;
 use kanjo_node::member::{self, Endpoints};
+use kanjo_proof::LightClient;
 use kanjo_types::membership::{Attestor, MemberStatus, MembershipChange, NodeCertificate};
 use kanjo_types::quorum::Quorum;
 use serde_json::json;
@@ -79,7 +80,7 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
         let member = spare_member(ctx, &status, old, &certificate.name)?;
         check_copies(&status, member)?;
         let next = format!("Start {}.", certificate.name);
-        return send(ctx, (member, old), certificate, change, &next);
+        return send(ctx, (member, old), certificate, change, |_| next);
     }
     let data = args.new.as_ref().and_then(|it| std::path::absolute(it).ok()).unwrap_or_default();
     let dir = data.parent().filter(|dir| AuthDir::of(dir).credentials().exists());
@@ -90,9 +91,32 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
     crate::member::validate_name(name)?;
     let member = spare_member(ctx, &status, old, name)?;
     check_copies(&status, member)?;
-    let next =
-        format!("Move {} to its machine, and start it with 'kanjo node --data'.", data.display());
-    send(ctx, (member, old), create_successor(ctx, &status, member, dir, name)?, change, &next)
+    send(ctx, (member, old), create_successor(ctx, &status, member, dir, name)?, change, |sent| {
+        let next = format!(
+            "Move {} to its machine, and start it with 'kanjo node --data'.",
+            data.display()
+        );
+        if matches!(sent, SendOutcome::Recorded { .. })
+            && store_admission(ctx, &data, name).unwrap_or(false)
+        {
+            return next;
+        }
+        let file = AuthDir::of(dir).credentials();
+        format!("If the members run elsewhere, copy {} to any one of them.\n{next}", file.display())
+    })
+}
+
+/// Gives the new member in `data` the proof of its admission, and returns whether the node had it.
+/// The member can then connect, and tell the others of its API key, without having to use that key.
+fn store_admission(ctx: &Context, data: &Path, name: &str) -> CliResult<bool> {
+    let genesis = read_genesis(&data.join("genesis.json"))?;
+    let mut light_client =
+        LightClient::new(&genesis).map_err(|error| CliError::new("genesis", error))?;
+    let proofs = member::fetch_proofs(&ctx.client()?, &mut light_client, Vec::new())
+        .map_err(member_error)?;
+    member::store_proofs(data, &proofs).map_err(member_error)?;
+    let mut members = proofs.last().into_iter().flat_map(|proof| &proof.membership.members);
+    Ok(members.any(|member| member.certificate.name == name))
 }
 
 /// Creates `dir/name` for a member with the kind and the addresses of `member`, unless an earlier
@@ -177,7 +201,7 @@ pub fn rotate_keys(ctx: &Context, args: &RotateKeysArgs) -> CliResult {
     let data = shell_quote(&args.data.to_string_lossy());
     let next =
         format!("The node exits when this is final. Start it again: kanjo node --data {data}");
-    send(ctx, (member, &old.name), certificate, (&args.reason, &args.govern), &next)
+    send(ctx, (member, &old.name), certificate, (&args.reason, &args.govern), |_| next)
 }
 
 /// Returns the number of the member `old`, provided that the cluster keeps a quorum of reachable
@@ -206,13 +230,13 @@ fn spare_member(ctx: &Context, status: &ClusterStatus, old: &str, new: &str) -> 
     ))
 }
 
-/// Sends the change. `next` holds the operator's next steps.
+/// Sends the change. `finish` does what must follow it, and returns the operator's next steps.
 fn send(
     ctx: &Context,
     (member, old): (u16, &str),
     certificate: NodeCertificate,
     (reason, govern): (&str, &GovernArgs),
-    next: &str,
+    finish: impl FnOnce(&SendOutcome) -> String,
 ) -> CliResult {
     let new = certificate.name.clone();
     // In this order, the cluster never shrinks, so its floor stays.
@@ -221,6 +245,7 @@ fn send(
         MembershipChange::Remove { member, reason: reason.to_owned() },
     ];
     let sent = send_changes(ctx, &changes, govern)?;
+    let next = finish(&sent);
     ctx.output(&json!({ "removed": old, "admitted": new, "sent": sent, "next": next }), || {
         let done = format!("{new} replaces {old}");
         match &sent {
@@ -228,6 +253,6 @@ fn send(
             SendOutcome::Drafted { .. } => say!("{}: {done}, once signed.", bold("Drafted")),
         }
         say!("  {}", dim(&sent.summary()));
-        say!("{}", dim(next));
+        say!("{}", dim(&next));
     })
 }
