@@ -109,7 +109,14 @@ pub(super) fn rotate_key(ctx: &Context, args: &RotateKeyArgs) -> CliResult {
     let options =
         Options { is_compromised: args.compromised, abandon_max: args.abandon, rate: args.rate };
     let report = rotation::rotate(&keyring, ledger, options, progress()).map_err(|error| {
-        let error = rotation_error(error);
+        let is_over_budget = matches!(error, RotationError::Refused("log_budget_exceeded"));
+        let mut error = rotation_error(error);
+        if is_over_budget {
+            error = error.hint(
+                "a thief can use up that budget, so have an operator run 'kanjo user quota USER \
+                --set log_bytes=unlimited' for the manager's user",
+            );
+        }
         let hint = error.hint.as_ref().map_or_else(String::new, |hint| format!("{hint}; "));
         error.hint(format!("{hint}keep both keys, and run this command again to resume"))
     })?;

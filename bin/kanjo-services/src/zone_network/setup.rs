@@ -66,6 +66,7 @@ pub(super) fn create_ledger(plan: &ZonePlan, name: &str, endpoints: Vec<Endpoint
     };
     let mut ledger = GenesisPlan::new(&format!("Kanjo {name} zone"), vec![user(OPERATOR)?])?;
     (ledger.open_registration, ledger.open_tokens) = (true, true);
+    ledger.quotas.log_bytes = kanjo_cli_operate::init::DEVELOPMENT_LOG_BYTES;
     ledger.contracts = Some(ledger.open_contracts());
     ledger.users.push(user(RELAYER)?);
     if let Some(zone) = BUSINESS_ZONES.iter().find(|zone| zone.name == name) {

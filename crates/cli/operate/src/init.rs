@@ -237,6 +237,10 @@ pub fn development_key(home: &Home, name: &str) -> CliResult<KeyFile> {
     }
 }
 
+/// The log budget on a development ledger, in bytes. Its users register themselves, and so get a
+/// sixteenth, which must last for test suites of contracts.
+pub const DEVELOPMENT_LOG_BYTES: u64 = 1 << 30;
+
 /// Returns the plan of a development ledger, on which anyone may register and create tokens.
 /// Generates an unencrypted operator key if the home directory has none.
 pub fn development_plan(ctx: &Context, name: &str) -> CliResult<GenesisPlan> {
@@ -245,6 +249,7 @@ pub fn development_plan(ctx: &Context, name: &str) -> CliResult<GenesisPlan> {
         GenesisPlan::new(name, vec![(OPERATOR.to_owned(), Access::Single(key.public()))])?;
     plan.open_registration = true;
     plan.open_tokens = true;
+    plan.quotas.log_bytes = DEVELOPMENT_LOG_BYTES;
     plan.contracts = Some(plan.open_contracts());
     plan.tokens = vsm_and_jpy(OPERATOR);
     let supply = DEVELOPMENT_SUPPLY.checked_mul(10u128.pow(u32::from(VSM_DECIMALS)));
