@@ -193,6 +193,9 @@ fn assert_only_own_rows(alice: &Phone, bob: &Phone) {
         assert_code(&alice.send(session, "GET", &own, b""), 401, "unauthenticated");
         assert_code(&alice.send(session, "POST", "/v1/sign-up", b""), 401, "unauthenticated");
     }
+    // The client can finish sending, so it gets the refusal and not a reset connection.
+    let oversized = alice.send(&alice.session, "POST", "/v1/transactions", &vec![b' '; 24 << 20]);
+    assert_code(&oversized, 413, "too_large");
     // A session's assertion signs no transaction.
     let payment = transfer(WalletId::derive(chain, alice.user, 0), WalletId([1; 16]), 1);
     let body = TransactionBuilder::new(chain, alice.user).operation(payment).body().unwrap();

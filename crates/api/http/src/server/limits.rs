@@ -190,7 +190,7 @@ pub(crate) async fn throttle_denial(request: Parts, response: Response) -> Respo
 
 /// Discards the rest of a request's body and refuses it. A client that is still sending would
 /// otherwise see a reset connection and not the refusal.
-async fn refuse(error: LimitError, mut rest: BodyDataStream) -> Response {
+async fn refuse(error: impl Into<ApiError>, mut rest: BodyDataStream) -> Response {
     let discard = async {
         let mut discarded = 0;
         while discarded <= SUBMIT_BYTES_MAX
@@ -200,7 +200,7 @@ async fn refuse(error: LimitError, mut rest: BodyDataStream) -> Response {
         }
     };
     let _ = tokio::time::timeout(BODY_TIMEOUT, discard).await;
-    ApiError::from(error).into_response()
+    error.into().into_response()
 }
 
 /// Returns the largest body that a request may have, given its path and its client.
@@ -225,13 +225,14 @@ pub async fn read_submission(
     request: &Parts,
     body: Body,
 ) -> Result<(Bytes, Option<Permit>), Response> {
-    let too_large =
-        || ApiError::from(RefusalError::new(Refusal::TooLarge, "request")).into_response();
+    let too_large = || ApiError::from(RefusalError::new(Refusal::TooLarge, "request"));
     let bytes_max = body_bytes_max(request);
     let declared = request.headers.get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok());
     let declared: usize = declared.and_then(|it| it.parse().ok()).unwrap_or(0);
-    if declared > bytes_max {
-        return Err(too_large());
+    if declared > SUBMIT_BYTES_MAX {
+        return Err(too_large().into_response());
+    } else if declared > bytes_max {
+        return Err(refuse(too_large(), body.into_data_stream()).await);
     }
     let read = async {
         let (mut bytes, mut permit, mut chunks) = (Vec::new(), None, body.into_data_stream());
@@ -241,7 +242,7 @@ pub async fn read_submission(
                 .map_err(|it| ApiError::bad_request(it.to_string(), "request").into_response())?;
             let length = bytes.len() + chunk.len();
             if length > bytes_max {
-                return Err(too_large());
+                return Err(too_large().into_response());
             }
             if length > charged {
                 let is_trusted = length > TRUSTED_BODY_BYTES;
