@@ -16,12 +16,13 @@ pub struct Memory {
 
 impl Memory {
     /// Returns the least of the machine's memory, the limits of this process's control groups, and
-    /// its limits on data and address space, as they were at the first call.
+    /// its limits on resident memory, data and address space, as they were at the first call.
     #[must_use]
     pub fn of_process() -> Self {
         static MEMORY: LazyLock<Memory> = LazyLock::new(|| {
             let read = |path| std::fs::read_to_string(path).unwrap_or_default();
             let limits = [
+                getrlimit(Resource::Rss).current,
                 getrlimit(Resource::Data).current,
                 getrlimit(Resource::As).current,
                 machine_bytes(&read("/proc/meminfo")),

@@ -14,13 +14,11 @@ pub const MEMORY_MIB: u64 = 512;
 /// Timeout for the gateway to start.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns a command that runs its arguments within [`MEMORY_MIB`]. The kernel enforces the limit
-/// on data without any privilege. It counts heap and stacks even where they are not resident, so it
-/// is stricter than a container's limit, and the allocator must not commit memory in advance.
+/// Returns a command that gives its arguments [`MEMORY_MIB`] of resident memory, which is what a
+/// container limits. That needs no privilege, but Linux does not enforce it, so [`check`] does.
 pub fn memory_limit() -> Vec<OsString> {
-    let script = format!("ulimit -d {} && exec \"$@\"", MEMORY_MIB << 10);
-    let allocator = ["env", "MIMALLOC_ARENA_EAGER_COMMIT=0", "MIMALLOC_PAGE_COMMIT_ON_DEMAND=1"];
-    allocator.into_iter().chain(["sh", "-c", &script, "sh"]).map(OsString::from).collect()
+    let script = format!("ulimit -m {} && exec \"$@\"", MEMORY_MIB << 10);
+    ["sh", "-c", &script, "sh"].map(OsString::from).to_vec()
 }
 
 /// Starts a gateway for the cluster in `dir`, within the same limit as its members.
@@ -37,12 +35,16 @@ pub fn start_gateway(members: &mut TestCluster, dir: &Path) -> CliResult<(Proces
     Ok((gateway, address.map_err(|error| CliError::new("address", error))?))
 }
 
-/// Records each server that has exited as a breach, and notes the peak memory of the others.
+/// Records each server that has exited or has ever exceeded its memory as a breach.
 pub fn check(members: &mut TestCluster, gateway: &mut Process, tally: &mut Tally) -> CliResult {
     let mut peaks = Vec::new();
-    let mut check = |process: &mut Process| match process.exit_status() {
-        Some(status) => tally.breaches.push(format!("{} has exited: {status}", process.name())),
-        None => peaks.extend(peak_mib(process).map(|mib| format!("{} {mib}", process.name()))),
+    let mut check = |process: &mut Process| match (process.exit_status(), peak_mib(process)) {
+        (Some(status), _) => {
+            tally.breaches.push(format!("{} has exited: {status}", process.name()))
+        }
+        (None, Some(mib)) if mib <= MEMORY_MIB => peaks.push(format!("{} {mib}", process.name())),
+        (None, Some(mib)) => tally.breaches.push(format!("{} took {mib} MiB", process.name())),
+        (None, None) => tally.breaches.push(format!("cannot measure {}", process.name())),
     };
     for index in 0..members.dirs().len() {
         members.member(index)?.node.iter_mut().for_each(&mut check);
