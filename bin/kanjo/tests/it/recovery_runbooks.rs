@@ -469,6 +469,11 @@ fn every_key_and_certificate_is_rotated_while_payments_continue() {
         let (old, key) =
             (bank.certificate(node), bank.shell(&format!("cat {node}/sentinel/vote.key")));
         let rotate = format!("node rotate-keys --data {node} --name {node}2");
+        wait("the other member has heard that all are available", || {
+            let nodes = bank.run(other, "cluster status")["nodes"].take();
+            let mut voters = nodes.as_array().unwrap().iter().filter(|it| it["status"] == "voting");
+            voters.all(|it| it["connected"] != false && it["recovering"] != true)
+        });
         // Keys that governors have not admitted are not used.
         bank.run(other, &format!("{rotate} --draft {node}.json"));
         bank.nodes.remove(node).unwrap().terminate();
