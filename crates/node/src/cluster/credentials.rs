@@ -11,13 +11,13 @@
 
 use crate::cluster::ClusterState;
 use crate::cluster::error::RequestError;
+use crate::cluster::state::is_removed;
 use crate::persist::store::BlockStore;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use kanjo_auth::{ApiKey, AuthError, Credential, Cursor, Gate};
 use kanjo_transport::bus::Topic;
-use kanjo_types::membership::{Member, MemberStatus};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,10 +55,6 @@ pub(crate) struct CredentialSync {
     /// The position up to which this member has each peer's changes.
     cursors: Mutex<BTreeMap<u16, Cursor>>,
     is_current: AtomicBool,
-}
-
-fn is_removed(member: &Member) -> bool {
-    member.status == MemberStatus::Removed
 }
 
 impl CredentialSync {

@@ -71,7 +71,7 @@ pub(crate) fn peers(
     others.map(peer).collect()
 }
 
-fn is_removed(member: &Member) -> bool {
+pub(super) fn is_removed(member: &Member) -> bool {
     member.status == MemberStatus::Removed
 }
 
