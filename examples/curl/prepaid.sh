@@ -25,7 +25,7 @@ post refunds return '{"payment": "'"$order"'", "amount": "200"}' >/dev/null
 
 get "customers/$alice/balances" | jq -r '.balances[] | "balance: \(.available) \(.token)"'
 get "customers/$alice/statement?token=JPY" |
-    jq -r '.entries[] | select(.account == "balance") | "\(.kind) \(.direction) \(.amount) \(.balance)"'
+    jq -r '.entries[] | "\(.kind) \(.direction) \(.amount) \(.balance)"'
 
 # `kanjo events` normally runs as a service. Here it delivers the shop's three events.
 state=$(mktemp -d)

@@ -3,12 +3,14 @@
 //!
 //! A *debit* takes money out of an account and a *credit* puts money into it, as on a bank
 //! statement. Amounts are in the token's smallest unit.
+//!
+//! A wallet's *booked* balance is the sum of its two accounts: held money is still its own.
 
 use crate::payments::{PaymentStatus, PaymentStep};
 use crate::schema;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use kanjo_types::journal::{Account, JournalLine, PostingKind, Side};
+use kanjo_types::journal::{Account, Balances, JournalLine, Posting, PostingKind, Side};
 use kanjo_types::{
     Amount, PaymentId, ResultCode, SignedAmount, TokenId, TransactionId, UserId, WalletId,
 };
@@ -19,6 +21,30 @@ use utoipa::ToSchema;
 pub use crate::statement::{
     Period, PeriodError, Statement, StatementQuery, TotalTooLarge, escape_formula,
 };
+
+/// Returns whether a posting is booked: it does more than set money aside or release it.
+#[must_use]
+pub fn is_booked(posting: &Posting) -> bool {
+    posting.from == posting.to
+        || posting.from.wallet().is_none_or(|wallet| posting.to.wallet() != Some(wallet))
+}
+
+/// Returns the booked balance of a wallet's accounts. The ledger keeps it in range.
+#[must_use]
+pub fn booked_balance(Balances { balance, reserved }: Balances) -> SignedAmount {
+    SignedAmount::between(balance.loss(), balance.gain().saturating_add(reserved.0))
+}
+
+/// Returns the booked balance after a line, or `None` if its account belongs to no wallet. Neither
+/// side of a hold or a release changes it.
+#[must_use]
+pub fn booked_after(line: &JournalLine) -> Option<SignedAmount> {
+    let (mut after, posting) = (line.after?, &line.posting);
+    if line.side == Side::Debit && !is_booked(posting) {
+        after = after.apply(posting.to, Side::Credit, posting.amount)?;
+    }
+    Some(booked_balance(after))
+}
 
 /// A token with what is needed to display its amounts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -164,7 +190,14 @@ pub struct JournalEntry {
     /// Whether a label that the entry may inherit is in a block that the node could not read.
     #[serde(default)]
     pub label_unavailable: bool,
-    /// The wallet's balance less its overdraft after this entry; null without a wallet.
+    /// False if the posting only sets money aside or releases it, within one wallet.
+    pub is_booked: bool,
+    /// The wallet's booked balance after this entry, which includes its held funds; null without a
+    /// wallet.
+    #[schema(value_type = Option<schema::SignedAmount>)]
+    pub booked: Option<SignedAmount>,
+    /// The wallet's balance less its overdraft after this entry, without its held funds; null
+    /// without a wallet.
     #[schema(value_type = Option<schema::SignedAmount>)]
     pub balance: Option<SignedAmount>,
     /// The wallet's held funds after this entry; null without a wallet.
@@ -204,6 +237,8 @@ impl JournalEntry {
             refunded_payment: line.refunded_payment(),
             label: None,
             label_unavailable: false,
+            is_booked: is_booked(&line.posting),
+            booked: booked_after(&line),
             balance: line.after.map(|after| after.balance),
             reserved: line.after.map(|after| after.reserved),
             reference: line.posting.reference,

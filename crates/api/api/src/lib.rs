@@ -45,7 +45,8 @@ use kanjo_types::record::Record;
 use kanjo_types::record::auxiliary::Freeze;
 use kanjo_types::transaction::SignedTransaction;
 use kanjo_types::{
-    Amount, Certificate, ChainId, Hash, Header, TokenId, TransactionId, UserId, WalletId,
+    Amount, Certificate, ChainId, Hash, Header, SignedAmount, TokenId, TransactionId, UserId,
+    WalletId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -244,6 +245,10 @@ pub struct BalanceView {
     #[schema(value_type = schema::Amount)]
     #[serde(default)]
     pub overdraft: Amount,
+    /// The booked balance, as on a statement: the balance and the amount on hold, less the
+    /// overdraft.
+    #[schema(value_type = schema::SignedAmount)]
+    pub booked: SignedAmount,
     /// Sum of the open claims that the wallet owes.
     #[schema(value_type = schema::Amount)]
     #[serde(default)]
@@ -257,6 +262,8 @@ pub struct BalanceView {
     #[schema(value_type = Option<schema::Direction>)]
     #[serde(default)]
     pub frozen: Option<Direction>,
+    /// Those freezes, each with its end.
+    pub freezes: Vec<FreezeView>,
     /// The terms that the approver set for this wallet, if any.
     #[serde(default)]
     pub terms: Option<TermsView>,
@@ -265,6 +272,31 @@ pub struct BalanceView {
     /// Hash of the wallet state.
     #[schema(value_type = schema::Hash)]
     pub state: Hash,
+}
+
+/// What a freeze applies to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FreezeScope {
+    /// The wallet.
+    Wallet,
+    /// All wallets of its owner.
+    User,
+    /// All holders of the token.
+    Token,
+}
+
+/// A freeze that is in force on a balance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FreezeView {
+    /// What is frozen.
+    pub scope: FreezeScope,
+    /// The payments that are blocked.
+    #[schema(value_type = schema::Direction)]
+    pub direction: Direction,
+    /// The last time at which it applies, in milliseconds since 1970-01-01 UTC; null until it is
+    /// lifted.
+    pub until_ms: Option<u64>,
 }
 
 /// The terms that the approver set for a wallet in one token.

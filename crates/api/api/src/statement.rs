@@ -1,10 +1,11 @@
 //! Account statements: a wallet's journal in one token over a range of dates, as JSON or CSV.
 //!
 //! # Invariants
+//! - Only booked entries change the balance and the totals. A hold changes what is available.
 //! - `opening_balance + total_credits − total_debits = closing_balance` on every page.
 //! - Each page opens with the balances with which the one before it closed.
 
-use crate::journal::{AccountKind, JournalEntry, TokenUnit, zoned};
+use crate::journal::{AccountKind, JournalEntry, TokenUnit, booked_balance, zoned};
 use crate::{TokenRef, schema};
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -13,6 +14,7 @@ use kanjo_types::journal::{Balances, Side};
 use kanjo_types::{Amount, SignedAmount, TokenId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// The end of a period without a last date: the start of the year 10000.
@@ -148,26 +150,35 @@ pub struct Statement {
     pub from_ms: u64,
     /// The first millisecond after the period.
     pub to_ms: u64,
-    /// The balance less the overdraft before the first entry.
+    /// The booked balance at the start, which includes the held funds.
     #[schema(value_type = schema::SignedAmount)]
     pub opening_balance: SignedAmount,
-    /// The held funds before the first entry.
+    /// The held funds at the start.
     #[schema(value_type = schema::Amount)]
     pub opening_reserved: Amount,
-    /// The sum of the debits of the account `balance`.
+    /// The booked balance less the held funds at the start, without any credit line or floor.
+    #[schema(value_type = schema::SignedAmount)]
+    pub opening_available: SignedAmount,
+    /// The sum of the booked debits.
     #[schema(value_type = schema::Amount)]
     pub total_debits: Amount,
-    /// The sum of the credits of the account `balance`.
+    /// The sum of the booked credits.
     #[schema(value_type = schema::Amount)]
     pub total_credits: Amount,
-    /// The balance less the overdraft after the last entry.
+    /// The booked balance at the end, which includes the held funds.
     #[schema(value_type = schema::SignedAmount)]
     pub closing_balance: SignedAmount,
-    /// The held funds after the last entry.
+    /// The held funds at the end.
     #[schema(value_type = schema::Amount)]
     pub closing_reserved: Amount,
-    /// The entries, oldest first.
+    /// The booked balance less the held funds at the end, without any credit line or floor.
+    #[schema(value_type = schema::SignedAmount)]
+    pub closing_available: SignedAmount,
+    /// The booked entries, oldest first. Their running balance is `booked`.
     pub entries: Vec<JournalEntry>,
+    /// The entries that are not booked, oldest first: a credit of the account `reserved` where
+    /// money was set aside, and of the account `balance` where it was released.
+    pub hold_entries: Vec<JournalEntry>,
     /// Whether this is the last page and the ledger has a block after the period, so that no entry
     /// can be added.
     pub is_final: bool,
@@ -175,7 +186,7 @@ pub struct Statement {
     pub next_cursor: Option<String>,
 }
 
-const CSV_COLUMNS: [&str; 17] = [
+const CSV_COLUMNS: [&str; 18] = [
     "value_date",
     "time",
     "kind",
@@ -193,6 +204,7 @@ const CSV_COLUMNS: [&str; 17] = [
     "transaction_id",
     "posting",
     "payment_id",
+    "available",
 ];
 
 /// Puts an apostrophe before text that a spreadsheet would run as a formula. That includes text
@@ -222,39 +234,68 @@ impl Statement {
             time_zone: period.zone.iana_name().unwrap_or("UTC").to_owned(),
             from_ms: period.from_ms,
             to_ms: period.to_ms,
-            opening_balance: opening.balance,
+            opening_balance: booked_balance(opening),
             opening_reserved: opening.reserved,
+            opening_available: opening.balance,
             total_debits: Amount::ZERO,
             total_credits: Amount::ZERO,
-            closing_balance: opening.balance,
+            closing_balance: booked_balance(opening),
             closing_reserved: opening.reserved,
+            closing_available: opening.balance,
             entries: Vec::new(),
+            hold_entries: Vec::new(),
             is_final: false,
             next_cursor: None,
         }
     }
 
-    /// Appends the wallet's next entry.
+    /// Appends the wallet's next entry. Of a posting that is not booked, it keeps only the credit.
     ///
     /// # Errors
     /// Returns [`TotalTooLarge`] and changes nothing if a total would overflow.
     pub fn push(&mut self, entry: JournalEntry) -> Result<(), TotalTooLarge> {
-        if entry.account == AccountKind::Balance {
+        if entry.is_booked {
             let total = match entry.direction {
                 Side::Debit => &mut self.total_debits,
                 Side::Credit => &mut self.total_credits,
             };
             *total = total.checked_add(entry.amount).ok_or(TotalTooLarge)?;
+        } else if entry.direction == Side::Debit {
+            return Ok(());
         }
-        self.closing_balance = entry.balance.unwrap_or(self.closing_balance);
+        self.closing_balance = entry.booked.unwrap_or(self.closing_balance);
         self.closing_reserved = entry.reserved.unwrap_or(self.closing_reserved);
-        self.entries.push(entry);
+        self.closing_available = entry.balance.unwrap_or(self.closing_available);
+        if entry.is_booked { &mut self.entries } else { &mut self.hold_entries }.push(entry);
         Ok(())
     }
 
-    /// Returns RFC 4180 CSV with decimal amounts and local times in `zone`. The entries are between
-    /// a row of the kind `opening` and one of the kind `closing`. If another page follows, the last
-    /// row has the kind `carried_forward` and the next cursor as its `item`.
+    /// Returns the first entry of each hold or order that set money aside in this statement and
+    /// still holds some of it, with that amount. Earlier holds count only in `closing_reserved`.
+    #[must_use]
+    pub fn open_holds(&self) -> Vec<JournalEntry> {
+        let is_held = |entry: &&JournalEntry| entry.account == AccountKind::Reserved;
+        let mut open = BTreeMap::<_, u128>::new();
+        for hold in self.hold_entries.iter().filter(is_held) {
+            let sum = open.entry(&hold.item).or_default();
+            *sum = sum.saturating_add(hold.amount.0);
+        }
+        let released = self.hold_entries.iter().filter(|entry| !is_held(entry));
+        let paid = self.entries.iter().filter(is_held).filter(|it| it.direction == Side::Debit);
+        for entry in released.chain(paid) {
+            open.entry(&entry.item).and_modify(|sum| *sum = sum.saturating_sub(entry.amount.0));
+        }
+        let rest = |hold: &JournalEntry| {
+            let amount = Amount(open.remove(&hold.item).filter(|sum| *sum > 0)?);
+            Some(JournalEntry { amount, ..hold.clone() })
+        };
+        self.hold_entries.iter().filter(is_held).filter_map(rest).collect()
+    }
+
+    /// Returns RFC 4180 CSV with decimal amounts and local times in `zone`. The booked entries are
+    /// between a row of the kind `opening` and one of the kind `closing`, and `balance` is the
+    /// booked balance. If another page follows, the last row has the kind `carried_forward` and the
+    /// next cursor as its `item`.
     #[must_use]
     pub fn to_csv(&self, zone: &TimeZone) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -265,46 +306,33 @@ impl Statement {
     fn write_csv(&self, zone: &TimeZone, out: impl std::io::Write) -> std::io::Result<()> {
         let mut writer =
             csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(out);
-        let summary =
-            |date: &Option<String>, kind, (balance, reserved): (SignedAmount, Amount), item| {
-                let (balance, reserved) =
-                    (balance.to_decimal(self.decimals), reserved.to_decimal(self.decimals));
-                let date = date.as_deref().unwrap_or_default();
-                [
-                    date,
-                    "",
-                    kind,
-                    "",
-                    "",
-                    "",
-                    &balance,
-                    &reserved,
-                    &self.symbol,
-                    "",
-                    "",
-                    item,
-                    "",
-                    "",
-                    "",
-                    "",
-                    "",
-                ]
-                .map(str::to_owned)
+        let summary = |date: Option<&str>, kind: &str, item: &str, amounts: &[String; 3]| {
+            let [balance, reserved, available] = amounts.each_ref().map(String::as_str);
+            let cell = |column| match column {
+                "value_date" => date.unwrap_or_default(),
+                "kind" => kind,
+                "balance" => balance,
+                "reserved" => reserved,
+                "available" => available,
+                "token" => self.symbol.as_str(),
+                "item" => item,
+                _ => "",
             };
+            CSV_COLUMNS.map(cell).map(str::to_owned)
+        };
+        let [opening, closing] = [
+            [self.opening_balance, self.opening_reserved.into(), self.opening_available],
+            [self.closing_balance, self.closing_reserved.into(), self.closing_available],
+        ]
+        .map(|amounts| amounts.map(|amount| amount.to_decimal(self.decimals)));
         writer.write_record(CSV_COLUMNS)?;
-        writer.write_record(summary(
-            &self.from,
-            "opening",
-            (self.opening_balance, self.opening_reserved),
-            "",
-        ))?;
+        writer.write_record(summary(self.from.as_deref(), "opening", "", &opening))?;
         for entry in &self.entries {
             writer.write_record(csv_row(entry, zone))?;
         }
-        let closing = (self.closing_balance, self.closing_reserved);
         writer.write_record(match &self.next_cursor {
-            Some(cursor) => summary(&None, "carried_forward", closing, cursor),
-            None => summary(&self.to, "closing", closing, ""),
+            Some(cursor) => summary(None, "carried_forward", cursor, &closing),
+            None => summary(self.to.as_deref(), "closing", "", &closing),
         })?;
         writer.flush()
     }
@@ -321,7 +349,7 @@ fn csv_row(entry: &JournalEntry, zone: &TimeZone) -> [String; CSV_COLUMNS.len()]
         Some(entry.account.name().to_owned()),
         amount(Side::Debit),
         amount(Side::Credit),
-        entry.balance.map(|balance| balance.to_decimal(entry.decimals)),
+        entry.booked.map(|booked| booked.to_decimal(entry.decimals)),
         entry.reserved.map(|reserved| reserved.to_decimal(entry.decimals)),
         Some(entry.symbol.clone()),
         Some(entry.counterparty.clone()),
@@ -332,6 +360,7 @@ fn csv_row(entry: &JournalEntry, zone: &TimeZone) -> [String; CSV_COLUMNS.len()]
         Some(entry.transaction_id.to_string()),
         Some(entry.posting.to_string()),
         entry.payment_id.map(|id| id.to_string()),
+        entry.balance.map(|balance| balance.to_decimal(entry.decimals)),
     ]
     .map(Option::unwrap_or_default)
 }

@@ -17,7 +17,7 @@ use crate::utc::{TimeRange, Utc};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::journal::{Balances, JournalLine, Side, StateJournal};
 use kanjo_types::record::{RowKey, WalletStateRecord};
-use kanjo_types::{Record, Table, TokenId, WalletId};
+use kanjo_types::{Record, SignedAmount, Table, TokenId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -263,22 +263,43 @@ impl fmt::Display for VerifiedStatement {
         if let Some(after) = self.after {
             write!(f, "\n  the page starts after version {after}")?;
         }
-        write!(f, "\n  opening balance {}, held {}", opening.balance, opening.reserved)?;
-        for line in self.lines.iter().take(crate::statement::ROWS_SHOWN_MAX) {
-            let (posting, account) = (&line.posting, line.account().name());
-            let (sign, way) = if line.side == Side::Debit { ('-', "to") } else { ('+', "from") };
-            write!(f, "\n  {}  {account} {sign}{}", Utc(line.time_ms), posting.amount)?;
-            write!(f, ", {} {way} {}", posting.kind.name(), line.counterparty())?;
+        write!(f, "\n  opening balance {}", BalancesLine(*opening))?;
+        // A hold or a release has two lines, between the wallet's own accounts. One is shown.
+        let is_internal = |line: &JournalLine| {
+            line.counterparty().wallet() == Some(*wallet) && line.counterparty() != line.account()
+        };
+        let lines = self.lines.iter().filter(|it| it.side == Side::Credit || !is_internal(it));
+        for line in lines.clone().take(crate::statement::ROWS_SHOWN_MAX) {
+            let (amount, kind) = (line.posting.amount, line.posting.kind.name());
+            let (posting, other) = (&line.posting, line.counterparty());
+            write!(f, "\n  {}  ", Utc(line.time_ms))?;
+            match line.side {
+                _ if is_internal(line) => write!(f, "not booked: {kind} of {amount}")?,
+                Side::Debit => write!(f, "-{amount}, {kind} to {other}")?,
+                Side::Credit => write!(f, "+{amount}, {kind} from {other}")?,
+            }
             if !posting.reference.is_empty() {
                 write!(f, ", {:?}", posting.reference)?;
             }
         }
-        crate::statement::write_rest(f, self.lines.len())?;
-        write!(f, "\n  closing balance {}, held {}", closing.balance, closing.reserved)?;
+        crate::statement::write_rest(f, lines.count())?;
+        write!(f, "\n  closing balance {}", BalancesLine(*closing))?;
         match self.next {
             Some(next) => write!(f, "\n  the next page starts after version {next}"),
             None if self.is_final => Ok(()),
             None => write!(f, "\n  the range is not over: later blocks can add entries"),
         }
+    }
+}
+
+/// Displays the booked balance, which includes the held funds, and its two parts.
+struct BalancesLine(Balances);
+
+impl fmt::Display for BalancesLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Balances { balance, reserved } = self.0;
+        let credit = balance.gain().saturating_add(reserved.0);
+        let booked = SignedAmount::between(balance.loss(), credit);
+        write!(f, "{booked} booked, {reserved} held, {balance} available")
     }
 }

@@ -179,7 +179,8 @@ impl fmt::Display for Fact {
             Self::Transaction { transaction, record, receipt, .. } => {
                 let operations = transaction.body.operations.len();
                 write!(f, "transaction {} of user {}", receipt.id, transaction.body.author)?;
-                write!(f, "\n  {operations} operations, position {}", record.position)?;
+                let word = if operations == 1 { "operation" } else { "operations" };
+                write!(f, "\n  {operations} {word}, position {}", record.position)?;
                 write!(f, "\n  result  {}", receipt.result)
             }
             Self::Block { block, within } => {

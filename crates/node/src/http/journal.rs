@@ -21,7 +21,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kanjo_api::journal::{
-    JournalEntry, JournalPage, Period, Statement, TokenUnit, TotalTooLarge, TrialBalance,
+    JournalEntry, JournalPage, Period, Statement, TokenUnit, TotalTooLarge, TrialBalance, is_booked,
 };
 use kanjo_api::timeline::{join_cursor, split_cursor};
 use kanjo_api::{PAGE_MAX, TokenRef, schema};
@@ -31,7 +31,7 @@ use kanjo_proof::account_statement::StatementAnchor;
 use kanjo_proof::proof::StateProof;
 use kanjo_proof::{Proof, ProofFile, StatementProof};
 use kanjo_types::WalletId;
-use kanjo_types::journal::Balances;
+use kanjo_types::journal::{Balances, Side};
 use kanjo_types::stored::Location;
 use serde::Deserialize;
 use std::sync::{Arc, LazyLock};
@@ -97,6 +97,8 @@ struct Selection {
     /// The version at which to continue, and the number of its entries to skip.
     cursor: Option<(u64, usize)>,
     limit: usize,
+    /// Whether to skip the debit of a posting that is not booked, so that no page ends inside one.
+    is_statement: bool,
 }
 
 #[derive(Default)]
@@ -171,6 +173,9 @@ impl Selection {
             for (index, line) in
                 journal.lines(&version.state).map_err(damaged)?.1.into_iter().enumerate()
             {
+                if self.is_statement && line.side == Side::Debit && !is_booked(&line.posting) {
+                    continue;
+                }
                 if Some((number, index)) < self.cursor {
                     page.opening = line.after.unwrap_or_default();
                 } else if page.entries.len() == self.limit {
@@ -215,7 +220,8 @@ pub(super) async fn journal(
     caller.check_wallet(&api, wallet)?;
     let (unit, period) = (unit_of(&api, &query.token)?, parse_period([&None; 3])?);
     let (cursor, limit) = (parse_cursor(&api, query.cursor.as_deref())?, page_limit(query.limit));
-    let (_, page) = Selection { wallet, unit, period, cursor, limit }.read(api, caller).await?;
+    let selection = Selection { wallet, unit, period, cursor, limit, is_statement: false };
+    let (_, page) = selection.read(api, caller).await?;
     Ok(Json(JournalPage { entries: page.entries, next_cursor: page.next_cursor }))
 }
 
@@ -241,9 +247,10 @@ pub(super) struct StatementQuery {
     limit: Option<usize>,
 }
 
-/// Returns a wallet's statement in one token for a range of dates: its opening and closing balance
-/// and all entries between them. A long statement has several pages, and each has its own balances
-/// and totals. CSV has decimal amounts, and ends with a row of the kind `closing`, or of the kind
+/// Returns a wallet's statement in one token for a range of dates: its booked and available balance
+/// at the start and the end, the booked entries, and apart from them the holds and releases. A long
+/// statement has several pages, and each has its own balances and totals. CSV has the booked
+/// entries with decimal amounts, and ends with a row of the kind `closing`, or of the kind
 /// `carried_forward` whose `item` is the next cursor.
 #[utoipa::path(get, path = "/v1/wallets/{id}/statement", tag = "journal", operation_id = "get_statement",
     params(
@@ -276,8 +283,8 @@ pub(super) async fn statement(
     );
     // The tip is read first, so that the entries include all up to it.
     let is_over = api.reader.tip().time_ms >= period.to_ms;
-    let (Selection { unit, period, .. }, page) =
-        Selection { wallet, unit, period, cursor, limit }.read(api, caller).await?;
+    let selection = Selection { wallet, unit, period, cursor, limit, is_statement: true };
+    let (Selection { unit, period, .. }, page) = selection.read(api, caller).await?;
     let mut statement = Statement::new(wallet, &unit, &period, page.opening);
     page.entries.into_iter().try_for_each(|entry| statement.push(entry)).map_err(too_large)?;
     statement.is_final = is_over && page.next_cursor.is_none();

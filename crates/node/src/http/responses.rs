@@ -1,10 +1,14 @@
 //! API representations of wallets and tokens, under the rules currently in force.
 
 use kanjo_api::accounts::LabelView;
-use kanjo_api::{AuthorityView, BalanceView, QuotasView, TermsView, TokenView};
+use kanjo_api::journal::booked_balance;
+use kanjo_api::{
+    AuthorityView, BalanceView, FreezeScope, FreezeView, QuotasView, TermsView, TokenView,
+};
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::rows::{StateRow, TokenRow};
 use kanjo_ledger::state::table::Row as _;
+use kanjo_types::journal::Balances;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{Direction, FreezeTarget, Role, Scope};
 use kanjo_types::policy::Policy;
@@ -19,15 +23,6 @@ pub(super) struct TrackedReader<'a> {
     pub ledger: &'a Ledger,
     time_ms: u64,
     pub newest: u64,
-}
-
-/// Returns the freeze direction that blocks everything that `a` or `b` blocks.
-fn combine_directions(a: Option<Direction>, b: Option<Direction>) -> Option<Direction> {
-    match (a, b) {
-        (Some(a), Some(b)) if a == b => Some(a),
-        (Some(_), Some(_)) => Some(Direction::Both),
-        (a, b) => a.or(b),
-    }
 }
 
 impl<'a> TrackedReader<'a> {
@@ -97,18 +92,20 @@ impl<'a> TrackedReader<'a> {
         }
     }
 
-    /// Returns the direction in which a wallet's payments are currently frozen.
-    fn frozen(&mut self, state: &StateRow, owner: UserId) -> Option<Direction> {
-        let token = state.token;
-        if self.freeze(token, FreezeTarget::Token).is_some() {
-            return Some(Direction::Both);
-        }
-        let wallet = self.freeze(token, FreezeTarget::Wallet(state.wallet));
-        let user = self.freeze(token, FreezeTarget::User(owner));
-        combine_directions(
-            wallet.map(|freeze| freeze.direction),
-            user.map(|freeze| freeze.direction),
-        )
+    /// Returns the freezes that currently block a wallet's payments.
+    fn freezes(&mut self, state: &StateRow, owner: UserId) -> Vec<FreezeView> {
+        let targets = [
+            (FreezeScope::Wallet, FreezeTarget::Wallet(state.wallet)),
+            (FreezeScope::User, FreezeTarget::User(owner)),
+            (FreezeScope::Token, FreezeTarget::Token),
+        ];
+        let view = |(scope, target)| {
+            let Freeze { direction, until_ms } = self.freeze(state.token, target)?;
+            // A freeze of the token also binds the other side of each payment.
+            let direction = if scope == FreezeScope::Token { Direction::Both } else { direction };
+            Some(FreezeView { scope, direction, until_ms })
+        };
+        targets.into_iter().filter_map(view).collect()
     }
 
     /// Returns a wallet's balance in one token.
@@ -119,7 +116,9 @@ impl<'a> TrackedReader<'a> {
         let policy = token.and_then(|token| self.policy(token));
         let terms = policy.and_then(|_| self.terms(state));
         let freezable = policy.is_some_and(|policy| policy.freezable);
-        let frozen = if freezable { self.frozen(state, owner) } else { None };
+        let freezes = if freezable { self.freezes(state, owner) } else { Vec::new() };
+        let directions = freezes.iter().map(|freeze| freeze.direction);
+        let frozen = directions.reduce(|a, b| if a == b { a } else { Direction::Both });
         let extra = state.extra();
         let record = token.map(|token| &token.record);
         BalanceView {
@@ -129,9 +128,11 @@ impl<'a> TrackedReader<'a> {
             balance: state.balance,
             reserved: extra.reserved,
             overdraft: extra.overdraft,
+            booked: booked_balance(Balances::new(state.balance, &extra)),
             claims: extra.claims,
             available: available(state, policy, terms.as_ref()),
             frozen,
+            freezes,
             terms,
             version: state.version,
             state: state.hash,

@@ -36,8 +36,12 @@ fn pages(node: &RunningNode, path: &str) -> Vec<Statement> {
             pages.last().unwrap(),
         );
         assert_eq!(
-            (page.opening_balance, page.opening_reserved),
-            (last.closing_balance, last.closing_reserved)
+            (page.opening_balance, page.opening_reserved, page.opening_available),
+            (last.closing_balance, last.closing_reserved, last.closing_available)
+        );
+        assert_eq!(
+            page.opening_balance.gain() + page.total_credits.0 - page.total_debits.0,
+            page.closing_balance.gain()
         );
         assert!(!last.is_final);
         pages.push(page);
@@ -113,20 +117,28 @@ fn a_hold_its_capture_and_a_refund_are_entries_with_running_balances() {
         (entries[5].payment_id, entries[7].refunded_payment),
         (Some(payment.id), Some(payment.id))
     );
+    let booked: Vec<u128> = entries.iter().map(|it| it.booked.unwrap().gain()).collect();
+    assert_eq!(booked, [10_000, 10_000, 10_000, 10_000, 10_000, 9_700, 9_696, 9_796]);
+    let pick = |indexes: &[usize]| indexes.iter().map(|at| &entries[*at]).collect::<Vec<_>>();
     for limit in 1..=4 {
         let pages = pages(&node, &format!("{path}&limit={limit}"));
-        assert_eq!(pages.into_iter().flat_map(|page| page.entries).collect::<Vec<_>>(), entries);
+        let booked: Vec<_> = pages.iter().flat_map(|page| &page.entries).collect();
+        let holds: Vec<_> = pages.iter().flat_map(|page| &page.hold_entries).collect();
+        assert_eq!((booked, holds), (pick(&[0, 5, 6, 7]), pick(&[2, 4])));
     }
+    assert_eq!(entries[2].label.as_ref().unwrap().external_id.as_deref(), Some("order 1"));
+    submit_ok(&client, &signed(&ledger, 1, vec![reserve(&ledger, EUR, 1, 2, 100, LATER)]));
     let csv = get(node.address(), &format!("{path}&format=csv&time_zone=Asia/Tokyo")).text();
     let rows: Vec<&str> = csv.lines().collect();
-    assert!(rows[3].contains(",order 1,food,"), "{csv}");
+    assert!(rows[3].contains(",capture,reserved,3.00,,97.00,0.04,EUR,"), "{csv}");
     assert!(
-        rows[9].starts_with(
+        rows[5].starts_with(
             "2027-01-15,2027-01-15T17:00:00.000+09:00,refund,balance,,1.00,97.96,0.00,EUR,"
         ),
         "{csv}"
     );
-    assert!(rows[9].contains(",'=1+1,") && rows[10].starts_with(",,closing,,,,97.96,"), "{csv}");
+    assert!(rows[5].contains(",'=1+1,"), "{csv}");
+    assert_eq!(rows[6], ",,closing,,,,97.96,1.02,EUR,,,,,,,,,96.94");
     money::stop_and_audit(&ledger, node);
 }
 

@@ -11,9 +11,10 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use kanjo_api::accounts::AccountQuery;
-use kanjo_api::{BalanceView, schema};
+use kanjo_api::{BalanceView, FreezeView, schema};
 use kanjo_http::extract::{Path, Query};
 use kanjo_types::label::LabelTarget;
+use kanjo_types::money::Direction;
 use kanjo_types::{Operation, SignedAmount, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -117,8 +118,16 @@ pub(super) struct Balance {
     balance: SignedDecimal,
     /// The money that open holds reserve, with their fees.
     held: Decimal,
-    /// The most that could be paid now, given the wallet's credit line, floor and debts.
+    /// The most that could be paid now unless it is frozen, given the wallet's credit line, floor
+    /// and debts.
     available: Decimal,
+    /// The booked balance, as on a statement: the balance and the held money.
+    booked: SignedDecimal,
+    /// The payments that freezes block now; null if there are none.
+    #[schema(value_type = Option<schema::Direction>)]
+    frozen: Option<Direction>,
+    /// Those freezes, each with its end.
+    freezes: Vec<FreezeView>,
 }
 
 /// The balances of a wallet.
@@ -254,6 +263,9 @@ pub(super) async fn balances(
         ),
         held: Decimal::new(view.reserved, view.decimals),
         available: Decimal::new(view.available, view.decimals),
+        booked: SignedDecimal::new(view.booked, view.decimals),
+        frozen: view.frozen,
+        freezes: view.freezes,
         token: view.symbol,
     };
     api.blocking(move |manager| {

@@ -387,10 +387,13 @@ pub(super) async fn refund(command: Command<NewRefund>) -> Result<Response> {
             PartyKind::Treasury => rights.require_fund("payment")?,
             PartyKind::External => return Err(failure(ResultCode::NotWalletOwner)),
         }
-        let rest = paid.amount.checked_sub(paid.refunded).filter(|rest| *rest != Amount::ZERO);
         let amount = match &request.amount {
             Some(amount) => amount.units(&manager.token_of(paid.token)?)?,
-            None => rest.ok_or_else(|| failure(ResultCode::RefundExceedsPayment))?,
+            None if paid.refundable != Amount::ZERO => paid.refundable,
+            None if paid.refunded < paid.amount => {
+                return Err(failure(ResultCode::AlreadyReversed));
+            }
+            None => return Err(failure(ResultCode::RefundExceedsPayment)),
         };
         let evidence = paid.evidence.and_then(|evidence| hex::decode(evidence).ok());
         let evidence =

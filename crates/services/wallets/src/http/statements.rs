@@ -50,7 +50,7 @@ pub(super) struct StatementParameters {
     cursor: Option<String>,
 }
 
-/// A change of a wallet's balance or of its held money.
+/// A booked change of a wallet's balance, or money that was set aside or released.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Entry {
     /// The date in the statement's time zone.
@@ -68,10 +68,12 @@ pub(super) struct Entry {
     direction: Side,
     /// The amount.
     amount: Decimal,
-    /// The balance after this entry.
+    /// The booked balance after this entry, which includes the held money.
     balance: SignedDecimal,
     /// The held money after this entry.
     held: Decimal,
+    /// The booked balance less the held money after this entry.
+    available: SignedDecimal,
     /// The other side: a wallet id, a netting id or `issuance`.
     #[schema(examples("issuance"))]
     counterparty: String,
@@ -100,16 +102,27 @@ pub(super) struct Statement {
     /// The IANA time zone of the dates.
     #[schema(examples("Asia/Tokyo"))]
     time_zone: String,
-    /// The balance before the first entry.
+    /// The booked balance at the start, which includes the held money.
     opening_balance: SignedDecimal,
-    /// The sum of the debits of the account `balance`.
+    /// The held money at the start.
+    opening_held: Decimal,
+    /// The booked balance less the held money at the start, without any credit line or floor.
+    opening_available: SignedDecimal,
+    /// The sum of the booked debits.
     total_debits: Decimal,
-    /// The sum of the credits of the account `balance`.
+    /// The sum of the booked credits.
     total_credits: Decimal,
-    /// The balance after the last entry.
+    /// The booked balance at the end, which includes the held money.
     closing_balance: SignedDecimal,
-    /// The entries, oldest first.
+    /// The held money at the end.
+    closing_held: Decimal,
+    /// The booked balance less the held money at the end, without any credit line or floor.
+    closing_available: SignedDecimal,
+    /// The booked entries, oldest first. A hold appears here only when it is captured.
     entries: Vec<Entry>,
+    /// The entries that are not booked, oldest first: a credit of the account `reserved` where
+    /// money was set aside, and of the account `balance` where it was released.
+    hold_entries: Vec<Entry>,
     /// Whether this is the last page of a period that has ended, so that no entry can be added.
     is_final: bool,
     /// Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
@@ -141,7 +154,8 @@ fn in_decimals(statement: journal::Statement) -> Statement {
         account: entry.account,
         direction: entry.direction,
         amount: decimal(entry.amount),
-        balance: signed(entry.balance.unwrap_or_default()),
+        balance: signed(entry.booked.unwrap_or_default()),
+        available: signed(entry.balance.unwrap_or_default()),
         held: decimal(entry.reserved.unwrap_or_default()),
         counterparty: entry.counterparty,
         reference: entry.reference,
@@ -153,10 +167,15 @@ fn in_decimals(statement: journal::Statement) -> Statement {
     };
     Statement {
         opening_balance: signed(statement.opening_balance),
+        opening_held: decimal(statement.opening_reserved),
+        opening_available: signed(statement.opening_available),
         total_debits: decimal(statement.total_debits),
         total_credits: decimal(statement.total_credits),
         closing_balance: signed(statement.closing_balance),
+        closing_held: decimal(statement.closing_reserved),
+        closing_available: signed(statement.closing_available),
         entries: statement.entries.into_iter().map(entry).collect(),
+        hold_entries: statement.hold_entries.into_iter().map(entry).collect(),
         token: statement.symbol,
         time_zone: statement.time_zone,
         is_final: statement.is_final,
@@ -182,7 +201,7 @@ pub(super) async fn statement(
         manager.token(&query.token)?;
         let page = manager.client.statement(wallet, &query, cursor.as_deref());
         let mut page = page.map_err(problem::of_query)?;
-        for entry in &mut page.entries {
+        for entry in page.entries.iter_mut().chain(&mut page.hold_entries) {
             // A stranger's payment must not pass for one that the application has labelled.
             entry.label.take_if(|label| label.namespace != manager.user);
         }

@@ -15,7 +15,7 @@ use super::scope::{Scope, scope_of};
 use super::values::{Kind, Value, check_read_only, index, read_columns, table_schema};
 use crate::error::{Result, SqlError, code};
 use crate::temporal::{ChainWalker, PendingVersion, rows_of};
-use kanjo_api::journal::OperationLabel;
+use kanjo_api::journal::{OperationLabel, booked_after, is_booked};
 use kanjo_api::payments::{StoredTransaction, posting_labels};
 use kanjo_sql_engine::catalog::{self, Cursor, Index, Privilege, ScanRequest, TableSchema};
 use kanjo_sql_types::Environment;
@@ -52,6 +52,10 @@ impl Cell<'_> {
         Value::option(self.line.after, |after| Value::Display(after.reserved.0, decimals))
     }
 
+    fn booked(&self, decimals: u8) -> Value {
+        Value::option(booked_after(self.line), |booked| Value::Signed(booked, decimals))
+    }
+
     fn label(&self, field: fn(&OperationLabel) -> &Option<String>) -> Value {
         Value::option(self.label.and_then(|label| field(label).as_ref()), Value::text)
     }
@@ -81,12 +85,15 @@ const COLUMNS: &[Column] = &[
     ("change", Kind::Units, false, |it| Value::Signed(it.change(), 0)),
     ("balance", Kind::Units, true, |it| it.balance(0)),
     ("reserved", Kind::Units, true, |it| it.reserved(0)),
+    ("is_booked", Kind::Boolean, false, |it| Value::Boolean(is_booked(&it.line.posting))),
+    ("booked", Kind::Units, true, |it| it.booked(0)),
     ("display_amount", Kind::Display, false, |it| {
         Value::Display(it.line.posting.amount.0, it.decimals)
     }),
     ("display_change", Kind::Display, false, |it| Value::Signed(it.change(), it.decimals)),
     ("display_balance", Kind::Display, true, |it| it.balance(it.decimals)),
     ("display_reserved", Kind::Display, true, |it| it.reserved(it.decimals)),
+    ("display_booked", Kind::Display, true, |it| it.booked(it.decimals)),
     ("reference", Kind::Text, false, |it| Value::text(&it.line.posting.reference)),
     ("item", Kind::Text, true, |it| Value::option(it.line.posting.item, Value::text)),
     ("payment_id", Kind::Text, true, |it| Value::option(it.line.payment(), Value::text)),

@@ -3,7 +3,9 @@
 use super::keys::{KeyEncoding, KeyPart};
 use super::values::{Kind, Value};
 use crate::error::{SqlError, code};
+use kanjo_api::journal::booked_balance;
 use kanjo_mvcc::{Content, Version};
+use kanjo_types::journal::Balances;
 use kanjo_types::money::{FreezeTarget, Scope};
 use kanjo_types::quota::Resource;
 use kanjo_types::record::auxiliary::PendingStatus;
@@ -87,9 +89,12 @@ impl Cell<'_> {
         }
     }
 
+    fn decimals(&self) -> Result<u8, SqlError> {
+        Ok(self.tokens.get(&self.token()).ok_or_else(table_mismatch)?.1)
+    }
+
     fn display(&self, units: u128) -> Result<Value, SqlError> {
-        let (_, decimals) = self.tokens.get(&self.token()).ok_or_else(table_mismatch)?;
-        Ok(Value::Display(units, *decimals))
+        Ok(Value::Display(units, self.decimals()?))
     }
 }
 
@@ -298,6 +303,12 @@ fn balances() -> RowTable {
             .needs(Dependency::Token),
         column("overdraft", Kind::Display, |cell| cell.display(cell.state()?.1.overdraft.0))
             .needs(Dependency::Token),
+        column("booked", Kind::Display, |cell| {
+            let (balance, extra) = cell.state()?;
+            let booked = booked_balance(Balances::new(Amount(balance), &extra));
+            Ok(Value::Signed(booked, cell.decimals()?))
+        })
+        .needs(Dependency::Token),
     ]);
     RowTable {
         name: "balances",

@@ -217,6 +217,13 @@ async fn the_journal_reconciles_with_every_wallet_by_every_access_path() {
         (expected.len(), &lines(&sql, sums).await, &lines(&sql, last).await),
         (6, &expected, &expected)
     );
+    let misbooked = "SELECT 1 FROM (SELECT booked, sum(CASE WHEN is_booked THEN change ELSE 0 END)
+            OVER (PARTITION BY wallet, token
+                ORDER BY height, position, posting, direction DESC) AS total
+        FROM journal WHERE wallet IS NOT NULL) j WHERE booked <> total
+        UNION ALL SELECT 2 FROM journal WHERE is_booked = (kind IN ('hold', 'release'))
+        UNION ALL SELECT 3 FROM balances WHERE booked <> amount + reserved - overdraft";
+    assert_eq!(lines(&sql, misbooked).await, [""; 0]);
     let unbalanced = "SELECT 1 FROM journal GROUP BY transaction_id, token HAVING sum(change) <> 0";
     assert_eq!(lines(&sql, unbalanced).await, [""; 0]);
 

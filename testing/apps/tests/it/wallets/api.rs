@@ -29,6 +29,14 @@ fn what_was_posted_can_be_read_back() {
     let hold = app.post("holds", "", with(yen("200"), "external_id", "fuel"));
     let (hold_path, id) = (format!("holds/{}", hold.id()), payment.id());
     assert_includes(&app.get(&hold_path).ok(), &hold.ok());
+    assert_includes(
+        &app.get("customers/alice/balances").ok()["balances"][0],
+        &json!({ "booked": "700", "held": "200", "available": "500", "frozen": null }),
+    );
+    assert_includes(
+        &app.get("customers/alice/statement?token=JPY").ok(),
+        &json!({ "total_debits": "300", "closing_balance": "700", "closing_available": "500" }),
+    );
     let capture = app.post(&format!("{hold_path}/capture"), "", json!({ "amount": "150" }));
     assert_includes(
         &app.get("holds?external_id=fuel").ok()["holds"][0],
@@ -54,7 +62,7 @@ fn what_was_posted_can_be_read_back() {
     let statement = app.get("customers/alice/statement?token=JPY&time_zone=Asia/Tokyo").ok();
     assert_includes(
         &statement,
-        &json!({ "opening_balance": "0", "total_credits": "1301", "closing_balance": "0" }),
+        &json!({ "opening_balance": "0", "total_credits": "1251", "closing_balance": "0" }),
     );
     assert!(app.get("customers/shop/statement?token=JPY&format=csv").text.contains("order-1"));
     app.post("customers/shop/close", "", json!({})).is(422, "wallet_not_empty");

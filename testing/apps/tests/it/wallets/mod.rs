@@ -149,7 +149,7 @@ fn the_curl_example_runs() {
     let dev = DevLedger::start(&[]);
     let mut example = dev.command(checkout("examples/curl/prepaid.sh"));
     let expected = "declined: insufficient_funds\nbalance: 2500 JPY\nissue credit 5000 5000\n\
-        payment debit 1200 3800\nhold debit 2000 1800\nrelease credit 500 2300\nrefund credit 200 2500\n\
+        payment debit 1200 3800\ncapture debit 1500 2300\nrefund credit 200 2500\n\
         webhook: payment credit 1200 JPY\nwebhook: capture credit 1500 JPY\nwebhook: refund debit 200 JPY\n";
     assert_eq!(output(example.env("KANJO_WALLETS", App::of(&dev).url)), expected);
 }
