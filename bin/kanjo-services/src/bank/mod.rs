@@ -48,7 +48,7 @@ pub enum BankCommand {
     List(requests::ListArgs),
     /// Show a request, or write the pain.002 status report of a file.
     Show(requests::ShowArgs),
-    /// Write the statement of an account's wallet as camt.053, camt.054 or Zengin.
+    /// Write the statement of an account's wallet as camt.052, camt.053, camt.054 or Zengin.
     Statement(requests::StatementArgs),
     /// Show your companies, and whether the bank link reaches the ledger and the core bank.
     #[command(after_help = "Example:\n  kanjo bank status --api-key-file aiko.key")]

@@ -144,7 +144,8 @@ pub struct StatementArgs {
     #[arg(long, value_name = "ACCOUNT")]
     account: Option<String>,
     /// The format.
-    #[arg(long, conflicts_with = "json", value_parser = PossibleValuesParser::new(["camt.053", "camt.054", "zengin"])
+    #[arg(long, conflicts_with = "json")]
+    #[arg(value_parser = PossibleValuesParser::new(["camt.052", "camt.053", "camt.054", "zengin"])
         .try_map(|name| serde_json::from_value::<StatementFormat>(name.into())))]
     format: StatementFormat,
     /// The first date, in the bank's time zone [default: the start of the ledger].

@@ -229,7 +229,7 @@ fn a_file_is_taken_whole_paid_once_and_reported_in_valid_messages() {
         let report = valid_xml(&rig, &format!("show {} --format pain.002", id(request)), pain_002);
         assert!(report.contains(part), "{report}");
     }
-    for format in ["camt.053", "camt.054"] {
+    for format in ["camt.052", "camt.053", "camt.054"] {
         let statement = valid_xml(
             &rig,
             &format!("statement --format {format}"),

@@ -6,7 +6,7 @@
 //! | `pacs.009` | out | [`iso20022::pacs009::write`] |
 //! | `pain.001` | in | [`iso20022::pain::read`] |
 //! | `pain.002` | out | [`iso20022::pain::write_status`] |
-//! | `camt.053`, `camt.054` | out | [`iso20022::camt::write`] |
+//! | `camt.052`, `camt.053`, `camt.054` | out | [`iso20022::camt::write`] |
 //! | Zengin bulk transfer (type 21) | in | [`zengin::transfer::read`] |
 //! | Zengin statement (type 03) | out | [`zengin::statement::write`] |
 //!

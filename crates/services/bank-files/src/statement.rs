@@ -1,14 +1,14 @@
-//! The part of a ledger statement that a bank statement shows: the wallet's available balance. A
-//! hold is a debit, its release is a credit, and its capture changes nothing.
+//! The part of a ledger statement that a bank statement shows: the booked entries. A capture is a
+//! debit, whereas a hold and its release change only the available balance.
 
 use crate::WriteError;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
-use kanjo_api::journal::{AccountKind, JournalEntry, Period, Statement};
+use kanjo_api::journal::{JournalEntry, Period, Statement};
 
 /// A complete statement, with the period that it really covers.
 pub(crate) struct BankStatement<'a> {
-    pub entries: Vec<&'a JournalEntry>,
+    pub entries: &'a [JournalEntry],
     /// The first and the last millisecond.
     pub from: ZonedDateTime,
     pub to: ZonedDateTime,
@@ -16,7 +16,7 @@ pub(crate) struct BankStatement<'a> {
 }
 
 impl<'a> BankStatement<'a> {
-    /// Selects the entries. A period that is not over ends at `as_of_ms`, and one without a first
+    /// Checks the statement. A period that is not over ends at `as_of_ms`, and one without a first
     /// date starts with its first entry.
     pub(crate) fn new(statement: &'a Statement, as_of_ms: u64) -> Result<Self, WriteError> {
         if statement.next_cursor.is_some() {
@@ -31,12 +31,12 @@ impl<'a> BankStatement<'a> {
         }
         let unknown = |_| WriteError::value("time zone", &statement.time_zone, "IANA names");
         let zone = Period::parse(None, None, Some(&statement.time_zone)).map_err(unknown)?.zone;
-        let is_shown = |entry: &&JournalEntry| entry.account == AccountKind::Balance;
-        let entries: Vec<_> = statement.entries.iter().filter(is_shown).collect();
+        let entries = statement.entries.as_slice();
+        let firsts = entries.first().into_iter().chain(statement.hold_entries.first());
         let to_ms = as_of_ms.min(statement.to_ms.saturating_sub(1)).max(statement.from_ms);
         let from_ms = match statement.from {
             Some(_) => statement.from_ms,
-            None => entries.first().map_or(to_ms, |first| first.time_ms),
+            None => firsts.map(|first| first.time_ms).min().unwrap_or(to_ms),
         };
         Ok(Self { entries, from: zoned(from_ms, &zone)?, to: zoned(to_ms, &zone)?, zone })
     }

@@ -79,6 +79,8 @@ impl State {
 named! {
     /// The format of a statement.
     StatementFormat {
+        /// ISO 20022 account report, which also lists open holds as pending.
+        Camt052 = "camt.052",
         /// ISO 20022 statement.
         Camt053 = "camt.053",
         /// ISO 20022 debit and credit notification.

@@ -118,6 +118,7 @@ impl Bank {
             with_header(|header| camt::write(report, header, &statement, Some(&known), at.time_ms))
         };
         let file = match options.format {
+            StatementFormat::Camt052 => camt(camt::Report::Interim).map(String::into_bytes),
             StatementFormat::Camt053 => camt(camt::Report::Statement).map(String::into_bytes),
             StatementFormat::Camt054 => camt(camt::Report::Notification).map(String::into_bytes),
             StatementFormat::Zengin => account.parse().and_then(|mut account: Account| {

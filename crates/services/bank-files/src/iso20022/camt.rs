@@ -1,5 +1,5 @@
-//! Cash management: the writers of the statement `camt.053.001.08` and of the debit and credit
-//! notification `camt.054.001.08`.
+//! Cash management: the writers of the account report `camt.052.001.08`, the statement
+//! `camt.053.001.08` and the debit and credit notification `camt.054.001.08`.
 
 use super::{
     Currency, ID_CHARS_MAX, MessageHeader, REMITTANCE_CHARS_MAX, write_id, write_optional_id,
@@ -17,9 +17,11 @@ use std::collections::HashMap;
 /// The kind of message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Report {
-    /// `camt.053`: entries with the opening and closing balance.
+    /// `camt.052`: booked entries and open holds, with the interim booked and available balance.
+    Interim,
+    /// `camt.053`: booked entries, with the opening and closing booked and available balance.
     Statement,
-    /// `camt.054`: entries only.
+    /// `camt.054`: booked entries only.
     Notification,
 }
 
@@ -43,8 +45,7 @@ pub struct PaidTransfer {
     pub references: References,
 }
 
-/// Writes the entries of a wallet's available balance. The statement must be complete up to the
-/// ledger time `as_of_ms`.
+/// Writes a wallet's statement, which must be complete up to the ledger time `as_of_ms`.
 ///
 /// # Errors
 /// [`WriteError`] if the statement has more pages, or the schema cannot hold an amount or the
@@ -67,9 +68,16 @@ pub fn write(
         Markup::nest("FrToDt", [time("FrDtTm", &shown.from), time("ToDtTm", &shown.to)]),
         Markup::nest("Acct", names).line(),
     ];
-    if report == Report::Statement {
+    let closing = match report {
+        Report::Interim => Some(["ITBD", "ITAV"]),
+        Report::Statement => Some(["CLBD", "CLAV"]),
+        Report::Notification => None,
+    };
+    if let Some([booked, available]) = closing {
         parts.push(balance("OPBD", statement.opening_balance, &shown.from, currency)?);
-        parts.push(balance("CLBD", statement.closing_balance, &shown.to, currency)?);
+        parts.push(balance(booked, statement.closing_balance, &shown.to, currency)?);
+        parts.push(balance("OPAV", statement.opening_available, &shown.from, currency)?);
+        parts.push(balance(available, statement.closing_available, &shown.to, currency)?);
     }
     let total = |name, side, sum| -> Result<Markup, WriteError> {
         let count = shown.entries.iter().filter(|entry| entry.direction == side).count();
@@ -81,13 +89,21 @@ pub fn write(
         total("TtlDbtNtries", Side::Debit, statement.total_debits.0)?,
     ];
     parts.push(Markup::nest("TxsSummry", totals).line());
-    for one in &shown.entries {
+    for one in shown.entries {
         let transfer = account.and_then(|it| it.transfers.get(&one.transaction_id));
         // The fee of a transfer has the same transaction.
         let transfer = transfer.filter(|_| one.kind == PostingKind::Payment);
         parts.push(entry(one, transfer, &shown.local(one.time_ms)?, currency)?);
     }
+    if report == Report::Interim {
+        for hold in statement.open_holds() {
+            // The journal does not name the payee of a hold.
+            let hold = JournalEntry { direction: Side::Debit, counterparty: String::new(), ..hold };
+            parts.push(entry(&hold, None, &shown.local(hold.time_ms)?, currency)?);
+        }
+    }
     let (definition, message, name) = match report {
+        Report::Interim => ("camt.052.001.08", "BkToCstmrAcctRpt", "Rpt"),
         Report::Statement => ("camt.053.001.08", "BkToCstmrStmt", "Stmt"),
         Report::Notification => ("camt.054.001.08", "BkToCstmrDbtCdtNtfctn", "Ntfctn"),
     };
@@ -181,14 +197,15 @@ fn entry(
     ];
     let kind =
         [Markup::text("Cd", entry.kind.name(), ID_CHARS_MAX), Markup::value("Issr", "Kanjo")];
+    let if_booked = |date| if entry.is_booked { date } else { Markup::default() };
     let parts = [
         write_id("NtryRef", &id)?,
         currency.amount("Amt", entry.amount.0)?,
         indicator(entry.direction),
         Markup::value("RvslInd", entry.kind == PostingKind::Reversal),
-        Markup::value("Sts/Cd", "BOOK"),
-        time("BookgDt/DtTm", booked),
-        Markup::value("ValDt/Dt", booked.date()),
+        Markup::value("Sts/Cd", if entry.is_booked { "BOOK" } else { "PDNG" }),
+        if_booked(time("BookgDt/DtTm", booked)),
+        if_booked(Markup::value("ValDt/Dt", booked.date())),
         write_id("AcctSvcrRef", &id)?,
         Markup::nest("BkTxCd/Prtry", kind),
         Markup::nest("NtryDtls/TxDtls", details),

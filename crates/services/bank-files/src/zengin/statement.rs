@@ -162,7 +162,7 @@ fn magnitude(balance: SignedAmount) -> Field<'static> {
     Yen(balance.gain().max(balance.loss()), 14)
 }
 
-/// Writes the entries of a wallet's available balance, with a line break after each record. The
+/// Writes a wallet's booked entries and balances, with a line break after each record. The
 /// statement must be complete up to the ledger time `as_of_ms`, which is also the file's date. The
 /// first 20 characters of a reference become the EDI information.
 ///
@@ -202,7 +202,7 @@ pub fn write(
         Number(1, 1),
         magnitude(statement.opening_balance),
     ])?;
-    for (number, entry) in (1..).zip(&shown.entries) {
+    for (number, entry) in (1..).zip(shown.entries) {
         writer.entry(number, entry, shown.local(entry.time_ms)?.date())?;
     }
     let count = |side| shown.entries.iter().filter(|entry| entry.direction == side).count() as u128;

@@ -1,69 +1,84 @@
-//! Tests of `camt.053`, `camt.054` and Zengin statements.
+//! Tests of `camt.052`, `camt.053`, `camt.054` and Zengin statements.
 
 use crate::schema::{HEADER, assert_valid};
-use kanjo_api::journal::{AccountKind, JournalEntry, Period, Statement, TokenUnit};
+use kanjo_api::journal::{JournalEntry, Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::camt::{self, Report};
 use kanjo_bank_files::zengin;
-use kanjo_types::journal::{Balances, PostingKind, Side};
-use kanjo_types::{Amount, Hash, SignedAmount, TokenId, TransactionId, WalletId};
+use kanjo_types::journal::{Account, Balances, Item, JournalLine, Posting, PostingKind};
+use kanjo_types::{Amount, Hash, PendingId, SignedAmount, TokenId, TransactionId, WalletId};
 
 /// 2026-03-02 00:30 in Tokyo, which is still 1 March in UTC.
 const TIME_MS: u64 = 1_772_379_000_000;
 
-/// Returns a statement of March in which 1,500 arrive and 2,000 are held, so that it ends at −500.
+/// Returns a statement of March, which opens with a hold of 100 on credit. That hold expires, 1,500
+/// arrive, 2,000 of a hold of 2,600 are captured, and 200 of a hold of 250 stay open.
 fn statement(symbol: &str, decimals: u8, reference: &str) -> Statement {
     let unit = TokenUnit { id: TokenId(1), symbol: symbol.to_owned(), decimals };
     let period = Period::parse(Some("2026-03-01"), Some("2026-03-31"), Some("Asia/Tokyo"));
-    let wallet = WalletId([7; 16]);
-    let mut statement = Statement::new(wallet, &unit, &period.expect("valid"), Balances::default());
-    for (posting, account, direction, kind, amount, after) in [
-        (0, AccountKind::Balance, Side::Credit, PostingKind::Payment, 1_500, (0, 1_500)),
-        (1, AccountKind::Balance, Side::Debit, PostingKind::Hold, 2_000, (500, 0)),
-        (1, AccountKind::Reserved, Side::Credit, PostingKind::Hold, 2_000, (500, 0)),
-    ] {
-        let entry = JournalEntry {
-            transaction_id: TransactionId(Hash([1; 32])),
-            height: 9,
-            position: 0,
-            operation: 0,
-            posting,
-            time_ms: TIME_MS,
-            value_date: "2026-03-02".to_owned(),
-            wallet: Some(wallet),
-            token: unit.id,
-            symbol: unit.symbol.clone(),
-            decimals,
-            account,
-            direction,
-            amount: Amount(amount),
-            kind,
-            counterparty: WalletId([8; 16]).to_string(),
-            reference: reference.to_owned(),
-            item: None,
-            payment_id: None,
-            refunded_payment: None,
-            label: None,
-            label_unavailable: false,
-            balance: Some(SignedAmount::between(after.0, after.1)),
-            reserved: None,
-        };
-        statement.push(entry).expect("small");
+    let (period, wallet) = (period.expect("valid"), WalletId([7; 16]));
+    let (own, held) = (Account::Balance(wallet), Account::Reserved(wallet));
+    let other = Account::Balance(WalletId([8; 16]));
+    let mut after = Balances { balance: SignedAmount::between(100, 0), reserved: Amount(100) };
+    let mut statement = Statement::new(wallet, &unit, &period, after);
+    let postings = [
+        (PostingKind::Expiry, (held, own), 100, Some(1)),
+        (PostingKind::Payment, (other, own), 1_500, None),
+        (PostingKind::Hold, (own, held), 2_600, Some(2)),
+        (PostingKind::Release, (held, own), 600, Some(2)),
+        (PostingKind::Capture, (held, other), 2_000, Some(2)),
+        (PostingKind::Hold, (own, held), 250, Some(3)),
+        (PostingKind::Release, (held, own), 50, Some(3)),
+    ];
+    for (number, (kind, accounts, amount, hold)) in (0..).zip(postings) {
+        let posting = Posting::new(kind, unit.id, accounts, Amount(amount));
+        let item = hold.map(|id| Item::Pending(PendingId([id; 16])));
+        let posting = Posting { item, ..posting.with_reference(reference) };
+        for (side, account) in posting.sides().into_iter().filter(|(_, it)| *it != other) {
+            after = after.apply(account, side, posting.amount).expect("small");
+            let line = JournalLine {
+                transaction: TransactionId(Hash([1; 32])),
+                height: 9,
+                position: 0,
+                time_ms: TIME_MS,
+                number,
+                posting: posting.clone(),
+                side,
+                after: Some(after),
+            };
+            statement.push(JournalEntry::new(line, &unit, &period.zone)).expect("small");
+        }
     }
     statement
 }
 
+/// Returns the code, direction and amount of each `element` of a message in euros.
+fn amounts(text: &str, element: &str) -> Vec<String> {
+    let summary = |part: &str| {
+        let value = |tag| part.split_once(tag).and_then(|(_, rest)| rest.split('<').next());
+        ["<Cd>", "<CdtDbtInd>", "<Amt Ccy=\"EUR\">"].map(|tag| value(tag).expect(tag)).join(" ")
+    };
+    text.split(element).skip(1).map(summary).collect()
+}
+
 #[test]
-fn camt_messages_are_valid_and_show_the_available_balance() {
-    for (report, schema) in [(Report::Statement, "053"), (Report::Notification, "054")] {
+fn camt_messages_are_valid_and_book_a_capture_but_no_hold() {
+    let booked = ["BOOK CRDT 15.00", "BOOK DBIT 20.00", "PDNG DBIT 2.00"];
+    let interim = ["OPBD CRDT 0.00", "ITBD DBIT 5.00", "OPAV DBIT 1.00", "ITAV DBIT 7.00"];
+    let closing = ["OPBD CRDT 0.00", "CLBD DBIT 5.00", "OPAV DBIT 1.00", "CLAV DBIT 7.00"];
+    for (report, schema, entries, balances) in [
+        (Report::Interim, "052", &booked[..], &interim[..]),
+        (Report::Statement, "053", &booked[..2], &closing[..]),
+        (Report::Notification, "054", &booked[..2], &[][..]),
+    ] {
         let schema = format!("camt053/xsd/camt.{schema}.001.08");
         for reference in ["", "\u{1}", &"<請&\u{ffff}".repeat(60)] {
             let text = camt::write(report, HEADER, &statement("EUR", 2, reference), None, TIME_MS);
             let text = text.expect("valid");
             assert_valid(&text, &schema);
-            assert_eq!(text.matches("<Ntry>").count(), 2);
-            assert!(text.contains("<ValDt><Dt>2026-03-02<") && text.contains(">9-0-1D<"), "{text}");
-            let closing = "CLBD</Cd></CdOrPrtry></Tp><Amt Ccy=\"EUR\">5.00</Amt><CdtDbtInd>DBIT";
-            assert_eq!(text.contains(closing), report == Report::Statement, "{text}");
+            assert_eq!(amounts(&text, "<Ntry>"), entries);
+            assert_eq!(amounts(&text, "<Bal>"), balances);
+            assert!(text.contains("<ValDt><Dt>2026-03-02<") && text.contains(">9-0-4D<"), "{text}");
+            assert!(text.contains("<NbOfNtries>1</NbOfNtries><Sum>20.00<"), "{text}");
         }
         let empty = Statement { entries: Vec::new(), ..statement("JPY", 0, "") };
         let account = camt::Account { number: "DE89370400440532013000", ..Default::default() };
@@ -112,7 +127,7 @@ fn a_zengin_statement_has_records_of_200_bytes_in_half_width_kana() {
     assert_eq!(field(0, 113..130), "1100000000000000 ");
     assert_eq!(field(1, 0..36), "200000001080302080302111000000001500");
     assert_eq!(field(1, 179..202), "ｶﾞﾂｺｳﾊﾟ-ﾃｲ ｶﾞ AB-1   \r\n");
-    assert_eq!(field(2, 21..36), "214000000002000");
+    assert_eq!(field(2, 21..36), "211000000002000");
     assert_eq!(field(3, 0..39), "800000100000000015000000010000000002000");
     assert_eq!(field(3, 39..62), "2000000000005000000002 ");
     assert_eq!(field(4, 0..17), "9000000000500001 ");
