@@ -3,6 +3,7 @@
 use crate::cluster::ClusterCommand;
 use clap::{Parser, Subcommand};
 use kanjo_cli_commands::accounts::attribute::AttributeCommand;
+use kanjo_cli_commands::accounts::balance::BalanceArgs;
 use kanjo_cli_commands::accounts::key::KeyCommand;
 use kanjo_cli_commands::accounts::user::UserCommand;
 use kanjo_cli_commands::accounts::wallet::WalletCommand;
@@ -165,6 +166,8 @@ pub enum Command {
     /// Key recovery: guardians assign new keys to a user who lost theirs.
     #[command(subcommand)]
     Recovery(RecoveryCommand),
+    /// Show what a wallet has booked, held and available, and whether it is frozen.
+    Balance(BalanceArgs),
     /// Show a wallet's statement for a range of dates, proven to be complete.
     Statement(StatementArgs),
     /// Show a token's trial balance by account category.

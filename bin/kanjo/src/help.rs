@@ -15,7 +15,7 @@ const TOPICS: &[(&str, &[&str])] = &[
     ("Getting started", &["demo", "dev"]),
     ("Accounts", &["key", "user", "wallet", "attribute", "recovery"]),
     ("Money", &["pay", "refund", "token", "hold", "bundle", "schedule", "interest", "terms"]),
-    ("Accounting", &["payment", "statement", "trial-balance"]),
+    ("Accounting", &["balance", "payment", "statement", "trial-balance"]),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "seize", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),
     ("Zones", &["zone", "relay", "bank"]),

@@ -1,4 +1,5 @@
-//! End-to-end tests of idempotency keys, unknown outcomes, labels, refunds and closing.
+//! End-to-end tests of idempotency keys, unknown outcomes, labels, refunds, closing, and what
+//! statements, balances and proofs say about payments.
 
 use crate::lying_node::proxy;
 use crate::money::{Fixture, id};
@@ -106,4 +107,119 @@ fn a_payment_is_refunded_in_parts_and_the_emptied_wallet_is_closed() {
     assert!(fixture.run_ok(&refund("3")).contains("5.000000 VSM of 5.000000 VSM"));
     fixture.run_ok("wallet close alice");
     fixture.refused(PAY, "wallet_closed");
+}
+
+/// Starts a ledger on which alice has 500 EUR, a token that can be frozen and reversed.
+fn with_euros() -> Fixture {
+    let fixture = Fixture::with(&["alice", "shop"]);
+    fixture.run_ok(
+        "token create EUR --name Euro --decimals 2 --issuer operator --freezable --reversible 7d",
+    );
+    fixture.run_ok("token issue EUR alice 500");
+    fixture
+}
+
+/// Asserts that a command prints each of `parts`, apart from spacing, and returns its output.
+#[track_caller]
+fn assert_prints(fixture: &Fixture, command: &str, parts: &[&str]) -> String {
+    let text = fixture.run_ok(command).split_whitespace().collect::<Vec<_>>().join(" ");
+    parts.iter().for_each(|part| assert!(text.contains(part), "{part}\n{text}"));
+    text
+}
+
+#[test]
+fn a_hold_is_pending_until_its_capture_and_a_balance_names_its_freezes() {
+    let fixture = with_euros();
+    let hold = fixture.json("hold create alice shop 120 --token EUR");
+    fixture.run_ok(&format!("hold capture {} --amount 30", id(&hold, "pending")));
+    fixture.run_ok("hold create alice shop 200 --token EUR");
+    let statement = [
+        "capture shop 30.00 470.00 0.00 470.00",
+        "closing 30.00 500.00 470.00 200.00 270.00",
+        "Pending, not booked: 200.00 held",
+    ];
+    let text = assert_prints(&fixture, "statement alice --token EUR --proof s.proof", &statement);
+    assert!(!text.contains("120.00"), "{text}");
+    let proven = ["not booked: hold of 12000", "47000 booked, 20000 held, 27000 available"];
+    assert_prints(&fixture, "proof check s.proof --genesis ledger/genesis.json", &proven);
+    assert_prints(&fixture, "wallet history alice", &["0.00 470.00 200.00 270.00", "-30.00"]);
+
+    let freeze = "freeze alice --token EUR --reason FRAUD";
+    fixture.run_ok(&format!("{freeze} --incoming"));
+    fixture.run_ok(&format!("{freeze} --user --outgoing --until 30d"));
+    let balance = [
+        "EUR 470.00 200.00 270.00",
+        "EUR: incoming payments are frozen EUR:",
+        "outgoing payments are frozen in all wallets of its owner until 2",
+    ];
+    assert_prints(&fixture, "balance alice", &balance);
+    assert_eq!(fixture.json("balance alice --token EUR")["balances"][0]["frozen"], "both");
+    assert_prints(&fixture, "balance alice --token JPY", &["No balance"]);
+}
+
+#[test]
+fn a_checked_proof_shows_a_payment_and_nothing_that_it_does_not_prove() {
+    let fixture = with_euros();
+    let check = |transaction: &str, parts: &[&str]| {
+        fixture.run_ok(&format!("proof tx {transaction} --out tx.proof"));
+        assert_prints(&fixture, "proof check tx.proof --genesis ledger/genesis.json", parts)
+    };
+    let sent = |command: &str| id(&fixture.json(command)["sent"], "id").to_owned();
+    let later = sent("schedule new alice shop 5 --token EUR --first 30d");
+    assert!(!check(&later, &["scheduled, not paid: pay 5.00 EUR"]).contains("paid 5"));
+    let mut refused = fixture.command_at(&fixture.api, "pay alice shop 900 --token EUR", true);
+    let refused: Value = serde_json::from_slice(&refused.output().unwrap().stdout).unwrap();
+    let failed = ["FAILED with insufficient_funds", "not done: pay 900.00 EUR"];
+    assert!(!check(id(&refused["error"], "transaction"), &failed).contains("paid"));
+    let json = fixture.json("proof check tx.proof --genesis ledger/genesis.json");
+    assert_eq!(json["movements"], json!([]));
+    let paid = sent("pay alice shop 12.50 --token EUR");
+    check(&paid, &["paid 12.50 EUR from alice (kjw1", "to shop (kjw1", "1 operation,"]);
+
+    // A stranger has no pinned tokens.
+    fixture.run_ok("proof token EUR --out eur.proof");
+    let offline = |more: &[&str]| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_kanjo"));
+        command.args("--home none proof check tx.proof --genesis ledger/genesis.json".split(' '));
+        let output = command.args(more).current_dir(fixture.dir()).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert!(offline(&[]).contains("paid 1,250 smallest units of token 3 from kjw1"));
+    assert!(offline(&["--with", "eur.proof"]).contains("paid 12.50 EUR from kjw1"));
+    let token = std::fs::read_to_string(fixture.dir().join("eur.proof")).unwrap();
+    std::fs::write(fixture.dir().join("usd.proof"), token.replace("EUR", "USD")).unwrap();
+    assert_eq!(offline(&["--with", "usd.proof"]), "");
+}
+
+#[test]
+fn a_refund_without_an_amount_returns_the_rest_once() {
+    let fixture = with_euros();
+    let pay = || id(&fixture.json("pay alice shop 100 --token EUR")["sent"], "id").to_owned();
+    let (paid, reversed) = (pay(), pay());
+    fixture.run_ok(&format!("refund {paid} 30"));
+    fixture.run_ok(&format!("reverse {paid} --token EUR --amount 25 --reason FRAUD"));
+    for replayed in [false, true] {
+        let rest = fixture.json(&format!("refund {paid} --idempotency-key rest"));
+        assert_eq!(
+            (&rest["amount"], &rest["sent"]["replayed"]),
+            (&json!("4500"), &json!(replayed))
+        );
+    }
+    fixture.run_ok(&format!("reverse {reversed} --token EUR --reason FRAUD"));
+    fixture.refused(&format!("refund {reversed}"), "already_reversed");
+    assert_eq!(fixture.balance("alice", "EUR"), "50000");
+    fixture.usage("interest pay --token EUR --from shop --rate 5% --days 365 alice alice");
+}
+
+#[test]
+fn commands_that_sign_nothing_find_a_customer_by_its_external_id() {
+    let fixture = Fixture::with(&["alice", "mallory"]);
+    fixture.run_ok("user label alice --external-id carol");
+    let wallet = &fixture.json("wallet show alice")["id"];
+    assert_eq!(&fixture.json("balance carol")["wallet"], wallet);
+    assert_eq!(&fixture.json("wallet list --external-id carol")["wallets"][0]["id"], wallet);
+    fixture.refused("pay operator carol 1 --token JPY", "unknown_wallet_name");
+    fixture.refused("balance nobody", "unknown_wallet_name");
+    fixture.run_ok("wallet label mallory --external-id carol");
+    fixture.refused("balance carol", "ambiguous_name");
 }

@@ -101,7 +101,7 @@ impl Fixture {
     }
 
     /// Asserts that a command fails with a usage error (exit code 2).
-    fn usage(&self, line: &str) {
+    pub fn usage(&self, line: &str) {
         let output = self.call(line, false);
         assert_eq!(output.status.code(), Some(2), "{line}\n{}", text(&output.stderr));
     }

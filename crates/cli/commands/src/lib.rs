@@ -4,7 +4,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `attributes`, `ethereum`, `listing` | personal data on disk, JSON-RPC, paged lists |
+//! | `attributes`, `ethereum`, `listing`, `lookup` | personal data, JSON-RPC, lists, external ids |
 //! | `inspect` | status, blocks, proofs and statements |
 //! | `accounts` | keys, users and wallets |
 //! | `money` | tokens, payments and transactions |
@@ -19,5 +19,6 @@ pub mod ethereum;
 pub mod governance;
 pub mod inspect;
 mod listing;
+mod lookup;
 pub mod money;
 pub mod zone;

@@ -41,12 +41,23 @@ pub struct Labels<'a> {
     proven: &'a ProvenRecords,
     /// The tokens looked up so far, so that each failure is reported once.
     tokens: RefCell<BTreeMap<TokenId, Option<Denomination>>>,
+    is_quiet: bool,
 }
 
 impl<'a> Labels<'a> {
     /// Returns labels from an address book and a source of proven records.
     pub fn new(book: &'a AddressBook, proven: &'a ProvenRecords) -> Self {
-        Self { book, proven, tokens: RefCell::default() }
+        Self { book, proven, tokens: RefCell::default(), is_quiet: false }
+    }
+
+    /// Returns labels that fall back without a warning.
+    #[must_use]
+    pub fn quiet(self) -> Self {
+        Self { is_quiet: true, ..self }
+    }
+
+    fn or_warn<T>(&self, result: CliResult<T>, what: &str) -> Option<T> {
+        if self.is_quiet { result.ok() } else { or_warn(result, what) }
     }
 
     /// Returns the labels of a session.
@@ -74,14 +85,15 @@ impl<'a> Labels<'a> {
         self.book.wallet_name(id).map_or_else(|| id.to_string(), str::to_owned)
     }
 
-    fn token(&self, id: TokenId) -> Option<Denomination> {
-        let look_up = || or_warn(self.proven.denomination(id), &format!("token {id}"));
+    /// Returns a token's symbol and decimals, if they are proven.
+    pub fn token(&self, id: TokenId) -> Option<Denomination> {
+        let look_up = || self.or_warn(self.proven.denomination(id), &format!("token {id}"));
         self.tokens.borrow_mut().entry(id).or_insert_with(look_up).clone()
     }
 
     /// Returns the record that an operation refers to by id.
     fn item(&self, table: Table, id: [u8; 16]) -> Option<Record> {
-        or_warn(self.proven.record(table, RowKey::item(id)), table.name()).flatten()
+        self.or_warn(self.proven.record(table, RowKey::item(id)), table.name()).flatten()
     }
 
     /// Describes a hold, and returns its token if it is proven.

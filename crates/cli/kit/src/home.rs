@@ -259,7 +259,10 @@ fn unknown_name<'a>(kind: &str, text: &str, known: impl Iterator<Item = &'a Stri
         &format!("unknown_{kind}_name"),
         format!("'{text}' is neither a {kind} id ({prefix}…) nor a {kind} name; {known}"),
     )
-    .hint(format!("assign a name to an id with: kanjo {kind} name {text} {upper}_ID"))
+    .hint(format!(
+        "assign a name to an id with: kanjo {kind} name {text} {upper}_ID; find the id for an \
+         external id with: kanjo {kind} list --external-id {text}"
+    ))
 }
 
 /// Validates a local name, which must be easy to type and must not look like an id.

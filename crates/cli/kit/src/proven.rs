@@ -63,6 +63,23 @@ impl ProvenRecords {
         Ok(records)
     }
 
+    /// Uses only `genesis`, the pins in `home`, and rows whose proofs the caller has verified. It
+    /// writes nothing.
+    pub fn of_rows(
+        home: &Home,
+        genesis: &Genesis,
+        rows: Vec<(Record, ProofFile)>,
+    ) -> CliResult<Self> {
+        let chain = genesis.chain_id();
+        let keyed = rows.into_iter().filter_map(|row| Some((row.0.table_and_key()?, row)));
+        Ok(Self {
+            genesis: OnceCell::from(genesis.clone()),
+            pins: RefCell::new(home.token_pins(chain)?),
+            proofs: RefCell::new(keyed.collect()),
+            ..Self::new(chain, None)
+        })
+    }
+
     fn new(chain: ChainId, client: Option<Client>) -> Self {
         let (genesis, pins, proofs) = Default::default();
         Self { chain, client, home: None, genesis, pins, proofs }
@@ -225,5 +242,5 @@ pub fn untrusted(reason: impl std::fmt::Display) -> CliError {
 }
 
 fn missing_proof(what: &str) -> CliError {
-    CliError::new("missing_proof", format!("the draft carries no proof of {what}"))
+    CliError::new("missing_proof", format!("no proof of {what} is included"))
 }

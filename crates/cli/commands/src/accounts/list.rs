@@ -1,5 +1,6 @@
 //! `kanjo user list` and `kanjo wallet list`.
 
+use crate::lookup;
 use clap::Args;
 use kanjo_api::accounts::{ACCOUNTS_PAGE_MAX, AccountQuery, LabelView, UserPage, WalletPage};
 use kanjo_cli_kit::context::{Context, Session};
@@ -83,7 +84,13 @@ pub fn users(ctx: &Context, sponsor: Option<&String>, filter: &FilterArgs) -> Cl
 pub fn wallets(ctx: &Context, owner: Option<&String>, filter: &FilterArgs) -> CliResult {
     let session = ctx.session()?;
     let (wallets, next_cursor) = filter.collect(&session, owner, |query| {
-        Ok(session.client.wallets(query).map(|page| (page.wallets, page.next_cursor))?)
+        let WalletPage { mut wallets, next_cursor } = session.client.wallets(query)?;
+        // A customer's external id may be on its user only.
+        if query.external_id.is_some() && query.cursor.is_none() && next_cursor.is_none() {
+            let owned = lookup::wallets_of_users(&session, query, &wallets)?;
+            wallets.extend(owned.into_iter().map(|(wallet, _)| wallet));
+        }
+        Ok((wallets, next_cursor))
     })?;
     let page = WalletPage { wallets, next_cursor };
     ctx.output(&page, || {

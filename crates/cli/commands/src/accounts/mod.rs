@@ -1,6 +1,7 @@
 //! Commands for keys, users, wallets, attributes and quotas.
 
 pub mod attribute;
+pub mod balance;
 mod biometric;
 pub mod key;
 pub(crate) mod label;

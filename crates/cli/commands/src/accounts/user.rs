@@ -307,7 +307,7 @@ fn explain_closed_registration(fail: CliError, args: &CreateArgs) -> CliError {
 
 fn show(ctx: &Context, user: &str) -> CliResult {
     let session = ctx.session()?;
-    let id = session.book.user(user)?;
+    let id = crate::lookup::user(&session, user)?;
     let revocation = crate::listing::revocation(&session, id)?;
     let view = session.client.user(id)?;
     ctx.output(&view, || {

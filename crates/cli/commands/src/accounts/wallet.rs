@@ -1,12 +1,13 @@
 //! `kanjo wallet`: open, list, show, history, watch, label, close.
 
+use super::balance;
 use super::label::{LabelArgs, RelabelArgs, relabel};
 use super::list::{self, FilterArgs};
+use crate::lookup;
 use clap::{Args, Subcommand};
-use kanjo_api::journal::AccountKind;
+use kanjo_api::journal::{JournalEntry, booked_balance};
 use kanjo_api::{BalanceView, HistoryPage, RecordView, TermsView, TokenView, WalletView};
 use kanjo_cli_kit::context::{Context, Session};
-use kanjo_cli_kit::describe::direction_text;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::home::check_name;
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits, label_text, short, utc};
@@ -15,9 +16,10 @@ use kanjo_cli_kit::submit::{
     AuthoredOperations, SendOutcome, SignArgs, access_of, send, send_cosigned,
 };
 use kanjo_client::Page;
+use kanjo_types::journal::{Balances, Side};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::record::{Record, WalletStateRecord};
-use kanjo_types::{Amount, Operation, UserId, WalletId};
+use kanjo_types::{Amount, Operation, SignedAmount, UserId, WalletId};
 use serde_json::json;
 
 /// Wallets: open, list, show, history, watch, label, close.
@@ -26,7 +28,7 @@ pub enum WalletCommand {
     /// Open a wallet for a user.
     #[command(after_help = "Example:\n  kanjo wallet create savings --user alice")]
     Create(CreateArgs),
-    /// List wallets, or find one by its external id.
+    /// List wallets, or find one by its external id or that of its owner.
     #[command(
         after_help = "Example:\n  kanjo wallet list --owner alice\n  kanjo wallet list --category revenue"
     )]
@@ -41,7 +43,7 @@ pub enum WalletCommand {
     /// Show a wallet's balances.
     #[command(after_help = "Example:\n  kanjo wallet show alice")]
     Show {
-        /// Wallet id or local name.
+        /// Wallet id, local name or external id.
         wallet: String,
     },
     /// List the versions of a wallet's balance, newest first.
@@ -50,7 +52,7 @@ pub enum WalletCommand {
     /// Print every change of a wallet as it becomes final.
     #[command(after_help = "Example:\n  kanjo wallet watch alice")]
     Watch {
-        /// Wallet id or local name.
+        /// Wallet id, local name or external id.
         wallet: String,
         /// Stop after this many changes.
         #[arg(long, value_name = "N")]
@@ -107,7 +109,7 @@ pub struct CreateArgs {
 /// Options of `kanjo wallet history`.
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
-    /// Wallet id or local name.
+    /// Wallet id, local name or external id.
     wallet: String,
     /// Token symbol or number. Required if the wallet holds several tokens.
     #[arg(long, value_name = "SYMBOL")]
@@ -226,7 +228,7 @@ fn first_unused_number(session: &Session, owner: UserId) -> CliResult<u64> {
 
 fn show(ctx: &Context, wallet: &str) -> CliResult {
     let session = ctx.session()?;
-    let id = session.book.wallet(wallet)?;
+    let id = lookup::wallet(&session, wallet)?;
     let view = find(&session, id)?;
     ctx.output(&view, || {
         say!("Wallet {}", bold(&session.wallet_label(id)));
@@ -279,22 +281,16 @@ fn balance_details(held: &BalanceView) -> Vec<String> {
     let mut lines = Vec::new();
     if held.reserved != Amount::ZERO {
         lines.push(format!("{} on hold", money(held.reserved)));
+        let booked = group_digits(&held.booked.to_decimal(held.decimals));
+        lines.push(format!("{booked} {} booked, including what is on hold", held.symbol));
     }
     if held.overdraft != Amount::ZERO {
         lines.push(format!("overdrawn by {}", money(held.overdraft)));
     }
-    if held.claims != Amount::ZERO {
-        lines.push(format!(
-            "owes {} in claims and cannot pay until they are settled",
-            money(held.claims)
-        ));
-    }
     if held.available != held.balance {
         lines.push(format!("{} available", money(held.available)));
     }
-    if let Some(direction) = held.frozen {
-        lines.push(format!("{} payments are frozen", direction_text(direction)));
-    }
+    lines.extend(balance::restrictions(held));
     if let Some(terms) = held.terms {
         lines.push(describe_terms(terms, &money));
     }
@@ -315,7 +311,7 @@ fn describe_terms(terms: TermsView, money: &dyn Fn(Amount) -> String) -> String 
 
 fn history(ctx: &Context, args: &HistoryArgs) -> CliResult {
     let session = ctx.session()?;
-    let id = session.book.wallet(&args.wallet)?;
+    let id = lookup::wallet(&session, &args.wallet)?;
     let view = find(&session, id)?;
     let token = match &args.token {
         Some(token) => session.token(token)?,
@@ -344,30 +340,30 @@ fn history(ctx: &Context, args: &HistoryArgs) -> CliResult {
     })
 }
 
-/// Formats up to `limit` versions of a balance as a table.
+/// Formats up to `limit` versions of a balance as a table. The change is that of the booked
+/// balance. If money was on hold, further columns divide that balance.
 pub fn history_table(page: &HistoryPage, token: &TokenView, limit: usize) -> Table {
-    let mut table = Table::new(&[
-        ("version", Align::Right),
-        ("time", Align::Left),
-        ("change", Align::Right),
-        ("balance", Align::Right),
-        ("block", Align::Right),
-        ("transaction", Align::Left),
-    ])
-    .indented(2);
     let states: Vec<(&RecordView, &WalletStateRecord)> =
         page.versions.iter().filter_map(|view| Some((view, state(view)?))).collect();
-    let older = states.iter().skip(1).map(|(_, state)| Some(state.balance)).chain([None]);
+    let has_holds = states.iter().any(|(_, state)| state.extra().reserved != Amount::ZERO);
+    let titles: &[&'static str] =
+        if has_holds { &["booked", "held", "available"] } else { &["balance"] };
+    let mut columns =
+        vec![("version", Align::Right), ("time", Align::Left), ("change", Align::Right)];
+    columns.extend(titles.iter().map(|title| (*title, Align::Right)));
+    columns.extend([("block", Align::Right), ("transaction", Align::Left)]);
+    let mut table = Table::new(&columns).indented(2);
+    let booked = |state: &WalletStateRecord| booked_balance(Balances::of(state));
+    let older = states.iter().skip(1).map(|(_, state)| Some(booked(state))).chain([None]);
     for ((view, state), older) in states.iter().zip(older).take(limit) {
-        let before = if state.version == 1 { Some(Amount::ZERO) } else { older };
-        table.row([
-            state.version.to_string(),
-            utc(view.time_ms),
-            before.map_or_else(String::new, |before| change(before, state.balance, token.decimals)),
-            group_digits(&state.balance.to_decimal(token.decimals)),
-            view.height.to_string(),
-            short(&view.transaction_id),
-        ]);
+        let before = if state.version == 1 { Some(SignedAmount::default()) } else { older };
+        let changed = before.map(|before| change(before, booked(state), token.decimals));
+        let Balances { balance, reserved } = Balances::of(state);
+        let amounts = [booked(state), reserved.into(), balance].into_iter().take(titles.len());
+        let cells = [state.version.to_string(), utc(view.time_ms), changed.unwrap_or_default()]
+            .into_iter()
+            .chain(amounts.map(|amount| group_digits(&amount.to_decimal(token.decimals))));
+        table.row(cells.chain([view.height.to_string(), short(&view.transaction_id)]));
     }
     table
 }
@@ -379,12 +375,10 @@ fn state(view: &RecordView) -> Option<&WalletStateRecord> {
     }
 }
 
-fn change(before: Amount, after: Amount, decimals: u8) -> String {
-    match (after.checked_sub(before), before.checked_sub(after)) {
-        (Some(up), _) => format!("+{}", group_digits(&up.to_decimal(decimals))),
-        (None, Some(down)) => format!("-{}", group_digits(&down.to_decimal(decimals))),
-        (None, None) => String::new(),
-    }
+fn change(before: SignedAmount, after: SignedAmount, decimals: u8) -> String {
+    let Some(change) = after.checked_sub(before) else { return String::new() };
+    let sign = if change.gain() > 0 { "+" } else { "" };
+    format!("{sign}{}", group_digits(&change.to_decimal(decimals)))
 }
 
 /// Returns the wallet's only token, or an error if it has none or several.
@@ -404,7 +398,7 @@ fn only_token(session: &Session, view: &WalletView) -> CliResult<TokenView> {
 
 fn watch(ctx: &Context, wallet: &str, count: Option<u64>) -> CliResult {
     let session = ctx.session()?;
-    let id = session.book.wallet(wallet)?;
+    let id = lookup::wallet(&session, wallet)?;
     find(&session, id)?;
     let stream = session.client.stream_wallet(id, None)?;
     if !ctx.json {
@@ -413,14 +407,15 @@ fn watch(ctx: &Context, wallet: &str, count: Option<u64>) -> CliResult {
     for (seen, event) in (1..).zip(stream) {
         let event = event?;
         ctx.output(&event, || {
-            for entry in event.entries.iter().filter(|entry| entry.account == AccountKind::Balance)
-            {
+            // A hold or a release has two entries in the same wallet.
+            let has_line = |it: &&JournalEntry| it.is_booked || it.direction == Side::Credit;
+            for entry in event.entries.iter().filter(has_line) {
                 let shown = |amount: String| format!("{} {}", group_digits(&amount), entry.symbol);
                 say!(
                     "{}  {}  {} {}  {}",
                     utc(event.time_ms),
-                    shown(entry.balance.unwrap_or_default().to_decimal(entry.decimals)),
-                    entry.direction.name(),
+                    shown(entry.booked.unwrap_or_default().to_decimal(entry.decimals)),
+                    if entry.is_booked { entry.direction.name() } else { "not booked:" },
                     shown(entry.amount.to_decimal(entry.decimals)),
                     dim(&format!("{}, event {}", entry.kind.name(), event.id))
                 );
@@ -439,7 +434,7 @@ mod tests {
 
     #[test]
     fn changes_carry_their_sign() {
-        assert_eq!(change(Amount(1_000), Amount(2_500), 2), "+15.00");
-        assert_eq!(change(Amount(2_500_000), Amount(0), 0), "-2,500,000");
+        assert_eq!(change(Amount(1_000).into(), Amount(2_500).into(), 2), "+15.00");
+        assert_eq!(change(Amount(2_500_000).into(), Amount(0).into(), 0), "-2,500,000");
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod block;
 mod chain_graph;
+mod effects;
 pub mod proof;
 pub mod statement;
 pub mod status;

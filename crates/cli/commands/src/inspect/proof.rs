@@ -1,20 +1,26 @@
 //! `kanjo proof`: fetches proofs from a node and verifies them offline against a genesis file.
 
+use super::effects;
 use super::subject::{Names, genesis_token, parse_subject, parse_table, row_key};
+use crate::lookup;
 use clap::{Args, Subcommand};
+use kanjo_api::journal::booked_balance;
 use kanjo_api::zones::Order;
 use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{DOCUMENT_BYTES_MAX, read_genesis, read_text};
 use kanjo_cli_kit::output::text::{bold, dim, green, group_digits};
+use kanjo_cli_kit::proven::ProvenRecords;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::trust::{TrustArgs, link_to, parse_trusted_header, proof_error};
 use kanjo_proof::statement::{Fact, Statement};
 use kanjo_proof::{ProofFile, Subject, TrustPolicy, TrustedHeader};
+use kanjo_types::journal::Balances;
 use kanjo_types::money::Leg;
 use kanjo_types::record::{RowKey, WalletStateRecord};
 use kanjo_types::zone::order::Payee;
-use kanjo_types::{Genesis, Record, Table, TokenId, TransactionId};
+use kanjo_types::{Amount, Genesis, Record, SignedAmount, Table, TokenId, TransactionId};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -27,7 +33,7 @@ pub enum ProofCommand {
     /// for which it is complete; continue after that range with --from-token.
     #[command(after_help = "Example:\n  kanjo proof wallet alice --out alice.proof")]
     Wallet {
-        /// Wallet id or local name.
+        /// Wallet id, local name or external id.
         wallet: String,
         /// Prove only the balances from this token number on.
         #[arg(long, value_name = "N", default_value_t = 0)]
@@ -40,7 +46,7 @@ pub enum ProofCommand {
     #[command(after_help = "Example:\n  kanjo proof state alice JPY --out alice-jpy.proof\n  \
         kanjo proof state alice JPY --version 3 --out version-3.proof")]
     State {
-        /// Wallet id or local name.
+        /// Wallet id, local name or external id.
         wallet: String,
         /// Token symbol or number.
         token: String,
@@ -147,13 +153,15 @@ pub enum ProofCommand {
 /// Options of `kanjo proof check`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo proof check alice.proof --genesis genesis.json\n  \
-    kanjo proof check alice.proof --genesis genesis.json --expect wallet:alice --max-age 10m\n\n\
+    kanjo proof check alice.proof --genesis genesis.json --expect wallet:alice --max-age 10m\n  \
+    kanjo proof check payment.proof --genesis genesis.json --with eur.proof\n\n\
     Subjects: wallet:WALLET, state:WALLET/TOKEN, user:USER, token:TOKEN, tx:ID, block:HEIGHT,\n\
     extends:FROM..TO, reversal:TX/TOKEN, or TABLE:KEY with a key as in 'kanjo help proof record'.\n\
     statement:WALLET/TOKEN/FROM..TO@ZONE is a whole statement; the dates and @ZONE are optional.\n\
     KEY@N is version N of a row, and TABLE:KEY..KEY a range of rows. A token that is not in the\n\
     genesis is given by its number.\n\n\
-    Exits with 0 if the proof is accepted, and with 1 if it is not.")]
+    Exits with 0 if the proof is accepted, and with 1 if it is not. A transaction that failed has\n\
+    a valid proof too, which says so.")]
 pub struct CheckArgs {
     /// The proof file.
     file: PathBuf,
@@ -167,6 +175,10 @@ pub struct CheckArgs {
     /// token or in all.
     #[arg(long, value_name = "WALLET", conflicts_with = "expect")]
     wallet: Option<String>,
+    /// A proof of a token, hold or bundle that the first one refers to, so that its symbol,
+    /// decimals or wallets are shown. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    with: Vec<PathBuf>,
     #[command(flatten)]
     trust: TrustArgs,
 }
@@ -234,11 +246,18 @@ fn write_proof(
     verified: Option<(Statement, Genesis)>,
 ) -> CliResult {
     std::fs::write(path, text).map_err(|error| CliError::file(path, error))?;
-    let statement = verified.as_ref().map(|(statement, _)| statement);
+    let (statement, genesis) = verified.unzip();
+    let known = genesis.as_ref().map(|genesis| -> CliResult<_> {
+        let records = ProvenRecords::of_rows(&ctx.home, genesis, Vec::new())?;
+        Ok((genesis, ctx.home.book(genesis.chain_id())?, records))
+    });
+    let known = known.transpose()?;
     ctx.output(&json!({ "file": path, "bytes": text.len(), "statement": statement }), || {
         say!("Proof written to {}, {} bytes.", bold(&path.display().to_string()), text.len());
-        match &verified {
-            Some((statement, genesis)) => print_statement(statement, genesis),
+        match statement.as_ref().zip(known.as_ref()) {
+            Some((statement, (genesis, book, records))) => {
+                print_statement(statement, genesis, &Labels::new(book, records).quiet());
+            }
             None => ctx.suggest(&format!("proof check {} --genesis GENESIS_FILE", path.display())),
         }
     })
@@ -254,11 +273,11 @@ fn fetch<'a>(
     let row = |table, key| Subject::Row { table, key };
     let (text, subject, out) = match command {
         ProofCommand::Wallet { wallet, from_token, out } => {
-            let (wallet, from) = (book.wallet(wallet)?, TokenId(*from_token));
+            let (wallet, from) = (lookup::wallet(session, wallet)?, TokenId(*from_token));
             (client.proof_of_wallet_page(wallet, from), Subject::WalletPage { wallet, from }, out)
         }
         ProofCommand::State { wallet, token: symbol, version, out } => {
-            let (wallet, token) = (book.wallet(wallet)?, token(symbol)?);
+            let (wallet, token) = (lookup::wallet(session, wallet)?, token(symbol)?);
             let (table, key) = (Table::WalletStates, RowKey::wallet_state(wallet, token));
             let past = version.map(|version| Subject::Version { table, key, version });
             (client.proof_of_state(wallet, token, *version), past.unwrap_or(row(table, key)), out)
@@ -300,13 +319,13 @@ fn fetch<'a>(
 fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
     let proof = read_proof(&args.file)?;
     let genesis = read_genesis(&args.genesis)?;
-    let book = || ctx.home.book(genesis.chain_id());
+    let book = ctx.home.book(genesis.chain_id())?;
     let subject = match (&args.expect, &args.wallet) {
         (Some(text), _) => {
             let token = |text: &str| genesis_token(&genesis, text);
-            Some(parse_subject(&Names { book: &book()?, token: &token }, text)?)
+            Some(parse_subject(&Names { book: &book, token: &token }, text)?)
         }
-        (_, Some(wallet)) => Some(Subject::AboutWallet { wallet: book()?.wallet(wallet)? }),
+        (_, Some(wallet)) => Some(Subject::AboutWallet { wallet: book.wallet(wallet)? }),
         (None, None) => None,
     };
     let policy = TrustPolicy { subject, ..args.trust.policy() };
@@ -316,7 +335,25 @@ fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
     if let (Some(fields), Some(order)) = (json.as_object_mut(), proven_order(&statement)) {
         fields.insert("order".to_owned(), json!(order));
     }
-    ctx.output(&json, || print_statement(&statement, &genesis))
+    let rows = args.with.iter().map(|file| proven_row(file, &genesis, &args.trust));
+    let records = ProvenRecords::of_rows(&ctx.home, &genesis, rows.collect::<CliResult<_>>()?)?;
+    let labels = Labels::new(&book, &records).quiet();
+    if let (Some(fields), Fact::Transaction { transaction, receipt, .. }) =
+        (json.as_object_mut(), &statement.fact)
+    {
+        let movements = effects::movements(&transaction.body.operations, receipt, &labels);
+        fields.insert("movements".to_owned(), movements);
+    }
+    ctx.output(&json, || print_statement(&statement, &genesis, &labels))
+}
+
+/// Verifies the proof of a row that another proof refers to. It may be of any age.
+fn proven_row(file: &Path, genesis: &Genesis, trust: &TrustArgs) -> CliResult<(Record, ProofFile)> {
+    let (proof, policy) = (read_proof(file)?, TrustPolicy { max_age: None, ..trust.policy() });
+    match proof.check_with_policy(genesis, &policy).map_err(|error| proof_error(&error))?.fact {
+        Fact::State { record } | Fact::Version { record, .. } => Ok((record, proof)),
+        _ => Err(bad_proof(format!("{} does not prove a row", file.display()))),
+    }
 }
 
 /// Returns the order in a proven packet or receipt, if it holds one.
@@ -340,30 +377,42 @@ fn print_order(order: &Order) {
     }
 }
 
-fn print_statement(statement: &Statement, genesis: &Genesis) {
+fn print_statement(statement: &Statement, genesis: &Genesis, labels: &Labels<'_>) {
     say!("{} Verified against the genesis of {}:", green("✓"), bold(&genesis.name));
     say!();
     proven_order(statement).iter().for_each(print_order);
+    if let Fact::Transaction { transaction, receipt, .. } = &statement.fact {
+        effects::print(&transaction.body.operations, receipt, labels);
+    }
     statement.to_string().lines().for_each(|line| say!("  {line}"));
-    for line in whole_tokens(statement, genesis) {
+    for line in whole_tokens(statement, labels) {
         say!("{}", dim(&format!("  {line}")));
     }
 }
 
-/// Formats the proven balances in tokens. Covers only genesis tokens, because the decimals of
-/// other tokens are not proven.
-fn whole_tokens(statement: &Statement, genesis: &Genesis) -> Vec<String> {
-    let states: Vec<&WalletStateRecord> = match &statement.fact {
+/// Formats the proven balances in tokens, where their decimals are proven too.
+fn whole_tokens(statement: &Statement, labels: &Labels<'_>) -> Vec<String> {
+    let of_state = |state: &WalletStateRecord| (state.token, Balances::of(state));
+    let balances: Vec<(TokenId, Balances)> = match &statement.fact {
         Fact::State { record: Record::WalletState(state) }
-        | Fact::Version { record: Record::WalletState(state), .. } => vec![state],
-        Fact::Wallet { states, .. } => states.iter().collect(),
+        | Fact::Version { record: Record::WalletState(state), .. } => vec![of_state(state)],
+        Fact::Wallet { states, .. } => states.iter().map(of_state).collect(),
+        Fact::Statement(statement) => vec![(statement.token, statement.closing)],
         _ => Vec::new(),
     };
-    let whole = |state: &&WalletStateRecord| {
-        let position = usize::try_from(state.token.0).ok()?.checked_sub(1)?;
-        let token = genesis.tokens.get(position)?;
-        let amount = group_digits(&state.balance.to_decimal(token.decimals));
-        Some(format!("in tokens: {amount} {}", token.symbol))
+    let whole = |(token, balances): (TokenId, Balances)| {
+        let token = labels.token(token)?;
+        let amounts: [SignedAmount; 3] =
+            [booked_balance(balances), balances.reserved.into(), balances.balance];
+        let [booked, held, available] =
+            amounts.map(|it| group_digits(&it.to_decimal(token.decimals)));
+        let line = format!("in tokens: {booked} {}", token.symbol);
+        let has_holds = balances.reserved != Amount::ZERO;
+        Some(if has_holds {
+            format!("{line} booked, {held} held, {available} available")
+        } else {
+            line
+        })
     };
-    states.iter().filter_map(whole).collect()
+    balances.into_iter().filter_map(whole).collect()
 }

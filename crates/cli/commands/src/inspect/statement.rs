@@ -2,6 +2,7 @@
 //!
 //! A statement is computed from proofs alone, so a node can neither omit nor invent an entry.
 
+use crate::lookup;
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use kanjo_api::TokenRef;
@@ -27,9 +28,10 @@ use std::path::PathBuf;
     kanjo statement alice --token JPY --from 2026-03-01 --to 2026-03-31 \\\n    \
     --time-zone Asia/Tokyo --csv --proof march.proof > march.csv\n  \
     kanjo statement alice --token JPY --format camt.053 > statement.xml\n\n\
+    Only booked entries count: a hold changes what is available, and its capture is the debit.\n\
     The statement is verified against the genesis. It has no labels, which proofs do not cover.")]
 pub struct StatementArgs {
-    /// Wallet id or local name.
+    /// Wallet id, local name or external id.
     wallet: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
@@ -46,7 +48,7 @@ pub struct StatementArgs {
     /// Print CSV instead of a table.
     #[arg(long, conflicts_with = "json")]
     csv: bool,
-    /// Write a bank file instead of a table. It shows the balance, without the funds on hold.
+    /// Write a bank file instead of a table.
     #[arg(long, value_enum, conflicts_with_all = ["json", "csv"])]
     format: Option<BankFormat>,
     /// The ISO 4217 code of which one token is one unit, for --format. Default: the symbol.
@@ -63,6 +65,9 @@ pub struct StatementArgs {
 /// The formats of bank statements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum BankFormat {
+    /// ISO 20022 account report, which also lists open holds as pending.
+    #[value(name = "camt.052", alias = "camt052")]
+    Camt052,
     /// ISO 20022 statement.
     #[value(name = "camt.053", alias = "camt053")]
     Camt053,
@@ -131,7 +136,7 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     let period = Period::parse(args.from.as_deref(), args.to.as_deref(), Some(&args.time_zone));
     let period = period.map_err(CliError::usage)?;
     let session = ctx.session()?;
-    let (wallet, token) = (session.book.wallet(&args.wallet)?, session.token(&args.token)?);
+    let (wallet, token) = (lookup::wallet(&session, &args.wallet)?, session.token(&args.token)?);
     let symbol = args.currency.clone().unwrap_or(token.symbol);
     let unit = TokenUnit { id: token.id, symbol, decimals: token.decimals };
     let fetch = |after| ProvenPage::fetch(&session, (wallet, &unit, &period), after);
@@ -192,6 +197,7 @@ fn bank_file(
     let camt =
         |report| camt::write(report, header, statement, None, as_of_ms).map(String::into_bytes);
     match format {
+        BankFormat::Camt052 => camt(camt::Report::Interim),
         BankFormat::Camt053 => camt(camt::Report::Statement),
         BankFormat::Camt054 => camt(camt::Report::Notification),
         BankFormat::Zengin => {
@@ -203,10 +209,7 @@ fn bank_file(
 fn print_statement(session: &Session, statement: &Statement) {
     let Statement { wallet, symbol, decimals, from, to, time_zone, .. } = statement;
     let amount = |amount: Amount| group_digits(&amount.to_decimal(*decimals));
-    let signed = |signed: SignedAmount| match signed.loss() {
-        0 => amount(Amount(signed.gain())),
-        loss => format!("-{}", amount(Amount(loss))),
-    };
+    let signed = |signed: SignedAmount| group_digits(&signed.to_decimal(*decimals));
     say!("{}", bold(&format!("Statement of {} in {symbol}", session.wallet_label(*wallet))));
     let (from, to) = (from.as_deref().unwrap_or("the start"), to.as_deref().unwrap_or("now"));
     say!("{}", dim(&format!("From {from} to {to}, {time_zone}")));
@@ -215,23 +218,20 @@ fn print_statement(session: &Session, statement: &Statement) {
         left("date"),
         left("kind"),
         left("counterparty"),
-        left("account"),
         right("debit"),
         right("credit"),
-        right("balance"),
+        right("booked"),
         right("held"),
+        right("available"),
         left("reference"),
     ]);
-    let summary = |kind: &str, totals: [String; 2], balance, reserved| {
-        let cells = ["", kind, "", ""].map(str::to_owned).into_iter().chain(totals);
-        cells.chain([signed(balance), amount(reserved)])
+    let summary = |kind: &str, totals: [String; 2], balances: [SignedAmount; 3]| {
+        let cells = ["", kind, ""].map(str::to_owned).into_iter().chain(totals);
+        cells.chain(balances.map(signed))
     };
-    table.row(summary(
-        "opening",
-        Default::default(),
-        statement.opening_balance,
-        statement.opening_reserved,
-    ));
+    let held = statement.opening_reserved.into();
+    let opening = [statement.opening_balance, held, statement.opening_available];
+    table.row(summary("opening", Default::default(), opening));
     for entry in &statement.entries {
         let on = |side| if entry.direction == side { amount(entry.amount) } else { String::new() };
         let name = entry.counterparty.parse().ok().and_then(|id| session.book.wallet_name(id));
@@ -239,17 +239,25 @@ fn print_statement(session: &Session, statement: &Statement) {
             entry.value_date.clone(),
             entry.kind.name().to_owned(),
             name.map_or_else(|| short(&entry.counterparty), str::to_owned),
-            account_text(entry.account),
             on(Side::Debit),
             on(Side::Credit),
-            entry.balance.map(signed).unwrap_or_default(),
+            entry.booked.map(signed).unwrap_or_default(),
             entry.reserved.map(amount).unwrap_or_default(),
+            entry.balance.map(signed).unwrap_or_default(),
             entry.reference.escape_debug().to_string(),
         ]);
     }
     let totals = [statement.total_debits, statement.total_credits].map(amount);
-    table.row(summary("closing", totals, statement.closing_balance, statement.closing_reserved));
+    let held = statement.closing_reserved.into();
+    let closing = [statement.closing_balance, held, statement.closing_available];
+    table.row(summary("closing", totals, closing));
     table.print();
+    for hold in statement.open_holds() {
+        let (held, item) = (amount(hold.amount), hold.item.unwrap_or_default());
+        let (date, reference) = (hold.value_date, hold.reference.escape_debug());
+        let text = format!("Pending, not booked: {held} held on {date}  {item}  {reference}");
+        line(text.trim_end());
+    }
 }
 
 /// Runs `kanjo trial-balance`.

@@ -4,7 +4,7 @@ use crate::accounts::wallet;
 use clap::{Args, Subcommand};
 use kanjo_cli_kit::args::parse_rate;
 use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::parse::ArgError;
 use kanjo_cli_kit::say;
@@ -12,6 +12,7 @@ use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use kanjo_types::Operation;
 use kanjo_types::money::Role;
 use serde_json::json;
+use std::collections::BTreeSet;
 
 /// Interest on balances.
 #[derive(Debug, Subcommand)]
@@ -69,6 +70,11 @@ pub fn interest(ctx: &Context, command: &InterestCommand) -> CliResult {
     let token = session.token(&args.token)?;
     let from = session.book.wallet(&args.from)?;
     let to = args.to.iter().map(|to| session.book.wallet(to)).collect::<CliResult<Vec<_>>>()?;
+    let mut seen = BTreeSet::new();
+    if let Some(twice) = to.iter().find(|wallet| !seen.insert(**wallet)) {
+        let wallet = session.wallet_label(*twice);
+        return Err(CliError::usage(format!("{wallet} is listed twice, and would be paid twice")));
+    }
     let holders = token.authorities.iter().find(|one| one.role == Role::Issuer);
     let holders = holders.map_or_else(|| vec![token.issuer], |one| one.holders.clone());
     let mut signers = if args.signers.is_empty() {

@@ -3,14 +3,16 @@
 use crate::accounts::label::LabelArgs;
 use crate::accounts::wallet;
 use clap::Args;
-use kanjo_cli_kit::context::Context;
+use kanjo_api::SubmitOutcome;
+use kanjo_api::journal::PaymentView;
+use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, send_cosigned};
-use kanjo_types::{Amount, Operation};
+use kanjo_types::{Amount, Operation, UserId};
 use serde_json::json;
 
 /// Options of `kanjo refund`.
@@ -21,7 +23,7 @@ use serde_json::json;
 pub struct RefundArgs {
     /// Payment id, as in a statement, or the id of a transaction that made exactly one payment.
     payment: String,
-    /// Amount in tokens, such as 2.50. Default: the whole payment.
+    /// Amount in tokens, such as 2.50. Default: what earlier refunds and reversals have left.
     amount: Option<String>,
     /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
     /// data.
@@ -60,12 +62,15 @@ pub fn refund(ctx: &Context, args: &RefundArgs) -> CliResult {
             )
         })?;
     let decimals = session.proven.denomination(paid.token)?.decimals;
-    let amount =
-        args.amount.as_ref().map_or(Ok(paid.amount), |text| parse_amount(text, decimals))?;
+    let author = wallet::find(&session, paid.to)?.owner;
+    let amount = match &args.amount {
+        Some(text) => parse_amount(text, decimals)?,
+        None => rest_of(&session, &paid, author, args.sign.idempotency_key.as_deref())?,
+    };
     let (token, from, to, reference) = (paid.token, paid.to, paid.from, args.reference.clone());
     let refund =
         Operation::Refund { payment: paid.id, token, from, to, amount, reference, evidence };
-    let signers = [wallet::find(&session, from)?.owner];
+    let signers = [author];
     let operations = args.label.after_payment(vec![refund], 0, &signers)?;
     let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
     let is_new = matches!(sent, SendOutcome::Recorded { replayed: false, .. });
@@ -83,4 +88,28 @@ pub fn refund(ctx: &Context, args: &RefundArgs) -> CliResult {
         }
         say!("  {}", dim(&sent.summary()));
     })
+}
+
+/// Returns the amount of a refund that names none. A retry must repeat the amount of the first
+/// attempt, which has changed what is left.
+fn rest_of(
+    session: &Session,
+    paid: &PaymentView,
+    author: UserId,
+    key: Option<&str>,
+) -> CliResult<Amount> {
+    let earlier = match key.map(|key| session.client.outcome_by_key(author, key)) {
+        Some(Ok(SubmitOutcome::Recorded { id, .. })) => {
+            session.client.transaction(id)?.transaction.body.operations
+        }
+        Some(Err(error)) if !error.is_not_found() => return Err(error.into()),
+        _ => Vec::new(),
+    };
+    let first = earlier.iter().rev().find_map(|operation| match operation {
+        Operation::Refund { payment, amount, .. } if *payment == paid.id => Some(*amount),
+        _ => None,
+    });
+    // If nothing is left, the ledger's failure says why.
+    let rest = if paid.refundable == Amount::ZERO { paid.amount } else { paid.refundable };
+    Ok(first.unwrap_or(rest))
 }
