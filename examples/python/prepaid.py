@@ -38,9 +38,9 @@ print("balance:", kanjo.balance(alice.wallet, "JPY").available, "JPY")
 
 # The statement is verified from the genesis file: the node cannot omit or change an entry.
 for entry in kanjo.prove_statement(alice.wallet, "JPY").entries:
-    if entry.account == "balance":
+    if entry.is_booked:
         kind, amount = entry.posting.kind, entry.posting.amount
-        print(f"{kind:8} {entry.direction:6} {amount:5} {entry.after.balance:5}")
+        print(f"{kind:8} {entry.direction:6} {amount:5} {entry.after.booked:5}")
 
 
 class ShopWebhook(BaseHTTPRequestHandler):

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
-import { FailedError, Kanjo, Key, verifyWebhook } from "@kanjo/sdk";
+import { bookedBalance, FailedError, isBooked, Kanjo, Key, verifyWebhook } from "@kanjo/sdk";
 
 const directory = process.argv[2] ?? "kanjo-dev";
 const read = (file: string) => readFileSync(file, "utf8");
@@ -35,8 +35,8 @@ console.log(`balance: ${(await kanjo.balance(alice.wallet, "JPY")).available} JP
 
 // The statement is verified from the genesis file: the node cannot omit or change an entry.
 const { fact } = await kanjo.proveStatement(alice.wallet, { token: "JPY" });
-for (const { posting, side, after } of fact.lines) {
-  console.log(`${posting.kind} ${side} ${posting.amount}: balance ${after.balance}, reserved ${after.reserved}`);
+for (const { posting, side, after } of fact.lines.filter((it) => isBooked(it.posting))) {
+  console.log(`${posting.kind} ${side} ${posting.amount}: balance ${bookedBalance(after)}`);
 }
 
 const state = mkdtempSync(`${directory}/webhook-`);

@@ -76,7 +76,9 @@ class Driver:
 
     def balance(self, wallet: str, token: str) -> Any:
         held = self.kanjo.balance(wallet, token)
-        return {name: f"{getattr(held, name):f}" for name in ("balance", "reserved", "available")}
+        names = "balance", "reserved", "available", "booked"
+        freezes = {"frozen": held.frozen, "freezes": list(map(codec.to_json, held.freezes))}
+        return {name: f"{getattr(held, name):f}" for name in names} | freezes
 
     def journal(self, wallet: str, token: str, limit: int) -> Any:
         return list(map(codec.to_json, self.kanjo.journal(wallet, token, page_size=limit)))
@@ -107,11 +109,13 @@ class Driver:
 
     def statement(self, **period: Any) -> Any:
         found = self.kanjo.statement(**period)
-        return _summary(found.opening_balance, found.closing_balance, len(found.entries))
+        closing = found.closing_balance, found.closing_available
+        return _summary(found.opening_balance, *closing, len(found.entries))
 
     def prove_statement(self, **period: Any) -> Any:
         proven = self.kanjo.prove_statement(**period)
-        return _summary(proven.opening.balance, proven.closing.balance, len(proven.entries))
+        closing, count = proven.closing, sum(entry.is_booked for entry in proven.entries)
+        return _summary(proven.opening.booked, closing.booked, closing.balance, count)
 
     def prove_wallet(self, wallet: str) -> Any:
         return {token: str(it.balance) for token, it in self.kanjo.prove_wallet(wallet).items()}
@@ -145,8 +149,9 @@ class Driver:
         return [paid for task in self.tasks for paid in task.result()]
 
 
-def _summary(opening: int, closing: int, entries: int) -> Any:
-    return {"opening": str(opening), "closing": str(closing), "entries": entries}
+def _summary(opening: int, closing: int, available: int, entries: int) -> Any:
+    balances = {"opening": str(opening), "closing": str(closing), "available": str(available)}
+    return {**balances, "entries": entries}
 
 
 def main() -> None:

@@ -107,7 +107,7 @@ export interface Capture extends Label {
 export interface Refund extends Label {
   /** A payment's id, or the id of a transaction with exactly one payment. */
   payment: string;
-  /** Default: the payment's whole amount, whatever has been refunded already. */
+  /** Default: what earlier refunds and reversals have left. */
   amount?: AmountInput;
   reference?: string;
 }

@@ -6,10 +6,10 @@ import type * as args from "./arguments.js";
 import type { Kanjo } from "./client.js";
 import { encode, parseField, publicKey, u64 } from "./codec.js";
 import { digitsOf } from "./contract.js";
-import { ApiError, InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
+import { ApiError, FailedError, InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
 import { idBytes, userId, walletId } from "./ids.js";
-import { Access, KeySignature, type Operation, PendingId, TransactionBody, UserId } from "./ledger.js";
-import type { BundleId, Condition, LabelTarget, Recurrence, ScheduleId, WalletId } from "./ledger.js";
+import { Access, KeySignature, type Operation, PendingId, TransactionBody, UserId, WalletId } from "./ledger.js";
+import type { BundleId, Condition, LabelTarget, PaymentView, Recurrence, ScheduleId } from "./ledger.js";
 import { type Receipt, SignedTransaction, transactionId } from "./transaction.js";
 
 /**
@@ -219,9 +219,28 @@ export class TransactionBuilder {
       if (payment.failure !== null) throw new InvalidArgumentError("payment", "failed, so it cannot be refunded");
       const { token, evidence, from: to, to: from } = payment;
       if (evidence === null) throw new ApiError("forbidden", "This API key may not read the receiver's wallet.", 403);
-      const money = amount === undefined ? { token, amount: payment.amount } : await this.#money(token, amount);
+      const money =
+        amount === undefined ? { token, amount: await this.#restOf(payment) } : await this.#money(token, amount);
       return { type: "refund", payment: payment.id, from, to, reference, evidence, ...money };
     });
+  }
+
+  /**
+   * Returns the amount of a refund that names none. A retry must repeat the amount of the first
+   * attempt, which has changed what is left.
+   */
+  async #restOf({ id, amount, refundable }: PaymentView): Promise<bigint> {
+    const [key, options] = [this.#idempotencyKey, { signal: this.#signal }];
+    const first =
+      key &&
+      (await this.#kanjo.outcomeOfKey(this.#author.user, key, options).catch((error: unknown) => {
+        if (error instanceof FailedError) return error.receipt;
+        throw error;
+      }));
+    const earlier = first ? (await this.#kanjo.transaction(first.id, options)).transaction.body.operations : [];
+    const repeated = earlier.filter((it) => it.type === "refund").findLast((it) => it.payment === id);
+    // If nothing is left, the ledger's failure says why.
+    return repeated?.amount ?? (refundable || amount);
   }
 
   /** Has the ledger make a payment later, once or repeatedly. */
@@ -288,6 +307,8 @@ export class TransactionBuilder {
   /** Pays interest on the balances of wallets, as the token's issuer. */
   payInterest({ from = this.#author.wallet, to, token, ratePpm, days, year, ...label }: args.PayInterest): this {
     return this.#labelled(label, async () => {
+      if (Array.isArray(to) && new Set(to.map((it) => parseField("to", WalletId, it))).size < to.length)
+        throw new InvalidArgumentError("to", "a wallet that is listed twice would be paid twice");
       const { id } = await this.#kanjo.prover.token(token, this.#signal);
       return { type: "pay_interest", token: id, from, to, rate_ppm: ratePpm, days, year };
     });

@@ -8,7 +8,7 @@ import { type BytesInput, callsOf, decodeRevert, digitsOf, hasResult } from "./c
 import { ApiError, FailedError, InvalidArgumentError, refuseUnknown } from "./errors.js";
 import type { Signer } from "./key.js";
 import { type ChainId, Genesis, RowKey, Table, TransactionId, WalletId } from "./ledger.js";
-import { Address, BridgeDirection, BridgeId, Hash } from "./ledger.js";
+import { Address, BridgeDirection, BridgeId, type Direction, type FreezeView, Hash } from "./ledger.js";
 import type { Money, Token, TokenInput } from "./money.js";
 import { boundsOf } from "./period.js";
 import { chainId } from "./proof/light-client.js";
@@ -55,8 +55,14 @@ export interface Balance {
   balance: Money;
   /** The funds in open holds. */
   reserved: Money;
-  /** What the wallet can spend now, including its credit. */
+  /** What the wallet can spend now unless it is frozen, including its credit. */
   available: Money;
+  /** The balance and the reserved funds, as on a statement. */
+  booked: Money;
+  /** The payments that freezes block now. It is known once the wallet has held the token. */
+  frozen: Direction | null;
+  /** Those freezes, each with its end. */
+  freezes: FreezeView[];
 }
 
 /** The largest delay that `setTimeout` honours. */
@@ -161,11 +167,17 @@ export class Kanjo extends Reader {
       overdraft = 0n,
       reserved = 0n,
       available = 0n,
+      booked = 0n,
+      frozen = null,
+      freezes = [],
     } = balances.find((it) => it.token === unit.id) ?? {};
     return {
       balance: unit.units(balance - overdraft),
       reserved: unit.units(reserved),
       available: unit.units(available),
+      booked: unit.units(booked),
+      frozen,
+      freezes,
     };
   }
 

@@ -242,15 +242,17 @@ export abstract class Reader {
       checkPageCount(pages.length);
       pages.push(page);
     }
-    const { opening_balance, opening_reserved } = pages[0]!;
+    const { opening_balance, opening_reserved, opening_available } = pages[0]!;
     const sum = (total: "total_debits" | "total_credits") => pages.reduce((sum, page) => sum + page[total], 0n);
     const totals = { total_debits: sum("total_debits"), total_credits: sum("total_credits") };
     return {
       ...pages.at(-1)!,
       opening_balance,
       opening_reserved,
+      opening_available,
       ...totals,
       entries: pages.flatMap((page) => page.entries),
+      hold_entries: pages.flatMap((page) => page.hold_entries),
     };
   }
 

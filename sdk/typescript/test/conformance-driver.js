@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { Kanjo, KanjoError, Key, stringify } from "../dist/index.js";
+import { bookedBalance, isBooked, Kanjo, KanjoError, Key, stringify } from "../dist/index.js";
 
 const RENAMED = {
   expires_ms: "expiresAt",
@@ -64,12 +64,18 @@ const CALLS = {
   holds: (filter) => collect(kanjo.holds(filter)),
   outcomeOfKey: async ({ user, key }) => receipt(await kanjo.outcomeOfKey(user, key)),
   async statement({ wallet, ...options }) {
-    const { opening_balance, closing_balance, entries } = await kanjo.statement(wallet, options);
-    return { opening: opening_balance, closing: closing_balance, entries: entries.length };
+    const { opening_balance, closing_balance, closing_available, entries } = await kanjo.statement(wallet, options);
+    return {
+      opening: opening_balance,
+      closing: closing_balance,
+      available: closing_available,
+      entries: entries.length,
+    };
   },
   async proveStatement({ wallet, ...options }) {
     const { opening, closing, lines } = (await kanjo.proveStatement(wallet, options)).fact;
-    return { opening: opening.balance, closing: closing.balance, entries: lines.length };
+    const entries = lines.filter((it) => isBooked(it.posting)).length;
+    return { opening: bookedBalance(opening), closing: bookedBalance(closing), available: closing.balance, entries };
   },
   proveWallet: async ({ wallet }) =>
     Object.fromEntries((await kanjo.proveWallet(wallet)).fact.states.map((it) => [it.token, it.balance])),

@@ -106,9 +106,12 @@ class Queries(ABC):
         unit, path = self.token(token), f"/v1/wallets/{checked('WalletId', wallet)}"
         for held in self._transport.read(t.WalletView, path, {"from_token": unit.id}).balances:
             if held.token == unit.id:
-                units = held.balance - held.overdraft, held.reserved, held.available
-                return Balance(unit, *map(unit.from_units, units))
-        return Balance(unit, *map(unit.from_units, (0, 0, 0)))
+                units = held.balance - held.overdraft, held.reserved, held.available, held.booked
+                balance, reserved, available, booked = map(unit.from_units, units)
+                freezes = tuple(held.freezes)
+                return Balance(unit, balance, reserved, available, booked, held.frozen, freezes)
+        zero = unit.from_units(0)
+        return Balance(unit, zero, zero, zero, zero, None, ())
 
     def transaction(self, transaction: t.TransactionId) -> t.TransactionView:
         """Returns a recorded transaction with its result and journal entries."""
@@ -299,14 +302,17 @@ class Queries(ABC):
             t.Statement, f"/v1/wallets/{checked('WalletId', wallet)}/statement", query
         ):
             pages.append(page)
-            check_statement_size(len(pages), count := count + len(page.entries))
+            count += len(page.entries) + len(page.hold_entries)
+            check_statement_size(len(pages), count)
         return replace(
             pages[-1],
             opening_balance=pages[0].opening_balance,
             opening_reserved=pages[0].opening_reserved,
+            opening_available=pages[0].opening_available,
             total_debits=sum(page.total_debits for page in pages),
             total_credits=sum(page.total_credits for page in pages),
             entries=tuple(entry for page in pages for entry in page.entries),
+            hold_entries=tuple(entry for page in pages for entry in page.hold_entries),
         )
 
     def statement_csv(

@@ -55,5 +55,11 @@ class Balance:
     balance: Decimal
     #: The funds that open holds reserve.
     reserved: Decimal
-    #: What the wallet can pay now, given its floor, credit and claims.
+    #: What the wallet can pay now unless it is frozen, given its floor, credit and claims.
     available: Decimal
+    #: The balance and the reserved funds, as on a statement.
+    booked: Decimal
+    #: The payments that freezes block now. It is known once the wallet has held the token.
+    frozen: t.Direction | None
+    #: Those freezes, each with its end.
+    freezes: tuple[t.FreezeView, ...]

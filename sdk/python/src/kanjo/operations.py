@@ -17,7 +17,7 @@ from typing_extensions import Unpack
 
 from . import types as t
 from .codec import from_json, to_bytes
-from .errors import ApiError, InvalidArgumentError
+from .errors import ApiError, FailedError, InvalidArgumentError
 from .money import Token
 
 if TYPE_CHECKING:
@@ -77,6 +77,7 @@ class Operations(ABC, Generic[R]):
     kanjo: Kanjo
     user: t.UserId
     wallet: t.WalletId
+    _idempotency_key: str | None = None
 
     @abstractmethod
     def add(self, operation: t.Operation, **options: Unpack[LabelOptions]) -> R:
@@ -202,7 +203,7 @@ class Operations(ABC, Generic[R]):
         reference: str = "",
         **options: Unpack[LabelOptions],
     ) -> R:
-        """Returns part of a payment that the author received, or by default its whole amount.
+        """Returns part of a payment that the author received, or by default what is left of it.
 
         `payment` is a payment id, or the id of a transaction with one payment.
         """
@@ -212,16 +213,36 @@ class Operations(ABC, Generic[R]):
             raise InvalidArgumentError("the payment failed, so it cannot be refunded")
         if paid.evidence is None:
             raise ApiError(403, "forbidden", "a refund needs the right to read the payee's wallet")
+        if amount is None:
+            units = self._rest_of(paid, options.get("idempotency_key") or self._idempotency_key)
+        else:
+            units = self._units(amount, paid.token)[1]
         operation = t.OperationRefund(
             payment=paid.id,
             token=paid.token,
             from_=paid.to,
             to=paid.from_,
-            amount=paid.amount if amount is None else self._units(amount, paid.token)[1],
+            amount=units,
             reference=reference,
             evidence=from_json("bytes", paid.evidence),
         )
         return self.add(operation, **options)
+
+    def _rest_of(self, paid: t.PaymentView, key: str | None) -> t.Amount:
+        """Returns the amount of a refund that names none.
+
+        A retry must repeat the amount of the first attempt, which has changed what is left.
+        """
+        try:
+            first = self.kanjo.outcome_of_key(self.user, key) if key else None
+        except FailedError as error:
+            first = error.receipt
+        earlier = self.kanjo.transaction(first.id).transaction.body.operations if first else ()
+        for operation in reversed(earlier):
+            if isinstance(operation, t.OperationRefund) and operation.payment == paid.id:
+                return operation.amount
+        # If nothing is left, the ledger's failure says why.
+        return paid.refundable or paid.amount
 
     def schedule(
         self,
@@ -298,10 +319,13 @@ class Operations(ABC, Generic[R]):
         **options: Unpack[Options],
     ) -> R:
         """Pays interest on the balances of wallets, at a yearly rate in millionths."""
+        wallets = tuple(to)
+        if len({to_bytes(wallet, "WalletId") for wallet in wallets}) < len(wallets):
+            raise InvalidArgumentError("a wallet that is listed twice would be paid twice")
         operation = t.OperationPayInterest(
             token=self.kanjo.token(token).id,
             from_=self._payer(from_),
-            to=tuple(to),
+            to=wallets,
             rate_ppm=rate_ppm,
             days=days,
             year=year,

@@ -12,9 +12,19 @@ import { ensure, recordHash } from "./rows.js";
 
 /** The two accounts of a wallet in one token, in smallest units. */
 export interface Balances {
-  /** The balance less the overdraft. */
+  /** The balance less the overdraft, without the reserved funds. */
   balance: bigint;
   reserved: bigint;
+}
+
+/** Returns the booked balance, which includes the reserved funds. */
+export const bookedBalance = ({ balance, reserved }: Balances): bigint => balance + reserved;
+
+/** Returns whether a posting does more than set money aside or release it, within one wallet. */
+export function isBooked({ from, to }: Posting): boolean {
+  if (typeof from === "string" || typeof to === "string") return true;
+  const isHold = "balance" in from && "reserved" in to && from.balance === to.reserved;
+  return !isHold && !("reserved" in from && "balance" in to && from.reserved === to.balance);
 }
 
 /** The debit or the credit of a posting. */
@@ -45,6 +55,7 @@ export interface VerifiedStatement {
   is_final: boolean;
   opening: Balances;
   closing: Balances;
+  /** All lines. A bank statement shows those whose posting {@link isBooked}. */
   lines: JournalLine[];
 }
 

@@ -198,7 +198,11 @@ fn fail_over(driver: &mut Driver, step: &Map<String, Value>, harness: &Harness, 
         "from": "2020-01-01", "to": "2999-12-31", "time_zone": "UTC",
     }));
     let closing = (units * reported.len() as u64).to_string();
-    assert_eq!(statement, json!({ "opening": "0", "closing": closing, "entries": reported.len() }));
+    let entries = reported.len();
+    assert_eq!(
+        statement,
+        json!({ "opening": "0", "closing": closing, "available": closing, "entries": entries })
+    );
 }
 
 fn ids(list: Value) -> Vec<String> {

@@ -21,9 +21,14 @@ _AMOUNT_MAX = 2**128 - 1
 class Accounts:
     """The two accounts of a wallet in one token, in smallest units."""
 
-    #: The balance less the overdraft.
+    #: The balance less the overdraft, without the reserved funds.
     balance: int = 0
     reserved: int = 0
+
+    @property
+    def booked(self) -> int:
+        """The booked balance, which includes the reserved funds."""
+        return self.balance + self.reserved
 
 
 @dataclass(frozen=True)
@@ -40,6 +45,16 @@ class ProvenEntry:
     direction: t.Side
     #: The wallet's accounts after this entry.
     after: Accounts
+
+    @property
+    def is_booked(self) -> bool:
+        """Whether the posting does more than set money aside or release it, within one wallet."""
+        match self.posting.from_, self.posting.to:
+            case t.AccountBalance(value=payer), t.AccountReserved(value=payee):
+                return payer != payee
+            case t.AccountReserved(value=payer), t.AccountBalance(value=payee):
+                return payer != payee
+        return True
 
 
 @dataclass(frozen=True)

@@ -84,8 +84,9 @@ public class PrepaidApplication {
   List<String> statement(@PathVariable long number) {
     ZoneId tokyo = ZoneId.of("Asia/Tokyo");
     return kanjo.client().prove().statement(card(number), yen, DateRange.of(YearMonth.now(tokyo), tokyo)).value().entries().stream()
+        .filter(entry -> entry.isBooked())
         .map(entry -> entry.posting()
-            .kind() + " " + yen.units(entry.posting().amount()) + ", balance " + yen.units(entry.after().balance()))
+            .kind() + " " + yen.units(entry.posting().amount()) + ", balance " + yen.units(entry.after().booked()))
         .toList();
   }
 

@@ -163,11 +163,30 @@ public final class TransactionBuilder {
   }
 
   /**
-   * Refunds the whole amount of a payment that the author received. Get it from
-   * {@link Kanjo#payment(PaymentId)}.
+   * Refunds what earlier refunds and reversals have left of a payment that the author received. Get
+   * it from {@link Kanjo#payment(PaymentId)}.
    */
   public TransactionBuilder refund(PaymentView payment) {
-    return refund(payment, kanjo.token(payment.token()).units(payment.amount()));
+    // If nothing is left, the ledger's failure says why.
+    var units = payment.refundable().signum() > 0 ? payment.refundable() : payment.amount();
+    // A retry must repeat the amount of the first attempt, which has changed what is left.
+    for (Operation operation : firstAttempt()) {
+      if (operation instanceof Operation.Refund first && first.payment().equals(payment.id())) {
+        units = first.amount();
+      }
+    }
+    return refund(payment, kanjo.token(payment.token()).units(units));
+  }
+
+  /** Returns the operations of the transaction that has used the idempotency key, if any. */
+  private List<Operation> firstAttempt() {
+    TransactionReceipt first;
+    try {
+      first = idempotencyKey == null ? null : kanjo.outcomeOfKey(author.user(), idempotencyKey).orElse(null);
+    } catch (FailedException failure) {
+      first = failure.receipt();
+    }
+    return first == null ? List.of() : kanjo.transaction(first.id()).transaction().body().operations();
   }
 
   /**
@@ -234,6 +253,7 @@ public final class TransactionBuilder {
    * in parts per million.
    */
   public TransactionBuilder payInterest(List<WalletId> to, Token token, long ratePpm, int days, int year) {
+    InvalidArgumentException.check(to.stream().distinct().count() == to.size(), "a wallet that is listed twice would be paid twice");
     return add(new Operation.PayInterest(token.id(), from, to, ratePpm, days, year));
   }
 

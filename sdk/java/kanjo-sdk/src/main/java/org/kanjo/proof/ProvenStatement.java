@@ -22,11 +22,16 @@ public record ProvenStatement(Balances opening, Balances closing, List<Entry> en
   /**
    * The two accounts of a wallet.
    *
-   * @param balance its balance less its overdraft
+   * @param balance its balance less its overdraft, without the reserved funds
    * @param reserved its funds in open holds
    */
   public record Balances(BigInteger balance, BigInteger reserved) {
     private static final Balances ZERO = new Balances(BigInteger.ZERO, BigInteger.ZERO);
+
+    /** Returns the booked balance, which includes the reserved funds. */
+    public BigInteger booked() {
+      return balance.add(reserved);
+    }
 
     private static Balances of(WalletStateRecord state) {
       StateExtra extra = state.extra();
@@ -53,7 +58,16 @@ public record ProvenStatement(Balances opening, Balances closing, List<Entry> en
    *     {@code to}
    * @param after the wallet's accounts after this entry
    */
-  public record Entry(Hash transactionId, long timeMs, long number, Posting posting, boolean isDebit, Balances after) {}
+  public record Entry(Hash transactionId, long timeMs, long number, Posting posting, boolean isDebit, Balances after) {
+    /** Returns whether the posting does more than set money aside or release it, within one wallet. */
+    public boolean isBooked() {
+      return !isWithinWallet(posting.from(), posting.to()) && !isWithinWallet(posting.to(), posting.from());
+    }
+
+    private static boolean isWithinWallet(JournalAccount one, JournalAccount other) {
+      return one instanceof JournalAccount.Balance own && other.equals(new JournalAccount.Reserved(own.value()));
+    }
+  }
 
   /** Returns the content of a statement proof that {@link ProofVerifier} has accepted. */
   public static Proven<ProvenStatement> of(Proven<Proof> proven) {

@@ -37,6 +37,7 @@ import org.kanjo.PaymentFilter;
 import org.kanjo.Token;
 import org.kanjo.TransactionBuilder;
 import org.kanjo.TransactionReceipt;
+import org.kanjo.api.FreezeView;
 import org.kanjo.api.HoldView;
 import org.kanjo.api.JournalEntry;
 import org.kanjo.api.PaymentStatus;
@@ -101,7 +102,11 @@ final class ConformanceDriver {
       case "create_user" -> remember(text(it, "name"), author(it).createUser(text(it, "idempotency_key"), Key.generate(), label(it)));
       case "balance" -> {
         Balance funds = kanjo.balance(wallet(it, "wallet"), token(it));
-        yield Map.of("balance", decimal(funds.balance()), "reserved", decimal(funds.reserved()), "available", decimal(funds.available()));
+        Map<String, Object> result = new HashMap<>(Map.of("balance", decimal(funds.balance()), "reserved", decimal(funds.reserved()),
+            "available", decimal(funds.available()), "booked", decimal(funds.booked())));
+        result.put("frozen", funds.frozen() == null ? null : Direction.CODEC.toJson(funds.frozen()));
+        result.put("freezes", funds.freezes().stream().map(FreezeView.CODEC::toJson).toList());
+        yield result;
       }
       case "journal" -> kanjo.journal(wallet(it, "wallet"), token(it)).map(JournalEntry.CODEC::toJson).toList();
       case "wallets" -> kanjo.wallets(user(it, "owner"), null).map(WalletSummary::id).toList();
@@ -114,12 +119,14 @@ final class ConformanceDriver {
       case "outcome_of_key" -> kanjo.outcomeOfKey(user(it, "user"), text(it, "key")).orElse(null);
       case "statement" -> {
         List<Statement> pages = kanjo.statementPages(wallet(it, "wallet"), token(it), dates(it)).toList();
-        yield summary(pages.get(0).openingBalance(), pages.get(pages.size() - 1).closingBalance(),
+        Statement last = pages.get(pages.size() - 1);
+        yield summary(pages.get(0).openingBalance(), last.closingBalance(), last.closingAvailable(),
             pages.stream().mapToInt(page -> page.entries().size()).sum());
       }
       case "prove_statement" -> {
         ProvenStatement proven = kanjo.prove().statement(wallet(it, "wallet"), token(it), dates(it)).value();
-        yield summary(proven.opening().balance(), proven.closing().balance(), proven.entries().size());
+        yield summary(proven.opening().booked(), proven.closing().booked(), proven.closing().balance(),
+            proven.entries().stream().filter(ProvenStatement.Entry::isBooked).count());
       }
       case "prove_wallet" -> kanjo.prove().wallet(wallet(it, "wallet")).value().orElse(Map.of()).values().stream()
           .collect(Collectors.toMap(WalletStateRecord::token, state -> state.balance().toString()));
@@ -225,8 +232,8 @@ final class ConformanceDriver {
     return Map.of("user", account.user(), "wallet", account.wallet());
   }
 
-  private static Object summary(BigInteger opening, BigInteger closing, int entries) {
-    return Map.of("opening", opening.toString(), "closing", closing.toString(), "entries", entries);
+  private static Object summary(BigInteger opening, BigInteger closing, BigInteger available, long entries) {
+    return Map.of("opening", opening.toString(), "closing", closing.toString(), "available", available.toString(), "entries", entries);
   }
 
   private static String decimal(Money money) {
