@@ -1,8 +1,17 @@
 /** Balances and the passbook. Every amount comes from a proof that this browser has verified. */
 
-import type { JournalLine, ledger } from "@kanjo/sdk";
+import { bookedBalance, isBooked, type JournalLine, type ledger } from "@kanjo/sdk";
 import { ActionIcon, Alert, Button, Group } from "@mantine/core";
-import { ArrowDownLeft, ArrowUpRight, ChevronLeft, ChevronRight, Clock, ScanLine, ShieldAlert } from "lucide-react";
+import {
+  ArrowDownLeft,
+  ArrowUpRight,
+  ChevronLeft,
+  ChevronRight,
+  Clock,
+  ScanLine,
+  ShieldAlert,
+  Snowflake,
+} from "lucide-react";
 import { useState } from "react";
 import { Link, useParams } from "react-router";
 import { shorten, timeZone } from "@/app/format";
@@ -11,7 +20,7 @@ import { useLedger } from "@/app/queries";
 import { isForged, ProofMark } from "@/components/ProofMark";
 import { Empty } from "@/components/states";
 import { Amount, SafeText, Time } from "@/components/values";
-import { balanceOf, statesOf, useBalanceOrder, useBalances, useOwner, useRecoveries } from "./account";
+import { balanceOf, bookedOf, statesOf, useBalanceOrder, useBalances, useOwner, useRecoveries } from "./account";
 import { Problem, Proven, Screen, useT } from "./parts";
 import { Returned } from "./Returned";
 import { readPayment } from "./storage";
@@ -42,15 +51,14 @@ const walletOf = (account: ledger.Account) =>
         ? account.reserved
         : null;
 
-/** The lines that change the balance, newest first. Those of reserved funds would count twice. */
-function linesOf(lines: JournalLine[]): JournalLine[] {
-  const isOfBalance = (account: ledger.Account) => typeof account === "object" && "balance" in account;
-  return lines.filter(({ side, posting }) => isOfBalance(side === "debit" ? posting.from : posting.to)).reverse();
-}
+/** The lines, newest first. Of the two lines of a hold or a release, one is enough. */
+const linesOf = (lines: JournalLine[]) =>
+  lines.filter(({ side, posting }) => isBooked(posting) || side === "credit").reverse();
 
 function Line({ line, hasBalance }: { line: JournalLine; hasBalance: boolean }) {
   const { posting, side, time_ms, after } = line;
   const [t, { wallet }, isCredit] = [useT(), useOwner(), side === "credit"];
+  const [booked, Arrow] = [isBooked(posting), isCredit ? ArrowDownLeft : ArrowUpRight];
   const other = walletOf(isCredit ? posting.from : posting.to);
   const kind =
     posting.kind === "payment"
@@ -58,8 +66,8 @@ function Line({ line, hasBalance }: { line: JournalLine; hasBalance: boolean }) 
       : t.or(`kinds.${posting.kind}`, posting.kind);
   return (
     <li className="row">
-      <span className="badge" data-good={isCredit || undefined}>
-        {isCredit ? <ArrowDownLeft size={18} /> : <ArrowUpRight size={18} />}
+      <span className="badge" data-good={(booked && isCredit) || undefined}>
+        {booked ? <Arrow size={18} /> : <Clock size={18} />}
       </span>
       <span className="grow">
         {/* A payer writes the reference, so it never stands in for the kind. */}
@@ -77,14 +85,21 @@ function Line({ line, hasBalance }: { line: JournalLine; hasBalance: boolean }) 
           <Time ms={time_ms} />
         </small>
       </span>
-      <span className="end">
-        <Amount units={isCredit ? posting.amount : -posting.amount} token={posting.token} signed />
-        {hasBalance && (
-          <small>
-            <Amount units={after.balance} token={posting.token} />
-          </small>
-        )}
-      </span>
+      {booked ? (
+        <span className="end">
+          <Amount units={isCredit ? posting.amount : -posting.amount} token={posting.token} signed />
+          {hasBalance && (
+            <small>
+              <Amount units={bookedBalance(after)} token={posting.token} />
+            </small>
+          )}
+        </span>
+      ) : (
+        <span className="end dimmed">
+          <Amount units={posting.amount} token={posting.token} />
+          <small>{t("passbook.notBooked")}</small>
+        </span>
+      )}
     </li>
   );
 }
@@ -137,15 +152,44 @@ function Balance({ state }: { state: ledger.WalletStateRecord }) {
   const [t, reserved] = [useT(), state.extra?.reserved ?? 0n];
   return (
     <div className="balance">
-      <small>{t("home.balance")}</small>
+      <small>{t(reserved > 0n ? "home.available" : "home.balance")}</small>
       <Amount units={balanceOf(state)} token={state.token} />
       {reserved > 0n && (
-        <small>
-          {t("home.reserved")} <Amount units={reserved} token={state.token} />
-        </small>
+        <>
+          <small>
+            {t("home.reserved")} <Amount units={reserved} token={state.token} />
+          </small>
+          <small>
+            {t("home.booked")} <Amount units={bookedOf(state)} token={state.token} />
+          </small>
+        </>
       )}
     </div>
   );
+}
+
+/** The freezes of a balance, as the node reports them. */
+function Freezes({ token }: { token: ledger.TokenId }) {
+  const [t, { wallet }] = [useT(), useOwner()];
+  const { data } = useLedger(
+    ["phone", "freezes", wallet, token],
+    (kanjo, options) => kanjo.balance(wallet, token, options),
+    {
+      live: true,
+    },
+  );
+  return data?.freezes.map(({ scope, direction, until_ms }) => (
+    <Alert key={scope} color="red" icon={<Snowflake />} title={t(`frozen.${direction}`)}>
+      {t(`frozen.${scope}`)}{" "}
+      {until_ms === null ? (
+        t("frozen.indefinite")
+      ) : (
+        <>
+          {t("frozen.until")} <Time ms={until_ms} />
+        </>
+      )}
+    </Alert>
+  ));
 }
 
 function Alerts() {
@@ -191,6 +235,7 @@ export function Home() {
                   <Empty title={t("home.empty")}>{t("home.emptyHint")}</Empty>
                 </div>
               )}
+              {shown && <Freezes token={shown.token} />}
               {states.length > 1 && (
                 <div className="chips" role="group" aria-label={t("home.others")}>
                   {states
@@ -249,12 +294,24 @@ function Months({ state }: { state: ledger.WalletStateRecord }) {
         <dl className="card terms">
           <dt>{t("passbook.opening")}</dt>
           <dd>
-            <Amount units={month.data.fact.opening.balance} token={state.token} />
+            <Amount units={bookedBalance(month.data.fact.opening)} token={state.token} />
           </dd>
           <dt>{t("passbook.closing")}</dt>
           <dd>
-            <Amount units={month.data.fact.closing.balance} token={state.token} />
+            <Amount units={bookedBalance(month.data.fact.closing)} token={state.token} />
           </dd>
+          {month.data.fact.closing.reserved > 0n && (
+            <>
+              <dt>{t("passbook.held")}</dt>
+              <dd>
+                <Amount units={month.data.fact.closing.reserved} token={state.token} />
+              </dd>
+              <dt>{t("home.available")}</dt>
+              <dd>
+                <Amount units={month.data.fact.closing.balance} token={state.token} />
+              </dd>
+            </>
+          )}
         </dl>
       )}
       <Lines month={month} limit={limit} onMore={() => setView({ back, limit: limit + PAGE_LINES })} />

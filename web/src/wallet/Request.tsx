@@ -7,7 +7,7 @@ import { useEffect, useState } from "react";
 import { useKanjo } from "@/app/connection";
 import { useLedger } from "@/app/queries";
 import { Amount } from "@/components/values";
-import { balanceOf, statesOf, useBalances, useOwner } from "./account";
+import { bookedOf, statesOf, useBalances, useOwner } from "./account";
 import { AmountFields, isReference, type Terms, useSymbols } from "./AmountFields";
 import { formatLink, NAME_CHARS_MAX } from "./links";
 import { FullId, Problem, QrCode, Screen, useT } from "./parts";
@@ -22,7 +22,7 @@ function Arrivals({ token: wanted, units }: { token?: ledger.TokenId; units?: bi
   if (!first || !data || error) return null;
   return statesOf(data).map((state) => {
     const before = statesOf(first).find(({ token }) => token === state.token);
-    const gain = balanceOf(state) - (before ? balanceOf(before) : 0n);
+    const gain = bookedOf(state) - (before ? bookedOf(before) : 0n);
     const isAsked = (wanted ?? state.token) === state.token && (units ?? gain) === gain;
     return (
       gain > 0n && (

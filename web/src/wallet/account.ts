@@ -100,6 +100,9 @@ export const statesOf = ({ fact }: Awaited<ReturnType<Kanjo["proveWallet"]>>) =>
 
 export const balanceOf = ({ balance, extra }: ledger.WalletStateRecord) => balance - (extra?.overdraft ?? 0n);
 
+/** Includes the money on hold, so that it does not rise when a hold is released. */
+export const bookedOf = (state: ledger.WalletStateRecord) => balanceOf(state) + (state.extra?.reserved ?? 0n);
+
 /** Returns a user's guardians, or `null` if it has none or they may not be read. */
 export function useGuardians(user: ledger.UserId) {
   return useLedger(["phone", "guardians", user], async (kanjo, options) => {

@@ -73,6 +73,47 @@ test("a request travels by QR code, and the payer sees amount, fee and payee", a
   await alice.see("残高");
 });
 
+test("the wallet and the explorer book a capture but no hold, and show a freeze", async ({ node, newPhone, page }) => {
+  test.slow();
+  const [alice, shop] = [await (await newPhone()).signUp(), await node.customer("Shop", "0")];
+  await node.operator.createToken({ symbol: "GBP", name: "Pound", decimals: 2, policy: { freezable: true } });
+  await node.operator.issue({ to: alice.wallet, amount: "500", token: "GBP" });
+  const card = await alice.account(node.kanjo);
+  const hold = (amount: string) =>
+    card.hold({ to: shop.wallet, amount, token: "GBP", expiresAt: Date.now() + 3_600_000 });
+  await shop.capture({ hold: (await hold("120")).created[0]!.id, amount: "30" });
+  const open = await hold("200");
+  await node.cli("freeze", alice.wallet, "--token", "GBP", "--reason", "FRAUD", "--outgoing", "--until", "30d");
+
+  await alice.press("270.00 GBP");
+  await expect(alice.page.locator(".balance")).toHaveText(/Available.*270.00.*on hold.*200.00.*Booked.*470.00/);
+  await expect(alice.page.getByRole("alert")).toHaveText(/you cannot pay in this currency.*Until/);
+  await alice.inspect("frozen");
+  await alice.page.getByRole("link", { name: "Passbook" }).click();
+  await expect(alice.page.locator(".end:not(.dimmed) > .amount")).toHaveText(["−30.00 GBP", "+500.00 GBP"]);
+  await expect(alice.page.locator("dd")).toHaveText(["0.00 GBP", "470.00 GBP", "200.00 GBP", "270.00 GBP"]);
+  await alice.inspect("holds");
+
+  const panel = (name: string) => page.getByRole("region", { name, exact: true }).first();
+  await page.goto(`/#/wallets/${alice.wallet}`);
+  await expect(panel("Balances")).toContainText(/470.00 GBP.*On hold 200.00 GBP.*Available 270.00 GBP/);
+  await expect(panel("Freezes of GBP")).toContainText(/Wallet.*Outgoing.*Until/);
+  await expect(panel("Statement")).toContainText(/Closing balance.*470.00 GBP.*On hold 200.00/);
+  await expect(panel("Statement").getByText("Not booked")).toHaveCount(3);
+  await inspect(page, "wallet-with-holds");
+  await page.goto("/#/wallets");
+  await expect(page.getByRole("row").filter({ hasText: "Frozen" })).toContainText("470.00 GBP");
+  await inspect(page, "wallets-with-holds");
+
+  // Money that returns from a hold is not a payment.
+  const isProof = (url: string) => /proofs\/wallets\/\w+$/.test(url);
+  await alice.open("/request");
+  for (let read = 0; read < 2; read++) await alice.page.waitForResponse((it) => isProof(it.url()));
+  await shop.release({ hold: open.created[0]!.id });
+  await node.operator.issue({ to: alice.wallet, amount: "1", token: "GBP" });
+  await expect(alice.page.getByRole("alert")).toContainText("+1.00 GBP");
+});
+
 test("the camera reads a request", async ({ newPhone }) => {
   const [alice, bob] = [await (await newPhone()).signUp(), await (await newPhone()).signUp()];
   await bob.open("/request");

@@ -1,8 +1,13 @@
 /** Phones: browser contexts with a virtual authenticator, and the steps that their owners take. */
 
+import type { Account, Kanjo } from "@kanjo/sdk";
 import type { CDPSession, Page } from "@playwright/test";
+import { createHash, createPrivateKey, sign } from "node:crypto";
 import { join } from "node:path";
 import { test as base, expect, inspect, PHONE, watch } from "../support";
+
+const P256_ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
+const sha256 = (text: string) => createHash("sha256").update(text).digest("hex");
 
 export class Phone {
   user = "";
@@ -25,6 +30,34 @@ export class Phone {
       authenticatorId: this.authenticatorId,
       isBadUV: true,
     });
+  }
+
+  /** Returns an account that signs with this phone's passkey, for operations that no screen offers. */
+  async account(kanjo: Kanjo): Promise<Account> {
+    const { credentials } = await this.devtools.send("WebAuthn.getCredentials", {
+      authenticatorId: this.authenticatorId,
+    });
+    const key = createPrivateKey({
+      key: Buffer.from(credentials[0]!.privateKey, "base64"),
+      format: "der",
+      type: "pkcs8",
+    });
+    const { x, y } = key.export({ format: "jwk" });
+    const point = `0${2 + (Buffer.from(y!, "base64url").at(-1)! % 2)}${Buffer.from(x!, "base64url").toString("hex")}`;
+    const authenticator_data = `${sha256("localhost")}0500000000`;
+    const { record } = (await kanjo.user(this.user)).current;
+    if (record.table !== "user" || !("single" in record.access)) throw new Error("The user has several keys.");
+    const signDigest = async (digest: Uint8Array) => {
+      const challenge = Buffer.from(digest).toString("base64url");
+      const client = JSON.stringify({ type: "webauthn.get", challenge, origin: "http://localhost" });
+      const signed = Buffer.from(authenticator_data + sha256(client), "hex");
+      const pair = sign("sha256", signed, { key, dsaEncoding: "ieee-p1363" }).toString("hex");
+      const s = BigInt(`0x${pair.slice(64)}`);
+      const low = (2n * s > P256_ORDER ? P256_ORDER - s : s).toString(16).padStart(64, "0");
+      const assertion = { point, authenticator_data, client_data: Buffer.from(client).toString("hex") };
+      return { assertion, signature: pair.slice(0, 64) + low };
+    };
+    return kanjo.account({ publicKey: record.access.single, sign: signDigest }, { user: this.user });
   }
 
   /** Checks the screen as `inspect` does, and that its Japanese form fits the phone. */

@@ -37,11 +37,20 @@ type Filters = { owner?: string; category?: string; external_id?: string; namesp
 
 function Balances({ wallet }: { wallet: string }) {
   const { data } = useLedger(["wallet", wallet], (kanjo, options) => kanjo.wallet(wallet, options));
-  const held = data?.balances.filter((it) => it.balance !== it.overdraft) ?? [];
+  const term = useTerm();
+  const held = data?.balances.filter((it) => it.booked || it.reserved || it.frozen) ?? [];
   return (
     <span className="inline-list">
       {held.slice(0, BALANCES_SHOWN).map((it) => (
-        <Amount key={it.token} units={it.balance - it.overdraft} token={it.token} />
+        <span key={it.token}>
+          <Amount units={it.booked} token={it.token} />
+          {it.reserved > 0n && (
+            <small className="dimmed sub-line">
+              {term("reserved")} <Amount units={it.reserved} token={it.token} />
+            </small>
+          )}
+          {it.frozen && <small className="bad sub-line">{term("frozen")}</small>}
+        </span>
       ))}
       {(held.length === 0 || held.length > BALANCES_SHOWN) && (
         <span className="dimmed">{data && !held[0] ? "—" : "…"}</span>

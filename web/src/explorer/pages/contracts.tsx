@@ -3,7 +3,7 @@
 import { useKanjo } from "@/app/connection";
 import { formatNumber } from "@/app/format";
 import { useLedger } from "@/app/queries";
-import { Account, Amount, Columns, Empty, Facts, Id, Page, Panel } from "@/components";
+import { Account, Columns, Empty, Facts, Id, Page, Panel } from "@/components";
 import { addressKey, type Kanjo, ledger, walletOfAddress } from "@kanjo/sdk";
 import { Link, useParams } from "react-router";
 import { eventOf, tokenAt } from "../calls";
@@ -12,6 +12,7 @@ import { AddressLink, Bytes, Items, Outcome, TokenLink } from "../fields";
 import { useT, useTerm } from "../i18n";
 import { ensureSame, Proven, Reported, type Row, rowOf } from "../proven";
 import { routeOfRow, RowTable } from "../related";
+import { Booked } from "./statement";
 import { proveAddress } from "./wallet";
 
 function Receipts({ of }: { of: string }) {
@@ -81,7 +82,7 @@ function Balances({ address }: { address: string }) {
     { live: true },
   );
   const amount = ({ balance, extra, token }: Row<"wallet_state">) => (
-    <Amount units={balance - (extra?.overdraft ?? 0n)} token={token} />
+    <Booked of={{ balance: balance - (extra?.overdraft ?? 0n), reserved: extra?.reserved ?? 0n }} token={token} />
   );
   return (
     <Proven title={t("columns.balances")} query={proof}>

@@ -8,7 +8,15 @@ import { useKanjo } from "@/app/connection";
 import { download, timeZone } from "@/app/format";
 import { useLedger, useToken } from "@/app/queries";
 import { Amount, type Column, DataTable, Facts, Id, Pager, SafeText, Time, useErrorText } from "@/components";
-import { type JournalLine, type Kanjo, KanjoError, type Verified } from "@kanjo/sdk";
+import {
+  type Balances,
+  bookedBalance,
+  isBooked,
+  type JournalLine,
+  type Kanjo,
+  KanjoError,
+  type Verified,
+} from "@kanjo/sdk";
 import { Button, Group, TextInput } from "@mantine/core";
 import { notifications } from "@mantine/notifications";
 import { useMutation } from "@tanstack/react-query";
@@ -26,13 +34,29 @@ const PAGE_SIZE = 10;
 
 type Period = { from?: string; to?: string };
 
-/** The wallet's own account in a line, and the other side. */
-function sidesOf({ posting: { from, to }, side }: JournalLine) {
-  const [own, other] = side === "debit" ? [from, to] : [to, from];
-  return {
-    isReserve: typeof own === "object" && "reserved" in own,
-    other: typeof other === "string" ? other : Object.values(other)[0]!,
-  };
+/** The other side of a line. */
+function counterpartyOf({ posting: { from, to }, side }: JournalLine) {
+  const other = side === "debit" ? to : from;
+  return typeof other === "string" ? other : Object.values(other)[0]!;
+}
+
+/** Leaves out one of the two lines of a hold or a release. */
+export const shownLines = (lines: JournalLine[]) => lines.filter((it) => isBooked(it.posting) || it.side === "credit");
+
+/** The booked balance, and if money is on hold, its two parts. */
+export function Booked({ of, token }: { of: Balances; token: number }) {
+  const term = useTerm();
+  return (
+    <>
+      <Amount units={bookedBalance(of)} token={token} />
+      {of.reserved > 0n && (
+        <small className="dimmed sub-line">
+          {term("reserved")} <Amount units={of.reserved} token={token} /> · {term("available")}{" "}
+          <Amount units={of.balance} token={token} />
+        </small>
+      )}
+    </>
+  );
 }
 
 function useLineColumns(token: number): Column<JournalLine>[] {
@@ -45,12 +69,15 @@ function useLineColumns(token: number): Column<JournalLine>[] {
         <Time ms={it.time_ms} />
       </Link>
     );
-  const amount = (it: JournalLine) => (
-    <>
+  const amount = (it: JournalLine) =>
+    isBooked(it.posting) ? (
       <Amount units={it.side === "debit" ? -it.posting.amount : it.posting.amount} token={token} signed />
-      {sidesOf(it).isReserve && <small className="dimmed sub-line">{term("reserved")}</small>}
-    </>
-  );
+    ) : (
+      <span className="dimmed">
+        <Amount units={it.posting.amount} token={token} />
+        <small className="sub-line">{t("statement.notBooked")}</small>
+      </span>
+    );
   const kind = (it: JournalLine) => (
     <>
       <span className="nowrap">{term(it.posting.kind)}</span>
@@ -62,7 +89,11 @@ function useLineColumns(token: number): Column<JournalLine>[] {
   return [
     { header: t("columns.time"), cell: time },
     { header: t("columns.detail"), cell: kind },
-    { header: t("columns.counterparty"), cell: (it) => <Party id={sidesOf(it).other} />, wide: true },
+    {
+      header: t("columns.counterparty"),
+      cell: (it) => isBooked(it.posting) && <Party id={counterpartyOf(it)} />,
+      wide: true,
+    },
     {
       header: t("columns.transaction"),
       cell: (it) => it.height > 0 && <Id value={it.transaction} transaction />,
@@ -70,7 +101,13 @@ function useLineColumns(token: number): Column<JournalLine>[] {
     },
     { header: t("columns.amount"), cell: amount, align: "end" },
     {
-      header: t("columns.balance"),
+      header: term("booked"),
+      cell: (it) => <Amount units={bookedBalance(it.after)} token={token} />,
+      align: "end",
+      wide: true,
+    },
+    {
+      header: term("available"),
       cell: (it) => <Amount units={it.after.balance} token={token} />,
       align: "end",
       wide: true,
@@ -82,8 +119,8 @@ function BalanceChart({ proof: { fact, at } }: { proof: Verified<"statement"> })
   const [t, unit, first] = [useT(), useToken(fact.token).data, fact.lines[0]];
   if (!unit || !first) return null;
   const points = [
-    { time_ms: first.time_ms, balance: fact.opening.balance },
-    ...fact.lines.map((it) => ({ ...it.after, time_ms: it.time_ms })),
+    { time_ms: first.time_ms, ...fact.opening },
+    ...shownLines(fact.lines).map((it) => ({ ...it.after, time_ms: it.time_ms })),
   ];
   if (fact.next === null)
     points.push({
@@ -94,8 +131,8 @@ function BalanceChart({ proof: { fact, at } }: { proof: Verified<"statement"> })
     <TimeChart
       label={t("columns.balance")}
       points={points}
-      value={(it) => Number(unit.units(it.balance).toString())}
-      describe={(it) => <Amount units={it.balance} token={unit} />}
+      value={(it) => Number(unit.units(bookedBalance(it)).toString())}
+      describe={(it) => <Amount units={bookedBalance(it)} token={unit} />}
       isStepped
     />
   );
@@ -163,7 +200,7 @@ export function Statement({ state }: { state: Row<"wallet_state"> }) {
   }
   const query = useLedger(["statement", wallet, token, period, after], read, { live: isLatest && page === 0 });
   const content = (proof: Verified<"statement">) => {
-    const { lines, opening, closing, next } = proof.fact;
+    const [{ opening, closing, next }, lines] = [proof.fact, shownLines(proof.fact.lines)];
     const rows = (isLatest ? lines.toReversed() : lines).slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE);
     const isLastPage = (page + 1) * PAGE_SIZE >= lines.length;
     return (
@@ -174,11 +211,11 @@ export function Statement({ state }: { state: Row<"wallet_state"> }) {
             items={[
               [
                 t(proof.fact.after === null ? "statement.opening" : "statement.broughtForward"),
-                <Amount units={opening.balance} token={token} />,
+                <Booked of={opening} token={token} />,
               ],
               [
                 t(next === null ? "statement.closing" : "statement.carriedForward"),
-                <Amount units={closing.balance} token={token} />,
+                <Booked of={closing} token={token} />,
               ],
             ]}
           />

@@ -3,12 +3,22 @@
 import { useCommon } from "@/app/i18n";
 import { useSession } from "@/app/session";
 import { Facts, Id, Page, Panel, ProofDetails, SafeText, useErrorText } from "@/components";
-import { chainId, type Fact, ledger, type Verified, verifyProof } from "@kanjo/sdk";
+import {
+  type Balances,
+  bookedBalance,
+  isBooked,
+  chainId,
+  type Fact,
+  ledger,
+  type Verified,
+  verifyProof,
+} from "@kanjo/sdk";
 import { Alert, Button, FileButton } from "@mantine/core";
 import { FileUp, ShieldCheck, ShieldX } from "lucide-react";
 import { type DragEvent, useMemo, useState } from "react";
 import { Fields, OfflineGenesis } from "../fields";
 import { useT } from "../i18n";
+import { shownLines } from "./statement";
 
 const FILE_BYTES_MAX = 64 << 20;
 const FILES_MAX = 8;
@@ -23,6 +33,12 @@ function parseGenesis(text: string | undefined): ledger.Genesis | null {
   }
 }
 
+/** Returns a balance, which is divided only if money is on hold. */
+const amountsOf = (it: Balances) =>
+  it.reserved > 0n
+    ? { booked: bookedBalance(it), reserved: it.reserved, available: it.balance }
+    : { balance: it.balance };
+
 /** Returns the parts of a fact that a reader needs. The rest is hashes that the check has used. */
 function essenceOf(fact: Fact): object {
   switch (fact.kind) {
@@ -33,8 +49,7 @@ function essenceOf(fact: Fact): object {
     case "wallet": {
       const balances = fact.states.map(({ token, balance, extra }) => ({
         token,
-        balance: balance - (extra?.overdraft ?? 0n),
-        reserved: extra?.reserved,
+        ...amountsOf({ balance: balance - (extra?.overdraft ?? 0n), reserved: extra?.reserved ?? 0n }),
       }));
       return {
         wallet: fact.wallet.id,
@@ -45,7 +60,12 @@ function essenceOf(fact: Fact): object {
     }
     case "statement": {
       const { wallet, token, from_ms, to_ms, opening, closing, is_final, lines, after, next } = fact;
-      const entries = lines.map(({ time_ms, side, posting }) => ({ time_ms, side, ...posting, operation: null }));
+      const entries = shownLines(lines).map(({ time_ms, side, posting }) => ({
+        time_ms,
+        ...(isBooked(posting) ? { side } : { is_booked: false }),
+        ...posting,
+        operation: null,
+      }));
       return {
         wallet,
         token,
@@ -53,8 +73,8 @@ function essenceOf(fact: Fact): object {
         to_ms,
         is_final,
         is_whole: after === null && next === null,
-        opening,
-        closing,
+        opening: amountsOf(opening),
+        closing: amountsOf(closing),
         entries,
       };
     }

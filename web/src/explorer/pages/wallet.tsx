@@ -3,7 +3,7 @@
 import { useKanjo } from "@/app/connection";
 import { formatNumber } from "@/app/format";
 import { useLedger } from "@/app/queries";
-import { Account, Amount, Columns, Facts, Height, Id, Loaded, Page, SafeText, useName } from "@/components";
+import { Account, Amount, Columns, Facts, Height, Id, Loaded, Page, SafeText, Time, useName } from "@/components";
 import { idKey, type Kanjo, type ledger, type Verified, walletAddress, walletOfAddress } from "@kanjo/sdk";
 import { Badge, Stack } from "@mantine/core";
 import { Snowflake } from "lucide-react";
@@ -50,19 +50,20 @@ function Balance({
   onChoose: () => void;
 }) {
   const [term, { token, extra }] = [useTerm(), state];
+  const [own, reserved] = [state.balance - (extra?.overdraft ?? 0n), extra?.reserved ?? 0n];
+  const part = (name: string, units: bigint) => (
+    <small className="dimmed">
+      {term(name)} <Amount units={units} token={token} />
+    </small>
+  );
   return (
     <button className="balance" aria-pressed={isChosen} onClick={onChoose}>
       <strong>
-        <Amount units={state.balance - (extra?.overdraft ?? 0n)} token={token} />
+        <Amount units={own + reserved} token={token} />
       </strong>
-      {(["reserved", "claims"] as const).map(
-        (name) =>
-          !!extra?.[name] && (
-            <small key={name} className="dimmed">
-              {term(name)} <Amount units={extra[name]} token={token} />
-            </small>
-          ),
-      )}
+      {reserved > 0n && part("reserved", reserved)}
+      {reserved > 0n && part("available", own)}
+      {!!extra?.claims && part("claims", extra.claims)}
     </button>
   );
 }
@@ -86,6 +87,32 @@ function Restrictions({ view }: { view: ledger.WalletView }) {
   );
 }
 
+/** What each freeze of a balance applies to, and when it ends. */
+function Freezes({ balance }: { balance: ledger.BalanceView }) {
+  const [t, term] = [useT(), useTerm()];
+  return (
+    <Reported title={t("wallets.freezes", { symbol: balance.symbol })}>
+      <Facts
+        items={balance.freezes.map(({ scope, direction, until_ms }) => [
+          term(scope),
+          <>
+            {term(direction)}
+            <small className="dimmed sub-line">
+              {until_ms === null ? (
+                t("wallets.indefinite")
+              ) : (
+                <>
+                  {term("until_ms")} <Time ms={until_ms} />
+                </>
+              )}
+            </small>
+          </>,
+        ])}
+      />
+    </Reported>
+  );
+}
+
 export function WalletPage() {
   const [t, { id = "" }, [search, setSearch]] = [useT(), useParams(), useSearchParams()];
   const proof = useLedger(["wallet-proof", id], (kanjo, options) => prove(kanjo, id, options), { live: true });
@@ -99,6 +126,7 @@ export function WalletPage() {
   );
   const busiest = fact?.states.toSorted((a, b) => b.version - a.version)[0];
   const chosen = fact?.states.find((it) => `${it.token}` === search.get("token")) ?? busiest;
+  const frozen = proof.data?.view?.balances.find((it) => it.token === chosen?.token && it.frozen);
   const balances = ({ fact, at }: WalletProof) =>
     fact.kind === "absence" ? (
       <Absence />
@@ -139,6 +167,7 @@ export function WalletPage() {
         <Proven title={t("columns.balances")} query={proof}>
           {balances}
         </Proven>
+        {frozen && !proof.error && <Freezes balance={frozen} />}
         {proof.data?.view?.label && (
           <Reported title={t("users.label")}>
             <Loaded query={proof}>{({ view }) => <LabelFields label={view?.label ?? null} />}</Loaded>
