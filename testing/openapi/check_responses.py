@@ -87,14 +87,15 @@ for hold in get("/v1/holds")["holds"]:
 for wallet, token in itertools.product(get("/v1/wallets")["wallets"], ["GBP", "JPY"]):
     get_each("/wallets/{id}", id=wallet["id"], token=token)
 get_each("/wallets/{id}/statement", id=wallet["id"], token="JPY", format="csv")
-for event in get("/v1/events", limit=1000)["events"]:
+get("/v1/events", limit=1000)
+for event in get("/v1/events", limit=1000, summary="true")["events"]:
     id = event["transaction_id"]
     for pattern in ["/transactions/{id}", "/payments/{id}", "/reversals/{id}"]:
         get_each(pattern, id=id, token="GBP")
     get("/v1/transactions", ids=id)
     body = get("/v1/transactions/{id}", id=id)["transaction"]
     resent = call(schema["/v1/transactions"]["POST"].Case(body=body, media_type="application/json", headers=headers))
-    assert resent.status_code == (200 if event["result"] == "ok" else 422), resent.text
+    assert resent.status_code == (200 if event["failed_operation"] is None else 422), resent.text
     if "idempotency_key" in event:
         get("/v1/users/{id}/idempotency-keys/{key}", id=event["author"], key=event["idempotency_key"])
 for table in schema.raw_schema["components"]["schemas"]["Table"]["enum"]:

@@ -49,9 +49,6 @@ export function usePlaceColumns(): Column<{ transaction_id: string; time_ms: num
   ];
 }
 
-/** A transaction with many postings has several events. Its first one stands for it. */
-export const isFirstPart = (event: ledger.Event) => event.id.endsWith("-0");
-
 /** The columns of a table of transactions, each shown by its first posting. */
 export function useEventColumns(): Column<ledger.Event>[] {
   const t = useT();

@@ -1,4 +1,5 @@
-//! Events: one for each recorded transaction, with its journal entries.
+//! Events: what has happened to a payment, hold, schedule, wallet or user. Every recorded
+//! transaction has at least one, and each of its journal entries is in exactly one.
 //!
 //! `GET /v1/events` returns them in pages, `/v1/stream/events` and `/v1/stream/wallets/{id}` as
 //! server-sent events, and `kanjo events` delivers them to webhooks and message brokers.
@@ -9,12 +10,20 @@
 //! - A client that resumes after the last id that it received gets every later event once.
 //!   If a restore has lost that id's block, it gets an error instead: see [`crate::timeline`].
 
+mod details;
+
+pub use details::{
+    EventCapture, EventFreeze, EventHold, EventMovement, EventPayment, EventSchedule, EventType,
+    EventWallet,
+};
+
 use crate::journal::JournalEntry;
 use crate::schema;
 use crate::timeline::{join_cursor, split_cursor};
 use crate::zones::OrderUpdate;
+use kanjo_types::money::Reason;
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::{ChainId, TransactionId, UserId};
+use kanjo_types::{ChainId, TokenId, TransactionId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -30,11 +39,6 @@ pub const BLOCK_EVENT: &str = "block";
 /// `{}`, because many parsers discard an event without data, together with its id.
 pub const PROGRESS_EVENT: &str = "progress";
 
-/// Number of postings, and of orders, in one part of a transaction, so an event has at most twice
-/// as many entries. Even with the largest labels it stays below 512 KiB, which a receiver must
-/// accept.
-pub const EVENT_POSTINGS_MAX: u32 = 16;
-
 /// A place in the sequence of events: `HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end
 /// of a block. `0` is before the first event. After a restore, new ids end in `@TIMELINE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -44,7 +48,7 @@ pub struct EventId {
     pub height: u64,
     /// Position of the transaction in the block; `u32::MAX` at the end of the block.
     pub position: u32,
-    /// Zero-based part of the transaction.
+    /// Zero-based number of the event among those of the transaction.
     pub part: u32,
     /// The timeline that `height` refers to.
     pub timeline: u64,
@@ -131,23 +135,12 @@ impl TryFrom<String> for EventId {
     }
 }
 
-/// The type of an event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub enum EventType {
-    /// The transaction's result is `ok`.
-    #[serde(rename = "transaction.succeeded")]
-    Succeeded,
-    /// The transaction is recorded, and none of its operations took effect.
-    #[serde(rename = "transaction.failed")]
-    Failed,
-}
-
-/// A recorded transaction, or one part of a transaction with many journal entries.
+/// One fact that a transaction established. Its type says which of the optional members it has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Event {
     /// `HEIGHT-POSITION-PART`. Resume after it, and use it to recognise a repeated delivery.
     pub id: EventId,
-    /// Whether the transaction succeeded.
+    /// What has happened.
     #[serde(rename = "type")]
     pub kind: EventType,
     /// Id of the transaction.
@@ -163,19 +156,79 @@ pub struct Event {
     /// The transaction's idempotency key, if it has one and the client may read its author.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idempotency_key: Option<String>,
-    /// `ok`, or the code of the failure.
+    /// `ok`, or why the transaction failed or the scheduled payment bounced.
     #[schema(value_type = schema::ResultCode, example = "ok")]
     pub result: ResultCode,
     /// Zero-based index of the operation that failed.
     pub failed_operation: Option<u32>,
+    /// The object's external id, if it has one that the client may read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(examples("order-1042"))]
+    pub external_id: Option<String>,
+    /// The user who assigned `external_id`. Other users can assign the same text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::UserId>)]
+    pub namespace: Option<UserId>,
+    /// The wallets concerned that the client may read; with a wallet filter, that wallet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<schema::WalletId>)]
+    pub wallets: Vec<WalletId>,
+    /// The payment, in `payment.*`, `hold.captured` and `schedule.paid`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payment: Option<Box<EventPayment>>,
+    /// Money that is not a payment, such as a refund, a fee or an issuance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub movement: Option<Box<EventMovement>>,
+    /// The hold, in `hold.*` except `hold.capture_declined`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Box<EventHold>>,
+    /// The request, in `hold.capture_declined`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capture: Option<Box<EventCapture>>,
+    /// The schedule, in `schedule.*`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Box<EventSchedule>>,
+    /// The wallet, in `wallet.*`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wallet: Option<Box<EventWallet>>,
+    /// The user, in `user.*`; the author, in `hold.capture_declined`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::UserId>)]
+    pub user: Option<UserId>,
+    /// The freeze, in `*.frozen` and `*.unfrozen`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub freeze: Option<Box<EventFreeze>>,
+    /// The reason that was given for a freeze or a suspension, or for ending one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::Reason>)]
+    pub justification: Option<Box<Reason>>,
+    /// The order, in `order.updated`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<Box<OrderUpdate>>,
     /// The journal entries that the client may read; with a wallet filter, those of that wallet.
     pub entries: Vec<JournalEntry>,
-    /// The orders whose status the transaction set, as far as the client may read them; with a
-    /// wallet filter, those that moved or held that wallet's funds.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub orders: Vec<OrderUpdate>,
-    /// Whether the next event holds further entries or orders of the same transaction.
+    /// Whether the next event is of the same transaction.
     pub continued: bool,
+}
+
+impl Event {
+    /// Returns the token of the event's payment, movement, hold, schedule or freeze.
+    #[must_use]
+    pub fn token(&self) -> Option<TokenId> {
+        (self.payment.as_ref().map(|it| it.token))
+            .or(self.movement.as_ref().map(|it| it.token))
+            .or(self.hold.as_ref().map(|it| it.token))
+            .or(self.schedule.as_ref().map(|it| it.token))
+            .or(self.freeze.as_ref().map(|it| it.token))
+    }
+
+    /// Hides why a scheduled payment bounced, unless the reader of the event reads its payer.
+    pub fn withhold_reason(&mut self, reads: impl FnOnce(WalletId) -> bool) {
+        let is_bounce = !self.result.is_ok() && self.failed_operation.is_none();
+        if is_bounce && self.schedule.as_ref().is_some_and(|it| !reads(it.from)) {
+            self.result = ResultCode::ReasonWithheld;
+        }
+    }
 }
 
 /// A page of events, oldest first.

@@ -9,7 +9,9 @@ use super::access::Caller;
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::limits::run_blocking;
-use super::lookup::{page_limit, parse, unknown_wallet, wait_final};
+use super::lookup::{
+    index_behind, index_error, page_limit, parse, unknown_wallet, wait_final, wait_indexed_up_to,
+};
 use super::stream::{self, check_reached, deliver, frame, last_event_id, progress, sse};
 use super::{Api, ApiResult};
 use crate::query::events::{EventScan, EventScanError};
@@ -43,6 +45,7 @@ struct Subscription {
     api: Arc<Api>,
     client: Principal,
     wallet: Option<WalletId>,
+    is_summary: bool,
     /// The request field that holds the id to resume after.
     field: &'static str,
     events_max: usize,
@@ -56,18 +59,31 @@ impl Subscription {
             api.reader.ledger.read().wallets().find(&wallet).ok_or_else(unknown_wallet)?;
         }
         let (events_max, bytes_max) = (PAGE_MAX, STREAM_BYTES_MAX);
-        Ok(Self { api, client: caller.0, wallet, field: "after", events_max, bytes_max })
+        let (client, is_summary) = (caller.0, false);
+        Ok(Self { api, client, wallet, is_summary, field: "after", events_max, bytes_max })
     }
 
     async fn page(&self, after: EventId) -> Result<EventPage, ApiError> {
-        let Self { api, client, wallet, field, events_max, bytes_max } = self.clone();
+        let mut page = self.scan(after).await?;
+        if let Err(EventScanError::NotIndexed(height)) = page {
+            wait_indexed_up_to(&self.api, height).await?;
+            page = self.scan(after).await?;
+        }
+        page.map_err(|error| match error {
+            EventScanError::History(error) => error.into(),
+            EventScanError::UnknownEvent(_) => ApiError::bad_request(error.to_string(), self.field),
+            EventScanError::Index(error) => index_error(&error),
+            EventScanError::NotIndexed(_) => index_behind(),
+        })
+    }
+
+    async fn scan(&self, after: EventId) -> Result<Result<EventPage, EventScanError>, ApiError> {
+        let Self { api, client, wallet, is_summary, events_max, bytes_max, .. } = self.clone();
         run_blocking(&SCANS, move || {
             let (reader, cache, viewer) = (&*api.reader, &api.event_blocks, client.viewer());
-            let scan = EventScan { reader, cache, viewer, wallet, events_max, bytes_max };
-            scan.page(after).map_err(|error| match error {
-                EventScanError::History(error) => error.into(),
-                EventScanError::UnknownEvent(_) => ApiError::bad_request(error.to_string(), field),
-            })
+            let scan =
+                EventScan { reader, cache, viewer, wallet, is_summary, events_max, bytes_max };
+            Ok(scan.page(after))
         })
         .await
     }
@@ -128,16 +144,20 @@ pub(super) struct PollQuery {
     limit: Option<usize>,
     #[serde(default)]
     wait: bool,
+    #[serde(default)]
+    summary: bool,
 }
 
-/// Returns a page of events, oldest first: one for each recorded transaction that the client may
-/// know of, with the journal entries that it may read. Continue with `next_after`, on any node.
+/// Returns a page of events, oldest first: what has happened to the payments, holds, schedules,
+/// wallets and users that the client may read. Continue with `next_after`, on any node.
 #[utoipa::path(get, path = "/v1/events", tag = "events", operation_id = "list_events",
     params(
         ("after" = Option<EventId>, Query, description = "Start after this event or block. The default is 0, the genesis."),
-        ("wallet" = Option<schema::WalletId>, Query, description = "Only transactions that change this wallet, and only its entries."),
+        ("wallet" = Option<schema::WalletId>, Query, description = "Only the events and entries of this wallet."),
         ("limit" = Option<u64>, Query, minimum = 1, description = "Maximum number of events: 50 by default, and at most 1,000."),
-        ("wait" = Option<bool>, Query, description = "Whether to wait up to a second if there is no block after `after`.")),
+        ("wait" = Option<bool>, Query, description = "Whether to wait up to a second if there is no block after `after`."),
+        ("summary" = Option<bool>, Query, description = "Whether to return one event for each transaction: the first that moves \
+            money other than a fee, or else the first. `continued` then says that there are more of that sort.")),
     responses((status = 200, body = EventPage, description = "The events."), (status = 404), (status = 410)))]
 pub(super) async fn poll(
     State(api): State<Arc<Api>>,
@@ -147,8 +167,9 @@ pub(super) async fn poll(
     let after = query.after.unwrap_or(EventId::START);
     check_reached(&api, after, "after").await?;
     let (events_max, bytes_max) = (page_limit(query.limit), POLL_BYTES_MAX);
+    let subscription = Subscription::new(api, caller, query.wallet)?;
     let subscription =
-        Subscription { events_max, bytes_max, ..Subscription::new(api, caller, query.wallet)? };
+        Subscription { events_max, bytes_max, is_summary: query.summary, ..subscription };
     if query.wait && after.is_end_of_block() {
         let next = tokio::time::timeout(POLL_WAIT, wait_final(&subscription.api, after.height + 1));
         // A node that makes no blocks must not answer a loop of long polls at once.
@@ -170,7 +191,7 @@ pub(super) struct StreamQuery {
 #[utoipa::path(get, path = "/v1/stream/events", tag = "events", operation_id = "stream_events",
     params(
         ("after" = Option<EventId>, Query, description = "Start after this event or block. The default is the newest block."),
-        ("wallet" = Option<schema::WalletId>, Query, description = "Only transactions that change this wallet, and only its entries."),
+        ("wallet" = Option<schema::WalletId>, Query, description = "Only the events and entries of this wallet."),
         ("Last-Event-ID" = Option<EventId>, Header, description = "Resume after this id. It overrides `after`.")),
     responses((status = 200, body = Event, content_type = "text/event-stream", description = "The data of each event."),
         (status = 404), (status = 410)))]

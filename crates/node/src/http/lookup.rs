@@ -176,7 +176,7 @@ pub(super) async fn genesis(State(api): State<Arc<Api>>) -> ApiResult<Genesis> {
 }
 
 /// Returns a 503 rather than a 404, because the item may well exist.
-fn index_behind() -> ApiError {
+pub(super) fn index_behind() -> ApiError {
     let status = axum::http::StatusCode::SERVICE_UNAVAILABLE;
     let message = "Not known yet: the index is behind the newest blocks; try again shortly.";
     ApiError::new(status, "index_behind", message).field("id")

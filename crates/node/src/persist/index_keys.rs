@@ -12,10 +12,14 @@ use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation, S
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::Scope;
 use kanjo_types::record::{IndexSubject, RowKey, Table, TransactionRecord, WalletStateRecord};
-use kanjo_types::stored::{Entry, Location};
-use kanjo_types::{Address, BridgeId, ClientId, OrderId, Record, TokenId, UserId, WalletId, codec};
+use kanjo_types::stored::{Entry, Location, Row};
+use kanjo_types::{
+    Address, BridgeId, ClientId, Hash, OrderId, Record, ScheduleId, TokenId, UserId, WalletId,
+    codec,
+};
 use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 const USER: u8 = 0;
 const WALLET: u8 = 1;
@@ -24,6 +28,7 @@ const STATE_VERSION: u8 = 3;
 const ORDER: u8 = 4;
 const ZONE: u8 = 5;
 const REFERENCE: u8 = 12;
+const SCHEDULE_ID: u8 = 13;
 const PROPOSALS: u8 = 16;
 const ADDRESS: u8 = 20;
 const BRIDGE: u8 = 21;
@@ -186,6 +191,37 @@ pub(crate) fn state_version_entry(
         let (table, position) = (Table::WalletStates as u8, by.position);
         IndexEntry::RowOfSubject { subject, table, key, position, row: 0, may_repeat: false }
     })
+}
+
+/// Appends an entry for each schedule that a transaction created with an external id. It holds the
+/// key of that id, to which the schedule's row has no link.
+pub(crate) fn schedule_id_items(rows: &[Row], position: u32, index_items: &mut Vec<IndexEntry>) {
+    let mut schedules = BTreeSet::new();
+    for row in rows {
+        if let Record::Schedule(schedule) = &row.record {
+            schedules.insert(schedule.id);
+        }
+    }
+    for (row, Row { record, .. }) in (0..).zip(rows).filter(|_| !schedules.is_empty()) {
+        if let Record::ExternalId(it) = record
+            && let LabelSubject::Payment { transaction, operation } = it.subject
+            && let Some(id) = schedules.get(&ScheduleId::derive(transaction, operation, 0))
+        {
+            let key = RowKey::external_id(LabelKind::Payment, &it.external_id, it.namespace).0.0;
+            let (subject, table, may_repeat) = (subject(SCHEDULE_ID, &id.0), 0, false);
+            let entry = IndexEntry::RowOfSubject { subject, table, key, position, row, may_repeat };
+            index_items.push(entry);
+        }
+    }
+}
+
+/// Returns the key of a schedule's external id, if it has one.
+pub(crate) fn find_schedule_id(
+    index: &Index,
+    id: ScheduleId,
+) -> Result<Option<RowKey>, IndexError> {
+    let found = index.rows_of(&subject(SCHEDULE_ID, &id.0), 0, 1, None)?.pop();
+    Ok(found.map(|(_, key)| RowKey(Hash(key))))
 }
 
 fn reference(text: &str) -> Subject {

@@ -95,6 +95,7 @@ fn for_each_posting(entry: &Entry, mut visit: impl FnMut(u32, PostingKind, &str)
 }
 
 fn add_row_index_entries(rows: &[Row], position: u32, index_items: &mut Vec<IndexEntry>) {
+    index_keys::schedule_id_items(rows, position, index_items);
     for (number, row) in (0u32..).zip(rows) {
         index_keys::index_items(&row.record, position, number, index_items);
         if let Some(retired) = &row.retired

@@ -2,20 +2,24 @@
 //! them here, so no handover between sources can lose or repeat one.
 //!
 //! # Invariants
-//! - An event's id depends only on the ledger: its part follows from the numbers of its postings
-//!   and orders, not from what a client may read.
+//! - An event's id depends only on the ledger: its part is the number of its
+//!   [fact](super::facts), whatever the client may read.
 //! - A scan returns every event up to the id that it reports, and its time and memory are bounded.
 
 use crate::persist::blocks::{BlockReader, HistoryError};
+use crate::persist::index_keys::find_schedule_id;
+use crate::query::facts::{Fact, Source};
 use crate::query::journal;
 use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
-use kanjo_api::events::{EVENT_POSTINGS_MAX, Event, EventId, EventPage, EventType};
+use kanjo_api::events::{Event, EventId, EventPage, EventType};
 use kanjo_api::journal::JournalEntry;
-use kanjo_api::zones::{Order, OrderUpdate};
-use kanjo_auth::policy::Viewer;
+use kanjo_auth::policy::{Rows as _, Viewer};
+use kanjo_store::index::IndexError;
+use kanjo_types::label::{LabelSubject, LabelTarget};
+use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, Entry, Row, decode_signed};
-use kanjo_types::{WalletId, codec};
+use kanjo_types::{Record, ScheduleId, Table, UserId, WalletId, codec};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -72,6 +76,10 @@ pub(crate) enum EventScanError {
     History(#[from] HistoryError),
     #[error("This ledger has no event {0}.")]
     UnknownEvent(EventId),
+    #[error(transparent)]
+    Index(#[from] IndexError),
+    #[error("The next event needs the index of block {0}.")]
+    NotIndexed(u64),
 }
 
 /// The events that one client reads, and the limits of a page of them.
@@ -80,6 +88,8 @@ pub(crate) struct EventScan<'a> {
     pub cache: &'a BlockCache,
     pub viewer: Viewer<'a>,
     pub wallet: Option<WalletId>,
+    /// Whether one event stands for each transaction.
+    pub is_summary: bool,
     pub events_max: usize,
     /// The page ends with the event that reaches about this size in JSON.
     pub bytes_max: usize,
@@ -88,7 +98,17 @@ pub(crate) struct EventScan<'a> {
 fn event_bytes(event: &Event) -> usize {
     let labels = event.entries.iter().filter_map(|entry| entry.label.as_ref());
     let metadata_bytes: usize = labels.map(|label| codec::length(&label.metadata)).sum();
-    (1 + event.entries.len() + event.orders.len()) * ITEM_BYTES + metadata_bytes
+    (1 + event.entries.len()) * ITEM_BYTES + metadata_bytes
+}
+
+/// Returns `false` if a transaction has no event for `wallet`. It does not decode the transaction,
+/// and recognises the payments of other wallets.
+fn may_concern(entry: &Entry, wallet: WalletId) -> bool {
+    let may_concern = |row: &Row| match &row.record {
+        Record::WalletState(state) => state.wallet == wallet,
+        record => !matches!(record, Record::Token(_) | Record::ExternalId(_) | Record::Quota(_)),
+    };
+    !entry.result.is_ok() || entry.rows.iter().any(may_concern)
 }
 
 impl EventScan<'_> {
@@ -106,9 +126,11 @@ impl EventScan<'_> {
                 return Err(EventScanError::UnknownEvent(after));
             }
             for entry in block.entries.iter().skip(skipped) {
-                for event in
-                    self.events_of(entry, end.timeline)?.into_iter().filter(|it| it.id > after)
-                {
+                let found = match self.events_of(entry, end.timeline, after) {
+                    Err(EventScanError::NotIndexed(_)) if !events.is_empty() => break 'blocks,
+                    found => found?,
+                };
+                for event in found {
                     if events.len() >= self.events_max || page_bytes >= self.bytes_max {
                         break 'blocks;
                     }
@@ -127,16 +149,19 @@ impl EventScan<'_> {
         Ok(EventPage { chain, events, next_after, has_more, height })
     }
 
-    /// Returns the parts of a transaction that pass the filter and that the client may read.
-    fn events_of(&self, entry: &Entry, timeline: u64) -> Result<Vec<Event>, HistoryError> {
-        let changes =
-            |wallet| entry.rows.iter().filter_map(Row::state).any(|it| it.wallet == wallet);
-        if !self.wallet.is_none_or(changes) {
+    /// Returns the events of a transaction that follow `after`, pass the filter, and that the
+    /// client may read.
+    fn events_of(
+        &self,
+        entry: &Entry,
+        timeline: u64,
+        after: EventId,
+    ) -> Result<Vec<Event>, EventScanError> {
+        if self.wallet.is_some_and(|wallet| !may_concern(entry, wallet)) {
             return Ok(Vec::new());
         }
-        let (record, viewer, ledger) = (&entry.record, self.viewer, &self.reader.ledger);
-        let (height, position) = (record.height, record.position);
-        let undecodable = |source| HistoryError::Decode { height, source };
+        let (viewer, ledger) = (self.viewer, &*self.reader.ledger);
+        let undecodable = |source| HistoryError::Decode { height: entry.record.height, source };
         let body = decode_signed(&entry.raw).map_err(undecodable)?.0.body;
         let written = entry.rows.iter().map(|row| &row.record);
         if !viewer.reads_ledger()
@@ -144,48 +169,137 @@ impl EventScan<'_> {
         {
             return Ok(Vec::new());
         }
-        let mut entries = journal::entries(self.reader, viewer, entry, &body)?;
-        entries.retain(|it| self.wallet.is_none() || it.wallet == self.wallet);
-        let mut parts = BTreeMap::<u32, (Vec<JournalEntry>, Vec<OrderUpdate>)>::new();
-        for (number, order) in self.orders_of(entry, &entries) {
-            parts.entry(number / EVENT_POSTINGS_MAX).or_default().1.push(order);
+        let source = Source { ledger, entry, body: &body, timeline };
+        let mut facts = self.select(source);
+        facts.retain(|fact| fact.event.id > after);
+        if facts.is_empty() {
+            return Ok(Vec::new());
         }
-        for entry in entries {
-            parts.entry(entry.posting / EVENT_POSTINGS_MAX).or_default().0.push(entry);
-        }
-        let last = parts.last_key_value().map_or(0, |(part, _)| *part);
-        parts.entry(last).or_default();
-        let event = |(part, (entries, orders))| Event {
-            id: EventId { height, position, part, timeline },
-            kind: if entry.result.is_ok() { EventType::Succeeded } else { EventType::Failed },
-            transaction_id: record.id,
-            height,
-            time_ms: record.time_ms,
-            author: body.author,
-            idempotency_key: body
-                .idempotency_key
-                .clone()
-                .filter(|_| viewer.may_read_user(body.author)),
-            result: entry.result,
-            failed_operation: entry.failed_operation,
-            entries,
-            orders,
-            continued: part < last,
+        let entries = journal::entries(self.reader, viewer, entry, &body)?;
+        self.add_external_ids(source, &entries, &mut facts)?;
+        let passes = |wallet| self.wallet.is_none() || wallet == self.wallet;
+        let mut entries = entries.into_iter().filter(|it| passes(it.wallet)).peekable();
+        let key = body.idempotency_key.as_ref().filter(|_| viewer.may_read_user(body.author));
+        let complete = |Fact { event, postings, .. }| {
+            let so_far = std::iter::from_fn(|| entries.next_if(|it| it.posting < postings.end));
+            let entries = so_far.filter(|it| it.posting >= postings.start).collect();
+            Event { entries, idempotency_key: key.cloned(), ..event }
         };
-        Ok(parts.into_iter().map(event).collect())
+        Ok(facts.into_iter().map(complete).collect())
     }
 
-    /// Returns the orders that a transaction wrote and that pass the filter, with their numbers
-    /// among all its orders. `entries` have passed the filter.
-    fn orders_of(&self, entry: &Entry, entries: &[JournalEntry]) -> Vec<(u32, OrderUpdate)> {
-        let all = entry.rows.iter().filter_map(|row| Some((&row.record, Order::of(&row.record)?)));
-        let passes = |record, order: &Order| {
-            let is_item = |id: String| entries.iter().any(|it| it.item.as_ref() == Some(&id));
-            (self.wallet.is_none() || is_item(order.id.to_string()))
-                && (self.viewer.reads_ledger()
-                    || self.viewer.may_read(&LedgerRows(&self.reader.ledger.read()), record))
-        };
-        let passed = (0..).zip(all).filter(|(_, (record, order))| passes(record, order));
-        passed.map(|(number, (_, order))| (number, order.into())).collect()
+    /// Returns the facts that pass the filter, as far as the client may read them. It may know of
+    /// their transaction.
+    fn select<'s>(&self, source: Source<'s>) -> Vec<Fact<'s>> {
+        let mut facts = source.facts();
+        if let Some(wallet) = self.wallet {
+            let owner = source.owner(wallet);
+            facts.retain_mut(|Fact { event, .. }| {
+                let is_owners = event.user.is_some_and(|user| Some(user) == owner)
+                    && event.kind != EventType::UserCreated;
+                let passes = is_owners || event.wallets.contains(&wallet);
+                event.wallets.clear();
+                event.wallets.extend(passes.then_some(wallet));
+                passes
+            });
+        }
+        if !self.viewer.reads_ledger() {
+            let (viewer, ledger) = (self.viewer, source.ledger.read());
+            let rows = LedgerRows(&ledger);
+            facts.retain_mut(|Fact { event, row, .. }| {
+                event.wallets.retain(|wallet| viewer.may_read_wallet(&rows, *wallet));
+                event.withhold_reason(|payer| viewer.may_read_wallet(&rows, payer));
+                match row {
+                    Some(row) => viewer.may_read(&rows, row),
+                    None => !event.wallets.is_empty() || !source.entry.result.is_ok(),
+                }
+            });
+            if facts.is_empty() && self.wallet.is_none() {
+                facts.push(source.outcome());
+            }
+        }
+        if self.is_summary {
+            let pays =
+                |it: &Fact| !it.postings.is_empty() && it.event.kind != EventType::FeeCharged;
+            if facts.iter().any(pays) {
+                facts.retain(pays);
+            }
+        }
+        facts.iter_mut().rev().skip(1).for_each(|fact| fact.event.continued = true);
+        facts.truncate(if self.is_summary { 1 } else { usize::MAX });
+        facts
+    }
+
+    /// Gives each fact the external id of its object, if the client may read it.
+    fn add_external_ids(
+        &self,
+        source: Source<'_>,
+        entries: &[JournalEntry],
+        facts: &mut [Fact<'_>],
+    ) -> Result<(), EventScanError> {
+        let of_operations = self.ids_of_operations(source);
+        // The index leads from a schedule to the external id that it was created with.
+        let is_old =
+            |it: &&Row| matches!(it.record, Record::Schedule(_)) && it.record.version() > 1;
+        let written = source.entry.rows.iter().filter(is_old).map(|it| it.previous_at.height).max();
+        if let Some(height) = written
+            && self.reader.store.index.indexed_height() < Some(height)
+        {
+            return Err(EventScanError::NotIndexed(height));
+        }
+        for Fact { event, labelled_posting, operation, schedule, .. } in facts {
+            let of_entries = labelled_posting.and_then(|number| {
+                let entry = entries.get(entries.partition_point(|it| it.posting < number))?;
+                let label = entry.label.as_ref().filter(|_| entry.posting == number)?;
+                Some((label.external_id.clone()?, label.namespace))
+            });
+            let of_operation =
+                || Some((of_operations.get(operation.as_ref()?)?.to_string(), event.author));
+            let mut found = of_entries.or_else(of_operation);
+            if let Some(wallet) = &mut event.wallet {
+                let of_owner = self.id_of_account(source, LabelSubject::User(wallet.owner));
+                wallet.owner_external_id = of_owner.map(|(id, _)| id);
+                found = self.id_of_account(source, LabelSubject::Wallet(wallet.id));
+            } else if let Some(user) = event.user.filter(|_| event.capture.is_none()) {
+                found = self.id_of_account(source, LabelSubject::User(user));
+            } else if let Some(id) = schedule.filter(|_| found.is_none()) {
+                found = self.id_of_schedule(id)?;
+            }
+            (event.external_id, event.namespace) = found.unzip();
+        }
+        Ok(())
+    }
+
+    /// Returns the external ids that a transaction, even a failed one, gives to its operations.
+    fn ids_of_operations<'s>(&self, source: Source<'s>) -> BTreeMap<u32, &'s str> {
+        let transaction = (source.body, source.entry.result.is_ok());
+        let ids = source.body.operations.iter().filter_map(|it| {
+            let (LabelTarget::Operation(index), label) = it.as_label()? else { return None };
+            let ledger = source.ledger.read();
+            let is_visible = self.viewer.may_read_operation(&LedgerRows(&ledger), transaction, it);
+            Some((index, label.external_id.filter(|_| is_visible)?))
+        });
+        ids.collect()
+    }
+
+    /// Returns the external id of an indexed schedule, with its namespace.
+    fn id_of_schedule(&self, id: ScheduleId) -> Result<Option<(String, UserId)>, IndexError> {
+        let Some(key) = find_schedule_id(&self.reader.store.index, id)? else { return Ok(None) };
+        let ledger = self.reader.ledger.read();
+        let rows = LedgerRows(&ledger);
+        let row = rows.record(Table::ExternalIds, key).filter(|it| self.viewer.may_read(&rows, it));
+        let Some(Record::ExternalId(it)) = row.as_deref() else { return Ok(None) };
+        Ok(Some((it.external_id.clone(), it.namespace)))
+    }
+
+    /// Returns the external id that a user or wallet had at the transaction, with its namespace.
+    fn id_of_account(&self, source: Source<'_>, subject: LabelSubject) -> Option<(String, UserId)> {
+        let ledger = source.ledger.read();
+        let rows = LedgerRows(&ledger);
+        let row = rows.record(Table::Labels, RowKey::label(subject))?;
+        let Record::Label(label) = &*row else { return None };
+        let id = label.external_id.as_ref().filter(|_| self.viewer.may_read(&rows, &row))?;
+        let key = RowKey::external_id(subject.kind(), id, label.namespace);
+        source.exists(&ledger, Table::ExternalIds, key).then(|| (id.clone(), label.namespace))
     }
 }

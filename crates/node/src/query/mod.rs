@@ -2,6 +2,7 @@
 
 pub(crate) mod ethereum;
 pub(crate) mod events;
+pub(crate) mod facts;
 pub(crate) mod history;
 pub(crate) mod holders;
 pub(crate) mod journal;

@@ -971,17 +971,19 @@ fn streams_leave_nothing_out_while_load_runs() {
         for height in first + 1..=last {
             assert_eq!(live.next().expect("open").expect("a block").height, height);
         }
-        let mut places = Vec::new();
-        while places.last().is_none_or(|(height, _)| *height < last) {
+        let mut places: Vec<(u64, u32, u32)> = Vec::new();
+        while places.last().is_none_or(|(height, ..)| *height < last) {
             let id = changes.next().expect("open").expect("a change").id;
-            places.push((id.height, id.position));
+            places.push((id.height, id.position, id.part));
         }
         (transactions, places)
     });
-    let (transactions, places) = seen;
+    let (transactions, mut places) = seen;
     assert_eq!(transactions, client.status().expect("a status").transactions);
-    assert_eq!(places.len() as u64, newest[0].record.version() - 1, "every change");
     assert!(places.is_sorted_by(|a, b| a < b), "once, and in order");
+    // A transaction has an event for each of its payments, and writes one version.
+    places.dedup_by_key(|(height, position, _)| (*height, *position));
+    assert_eq!(places.len() as u64, newest[0].record.version() - 1, "every change");
     model.unknown.clear();
     stop(node);
 }

@@ -51,15 +51,15 @@ fn polls_and_streams_resume_after_every_id_also_within_a_transaction() {
     let ledger = TestLedger::new(4);
     let node = ledger.start();
     let (client, address) = (client(&node), node.address());
-    let payroll = ledger.sign(0, (0..40).map(|n| ledger.transfer(0, 1 + n / 20, 1)).collect());
+    let payroll = ledger.sign(0, [1, 2, 2].map(|to| ledger.transfer(0, to, 1)).into());
     let first = [ledger.pay(0, 1, 5), ledger.pay(3, 1, u64::MAX.into()), payroll];
     submit_all(&client, &first);
     submit_all(&client, &[ledger.pay(2, 3, 1)]);
 
     let all = poll(&client, EventId::START, None, 1_000);
-    let shape =
-        |it: &Event| (it.id.part, it.kind == EventType::Succeeded, it.entries.len(), it.continued);
-    let parts = [(0, true, 32, true), (1, true, 32, true), (2, true, 16, false)];
+    let is_paid = |it: &Event| it.kind == EventType::PaymentSucceeded;
+    let shape = |it: &Event| (it.id.part, is_paid(it), it.entries.len(), it.continued);
+    let parts = [(0, true, 2, true), (1, true, 2, true), (2, true, 2, false)];
     let expected =
         [&[(0, true, 2, false), (0, false, 0, false)], &parts[..], &[(0, true, 2, false)]];
     assert_eq!(all.iter().map(shape).collect::<Vec<_>>(), expected.concat());
@@ -73,7 +73,7 @@ fn polls_and_streams_resume_after_every_id_also_within_a_transaction() {
     }
     let own = poll(&client, EventId::START, Some(ledger.wallets[2]), 1);
     assert_eq!(own.iter().map(|it| it.id).collect::<Vec<_>>(), [all[3].id, all[4].id, all[5].id]);
-    assert_eq!(own.iter().map(|it| it.entries.len()).collect::<Vec<_>>(), [12, 8, 1]);
+    assert_eq!(own.iter().map(|it| it.entries.len()).collect::<Vec<_>>(), [1, 1, 1]);
     let path = format!("/v1/stream/wallets/{}", ledger.wallets[2]);
     let resumed = raw_stream(address, &path, &all[3].id.to_string()).nth(1);
     assert_eq!(resumed, Some(format!("transaction {}", all[4].id)));

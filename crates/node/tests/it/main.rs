@@ -31,6 +31,7 @@ mod cluster_readiness;
 mod cluster_snapshots;
 mod common;
 mod conventions;
+mod event_types;
 mod events;
 mod faults;
 mod forward;

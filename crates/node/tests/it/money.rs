@@ -221,11 +221,11 @@ fn fees_appear_in_the_block_list_and_in_the_receiver_stream() {
     let fees: Vec<_> = listed.expect("blocks").blocks.into_iter().map(|b| b.fees).collect();
     let taken = vec![TokenAmount { token: EUR, amount: Amount(2 + 11) }];
     assert_eq!(fees, [vec![], taken.clone(), vec![]]);
-    let (change, block) = with_timeout("the streams", move || {
-        let change = changes.next().expect("open").expect("a change");
-        (change, blocks.next().expect("open").expect("a block"))
+    let (entries, block) = with_timeout("the streams", move || {
+        let entries = [(); 2].map(|()| changes.next().expect("open").expect("a fee").entries);
+        (entries.concat(), blocks.next().expect("open").expect("a block"))
     });
-    let earned: Vec<_> = change.entries.iter().map(|it| (it.token, it.amount.0)).collect();
+    let earned: Vec<_> = entries.iter().map(|it| (it.token, it.amount.0)).collect();
     assert_eq!(earned, [(EUR, 2), (EUR, 11)]);
     assert_eq!(block.fees, taken);
     assert_eq!(held(&client, ledger.wallets[0], EUR).balance.0, 13);

@@ -295,29 +295,26 @@ fn the_zone_metrics_are_those_of_the_reference() {
     zones.stop();
 }
 
-fn updates(client: &Client, wallet: Option<WalletId>) -> Vec<Vec<OrderUpdate>> {
+fn updates(client: &Client, wallet: Option<WalletId>) -> Vec<OrderUpdate> {
     let page =
         client.events(&EventQuery { after: EventId::START, wallet, limit: 1_000, wait: false });
-    page.unwrap().events.into_iter().map(|event| event.orders).filter(|it| !it.is_empty()).collect()
+    page.unwrap().events.into_iter().filter_map(|event| Some(*event.order?)).collect()
 }
 
 #[test]
-fn events_report_every_status_of_an_order_once_in_parts_of_bounded_size() {
+fn events_report_every_status_of_an_order_once() {
     let zones = Zones::start(32);
     assert!(succeeded(&zones.business.admin.submit(&zones.sign(&[1; 20])).unwrap()));
     zones.finish_orders();
     let sizes = |client, wallet| {
-        let size = |orders: Vec<OrderUpdate>| (orders[0].status.name(), orders.len());
-        updates(client, wallet).into_iter().map(size).collect::<Vec<_>>()
+        let size = |orders: &[OrderUpdate]| (orders[0].status.name(), orders.len());
+        updates(client, wallet).chunk_by(|a, b| a.status == b.status).map(size).collect::<Vec<_>>()
     };
     let (financial, business) = (&zones.financial.admin, &zones.business.admin);
-    assert_eq!(sizes(financial, None), [("settled", 16), ("settled", 4)]);
-    assert_eq!(
-        sizes(business, None),
-        [("accepted", 16), ("accepted", 4), ("delivered", 16), ("delivered", 4)]
-    );
+    assert_eq!(sizes(financial, None), [("settled", 20)]);
+    assert_eq!(sizes(business, None), [("accepted", 20), ("delivered", 20)]);
     let wallet = |user: usize| Some(zones.pair.mirror_wallet(zones.financial.ledger.users[user]));
-    assert_eq!(sizes(business, wallet(2)), [("delivered", 16), ("delivered", 4)]);
+    assert_eq!(sizes(business, wallet(2)), [("delivered", 20)]);
     assert_eq!(sizes(business, wallet(3)), []);
     zones.stop();
 }

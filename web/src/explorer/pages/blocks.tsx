@@ -22,7 +22,7 @@ import { Button, Switch } from "@mantine/core";
 import { ChevronLeft, ChevronRight } from "lucide-react";
 import { useState } from "react";
 import { Link, useParams } from "react-router";
-import { isFirstPart, useEventColumns } from "../entries";
+import { useEventColumns } from "../entries";
 import { Fields, Value } from "../fields";
 import { ChainGraph } from "../graph/ChainGraph";
 import { findChanges, type GraphRow, listBlocks } from "../graph/sub-chains";
@@ -187,13 +187,14 @@ function Transactions({ height }: { height: number }) {
         load={async (kanjo, after, options) => {
           after ??= `${height - 1}@${(await kanjo.status(options)).timeline}`;
           // One event more shows whether the block continues.
-          const page = await kanjo.get(ledger.EventPage, "events", { after, limit: PAGE_SIZE + 1 }, options);
+          const query = { after, limit: PAGE_SIZE + 1, summary: "true" };
+          const page = await kanjo.get(ledger.EventPage, "events", query, options);
           const own = page.events.filter((it) => it.height === height);
           const shown = own.slice(0, PAGE_SIZE);
           const isCut =
             page.has_more && own.length === page.events.length && /^\d+-/.exec(page.next_after)?.[0] === `${height}-`;
           return {
-            rows: shown.filter(isFirstPart),
+            rows: shown,
             next: own.length > PAGE_SIZE ? shown.at(-1)!.id : isCut ? page.next_after : null,
           };
         }}

@@ -11,7 +11,7 @@ import { Pause, Play } from "lucide-react";
 import { memo, useState } from "react";
 import { Link } from "react-router";
 import { TimeChart } from "../charts";
-import { isFirstPart, useEventColumns } from "../entries";
+import { useEventColumns } from "../entries";
 import { useT } from "../i18n";
 import { LIVE_MS, useBlockColumns } from "./blocks";
 
@@ -94,12 +94,13 @@ async function readLatest(kanjo: Kanjo, options: { signal: AbortSignal }) {
   const { blocks } = await kanjo.get(ledger.BlockPage, "blocks", { before: status.height + 1, limit: ROWS }, options);
   let counted = 0;
   const oldest = blocks.find((it) => (counted += it.transactions) >= ROWS) ?? blocks.at(-1);
-  const query = { after: `${Math.max(0, (oldest?.height ?? 0) - 1)}@${status.timeline}`, limit: 4 * ROWS };
+  const after = `${Math.max(0, (oldest?.height ?? 0) - 1)}@${status.timeline}`;
+  const query = { after, limit: 4 * ROWS, summary: "true" };
   const page = await kanjo.get(ledger.EventPage, "events", query, options).catch((error: unknown) => {
     if (error instanceof ApiError && error.status === 403) return null;
     throw error;
   });
-  const events = page?.events.filter((it) => isFirstPart(it) && it.height <= status.height);
+  const events = page?.events.filter((it) => it.height <= status.height);
   return { status, blocks, events: events?.reverse().slice(0, ROWS) };
 }
 

@@ -49,12 +49,12 @@ pub enum WalletCommand {
     /// List the versions of a wallet's balance, newest first.
     #[command(after_help = "Example:\n  kanjo wallet history alice --token JPY --limit 5")]
     History(HistoryArgs),
-    /// Print every change of a wallet as it becomes final.
+    /// Print every event of a wallet as it becomes final.
     #[command(after_help = "Example:\n  kanjo wallet watch alice")]
     Watch {
         /// Wallet id, local name or external id.
         wallet: String,
-        /// Stop after this many changes.
+        /// Stop after this many events.
         #[arg(long, value_name = "N")]
         count: Option<u64>,
     },
@@ -409,7 +409,13 @@ fn watch(ctx: &Context, wallet: &str, count: Option<u64>) -> CliResult {
         ctx.output(&event, || {
             // A hold or a release has two entries in the same wallet.
             let has_line = |it: &&JournalEntry| it.is_booked || it.direction == Side::Credit;
-            for entry in event.entries.iter().filter(has_line) {
+            let entries = event.entries.iter().filter(has_line);
+            if entries.clone().next().is_none() {
+                let reason = (!event.result.is_ok()).then(|| format!(": {}", event.result.code()));
+                let (time, id) = (utc(event.time_ms), dim(&format!("event {}", event.id)));
+                say!("{time}  {}{}  {id}", event.kind, reason.unwrap_or_default());
+            }
+            for entry in entries {
                 let shown = |amount: String| format!("{} {}", group_digits(&amount), entry.symbol);
                 say!(
                     "{}  {}  {} {}  {}",

@@ -1,0 +1,355 @@
+//! The types of events, and the objects that they are about. Amounts are in the token's smallest
+//! unit, and times in milliseconds since 1970-01-01 UTC.
+
+use crate::schema;
+use kanjo_types::journal::PostingKind;
+use kanjo_types::money::Direction;
+use kanjo_types::record::auxiliary::ScheduleStatus;
+use kanjo_types::{Amount, PaymentId, PendingId, ScheduleId, TokenId, UserId, WalletId};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
+
+/// The type of an event: its object, a dot, and what has happened to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub enum EventType {
+    /// The transaction succeeded, and has no other event that the client may read.
+    #[serde(rename = "transaction.succeeded")]
+    TransactionSucceeded,
+    /// The transaction failed, and has no event of a declined request.
+    #[serde(rename = "transaction.failed")]
+    TransactionFailed,
+    /// A payment was made: a transfer, a capture, a scheduled payment, or a leg of a bundle or
+    /// order.
+    #[serde(rename = "payment.succeeded")]
+    PaymentSucceeded,
+    /// A transfer that its payer signed was not made.
+    #[serde(rename = "payment.declined")]
+    PaymentDeclined,
+    /// The payee returned all or part of a payment.
+    #[serde(rename = "payment.refunded")]
+    PaymentRefunded,
+    /// A reversal undid all or part of a payment.
+    #[serde(rename = "payment.reversed")]
+    PaymentReversed,
+    /// A refund was not made.
+    #[serde(rename = "refund.declined")]
+    RefundDeclined,
+    /// Funds were set aside.
+    #[serde(rename = "hold.placed")]
+    HoldPlaced,
+    /// A hold that its payer signed was not placed.
+    #[serde(rename = "hold.declined")]
+    HoldDeclined,
+    /// Held funds were paid.
+    #[serde(rename = "hold.captured")]
+    HoldCaptured,
+    /// A capture by the agent was not made. The hold is unchanged.
+    #[serde(rename = "hold.capture_declined")]
+    HoldCaptureDeclined,
+    /// The agent, a reversal or a seizure returned held funds to the payer.
+    #[serde(rename = "hold.released")]
+    HoldReleased,
+    /// A hold expired, and its funds returned to the payer.
+    #[serde(rename = "hold.expired")]
+    HoldExpired,
+    /// A payment was scheduled.
+    #[serde(rename = "schedule.created")]
+    ScheduleCreated,
+    /// A schedule that its payer signed was not created.
+    #[serde(rename = "schedule.declined")]
+    ScheduleDeclined,
+    /// A scheduled payment was made.
+    #[serde(rename = "schedule.paid")]
+    SchedulePaid,
+    /// A scheduled payment was due and could not be made.
+    #[serde(rename = "schedule.bounced")]
+    ScheduleBounced,
+    /// A schedule passed its last date or was stopped. The result is that of its last attempt.
+    #[serde(rename = "schedule.ended")]
+    ScheduleEnded,
+    /// A schedule was cancelled.
+    #[serde(rename = "schedule.cancelled")]
+    ScheduleCancelled,
+    /// Money was issued.
+    #[serde(rename = "funds.issued")]
+    FundsIssued,
+    /// Money was redeemed.
+    #[serde(rename = "funds.redeemed")]
+    FundsRedeemed,
+    /// Money was seized.
+    #[serde(rename = "funds.seized")]
+    FundsSeized,
+    /// A reversal moved money back.
+    #[serde(rename = "funds.reversed")]
+    FundsReversed,
+    /// Money moved for a netting, a zone or a bridge.
+    #[serde(rename = "funds.moved")]
+    FundsMoved,
+    /// A redemption that the wallet's owner signed was not made.
+    #[serde(rename = "funds.declined")]
+    FundsDeclined,
+    /// A fee was paid.
+    #[serde(rename = "fee.charged")]
+    FeeCharged,
+    /// Interest was paid.
+    #[serde(rename = "interest.paid")]
+    InterestPaid,
+    /// A reversal left a debt.
+    #[serde(rename = "claim.created")]
+    ClaimCreated,
+    /// All or part of a claim was paid.
+    #[serde(rename = "claim.paid")]
+    ClaimPaid,
+    /// A wallet was opened.
+    #[serde(rename = "wallet.opened")]
+    WalletOpened,
+    /// A wallet was closed.
+    #[serde(rename = "wallet.closed")]
+    WalletClosed,
+    /// Money that cannot be refused reopened a closed wallet.
+    #[serde(rename = "wallet.reopened")]
+    WalletReopened,
+    /// A wallet was frozen in one token, or its freeze was changed.
+    #[serde(rename = "wallet.frozen")]
+    WalletFrozen,
+    /// A wallet's freeze was lifted.
+    #[serde(rename = "wallet.unfrozen")]
+    WalletUnfrozen,
+    /// A wallet's approval, class, credit limit or floor was set.
+    #[serde(rename = "wallet.terms_changed")]
+    WalletTermsChanged,
+    /// An existing wallet's label was set.
+    #[serde(rename = "wallet.labelled")]
+    WalletLabelled,
+    /// A user was registered.
+    #[serde(rename = "user.created")]
+    UserCreated,
+    /// A user's keys were rotated or recovered.
+    #[serde(rename = "user.keys_changed")]
+    UserKeysChanged,
+    /// A user was suspended.
+    #[serde(rename = "user.suspended")]
+    UserSuspended,
+    /// A user's suspension was ended.
+    #[serde(rename = "user.resumed")]
+    UserResumed,
+    /// All wallets of a user were frozen in one token, or that freeze was changed.
+    #[serde(rename = "user.frozen")]
+    UserFrozen,
+    /// A user's freeze was lifted.
+    #[serde(rename = "user.unfrozen")]
+    UserUnfrozen,
+    /// A user revoked all standing authority.
+    #[serde(rename = "user.authority_revoked")]
+    UserAuthorityRevoked,
+    /// A user's guardians were appointed or removed.
+    #[serde(rename = "user.guardians_changed")]
+    UserGuardiansChanged,
+    /// A guardian asked to replace a user's keys. The user can veto that.
+    #[serde(rename = "user.recovery_requested")]
+    UserRecoveryRequested,
+    /// A recovery was vetoed or withdrawn.
+    #[serde(rename = "user.recovery_rejected")]
+    UserRecoveryRejected,
+    /// A personal attribute of a user was committed to.
+    #[serde(rename = "user.attribute_set")]
+    UserAttributeSet,
+    /// A personal attribute of a user was declared erased.
+    #[serde(rename = "user.attribute_erased")]
+    UserAttributeErased,
+    /// An existing user's label was set.
+    #[serde(rename = "user.labelled")]
+    UserLabelled,
+    /// All wallets were frozen in a token, or that freeze was changed.
+    #[serde(rename = "token.frozen")]
+    TokenFrozen,
+    /// A token's freeze was lifted.
+    #[serde(rename = "token.unfrozen")]
+    TokenUnfrozen,
+    /// An order between zones got a new status.
+    #[serde(rename = "order.updated")]
+    OrderUpdated,
+}
+
+impl EventType {
+    /// Returns the names of all types.
+    #[must_use]
+    pub fn names() -> Vec<String> {
+        let RefOr::T(Schema::Object(schema)) = Self::schema() else { return Vec::new() };
+        schema.enum_values.iter().flatten().filter_map(|it| Some(it.as_str()?.into())).collect()
+    }
+}
+
+/// Displays the name that JSON uses.
+impl fmt::Display for EventType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// The payment that an event is about. In a refund or reversal, it is the original payment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventPayment {
+    /// Payment id; null if it was declined.
+    #[schema(value_type = Option<schema::PaymentId>)]
+    pub id: Option<PaymentId>,
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// Paying wallet.
+    #[schema(value_type = schema::WalletId)]
+    pub from: WalletId,
+    /// Receiving wallet.
+    #[schema(value_type = schema::WalletId)]
+    pub to: WalletId,
+    /// The amount, without its fee.
+    #[schema(value_type = schema::Amount)]
+    pub amount: Amount,
+    /// Payment reference, or empty; null in `payment.refunded`.
+    pub reference: Option<String>,
+    /// The id of the hold, schedule, bundle, order or contract that made it; absent in
+    /// `payment.refunded`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub item: Option<String>,
+    /// In `payment.refunded` and `payment.reversed`: how much of it has been refunded and reversed
+    /// so far. If a reversal followed money through it, only what reversals took.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::Amount>)]
+    pub returned: Option<Amount>,
+}
+
+/// Money that moved other than as a payment, was to move, or is owed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventMovement {
+    /// The rule that moves it.
+    #[schema(value_type = schema::PostingKind)]
+    pub kind: PostingKind,
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// Paying wallet; null if the money comes from no wallet.
+    #[schema(value_type = Option<schema::WalletId>)]
+    pub from: Option<WalletId>,
+    /// Receiving wallet; null if the money goes to no wallet.
+    #[schema(value_type = Option<schema::WalletId>)]
+    pub to: Option<WalletId>,
+    /// The amount.
+    #[schema(value_type = schema::Amount)]
+    pub amount: Amount,
+    /// Payment reference, or empty.
+    pub reference: String,
+    /// The id of the payment, action, claim or other object behind it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub item: Option<String>,
+}
+
+/// The hold that an event is about.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventHold {
+    /// Hold id; null if it was declined.
+    #[schema(value_type = Option<schema::PendingId>)]
+    pub id: Option<PendingId>,
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// Paying wallet.
+    #[schema(value_type = schema::WalletId)]
+    pub from: WalletId,
+    /// Receiving wallet.
+    #[schema(value_type = schema::WalletId)]
+    pub to: WalletId,
+    /// The amount of the hold, without its fee.
+    #[schema(value_type = schema::Amount)]
+    pub amount: Amount,
+    /// Payment reference, or empty.
+    pub reference: String,
+    /// The user who may capture or release it; null for the receiving wallet's owner.
+    #[schema(value_type = Option<schema::UserId>)]
+    pub agent: Option<UserId>,
+    /// Last time at which it can be captured.
+    pub expires_ms: u64,
+}
+
+/// A request to capture a hold.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventCapture {
+    /// Hold id.
+    #[schema(value_type = schema::PendingId)]
+    pub hold: PendingId,
+    /// The amount; null for the whole hold.
+    #[schema(value_type = Option<schema::Amount>)]
+    pub amount: Option<Amount>,
+}
+
+/// The schedule that an event is about, as its transaction left it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventSchedule {
+    /// Schedule id; null if it was declined.
+    #[schema(value_type = Option<schema::ScheduleId>)]
+    pub id: Option<ScheduleId>,
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// Paying wallet.
+    #[schema(value_type = schema::WalletId)]
+    pub from: WalletId,
+    /// Receiving wallet.
+    #[schema(value_type = schema::WalletId)]
+    pub to: WalletId,
+    /// The amount of each payment.
+    #[schema(value_type = schema::Amount)]
+    pub amount: Amount,
+    /// Payment reference, or empty.
+    pub reference: String,
+    /// The status; null if it was declined.
+    #[schema(value_type = Option<schema::ScheduleStatus>)]
+    pub status: Option<ScheduleStatus>,
+    /// The due date of the latest attempt; null before the first.
+    pub due_ms: Option<u64>,
+    /// The time of the next attempt; null if there is none.
+    pub next_ms: Option<u64>,
+}
+
+/// The wallet that an event is about.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventWallet {
+    /// Wallet id.
+    #[schema(value_type = schema::WalletId)]
+    pub id: WalletId,
+    /// Its owner.
+    #[schema(value_type = schema::UserId)]
+    pub owner: UserId,
+    /// The owner's external id, if it has one that the client may read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner_external_id: Option<String>,
+}
+
+/// A freeze that was set or lifted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventFreeze {
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// The payments that are blocked; null if the freeze was lifted.
+    #[schema(value_type = Option<schema::Direction>)]
+    pub direction: Option<Direction>,
+    /// Last time at which the freeze applies. It then lapses without an event.
+    pub until_ms: Option<u64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reference_lists_every_type() {
+        let (names, page) =
+            (EventType::names(), include_str!("../../../../../docs/reference/events.md"));
+        assert!(names.contains(&EventType::HoldCaptureDeclined.to_string()));
+        for name in names {
+            assert!(page.contains(&format!("`{name}`")), "{name}");
+        }
+    }
+}

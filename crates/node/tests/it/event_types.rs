@@ -1,0 +1,326 @@
+//! The types of events: what each says, whose streams it reaches, and what a customer learns.
+
+use crate::access::Bank;
+use crate::common::money::{
+    EUR, FUNDS, LATER, action, create_token, evidence, pay, policy, read, reserve, schedule, send,
+    signed, start,
+};
+use crate::common::{ManualClock, NOON, access, admin, wait_until};
+use crate::events::poll;
+use kanjo_api::events::{Event, EventId, EventPage};
+use kanjo_auth::Scope;
+use kanjo_client::Client;
+use kanjo_types::label::LabelTarget;
+use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Reason};
+use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule};
+use kanjo_types::{
+    Amount, Operation, PaymentId, PendingId, ScheduleId, TransactionId, UserId, WalletId,
+};
+use std::sync::Arc;
+
+/// A ledger of four users with the token `EUR`. Wallet 0 receives its fees.
+struct Scene {
+    bank: Bank,
+    clock: Arc<ManualClock>,
+    /// The end of the events that the test has checked.
+    after: EventId,
+}
+
+impl Scene {
+    fn start(change: impl FnOnce(&mut Policy)) -> Self {
+        let (ledger, clock, node) = start(4);
+        let (admin, mut policy) = (admin(&ledger.data()), policy(&ledger));
+        change(&mut policy);
+        create_token(&ledger, &admin, policy, Vec::new());
+        let after = EventId::end_of_block(node.height());
+        Self { bank: Bank { ledger, node, admin }, clock, after }
+    }
+
+    fn send(&self, author: usize, operations: impl Into<Vec<Operation>>) -> TransactionId {
+        send(&self.bank.admin, &signed(&self.bank.ledger, author, operations.into())).1
+    }
+
+    fn pay(&self, from: usize, to: usize, amount: u128) -> Operation {
+        pay(&self.bank.ledger, EUR, from, to, amount)
+    }
+
+    fn customer(&self, user: usize) -> Client {
+        self.bank.client(Some(&self.bank.key(&format!("u{user}"), &[Scope::ReadOwn], user)))
+    }
+
+    /// Returns the type, a failure, the external id, the amount, and the numbers of the wallets.
+    fn describe(&self, event: &Event) -> String {
+        let amount = (event.movement.as_ref().map(|it| it.amount))
+            .or(event.hold.as_ref().map(|it| it.amount))
+            .or(event.schedule.as_ref().map(|it| it.amount))
+            .or(event.payment.as_ref().map(|it| it.amount));
+        let number =
+            |wallet: &WalletId| self.bank.ledger.wallets.iter().position(|it| it == wallet);
+        let words = [
+            Some(event.kind.to_string()),
+            (!event.result.is_ok()).then(|| event.result.code().to_owned()),
+            event.external_id.clone(),
+            amount.map(|it| it.to_string()),
+            event.payment.as_ref().and_then(|it| Some(format!("returned={}", it.returned?))),
+        ];
+        let wallets = event.wallets.iter().filter_map(|it| Some(format!("w{}", number(it)?)));
+        words.into_iter().flatten().chain(wallets).collect::<Vec<_>>().join(" ")
+    }
+
+    fn seen(&self, client: &Client, wallet: Option<usize>) -> Vec<String> {
+        let events = poll(client, self.after, wallet.map(|it| self.bank.ledger.wallets[it]), 2);
+        events.iter().map(|it| self.describe(it)).collect()
+    }
+
+    /// Checks the events since the last check, and that each is in the streams of its wallets.
+    #[track_caller]
+    fn check(&mut self, expected: &[&str]) -> Vec<Event> {
+        let admin = &self.bank.admin;
+        let events = poll(admin, self.after, None, 100);
+        assert_eq!(events.iter().map(|it| self.describe(it)).collect::<Vec<_>>(), expected);
+        for (wallet, user) in self.bank.ledger.wallets.iter().zip(&self.bank.ledger.users) {
+            let own =
+                events.iter().filter(|it| it.wallets.contains(wallet) || it.user == Some(*user));
+            let streamed = poll(admin, self.after, Some(*wallet), 100).into_iter().map(|it| it.id);
+            assert_eq!(streamed.collect::<Vec<_>>(), own.map(|it| it.id).collect::<Vec<_>>());
+        }
+        for events in events.chunk_by(|a, b| a.transaction_id == b.transaction_id) {
+            let entries: Vec<_> = events.iter().flat_map(|it| it.entries.clone()).collect();
+            assert_eq!(entries, admin.transaction(events[0].transaction_id).unwrap().entries);
+        }
+        self.after = events.last().unwrap().id;
+        events
+    }
+
+    /// Sets the clock, and waits for an event of this type.
+    fn advance(&self, now_ms: u64, kind: &str) {
+        self.clock.set(now_ms);
+        wait_until(kind, || {
+            self.seen(&self.bank.admin, None).iter().any(|it| it.starts_with(kind))
+        });
+    }
+
+    fn reverse(&self, order: AdminAction) {
+        let proofs = order.reversed_transactions().into_iter();
+        let proofs = proofs.map(|id| evidence(self.bank.node.address(), id)).collect();
+        self.send(0, [action(order, proofs)]);
+    }
+}
+
+fn label(target: LabelTarget, external_id: &str) -> Operation {
+    let external_id = Some(external_id.to_owned());
+    Operation::Label { target, external_id, category: None, metadata: [].into() }
+}
+
+#[test]
+fn a_payment_has_events_for_its_refund_and_each_of_its_reversals() {
+    let mut it = Scene::start(|policy| policy.seizable = true);
+    let wallets = it.bank.ledger.wallets.clone();
+    let transaction = it.send(1, [it.pay(1, 2, 1_000)]);
+    let payment = PaymentId { transaction, posting: 0 };
+    let mut events = it.check(&["payment.succeeded 1000 w1 w2", "fee.charged 11 w1 w0"]);
+
+    let evidence = hex::decode(it.bank.admin.payment(payment).unwrap().evidence.unwrap()).unwrap();
+    let (token, from, to) = (EUR, wallets[2], wallets[1]);
+    for amount in [Amount(1_001), Amount(100)] {
+        let (reference, evidence) = (String::new(), evidence.clone());
+        it.send(2, [Operation::Refund { payment, token, from, to, amount, reference, evidence }]);
+    }
+    events.extend(it.check(&[
+        "refund.declined refund_exceeds_payment 1001 w2",
+        "payment.refunded 100 returned=100 w2 w1",
+    ]));
+
+    let (transactions, path) = (vec![transaction], vec![to, from]);
+    it.reverse(AdminAction::ReversePart { token, transactions, wallets: path, amount: Amount(50) });
+    events
+        .extend(it.check(&["funds.reversed 50 w2 w1", "payment.reversed 1000 returned=150 w1 w2"]));
+
+    // The payee has nothing left, so only the fee moves back.
+    let amount = Amount(FUNDS + 850);
+    it.send(0, [action(AdminAction::Seize { token, from, to: wallets[3], amount }, Vec::new())]);
+    it.reverse(AdminAction::Reverse { token, originals: vec![transaction], trail: Vec::new() });
+    events.extend(it.check(&[
+        "funds.seized 10850 w2 w3",
+        "funds.reversed 11 w0 w1",
+        "payment.reversed 1000 returned=1000 w1 w2",
+        "claim.created 850 w2 w1",
+    ]));
+    let ids: Vec<_> = events.iter().filter_map(|it| it.payment.as_ref()?.id).collect();
+    assert_eq!(ids, [payment; 4]);
+}
+
+#[test]
+fn a_reversal_that_follows_money_reports_each_payment_to_its_own_parties() {
+    let rule = ReversalRule { window_ms: 86_400_000, clawback: ClawbackPolicy::Follow };
+    let mut it = Scene::start(|policy| (policy.reversal, policy.fee) = (Some(rule), None));
+    let originals = vec![it.send(1, [it.pay(1, 2, 1_000)])];
+    let trail = vec![it.send(2, [it.pay(2, 3, FUNDS + 400)])];
+    it.check(&["payment.succeeded 1000 w1 w2", "payment.succeeded 10400 w2 w3"]);
+    it.reverse(AdminAction::Reverse { token: EUR, originals, trail });
+    assert_eq!(
+        it.seen(&it.customer(1), None),
+        ["funds.reversed 1000 w1", "payment.reversed 1000 returned=1000 w1"]
+    );
+    assert_eq!(
+        it.seen(&it.customer(3), None),
+        ["funds.reversed 400 w3", "payment.reversed 10400 returned=400 w3"]
+    );
+}
+
+#[test]
+fn a_hold_has_events_for_its_capture_release_and_expiry() {
+    let mut it = Scene::start(|_| {});
+    let hold = |amount, expires_ms| reserve(&it.bank.ledger, EUR, 1, 2, amount, expires_ms);
+    it.send(1, [hold(FUNDS + 1, LATER)]);
+    let id = it.send(1, [hold(120, LATER), hold(200, LATER), hold(300, NOON + 1_000)]);
+    let [first, second] = [0, 1].map(|operation| PendingId::derive(id, operation, 0));
+    let capture = |amount| [Operation::Post { pending: first, amount: Some(Amount(amount)) }];
+    it.send(3, capture(30));
+    it.send(2, capture(121));
+    let captured = it.send(2, capture(30));
+    it.send(2, [Operation::Void { pending: second }]);
+    it.advance(NOON + 1_001, "hold.expired");
+
+    let path = format!("/v1/events?summary=true&after={}", it.after);
+    let summary = read::<EventPage>(it.bank.node.address(), &path).events;
+    let more: Vec<_> = summary.iter().map(|it| it.continued).collect();
+    assert_eq!(more, [false, true, false, false, false, false, false]);
+    let events = it.check(&[
+        "hold.declined insufficient_funds 10001 w1",
+        "hold.placed 120 w1 w2",
+        "hold.placed 200 w1 w2",
+        "hold.placed 300 w1 w2",
+        "transaction.failed not_agent",
+        "hold.capture_declined exceeds_reserved",
+        "payment.succeeded 30 w1 w2",
+        "hold.captured 120 w1 w2",
+        "fee.charged 1 w1 w0",
+        "hold.released 200 w1 w2",
+        "hold.expired 300 w1 w2",
+    ]);
+    assert_eq!(events[5].capture.as_ref().unwrap().hold, first);
+    let (hold, payment) = (events[7].hold.as_ref().unwrap(), events[7].payment.as_ref().unwrap());
+    let id = PaymentId { transaction: captured, posting: 1 };
+    assert_eq!((hold.id, payment.id, payment.amount), (Some(first), Some(id), Amount(30)));
+}
+
+#[test]
+fn a_bounced_schedule_has_its_reason_for_the_payer_only() {
+    let mut it = Scene::start(|policy| policy.fee = None);
+    let new = |first_ms, times| schedule(&it.bank.ledger, EUR, 1, 2, first_ms, times);
+    it.send(1, [new(NOON, 1)]);
+    let id =
+        it.send(1, [new(NOON + 1_000, 2), new(LATER, 1), label(LabelTarget::Operation(0), "rent")]);
+    it.send(2, [Operation::CancelSchedule { schedule: ScheduleId::derive(id, 1, 0) }]);
+    it.advance(NOON + 1_001, "schedule.paid");
+    it.send(1, [it.pay(1, 3, FUNDS - 10)]);
+    it.check(&[
+        "schedule.declined invalid_time 10 w1",
+        "schedule.created rent 10 w1 w2",
+        "schedule.created 10 w1 w2",
+        "schedule.cancelled 10 w1 w2",
+        "payment.succeeded rent 10 w1 w2",
+        "schedule.paid rent 10 w1 w2",
+        "payment.succeeded 9990 w1 w3",
+    ]);
+
+    it.advance(NOON + 61_001, "schedule.bounced");
+    let both = |rest| [format!("schedule.bounced {rest}"), format!("schedule.ended {rest}")];
+    assert_eq!(it.seen(&it.customer(1), Some(1)), both("insufficient_funds rent 10 w1"));
+    assert_eq!(it.seen(&it.customer(2), Some(2)), both("reason_withheld 10 w2"));
+    assert_eq!(it.seen(&it.customer(3), None), [""; 0]);
+    let events = it.check(&both("insufficient_funds rent 10 w1 w2").each_ref().map(String::as_str));
+    let bounced = events[0].schedule.as_ref().unwrap();
+    assert_eq!(
+        (bounced.id, bounced.due_ms),
+        (Some(ScheduleId::derive(id, 0, 0)), Some(NOON + 61_000))
+    );
+}
+
+#[test]
+fn a_declined_payment_reaches_only_a_payer_who_signed_it() {
+    let mut it = Scene::start(|_| {});
+    let order = |operation, id| label(LabelTarget::Operation(operation), id);
+    let batch = [it.pay(1, 2, 5), it.pay(1, 3, FUNDS), order(0, "order-1"), order(1, "order-2")];
+    it.send(1, batch);
+    it.send(3, [it.pay(1, 2, 5), order(0, "forged")]);
+    it.send(3, [it.pay(3, 2, FUNDS + 1), it.pay(1, 2, 5)]);
+    it.send(1, [it.pay(1, 2, 7), order(0, "order-3")]);
+    assert_eq!(
+        it.seen(&it.customer(1), Some(1)),
+        [
+            "payment.declined insufficient_funds order-1 5 w1",
+            "payment.declined insufficient_funds order-2 10000 w1",
+            "payment.succeeded order-3 7 w1",
+            "fee.charged order-3 1 w1",
+        ]
+    );
+    assert_eq!(it.seen(&it.customer(2), None), ["payment.succeeded 7 w2"]);
+    assert_eq!(it.seen(&it.customer(0), None), ["fee.charged 1 w0"]);
+    let events = it.check(&[
+        "payment.declined insufficient_funds order-1 5 w1",
+        "payment.declined insufficient_funds order-2 10000 w1",
+        "transaction.failed not_wallet_owner forged",
+        "payment.declined insufficient_funds 10001 w3",
+        "payment.succeeded order-3 7 w1 w2",
+        "fee.charged order-3 1 w1 w0",
+    ]);
+    let (declined, ledger) = (events[1].payment.as_ref().unwrap(), &it.bank.ledger);
+    assert_eq!(
+        (declined.id, declined.from, declined.to, events[1].namespace),
+        (None, ledger.wallets[1], ledger.wallets[3], Some(ledger.users[1]))
+    );
+}
+
+#[test]
+fn users_and_wallets_have_events_that_later_changes_leave_as_they_were() {
+    let mut it = Scene::start(|_| {});
+    let (chain, user, token) = (it.bank.ledger.chain, it.bank.ledger.users[1], EUR);
+    let (new_user, wallet) =
+        (UserId::derive(chain, &access(9), 0), WalletId::derive(chain, user, 1));
+    let create = Operation::CreateUser { access: access(9), number: 0 };
+    it.send(0, [create, label(LabelTarget::User(new_user), "C-9")]);
+    let (to, amount, reference) = (it.bank.ledger.wallets[2], Amount(1), String::new());
+    it.send(1, [Operation::Transfer { token, from: wallet, to, amount, reference }]);
+    it.send(1, [Operation::CreateWallet { owner: user, number: 1 }]);
+    it.send(1, [label(LabelTarget::Wallet(wallet), "W-1"), label(LabelTarget::User(user), "C-1")]);
+    it.send(1, [Operation::CloseWallet { wallet }]);
+    for target in [FreezeTarget::Wallet(it.bank.ledger.wallets[1]), FreezeTarget::User(user)] {
+        let freeze =
+            AdminAction::Freeze { token, target, direction: Direction::Both, until_ms: None };
+        for order in [freeze, AdminAction::Unfreeze { token, target }] {
+            it.send(0, [action(order, Vec::new())]);
+        }
+    }
+    let reason = Reason { code: "KYC".to_owned(), reference: String::new() };
+    it.send(0, [Operation::SuspendUser { user, reason: reason.clone() }]);
+    it.send(0, [Operation::ResumeUser { user, reason: reason.clone() }]);
+    it.send(
+        1,
+        [Operation::RotateKeys { user, access: access(8) }, Operation::RevokeAuthority { user }],
+    );
+    let events = it.check(&[
+        "user.created C-9",
+        "transaction.failed unknown_source_wallet",
+        "wallet.opened",
+        "wallet.labelled W-1",
+        "user.labelled C-1",
+        "wallet.closed W-1",
+        "wallet.frozen w1",
+        "wallet.unfrozen w1",
+        "user.frozen C-1",
+        "user.unfrozen C-1",
+        "user.suspended C-1",
+        "user.resumed C-1",
+        "user.keys_changed C-1",
+        "user.authority_revoked C-1",
+    ]);
+    assert_eq!(events[6].wallet.as_ref().unwrap().owner_external_id.as_deref(), Some("C-1"));
+    assert_eq!(events[10].justification.as_deref(), Some(&reason));
+
+    // Whoever signs for another user learns only the outcome.
+    it.send(0, [Operation::Issue { token, to, amount }]);
+    assert_eq!(it.seen(&it.customer(0), None), ["transaction.succeeded"]);
+    assert_eq!(it.seen(&it.customer(2), None), ["funds.issued 1 w2"]);
+}
