@@ -151,7 +151,7 @@ add_services() {
     kanjo api-key create feed --data site --scope read-all --out site/feed/node.key
     apply_site
     upgrade --set 'services.feed.kind=events,services.feed.args={--mqtt=mqtt://10.1.0.1,--allow-plaintext}'
-    prints transaction.succeeded mosquitto_sub -t 'kanjo/#' -q 1 -C 1 -W 300
+    prints transaction_id mosquitto_sub -t 'kanjo/#' -q 1 -C 1 -W 300
 }
 
 # Makes a release of the same program with another hash: DIR VERSION SENTINEL.

@@ -1,7 +1,7 @@
 //! `kanjo events`: runs the event relay, manages its webhook secrets and shows its cursor.
 
-use clap::{ArgGroup, Args, Subcommand, ValueEnum, value_parser};
-use kanjo_api::events::{EventId, EventIdError, EventType};
+use clap::{ArgGroup, Args, Subcommand, value_parser};
+use kanjo_api::events::{EventId, EventIdError};
 use kanjo_api::timeline::Timelines;
 use kanjo_broker::{Endpoint, Login};
 use kanjo_cli_kit::context::Context;
@@ -15,7 +15,7 @@ use kanjo_cli_operate::broker::setting_error;
 use kanjo_client::ClientError;
 use kanjo_events::secrets::Secrets;
 use kanjo_events::{AmqpOptions, BrokerOptions, Config, Cursor, Destination};
-use kanjo_events::{Relay, RelayError, Selection};
+use kanjo_events::{Relay, RelayError, Selection, TypePattern};
 use kanjo_settings::ConfigArg;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -34,6 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
     kanjo events secret --secret-file hook.secret\n  \
     kanjo events --webhook https://shop.example/hook --secret-file hook.secret --cursor-file hook.json\n  \
     kanjo events --amqp amqps://mq.example --login-file mq.login --queue books --cursor-file mq.json\n  \
+    kanjo events --mqtt mqtt://127.0.0.1 --type 'schedule.*,payment.declined' --cursor-file due.json\n  \
     kanjo events --mqtt mqtt://127.0.0.1 --per-wallet --discard-unroutable --cursor-file mqtt.json\n\n\
     Events are delivered at least once and in order. A failed delivery is retried for ever, and\n\
     holds up later ones. Run one relay, with its own cursor file, for each destination.")]
@@ -46,15 +47,15 @@ pub struct EventsArgs {
     /// Where a new cursor file starts: after an event id or a block height, or 'now'.
     #[arg(long, value_name = "ID", default_value = "0", value_parser = parse_start)]
     after: Start,
-    /// Only transactions that change this wallet, with only its entries.
+    /// Only events that concern this wallet or its owner, with only its entries.
     #[arg(long)]
     wallet: Option<String>,
-    /// Only transactions that move this token, with only its entries.
+    /// Only events about money or a freeze in this token.
     #[arg(long)]
     token: Option<String>,
-    /// Only events of this type.
-    #[arg(long = "type", value_name = "TYPE")]
-    kind: Option<Kind>,
+    /// Only events of these types, such as payment.succeeded, 'hold.*' or '*.declined'.
+    #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
+    types: Vec<TypePattern>,
     /// Timeout for one attempt to deliver, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = value_parser!(u64).range(1..=600))]
     timeout: u64,
@@ -100,7 +101,7 @@ struct DestinationArgs {
     /// Brokers: a private file that contains USER:PASSWORD.
     #[arg(long, value_name = "FILE", conflicts_with = "webhook")]
     login_file: Option<PathBuf>,
-    /// Brokers: publish each wallet's entries under its own topic, instead of whole events.
+    /// Brokers: publish an event under the topic of each of its wallets, instead of its type.
     #[arg(long, conflicts_with = "webhook")]
     per_wallet: bool,
     /// Brokers: skip a message that has no queue or subscriber, instead of waiting for one.
@@ -147,14 +148,6 @@ enum EventsCommand {
         #[arg(long, value_name = "FILE")]
         cursor_file: PathBuf,
     },
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Kind {
-    #[value(name = "transaction.succeeded")]
-    Succeeded,
-    #[value(name = "transaction.failed")]
-    Failed,
 }
 
 /// The start of a new cursor; `None` is the newest block.
@@ -247,10 +240,7 @@ impl EventsArgs {
         let selection = Selection {
             wallet: self.wallet.as_ref().map(wallet).transpose()?,
             token: self.token.as_ref().map(token).transpose()?,
-            kind: self.kind.map(|kind| match kind {
-                Kind::Succeeded => EventType::Succeeded,
-                Kind::Failed => EventType::Failed,
-            }),
+            types: self.types.clone(),
             per_wallet: self.destination.per_wallet,
         };
         Ok(Config {

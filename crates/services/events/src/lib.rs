@@ -27,5 +27,5 @@ pub mod secrets;
 pub use cursor::Cursor;
 pub use destination::{AmqpOptions, BrokerOptions, Destination};
 pub use error::RelayError;
-pub use message::Selection;
+pub use message::{Selection, TypePattern, TypePatternError};
 pub use relay::{Config, Relay};

@@ -2,21 +2,51 @@
 
 use bytes::Bytes;
 use kanjo_api::events::{Event, EventId, EventType, Notification};
-use kanjo_api::journal::JournalEntry;
 use kanjo_types::{TokenId, WalletId};
-use std::collections::BTreeMap;
+use std::str::FromStr;
+
+/// An event type, or one with `*` in place of its object or of what has happened.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TypePattern(String, String);
+
+/// A [`TypePattern`] matches no event type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "expected a pattern such as 'hold.*' or '*.declined', or one of: {}",
+    EventType::names().join(", ")
+)]
+pub struct TypePatternError;
+
+impl TypePattern {
+    fn matches(&self, name: &str) -> bool {
+        let fits = |pattern: &str, word: &str| pattern == "*" || pattern == word;
+        name.split_once('.')
+            .is_some_and(|(object, verb)| fits(&self.0, object) && fits(&self.1, verb))
+    }
+}
+
+impl FromStr for TypePattern {
+    type Err = TypePatternError;
+
+    fn from_str(text: &str) -> Result<Self, TypePatternError> {
+        let (object, verb) = text.split_once('.').ok_or(TypePatternError)?;
+        let pattern = Self(object.to_owned(), verb.to_owned());
+        let is_known = EventType::names().iter().any(|name| pattern.matches(name));
+        is_known.then_some(pattern).ok_or(TypePatternError)
+    }
+}
 
 /// The events that a relay delivers, and their topics.
 #[derive(Debug, Clone, Default)]
 pub struct Selection {
-    /// Only transactions that change this wallet, with only its entries.
+    /// Only events that concern this wallet or its owner, with only its entries.
     pub wallet: Option<WalletId>,
-    /// Only events with entries in this token, with only those entries.
+    /// Only events about money or a freeze in this token.
     pub token: Option<TokenId>,
-    /// Only events of this type.
-    pub kind: Option<EventType>,
-    /// Sends one message for each wallet of an event, with that wallet's entries, instead of one
-    /// for the event.
+    /// Only events of these types; all if it is empty.
+    pub types: Vec<TypePattern>,
+    /// Sends one message for each wallet of an event, with what that wallet's owner may read,
+    /// instead of one for the event.
     pub per_wallet: bool,
 }
 
@@ -53,35 +83,73 @@ impl Message {
 
     /// Returns the topic, with `separator` between its two levels.
     pub(crate) fn topic(&self, separator: char) -> String {
-        match (self.wallet, self.kind) {
-            (Some(wallet), _) => format!("wallet{separator}{wallet}"),
-            (None, EventType::Succeeded) => format!("transaction{separator}succeeded"),
-            (None, EventType::Failed) => format!("transaction{separator}failed"),
+        match self.wallet {
+            Some(wallet) => format!("wallet{separator}{wallet}"),
+            None => self.kind.to_string().replace('.', &separator.to_string()),
         }
     }
 }
 
+/// Returns an event as the owner of one of its wallets may read it.
+fn for_wallet(mut event: Event, wallet: WalletId) -> Event {
+    // The owner need not be the author, who alone may read the key and labels.
+    (event.idempotency_key, event.external_id, event.namespace) = (None, None, None);
+    event.entries.retain(|entry| entry.wallet == Some(wallet));
+    event.entries.iter_mut().for_each(|entry| entry.label = None);
+    event.withhold_reason(|payer| payer == wallet);
+    Event { wallets: vec![wallet], ..event }
+}
+
 impl Selection {
     /// Returns the messages for an event. The node has already applied the wallet filter.
-    pub(crate) fn messages(&self, mut event: Event) -> Vec<Message> {
-        event.entries.retain(|entry| self.token.is_none_or(|token| entry.token == token));
-        let lacks_token = self.token.is_some() && event.entries.is_empty();
-        if lacks_token || self.kind.is_some_and(|kind| kind != event.kind) {
+    pub(crate) fn messages(&self, event: Event) -> Vec<Message> {
+        let name = event.kind.to_string();
+        let has_type = self.types.is_empty() || self.types.iter().any(|it| it.matches(&name));
+        if !has_type || self.token.is_some_and(|token| event.token() != Some(token)) {
             return Vec::new();
         }
         if !self.per_wallet {
             return vec![Message::new(event, None)];
         }
-        // The subscriber of a wallet need not be the author, who alone may read the key and labels.
-        event.idempotency_key = None;
-        let mut wallets = BTreeMap::<WalletId, Vec<_>>::new();
-        for entry in std::mem::take(&mut event.entries) {
-            if let Some(wallet) = entry.wallet {
-                wallets.entry(wallet).or_default().push(JournalEntry { label: None, ..entry });
-            }
+        let message = |it: &WalletId| Message::new(for_wallet(event.clone(), *it), Some(*it));
+        event.wallets.iter().map(message).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kanjo_types::{Hash, ResultCode, UserId};
+    use serde_json::json;
+
+    #[test]
+    fn a_payees_topic_has_neither_the_reason_of_a_bounce_nor_the_external_id() {
+        let ([from, to], user) = ([1, 2].map(|n| WalletId([n; 16])), UserId([3; 16]));
+        let bounced = json!({
+            "id": "1-0-0", "type": "schedule.bounced", "transaction_id": Hash::ZERO, "height": 1,
+            "time_ms": 1, "author": user, "result": "insufficient_funds", "external_id": "rent",
+            "namespace": user, "wallets": [from, to], "entries": [], "continued": false,
+            "schedule": { "token": 1, "from": from, "to": to, "amount": "5", "reference": "" },
+        });
+        let selection = Selection { per_wallet: true, ..Selection::default() };
+        let read = |message: Message| {
+            let event = serde_json::from_slice::<Notification>(&message.body).unwrap().data;
+            (message.wallet, event.result, event.external_id)
+        };
+        let messages = selection.messages(serde_json::from_value(bounced).unwrap());
+        assert_eq!(
+            messages.into_iter().map(read).collect::<Vec<_>>(),
+            [
+                (Some(from), ResultCode::InsufficientFunds, None),
+                (Some(to), ResultCode::ReasonWithheld, None)
+            ]
+        );
+    }
+
+    #[test]
+    fn a_pattern_that_can_match_nothing_is_refused() {
+        for text in ["", "*", "hold", "holds.*", "*.decline", "hold.bounced", "hold.*.*"] {
+            assert_eq!(text.parse::<TypePattern>(), Err(TypePatternError), "{text}");
         }
-        let message =
-            |(wallet, entries)| Message::new(Event { entries, ..event.clone() }, Some(wallet));
-        wallets.into_iter().map(message).collect()
     }
 }

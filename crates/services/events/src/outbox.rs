@@ -112,8 +112,10 @@ mod tests {
     /// Returns the messages of a ledger whose block `n + 1` has one event with `counts[n]`.
     fn messages(counts: &[u8]) -> Vec<Message> {
         let block = |(height, count): (u64, &u8)| {
-            let (event, kind) =
-                (EventId { position: 0, ..EventId::end_of_block(height) }, EventType::Succeeded);
+            let (event, kind) = (
+                EventId { position: 0, ..EventId::end_of_block(height) },
+                EventType::PaymentSucceeded,
+            );
             (0..*count).map(move |n| Message { event, kind, wallet: None, body: vec![n].into() })
         };
         (1..).zip(counts).flat_map(block).collect()

@@ -16,7 +16,7 @@ fn drain(rabbit: &Rabbit, queue: &str) -> Vec<Notification> {
             channel.basic_get(queue.into(), BasicGetOptions { no_ack: true }).await.unwrap()
         {
             let notification: Notification = serde_json::from_slice(&message.data).unwrap();
-            assert_eq!(message.routing_key.as_str(), "transaction.succeeded");
+            assert_eq!(message.routing_key.as_str(), notification.kind.to_string());
             assert_eq!(
                 message.properties.message_id(),
                 &Some(notification.data.id.to_string().into())

@@ -49,7 +49,7 @@ fn nothing_is_lost_or_reordered_when_the_relay_or_mosquitto_is_killed() {
         assert_eq!(ledger.cursor("cursor"), EventId::START);
     }
     let relay = ledger.relay("cursor", &args);
-    let subscriber = subscribe(&ledger, port, "kanjo/transaction/succeeded");
+    let subscriber = subscribe(&ledger, port, "kanjo/+/+");
     ledger.pay(20);
     let mut received = receive(&ledger, &subscriber);
     ledger.wait_delivered("cursor");

@@ -171,13 +171,17 @@ fn a_cursor_has_one_relay_and_one_ledger_and_filters_select_events() {
         receiver.take().into_iter().map(summary).collect::<Vec<_>>()
     };
     assert_eq!(
-        delivered("a", &with(&["--type", "transaction.failed"])),
-        [(EventType::Failed, vec![])]
+        delivered("a", &with(&["--type", "*.declined,wallet.*", "--type", "funds.issued"])),
+        [
+            (EventType::WalletOpened, vec![]),
+            (EventType::FundsIssued, vec![6, 6]),
+            (EventType::PaymentDeclined, vec![])
+        ]
     );
-    assert_eq!(delivered("b", &with(&["--token", "JPY"])), [(EventType::Succeeded, vec![6, 6])]);
+    assert_eq!(delivered("b", &with(&["--token", "JPY"])), [(EventType::FundsIssued, vec![6, 6])]);
     assert_eq!(
         delivered("c", &with(&["--wallet", "operator", "--after", "2-0-0"])),
-        [(EventType::Succeeded, vec![6])]
+        [(EventType::FundsIssued, vec![6]), (EventType::PaymentDeclined, vec![])]
     );
     assert_eq!(delivered("d", &with(&["--after", "now"])), []);
 
