@@ -27,11 +27,12 @@ get "customers/$alice/balances" | jq -r '.balances[] | "balance: \(.available) \
 get "customers/$alice/statement?token=JPY" |
     jq -r '.entries[] | "\(.kind) \(.direction) \(.amount) \(.balance)"'
 
-# `kanjo events` normally runs as a service. Here it delivers the shop's three events.
+# `kanjo events` normally runs as a service. Here it delivers the shop's three payment events.
 state=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null; rm -r "$state"' EXIT
 kanjo events secret --secret-file "$state/secret" >/dev/null
 exec 3< <(python3 "$(dirname "$0")/webhook.py" "$state/secret" 3)
 read -r url <&3
-kanjo events --webhook "$url" --wallet "$till" --secret-file "$state/secret" --cursor-file "$state/cursor" >/dev/null &
+kanjo events --webhook "$url" --wallet "$till" --type 'payment.*' \
+    --secret-file "$state/secret" --cursor-file "$state/cursor" >/dev/null &
 cat <&3

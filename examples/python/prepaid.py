@@ -55,12 +55,13 @@ class ShopWebhook(BaseHTTPRequestHandler):
         self.end_headers()
 
 
-# `kanjo events` normally runs as a service. Here it delivers the shop's three events.
+# `kanjo events` normally runs as a service. Here it delivers the shop's three payment events.
 with TemporaryDirectory() as state, HTTPServer(("127.0.0.1", 0), ShopWebhook) as server:
     secret, url = Path(state, "secret"), f"http://127.0.0.1:{server.server_port}"
     subprocess.check_output(["kanjo", "events", "secret", "--secret-file", secret])
     files = [f"--secret-file={secret}", f"--cursor-file={state}/cursor"]
     command = ["kanjo", "events", "--webhook", url, "--wallet", shop.wallet, *files]
+    command.append("--type=payment.*")
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as relay:
         for _ in range(3):
             server.handle_request()

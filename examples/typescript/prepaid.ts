@@ -44,7 +44,7 @@ const server = createServer(async (request, response) => {
   try {
     const event = verifyWebhook(read(`${state}/secret`), request.headers, await text(request));
     for (const it of event.entries) console.log(`webhook: ${it.kind} ${it.direction} ${it.amount} ${it.symbol}`);
-    response.end(() => event.entries.some((it) => it.kind === "refund") && relay.kill());
+    response.end(() => event.type === "payment.refunded" && relay.kill());
   } catch {
     response.writeHead(401).end();
   }

@@ -21,7 +21,7 @@ class Driver:
 
     def __init__(self) -> None:
         self.accounts: dict[str, Account] = {}
-        self.received: Queue[str] = Queue()
+        self.received: Queue[Any] = Queue()
         self.stopping = threading.Event()
         self.tasks: list[Future[list[str]]] = []
 
@@ -124,9 +124,11 @@ class Driver:
         return self.kanjo.prove_transaction(id).receipt.receipt.result
 
     def subscribe(self, **subscription: str) -> None:
+        received = self.received = Queue()
+
         def collect() -> None:
             for event in self.kanjo.events(**subscription):
-                self.received.put(event.transaction_id)
+                received.put(codec.to_json(event))
 
         threading.Thread(target=collect, daemon=True).start()
 

@@ -81,19 +81,19 @@ const CALLS = {
     Object.fromEntries((await kanjo.proveWallet(wallet)).fact.states.map((it) => [it.token, it.balance])),
   proveTransaction: async ({ id }) => (await kanjo.proveTransaction(id)).fact.receipt.result,
   subscribe(options) {
-    const own = (subscription = { ids: [], wanted: Infinity, stop: new AbortController() });
+    const own = (subscription = { events: [], wanted: Infinity, stop: new AbortController() });
     const receive = async () => {
       for await (const event of kanjo.events({ ...options, signal: own.stop.signal })) {
-        if (own.ids.push(event.transaction_id) >= own.wanted) break;
+        if (own.events.push(event) >= own.wanted) break;
       }
     };
     own.done = inBackground(receive());
   },
   async events({ count }) {
     subscription.wanted = count;
-    if (subscription.ids.length >= count) subscription.stop.abort();
+    if (subscription.events.length >= count) subscription.stop.abort();
     await subscription.done;
-    return subscription.ids;
+    return subscription.events.slice(0, count);
   },
   startPayments({ concurrency, ...payment }, by) {
     const own = (payments = { ids: [], isRunning: true });

@@ -107,7 +107,7 @@ test("a subscription that is cut in the middle of events resumes without gap or 
   for (let count = 0; count < 6; count++) ids.push((await payer.pay(yen(operator.wallet))).id);
   let connections = 0;
   const cutting = await connectThrough(async (_, forward) => {
-    let remaining = 1500 + connections++;
+    let remaining = 2000 + connections++;
     const transform = (chunk, stream) => {
       stream.enqueue(chunk.subarray(0, remaining));
       if ((remaining -= chunk.length) <= 0) stream.terminate();

@@ -17,6 +17,8 @@ use std::process::Command;
 const PAYMENTS_PER_PHASE: u64 = 100;
 /// Payments in flight at the same time.
 const CONCURRENCY: u64 = 16;
+/// The time after a step that `$setup/soon` stands for. The step must be recorded within it.
+const SOON: SignedDuration = SignedDuration::from_secs(15);
 
 /// Starts a cluster, and runs the scenario through the driver that `command` starts.
 pub fn run(mut command: Command) {
@@ -40,6 +42,7 @@ pub fn run(mut command: Command) {
     let scenario =
         std::fs::read_to_string(checkout("spec/conformance.json")).expect("the scenario");
     for step in serde_json::from_str::<Vec<Value>>(&scenario).expect("a list of steps") {
+        saved["setup"]["soon"] = json!((Timestamp::now() + SOON).as_millisecond());
         let Value::Object(step) = substitute(step, &saved) else { panic!("a step is an object") };
         if step["call"] == "failover" {
             fail_over(&mut driver, &step, &harness, &cluster.announcement);
@@ -91,7 +94,7 @@ fn restore(mut driver: Driver) {
     assert_eq!(driver.call(&balance), kept, "the SDK continues on the new timeline");
     driver.call(&json!({ "call": "subscribe", "wallet": wallet, "after": "1" }));
     let new = [0, 1].map(|_| driver.call(&issue)["id"].take());
-    assert_eq!(driver.call(&json!({ "call": "events", "count": 2 })), json!(new));
+    assert_eq!(json!(take_events(&mut driver, 2)), json!(new));
     driver.finish();
 }
 
@@ -166,7 +169,8 @@ fn fail_over(driver: &mut Driver, step: &Map<String, Value>, harness: &Harness, 
         let view = get(&format!("{survivor}/v1/wallets/{wallet}"))?;
         Some(view["balances"][0]["balance"].as_str()?.parse::<u64>().ok()? / units)
     };
-    driver.call(&json!({ "call": "subscribe", "wallet": wallet, "after": "0" }));
+    let after = harness.status(leader)["height"].to_string();
+    driver.call(&json!({ "call": "subscribe", "wallet": wallet, "after": after }));
     driver.call(&json!({
         "call": "start_payments", "by": step["by"], "to": wallet, "amount": step["amount"],
         "token": token, "concurrency": CONCURRENCY,
@@ -187,7 +191,7 @@ fn fail_over(driver: &mut Driver, step: &Map<String, Value>, harness: &Harness, 
     wait("the survivor has every reported payment", || paid() >= Some(reported.len() as u64));
 
     let mut recorded = journal(&format!("{survivor}/v1/wallets/{wallet}/journal?token={token}"));
-    let events = ids(driver.call(&json!({ "call": "events", "count": recorded.len() })));
+    let events = take_events(driver, recorded.len());
     assert_eq!(events, recorded, "the subscription lost, repeated or reordered events");
     reported.sort();
     recorded.sort();
@@ -203,6 +207,12 @@ fn fail_over(driver: &mut Driver, step: &Map<String, Value>, harness: &Harness, 
         statement,
         json!({ "opening": "0", "closing": closing, "available": closing, "entries": entries })
     );
+}
+
+/// Ends the subscription after `count` events, and returns the ids of their transactions.
+fn take_events(driver: &mut Driver, count: usize) -> Vec<String> {
+    let events = driver.call(&json!({ "call": "events", "count": count }));
+    ids(events.as_array().expect("a list").iter().map(|it| it["transaction_id"].clone()).collect())
 }
 
 fn ids(list: Value) -> Vec<String> {

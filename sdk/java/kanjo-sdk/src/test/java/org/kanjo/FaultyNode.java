@@ -84,7 +84,7 @@ final class FaultyNode implements AutoCloseable {
 
   static String event(String id) {
     var event = new Event(id, EventType.TRANSACTION_SUCCEEDED, Hash.ZERO, 1, 0, new UserId(new byte[16]), null, ResultCode.OK, null,
-        List.of(), List.of(), false);
+        null, null, List.of(), null, null, null, null, null, null, null, null, null, null, List.of(), false);
     return Event.CODEC.toJson(event).toString();
   }
 

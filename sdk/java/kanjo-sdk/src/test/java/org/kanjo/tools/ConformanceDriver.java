@@ -37,6 +37,7 @@ import org.kanjo.PaymentFilter;
 import org.kanjo.Token;
 import org.kanjo.TransactionBuilder;
 import org.kanjo.TransactionReceipt;
+import org.kanjo.api.Event;
 import org.kanjo.api.FreezeView;
 import org.kanjo.api.HoldView;
 import org.kanjo.api.JournalEntry;
@@ -61,7 +62,7 @@ final class ConformanceDriver {
   private final Map<String, Account> accounts = new HashMap<>();
   private Kanjo kanjo;
   private EventStream subscription;
-  private final BlockingQueue<CompletableFuture<Hash>> events = new LinkedBlockingQueue<>();
+  private final BlockingQueue<CompletableFuture<Event>> events = new LinkedBlockingQueue<>();
   private List<CompletableFuture<List<Hash>>> payers;
   private volatile boolean isPaying;
 
@@ -208,19 +209,19 @@ final class ConformanceDriver {
     EventStream stream = kanjo.events(text(it, "after"), wallet(it, "wallet"));
     subscription = stream;
     inBackground(() -> {
-      stream.forEach(event -> events.add(CompletableFuture.completedFuture(event.transactionId())));
+      stream.forEach(event -> events.add(CompletableFuture.completedFuture(event)));
       return true;
     }).exceptionally(error -> events.add(CompletableFuture.failedFuture(error)));
     return null;
   }
 
-  private List<Hash> takeEvents(int count) throws InterruptedException {
-    List<Hash> ids = new ArrayList<>();
-    while (ids.size() < count) {
-      ids.add(events.take().join());
+  private List<JsonNode> takeEvents(int count) throws InterruptedException {
+    List<JsonNode> taken = new ArrayList<>();
+    while (taken.size() < count) {
+      taken.add(Event.CODEC.toJson(events.take().join()));
     }
     subscription.close();
-    return ids;
+    return taken;
   }
 
   private static <T> CompletableFuture<T> inBackground(Supplier<T> task) {
