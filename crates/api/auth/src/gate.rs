@@ -591,7 +591,10 @@ impl Pass {
         // Probes, and the polls of replicas and gateways, would soon displace all other lines.
         let is_service = self.principal.has(Scope::Proxy) || self.principal.has(Scope::Replicate);
         let polls = ["GET /v1/feed/tip", "GET /v1/cluster"].contains(&self.line.as_str())
-            || self.line.starts_with("GET /v1/cluster/credentials")
+            || self
+                .line
+                .strip_prefix("GET ")
+                .is_some_and(|it| it.starts_with(crate::routes::CREDENTIAL_CHANGES_PATH))
             || self.principal.name() == Some("local-sql") && self.line.starts_with("GET /v1/feed/");
         let is_routine = self.right == Right::Open || is_service && polls;
         if !std::mem::replace(&mut self.is_recorded, true) && !is_routine {

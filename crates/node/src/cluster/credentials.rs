@@ -141,12 +141,16 @@ impl CredentialSync {
 
     /// Runs until the node stops. `secret` is known only to this member.
     pub(crate) async fn run(self: Arc<Self>, store: Weak<BlockStore>, secret: [u8; 32]) {
-        let mut announced = None;
+        let (mut announced, mut is_failing) = (None, false);
         while let Some(final_height) = store.upgrade().map(|store| store.tip().height) {
             let sync = self.clone();
             let own = tokio::task::spawn_blocking(move || sync.update_keys(final_height, &secret));
-            // The gate has reported a failure to save, and the next round tries again.
-            let own = own.await.ok().and_then(Result::ok).flatten();
+            let own = own.await.unwrap_or(Ok(None));
+            // The next round tries again, so only the first of a series of failures is logged.
+            if let (Err(error), false) = (&own, std::mem::replace(&mut is_failing, own.is_err())) {
+                tracing::error!(%error, "cannot update the members' API keys");
+            }
+            let own = own.ok().flatten();
             // The others learn of a new key before this member presents it to them.
             let new =
                 own.as_ref().map(|it| it.1.clone()).filter(|it| announced.as_ref() != Some(it));

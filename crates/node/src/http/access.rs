@@ -8,6 +8,7 @@ use super::Api;
 use super::error::ApiError;
 use super::limits;
 use super::record::unknown_row;
+use crate::pipeline::admission::decode_or_authenticate;
 use crate::query::reader::Reader;
 use crate::query::rows::{LedgerRows, WithWrittenItems};
 use axum::extract::FromRequestParts;
@@ -16,12 +17,15 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use kanjo_auth::Principal;
 use kanjo_auth::policy::{Rows, Viewer};
+use kanjo_ledger::admission::UNAUTHENTICATED_BYTES_MAX;
+use kanjo_ledger::{Undecoded, decode};
 use kanjo_limits::FairSemaphore;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::SignedTransaction;
-use kanjo_types::{TransactionBody, WalletId};
+use kanjo_types::{Refusal, TransactionBody, WalletId};
 use std::sync::LazyLock;
+use std::time::Instant;
 
 /// The client of a request.
 pub(super) struct Caller(pub Principal);
@@ -47,8 +51,7 @@ pub(super) fn no_select() -> ApiError {
     )
 }
 
-/// Bytes of transactions that are examined before other tasks get a turn. A larger transaction is
-/// examined on another thread.
+/// Bytes of transactions that are examined before other tasks get a turn.
 const EXAMINED_BYTES_MAX: usize = 16 << 10;
 
 /// Limits the examination of large transactions to one at a time.
@@ -68,21 +71,20 @@ pub(super) async fn check_conditions(
     let mut examined = 0;
     for (index, raw) in raws.iter().enumerate() {
         examined += raw.len();
-        let operation = if raw.len() > EXAMINED_BYTES_MAX {
+        let operation = if raw.len() > UNAUTHENTICATED_BYTES_MAX {
             let (reader, client, raw) = (api.reader.clone(), client.clone(), raw.clone());
             let caller = limits::caller();
-            let examine = move || {
-                let _memory =
-                    caller.take_decoded(SignedTransaction::decoded_bytes_max(raw.len()))?;
-                Ok(forbidden_condition(&reader, &client, &raw))
-            };
-            limits::run_as_query(&EXAMINERS, examine).await?
+            limits::run_as_query(&EXAMINERS, move || {
+                examine_large(&reader, (&client, &caller), raw)
+            })
+            .await?
         } else {
             if examined > EXAMINED_BYTES_MAX {
                 examined = 0;
                 tokio::task::yield_now().await;
             }
-            forbidden_condition(&api.reader, client, raw)
+            let signed = SignedTransaction::decode(raw).ok();
+            signed.and_then(|signed| forbidden_condition(&api.reader, client, &signed.body))
         };
         if let Some(operation) = operation {
             return Err(forbidden(&format!(
@@ -95,11 +97,38 @@ pub(super) async fn check_conditions(
     Ok(())
 }
 
+/// Runs [`forbidden_condition`] on a transaction that may be heavy. If its author has not signed
+/// it, the whole request is refused: admission could find other keys, and would then accept
+/// conditions that nobody has examined.
+fn examine_large(
+    reader: &Reader,
+    (client, caller): (&Principal, &kanjo_limits::Caller),
+    raw: Bytes,
+) -> Result<Option<usize>, ApiError> {
+    let _memory = caller.take_decoded(SignedTransaction::decoded_bytes_max(raw.len()))?;
+    let decoded = match decode_or_authenticate(reader, vec![raw]).pop() {
+        Some(Ok(decoded)) => Some(decoded),
+        Some(Err(Undecoded::Heavy(raw))) => decode(raw, reader.chain()).ok(),
+        Some(Err(Undecoded::Refused(refused))) => match refused.refusal {
+            Refusal::BadSignature | Refusal::UnknownAuthor | Refusal::Expired => {
+                caller.note_signatures(0, 1, Instant::now());
+                return Err(refused.into());
+            }
+            _ => None,
+        },
+        None => None,
+    };
+    Ok(decoded.and_then(|decoded| forbidden_condition(reader, client, decoded.body())))
+}
+
 /// Returns the index of an operation whose condition `client` may not use.
-fn forbidden_condition(reader: &Reader, client: &Principal, raw: &[u8]) -> Option<usize> {
-    let body = SignedTransaction::decode(raw).ok()?.body;
+fn forbidden_condition(
+    reader: &Reader,
+    client: &Principal,
+    body: &TransactionBody,
+) -> Option<usize> {
     body.operations.iter().find(|it| it.discloses().is_through_outcome())?;
-    client.viewer().forbidden_condition(&LedgerRows(&reader.ledger.read()), &body)
+    client.viewer().forbidden_condition(&LedgerRows(&reader.ledger.read()), body)
 }
 
 /// What a client sees of a transaction that it may know of.

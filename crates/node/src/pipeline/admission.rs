@@ -11,8 +11,9 @@
 //! and it cannot be split. Jobs with such transactions go to the slow lane, a second fair queue
 //! with its own threads.
 //!
-//! A job's decoded size is charged to its client until it has been executed. For large and dense
-//! transactions, the most that they can take is reserved before they are decoded.
+//! A job's decoded size is charged to its client until it has been executed. Large and dense
+//! transactions are decoded only after their author's signature has been verified, and the most
+//! that they can take has been reserved.
 
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Metrics, Stage};
@@ -23,7 +24,9 @@ use crate::pipeline::submission::Submission;
 use crate::query::reader::Reader;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
-use kanjo_ledger::admission::{AuthorKeys, VerificationBatch, verify_lists};
+use kanjo_ledger::admission::{
+    AuthorKeys, ClaimedAuthor, UNAUTHENTICATED_BYTES_MAX, VerificationBatch, verify_lists,
+};
 use kanjo_ledger::{
     DecodedTransaction, Ledger, PreparedTransaction, Undecoded, decode, decode_light,
 };
@@ -212,6 +215,29 @@ impl LookupGroup {
     }
 }
 
+/// Like [`decode_light`], but also refuses the heavy transactions that their authors have not
+/// signed. Takes the ledger's read lock.
+pub(crate) fn decode_or_authenticate(
+    reader: &Reader,
+    raws: Vec<Bytes>,
+) -> Vec<Result<DecodedTransaction, Undecoded>> {
+    let authenticate = |raw: &[u8]| {
+        let claim = ClaimedAuthor::of(raw, reader.chain())?;
+        let key = claim.key_in(&reader.ledger.read())?;
+        claim.verify(key, reader.time_ms())
+    };
+    let mut decoded = decode_light(raws, reader.chain());
+    for item in &mut decoded {
+        if let Err(Undecoded::Heavy(raw)) = item
+            && raw.len() > UNAUTHENTICATED_BYTES_MAX
+            && let Err(refused) = authenticate(raw)
+        {
+            *item = Err(Undecoded::Refused(refused));
+        }
+    }
+    decoded
+}
+
 /// Decodes a job and runs the stateless checks, unless its size or its keys exceed the budget.
 /// Stores the share of its client's memory that the result takes in `memory`.
 fn prepare_all(
@@ -222,7 +248,7 @@ fn prepare_all(
 ) -> Result<Vec<Result<PreparedTransaction, RefusalError>>, TooExpensive> {
     let large = job.raws.iter().map(Bytes::len).filter(|bytes| *bytes > LARGE_BYTES);
     budget.spend(large.sum::<usize>() / BYTES_PER_COST)?;
-    let light = decode_light(job.raws.iter().cloned().collect(), context.chain);
+    let light = decode_or_authenticate(&context.reader, job.raws.iter().cloned().collect());
     let (mut light_bytes, mut heavy_bytes) = (0, 0);
     for decoded in &light {
         match decoded {
@@ -280,8 +306,9 @@ fn finish(job: Job, items: Vec<Item>, memory: Option<Permit>) -> CheckedJob {
             usize::from(matches!(refusal, Some(Refusal::BadSignature | Refusal::InvalidNetting)));
         estimate = estimate.max(prepared.map_or(0, |it| estimate_us(it.transaction())));
     }
-    if bad > 0 && memory.is_some() {
-        // Decoding was the larger cost, so a few large forgeries use up a connection's allowance.
+    if bad > 0 {
+        // Reading and hashing were the larger cost, so a few large forgeries use up a connection's
+        // allowance.
         bad += bad * raws.iter().map(Bytes::len).sum::<usize>() / raws.len() / BYTES_PER_COST;
     }
     submission.caller.note_signatures(valid, bad, Instant::now());

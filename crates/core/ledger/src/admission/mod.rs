@@ -1,9 +1,12 @@
 //! Admission: decoding, stateless validation and batch signature verification, all of which precede
 //! execution.
 
+mod author;
 mod ethereum;
 mod evidence;
 pub(crate) mod netting;
+
+pub use author::{ClaimedAuthor, UNAUTHENTICATED_BYTES_MAX};
 
 use crate::ops::money::refund::evidence_height;
 use crate::state::State;
@@ -183,6 +186,12 @@ pub struct DecodedTransaction {
 }
 
 impl DecodedTransaction {
+    /// Returns what was signed.
+    #[must_use]
+    pub fn body(&self) -> &TransactionBody {
+        &self.transaction.body
+    }
+
     /// Returns the [decoded size](codec), in bytes.
     #[must_use]
     pub fn decoded_bytes(&self) -> usize {

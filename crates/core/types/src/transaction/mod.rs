@@ -710,16 +710,6 @@ impl TransactionBody {
         id_of_body_bytes(&codec::to_bytes(self))
     }
 
-    /// Returns the labels of the transaction's operations, by the index of the labelled operation.
-    #[must_use]
-    pub fn payment_labels(&self) -> BTreeMap<u32, Label<'_>> {
-        let of_payment = |operation| match Operation::as_label(operation)? {
-            (LabelTarget::Operation(index), label) => Some((index, label)),
-            _ => None,
-        };
-        self.operations.iter().filter_map(of_payment).collect()
-    }
-
     /// Returns the envelope of an Ethereum transaction. It is submitted without signatures.
     #[must_use]
     pub fn envelope(chain: ChainId, sender: Address, raw: Vec<u8>) -> Self {

@@ -414,7 +414,8 @@ proptest! {
         let mut body = body;
         (body.version, body.idempotency_key) = (1, None);
         // The label of a payment is valid only together with that payment.
-        prop_assume!(body.payment_labels().is_empty());
+        let mut labels = body.operations.iter().filter_map(Operation::as_label);
+        prop_assume!(!labels.any(|(target, _)| matches!(target, kanjo_types::label::LabelTarget::Operation(_))));
         let alone = |operation: &Operation| {
             let operations = vec![operation.clone()];
             TransactionBody { operations, ..body.clone() }.validate()
