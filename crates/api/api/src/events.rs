@@ -13,7 +13,7 @@
 mod details;
 
 pub use details::{
-    EventCapture, EventFreeze, EventHold, EventMovement, EventPayment, EventSchedule, EventType,
+    EventFreeze, EventHold, EventHoldChange, EventMovement, EventPayment, EventSchedule, EventType,
     EventWallet,
 };
 
@@ -179,19 +179,19 @@ pub struct Event {
     /// Money that is not a payment, such as a refund, a fee or an issuance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub movement: Option<Box<EventMovement>>,
-    /// The hold, in `hold.*` except `hold.capture_declined`.
+    /// The hold, in `hold.*` unless there is a `hold_change`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Box<EventHold>>,
-    /// The request, in `hold.capture_declined`.
+    /// What was asked for, in `hold.capture_declined` and `hold.increase_declined`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub capture: Option<Box<EventCapture>>,
+    pub hold_change: Option<Box<EventHoldChange>>,
     /// The schedule, in `schedule.*`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Box<EventSchedule>>,
     /// The wallet, in `wallet.*`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wallet: Option<Box<EventWallet>>,
-    /// The user, in `user.*`; the author, in `hold.capture_declined`.
+    /// The user, in `user.*`; the author, with a `hold_change`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::UserId>)]
     pub user: Option<UserId>,

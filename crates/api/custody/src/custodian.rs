@@ -241,6 +241,7 @@ mod tests {
             agent: None,
             linked: false,
             reference: String::new(),
+            tolerance: Amount::ZERO,
         };
         let issue = Operation::Issue { token, to: FROM, amount };
         for operation in

@@ -106,8 +106,19 @@ impl<'a> Labels<'a> {
             0 => String::new(),
             count => format!(", with {count} linked to it"),
         };
-        let money = self.money(of.token, of.amount);
+        let is_open = of.remaining() > Amount::ZERO;
+        let money = self.money(of.token, if is_open { of.remaining() } else { of.amount });
         (format!("hold {id} ({money} from {from} to {to}{linked})"), Some(of.token))
+    }
+
+    fn part_of_hold(&self, id: PendingId, amount: Option<Amount>) -> String {
+        match (amount, self.pending(id)) {
+            (None, (hold, _)) => hold,
+            (Some(amount), (hold, None)) => format!("{} of {hold}", smallest_units(amount)),
+            (Some(amount), (hold, Some(token))) => {
+                format!("{} of {hold}", self.money(token, amount))
+            }
+        }
     }
 
     fn member(&self, number: u16) -> String {
@@ -289,11 +300,27 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             )
         }
         Operation::CloseWallet { wallet: id } => format!("close wallet {}", wallet(id)),
-        Operation::Reserve { token, from, to, amount, expires_ms, agent, linked, reference } => {
+        Operation::Reserve {
+            token,
+            from,
+            to,
+            amount,
+            expires_ms,
+            agent,
+            linked,
+            reference,
+            tolerance,
+        } => {
             let agent = agent.map_or_else(String::new, |id| format!(", agent {}", labels.user(id)));
             let linked = if *linked { ", linked to the previous one" } else { "" };
+            let tolerance = match tolerance.0 {
+                0 => String::new(),
+                _ => {
+                    format!(", and let up to {} more be captured", labels.money(*token, *tolerance))
+                }
+            };
             format!(
-                "hold {} from {} for {} until {}{agent}{linked}{}",
+                "hold {} from {} for {} until {}{tolerance}{agent}{linked}{}",
                 labels.money(*token, *amount),
                 wallet(from),
                 wallet(to),
@@ -301,15 +328,19 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
                 reference_suffix(reference)
             )
         }
-        Operation::Post { pending, amount } => match (amount, labels.pending(*pending)) {
-            (None, (pending, _)) => format!("capture {pending}"),
-            (Some(amount), (pending, None)) => {
-                format!("capture {} of {pending}", smallest_units(*amount))
-            }
-            (Some(amount), (pending, Some(token))) => {
-                format!("capture {} of {pending}", labels.money(token, *amount))
-            }
-        },
+        Operation::Post { pending, amount, keep_rest } => {
+            let rest = if *keep_rest { ", and keep the rest on hold" } else { "" };
+            format!("capture {}{rest}", labels.part_of_hold(*pending, *amount))
+        }
+        Operation::IncreaseHold { pending, token, amount } => {
+            format!("add {} to {}", labels.money(*token, *amount), labels.pending(*pending).0)
+        }
+        Operation::DecreaseHold { pending, amount } => {
+            format!("release {}", labels.part_of_hold(*pending, Some(*amount)))
+        }
+        Operation::ExtendHold { pending, expires_ms } => {
+            format!("extend {} until {}", labels.pending(*pending).0, utc(*expires_ms))
+        }
         Operation::Void { pending } => format!("release {}", labels.pending(*pending).0),
         Operation::ProposeBundle { parties, conditions, legs, expires_ms } => {
             let names: Vec<String> = parties.iter().map(|id| labels.user(*id)).collect();

@@ -191,6 +191,10 @@ fn write_pending(f: &mut Formatter<'_>, pending: &PendingRecord) -> fmt::Result 
     };
     let phrases = [
         if_nonzero(pending.fee).map(|fee| format!("plus a fee of {fee}")),
+        if_nonzero(pending.tolerance).map(|more| format!("with a tolerance of {more}")),
+        if_nonzero(pending.captured)
+            .filter(|_| !matches!(pending.status, PendingStatus::Posted(_)))
+            .map(|captured| format!("{captured} captured")),
         (members > 0).then(|| format!("{members} more in its chain")),
         (pending.chain != *id).then(|| format!("in the chain of {}", pending.chain)),
         Some(status),

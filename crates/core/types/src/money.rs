@@ -25,6 +25,8 @@ pub const PARTIES_MAX: usize = 15;
 pub const LEGS_MAX: usize = 64;
 /// Maximum number of holds in a chain.
 pub const CHAIN_MAX: usize = 64;
+/// Maximum number of increases, decreases, extensions and captures after which a hold stays open.
+pub const HOLD_CHANGES_MAX: u8 = 64;
 /// Maximum number of holders of a role or guardians of a user.
 pub const HOLDERS_MAX: usize = 16;
 /// Maximum number of roles granted when a token is created.

@@ -90,11 +90,11 @@ codes! {
         AgainstCharter = 30, "against_charter", "The change is stricter for holders than the token's charter allows.";
         InvalidTime = 31, "invalid_time", "The time is in the past or too far in the future.";
         InvalidChain = 32, "invalid_chain", "A linked hold must follow another in the same transaction with the same \
-            expiry; a chain has at most 64.";
+            expiry; a chain has at most 64, and no tolerance.";
         AlreadySettled = 33, "already_settled", "The hold was already captured or released, or has expired.";
         PendingExpired = 34, "pending_expired", "The hold has expired; the funds return to the payer.";
-        ExceedsReserved = 35, "exceeds_reserved", "The amount exceeds the amount on hold.";
-        PartOfChain = 36, "part_of_chain", "A chain of holds can only be captured in full; omit the amount.";
+        ExceedsReserved = 35, "exceeds_reserved", "The amount exceeds what is on hold, plus the tolerance for a capture.";
+        PartOfChain = 36, "part_of_chain", "A chain of holds can only be captured in full, and its amounts cannot change.";
         BundleClosed = 37, "bundle_closed", "The bundle was already paid or declined.";
         BundleExpired = 38, "bundle_expired", "The deadline to agree to the bundle has passed.";
         AlreadyAgreed = 39, "already_agreed", "The signer has already agreed.";
@@ -300,6 +300,10 @@ codes! {
         ReasonWithheld = 194, "reason_withheld", "This operation depends on the funds of a user who did not sign, and it or a \
             later one failed; submit each alone to learn why.";
         UserChanged = 195, "user_changed", "Condition not met: the user's keys have changed since they were read; read them again.";
+        HoldTokenMismatch = 196, "hold_token_mismatch", "The hold is in another token.";
+        HoldChangeLimit = 197, "hold_change_limit", "The hold was changed or partly captured 64 times; capture or release the rest.";
+        ExcessDeclined = 198, "excess_declined", "The capture above the hold was declined, or a later operation failed. The reason \
+            would reveal the payer's funds; capture at most what is on hold.";
     }
 }
 

@@ -25,19 +25,19 @@ use axum::Json;
 use axum::extract::State;
 use kanjo_api::journal::{PaymentPage, PaymentView};
 use kanjo_api::payments::{
-    HoldPage, HoldView, PAYMENTS_PAGE_MAX, PaymentQuery, PaymentStatus, row_versions,
+    HoldPage, HoldView, PAYMENTS_PAGE_MAX, PaymentQuery, PaymentStatus, labelled_item, row_of_item,
+    row_versions,
 };
 use kanjo_api::schema;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_store::log::ReadError;
-use kanjo_types::journal::{Item, Posting, PostingIndex, PostingKind, StateJournal};
+use kanjo_types::journal::{Posting, PostingIndex, PostingKind, StateJournal};
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::Location;
 use kanjo_types::{
-    BundleId, Operation, PaymentId, PendingId, Record, Table, TokenId, TransactionId, UserId,
-    WalletId, codec,
+    PaymentId, PendingId, Record, Table, TokenId, TransactionId, UserId, WalletId, codec,
 };
 use std::sync::Arc;
 
@@ -180,29 +180,19 @@ async fn payments_of_operation(
 ) -> Result<Vec<PaymentDraft>, ApiError> {
     wait_final(api, at.height).await?;
     let labelled = read((api, caller), move |history| Ok(history.read(at)?)).await?;
-    let (hold, bundle) = (PendingId::derive(id, operation, 0), BundleId::derive(id, operation, 0));
-    let created = match labelled.body.operations.get(operation as usize) {
-        Some(Operation::Reserve { .. }) => {
-            Some((Item::Pending(hold), Table::PendingPayments, hold.0))
-        }
-        Some(Operation::ProposeBundle { .. }) => {
-            Some((Item::Bundle(bundle), Table::Bundles, bundle.0))
-        }
-        _ => None,
-    };
-    let newest = match created {
-        Some((_, table, id)) => {
-            newest_locations(api, table, &[RowKey::item(id)]).await?.pop().flatten()
-        }
+    let created = labelled.body.operations.get(operation as usize);
+    let created = created.and_then(|it| labelled_item(id, operation, it));
+    let row = created.and_then(row_of_item);
+    let newest = match row {
+        Some((table, key)) => newest_locations(api, table, &[key]).await?.pop().flatten(),
         None => None,
     };
     read((api, caller), move |history| {
-        let paying = match created.zip(newest) {
-            Some(((_, table, id), at)) => {
+        let paying = match row.zip(newest) {
+            Some((row, at)) => {
                 // A block that is not held must not pass for one without payments.
                 history.read(at)?;
-                let versions = row_versions(history, (table, RowKey::item(id)), at)?;
-                versions.into_iter().map(|it| it.transaction).collect()
+                row_versions(history, row, at)?.into_iter().map(|it| it.transaction).collect()
             }
             None => vec![labelled],
         };
@@ -210,7 +200,7 @@ async fn payments_of_operation(
         for transaction in &paying {
             for payment @ (_, it) in transaction.payments() {
                 let is_own =
-                    created.map_or(it.operation == operation, |(item, ..)| it.item == Some(item));
+                    created.map_or(it.operation == operation, |item| it.item == Some(item));
                 if is_own && history.may_read_posting(transaction, it) {
                     drafts.extend(history.matching_draft(&filter, transaction, payment)?);
                 }

@@ -12,10 +12,13 @@ use crate::query::facts::{Fact, Source};
 use crate::query::journal;
 use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
+use crate::query::transactions::TransactionReader;
 use kanjo_api::events::{Event, EventId, EventPage, EventType};
 use kanjo_api::journal::JournalEntry;
+use kanjo_api::payments::item_label;
 use kanjo_auth::policy::{Rows as _, Viewer};
 use kanjo_store::index::IndexError;
+use kanjo_types::journal::Item;
 use kanjo_types::label::{LabelSubject, LabelTarget};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, Entry, Row, decode_signed};
@@ -247,7 +250,8 @@ impl EventScan<'_> {
         {
             return Err(EventScanError::NotIndexed(height));
         }
-        for Fact { event, labelled_posting, operation, schedule, .. } in facts {
+        let mut history = TransactionReader::new(self.reader, self.viewer);
+        for Fact { event, labelled_posting, operation, item, .. } in facts {
             let of_entries = labelled_posting.and_then(|number| {
                 let entry = entries.get(entries.partition_point(|it| it.posting < number))?;
                 let label = entry.label.as_ref().filter(|_| entry.posting == number)?;
@@ -260,10 +264,15 @@ impl EventScan<'_> {
                 let of_owner = self.id_of_account(source, LabelSubject::User(wallet.owner));
                 wallet.owner_external_id = of_owner.map(|(id, _)| id);
                 found = self.id_of_account(source, LabelSubject::Wallet(wallet.id));
-            } else if let Some(user) = event.user.filter(|_| event.capture.is_none()) {
+            } else if let Some(user) = event.user.filter(|_| event.hold_change.is_none()) {
                 found = self.id_of_account(source, LabelSubject::User(user));
-            } else if let Some(id) = schedule.filter(|_| found.is_none()) {
-                found = self.id_of_schedule(id)?;
+            } else if let Some(item) = item.filter(|_| found.is_none()) {
+                found = match item {
+                    Item::Schedule(id) => self.id_of_schedule(id)?,
+                    item => item_label(&mut history, (source.entry, source.body), item)?
+                        .label
+                        .and_then(|label| Some((label.external_id.clone()?, label.namespace))),
+                };
             }
             (event.external_id, event.namespace) = found.unzip();
         }

@@ -10,7 +10,7 @@
 
 use crate::query::rows::newest_location;
 use kanjo_api::events::{
-    Event, EventCapture, EventFreeze, EventHold, EventId, EventMovement, EventPayment,
+    Event, EventFreeze, EventHold, EventHoldChange, EventId, EventMovement, EventPayment,
     EventSchedule, EventType, EventWallet,
 };
 use kanjo_api::zones::Order;
@@ -20,14 +20,14 @@ use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{AdminAction, FreezeTarget, Reason, ReversalEvidence, Scope};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{
-    ActionStatus, ClaimRecord, FreezeRecord, PendingRecord, RefundRecord, ReversalKind,
-    ReversalRecord, ScheduleRecord, ScheduleStatus,
+    ActionStatus, ClaimRecord, FreezeRecord, PendingRecord, PendingStatus, RefundRecord,
+    ReversalKind, ReversalRecord, ScheduleRecord, ScheduleStatus,
 };
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::Disclosure;
 use kanjo_types::{
-    Amount, Operation, OrderId, PaymentId, Record, ResultCode, ScheduleId, Table, TransactionBody,
-    UserId, WalletId,
+    Amount, Operation, OrderId, PaymentId, PendingId, Record, ResultCode, ScheduleId, Table,
+    TransactionBody, UserId, WalletId,
 };
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,8 +42,8 @@ pub(crate) struct Fact<'a> {
     pub labelled_posting: Option<u32>,
     /// The operation whose label applies otherwise.
     pub operation: Option<u32>,
-    /// The schedule whose external id applies otherwise.
-    pub schedule: Option<ScheduleId>,
+    /// The item whose external id applies otherwise.
+    pub item: Option<Item>,
     /// The row that a client must be able to read. Without one, it must read one of the wallets,
     /// or know of the failed transaction.
     pub row: Option<&'a Record>,
@@ -62,9 +62,7 @@ impl Fact<'_> {
     /// Takes the label from a posting.
     fn follows(&mut self, number: u32, posting: &Posting) -> &mut Self {
         (self.labelled_posting, self.operation) = (Some(number), Some(posting.operation));
-        if let Some(Item::Schedule(id)) = posting.item {
-            self.schedule = Some(id);
-        }
+        self.item = posting.item.filter(|item| matches!(item, Item::Schedule(_)));
         self
     }
 
@@ -126,7 +124,7 @@ impl<'a> Source<'a> {
             payment: None,
             movement: None,
             hold: None,
-            capture: None,
+            hold_change: None,
             schedule: None,
             wallet: None,
             user: None,
@@ -137,7 +135,7 @@ impl<'a> Source<'a> {
             continued: false,
         };
         let operation = *failed_operation;
-        Fact { event, postings: 0..0, labelled_posting: None, operation, schedule: None, row: None }
+        Fact { event, postings: 0..0, labelled_posting: None, operation, item: None, row: None }
     }
 
     /// Returns whether a row that has only one version was written by this transaction or before.
@@ -206,9 +204,20 @@ fn movement(posting: &Posting) -> Box<EventMovement> {
 }
 
 fn hold(record: &PendingRecord) -> Box<EventHold> {
-    let PendingRecord { id, token, from, to, amount, agent, expires_ms, .. } = *record;
-    let (id, reference) = (Some(id), record.reference.clone());
-    Box::new(EventHold { id, token, from, to, amount, reference, agent, expires_ms })
+    let PendingRecord { id, token, from, to, amount, captured, agent, expires_ms, .. } = *record;
+    let (id, reference, remaining) = (Some(id), record.reference.clone(), record.remaining());
+    Box::new(EventHold {
+        id,
+        token,
+        from,
+        to,
+        amount,
+        captured,
+        remaining,
+        reference,
+        agent,
+        expires_ms,
+    })
 }
 
 fn returned(record: &RefundRecord) -> Amount {
@@ -216,8 +225,9 @@ fn returned(record: &RefundRecord) -> Amount {
 }
 
 /// Returns the type of the fact that carries a posting.
-fn type_of(posting: &Posting) -> EventType {
+fn type_of(posting: &Posting, body: &TransactionBody) -> EventType {
     let is_hold = matches!(posting.item, Some(Item::Pending(_)));
+    let cause = body.operations.get(posting.operation as usize);
     match posting.kind {
         PostingKind::Payment
         | PostingKind::Capture
@@ -225,7 +235,13 @@ fn type_of(posting: &Posting) -> EventType {
         | PostingKind::Bundle
         | PostingKind::Netting
         | PostingKind::Order => EventType::PaymentSucceeded,
-        PostingKind::Hold if is_hold => EventType::HoldPlaced,
+        PostingKind::Hold if is_hold => match cause {
+            Some(Operation::Reserve { .. }) => EventType::HoldPlaced,
+            _ => EventType::HoldIncreased,
+        },
+        PostingKind::Release if matches!(cause, Some(Operation::DecreaseHold { .. })) => {
+            EventType::HoldDecreased
+        }
         PostingKind::Release if is_hold => EventType::HoldReleased,
         PostingKind::Expiry => EventType::HoldExpired,
         PostingKind::Refund => EventType::PaymentRefunded,
@@ -293,6 +309,7 @@ impl<'a> FactList<'a> {
         }
         self.add_postings(&postings);
         self.add_reversals(&postings);
+        self.add_extensions();
         self.add_schedules();
         for row in source.rows() {
             if !matches!(row, Record::Label(it) if created.contains(&RowKey::label(it.subject))) {
@@ -320,7 +337,7 @@ impl<'a> FactList<'a> {
     /// Adds the fact that carries `numbers`, of which `posting` is the last. For a payment, also
     /// adds that of its hold or schedule.
     fn add_posting(&mut self, numbers: Range<u32>, posting: &Posting) {
-        let (kind, number) = (type_of(posting), numbers.end - 1);
+        let (kind, number) = (type_of(posting, self.source.body), numbers.end - 1);
         let id = PaymentId { transaction: self.source.entry.record.id, posting: number };
         let (row, refunds) = match posting.item {
             Some(Item::Pending(id)) => {
@@ -336,10 +353,15 @@ impl<'a> FactList<'a> {
                 fact.event.payment = payment(Some(id), posting);
                 fact
             }
-            (
-                EventType::HoldPlaced | EventType::HoldReleased | EventType::HoldExpired,
-                Some(row @ Record::Pending(record)),
-            ) => self.add_hold(kind, row, record),
+            // A decrease that leaves nothing ends the hold.
+            (EventType::HoldDecreased, Some(row @ Record::Pending(record)))
+                if record.status == PendingStatus::Voided =>
+            {
+                self.add_hold(EventType::HoldReleased, row, record)
+            }
+            (_, Some(row @ Record::Pending(record))) if kind != EventType::FeeCharged => {
+                self.add_hold(kind, row, record)
+            }
             _ => {
                 let fact = self.add(kind, None);
                 fact.event.movement = Some(movement(posting));
@@ -371,6 +393,23 @@ impl<'a> FactList<'a> {
         let fact = self.add(kind, Some(row));
         fact.event.hold = Some(hold(it));
         fact.concerns([it.from, it.to])
+    }
+
+    /// Adds a fact for each hold whose chain was extended.
+    fn add_extensions(&mut self) {
+        let heads: BTreeSet<_> = (self.source.operations())
+            .filter_map(|(_, it)| match it {
+                Operation::ExtendHold { pending, .. } => Some(*pending),
+                _ => None,
+            })
+            .collect();
+        for row in self.source.rows().filter(|_| !heads.is_empty()) {
+            if let Record::Pending(it) = row
+                && heads.contains(&it.chain)
+            {
+                self.add_hold(EventType::HoldExtended, row, it).item = Some(Item::Pending(it.id));
+            }
+        }
     }
 
     /// Adds a fact for each payment that a reversal has undone, also if no money could be taken.
@@ -470,7 +509,7 @@ impl<'a> FactList<'a> {
     ) -> &mut Fact<'a> {
         let ScheduleRecord { id, token, from, to, amount, status, next_ms, .. } = *record;
         let fact = self.add(kind, Some(row));
-        fact.schedule = Some(id);
+        fact.item = Some(Item::Schedule(id));
         fact.event.schedule = Some(Box::new(EventSchedule {
             id: Some(id),
             token,
@@ -635,7 +674,19 @@ impl<'a> FactList<'a> {
                 ..
             } => {
                 let (id, reference) = (None, reference.clone());
-                let hold = EventHold { id, token, from, to, amount, reference, agent, expires_ms };
+                let (captured, remaining) = (Amount::ZERO, Amount::ZERO);
+                let hold = EventHold {
+                    id,
+                    token,
+                    from,
+                    to,
+                    amount,
+                    captured,
+                    remaining,
+                    reference,
+                    agent,
+                    expires_ms,
+                };
                 fact = self.add_declined(EventType::HoldDeclined, from)?;
                 fact.event.hold = Some(Box::new(hold));
             }
@@ -653,20 +704,36 @@ impl<'a> FactList<'a> {
                     next_ms: None,
                 }));
             }
-            // The block does not have the hold. Its failure shows whether the agent signed.
-            Operation::Post { pending, amount }
-                if source.entry.failed_operation == Some(index)
-                    && !matches!(
-                        source.entry.result,
-                        ResultCode::UnknownPending | ResultCode::NotAgent
-                    ) =>
-            {
-                fact = self.add(EventType::HoldCaptureDeclined, None);
-                fact.event.capture = Some(Box::new(EventCapture { hold: pending, amount }));
-                fact.event.user = Some(source.body.author);
+            Operation::Post { pending, amount, .. } => {
+                fact =
+                    self.add_hold_change(EventType::HoldCaptureDeclined, index, (pending, amount))?;
+            }
+            Operation::IncreaseHold { pending, amount, .. } => {
+                let change = (pending, Some(amount));
+                fact = self.add_hold_change(EventType::HoldIncreaseDeclined, index, change)?;
             }
             _ => return None,
         }
+        Some(fact)
+    }
+
+    /// The block does not have the hold. The failure shows whether the right user signed.
+    fn add_hold_change(
+        &mut self,
+        kind: EventType,
+        operation: u32,
+        (hold, amount): (PendingId, Option<Amount>),
+    ) -> Option<&mut Fact<'a>> {
+        use ResultCode::{NotAgent, NotWalletOwner, UnknownPending};
+        let Source { entry, body, .. } = self.source;
+        if entry.failed_operation != Some(operation)
+            || matches!(entry.result, UnknownPending | NotAgent | NotWalletOwner)
+        {
+            return None;
+        }
+        let fact = self.add(kind, None);
+        fact.event.hold_change = Some(Box::new(EventHoldChange { hold, amount }));
+        fact.event.user = Some(body.author);
         Some(fact)
     }
 

@@ -53,31 +53,28 @@ fn captures(
 
 /// Returns the steps that these versions of a hold made.
 fn hold_steps(versions: &[RowVersion]) -> Vec<PaymentStep> {
-    let (mut steps, mut captured) = (Vec::new(), 0u128);
-    let mut held = is_whole(versions).then_some(0);
+    let (mut steps, mut previous) = (Vec::new(), None::<&PendingRecord>);
     for RowVersion { record, transaction } in versions {
         let Record::Pending(hold) = record else { continue };
-        let before = held.replace(hold.amount.0).unwrap_or(hold.amount.0);
+        // Without its predecessor, a version shows only its captures and its end.
+        let unknown = if record.version() <= 1 { Amount::ZERO } else { hold.amount };
+        let (before, expires_ms) =
+            previous.map_or((unknown, hold.expires_ms), |it| (it.amount, it.expires_ms));
         let paid = sum(captures(transaction, hold.id).map(|(_, it)| it.amount)).0;
-        captured = captured.saturating_add(paid);
-        let (end, rest) = match hold.status {
-            PendingStatus::Open => {
-                (PaymentStepKind::Released, before.saturating_sub(hold.amount.0))
-            }
-            PendingStatus::Posted(all) => {
-                (PaymentStepKind::Released, hold.amount.0.saturating_sub(all.0))
-            }
-            PendingStatus::Voided => {
-                (PaymentStepKind::Released, hold.amount.0.saturating_sub(captured))
-            }
-            PendingStatus::Expired => {
-                (PaymentStepKind::Expired, hold.amount.0.saturating_sub(captured))
-            }
+        let uncaptured = hold.amount.0 - hold.captured.0;
+        let end = match hold.status {
+            PendingStatus::Expired => PaymentStepKind::Expired,
+            _ => PaymentStepKind::Released,
         };
-        let added = hold.amount.0.saturating_sub(before);
-        let all = [(PaymentStepKind::Held, added), (PaymentStepKind::Captured, paid), (end, rest)];
+        let all = [
+            (PaymentStepKind::Held, hold.amount.0.saturating_sub(before.0)),
+            (PaymentStepKind::Extended, if hold.expires_ms > expires_ms { uncaptured } else { 0 }),
+            (PaymentStepKind::Captured, paid),
+            (end, before.0.saturating_sub(hold.amount.0) + uncaptured - hold.remaining().0),
+        ];
         let made = all.into_iter().filter(|(_, amount)| *amount > 0);
         steps.extend(made.map(|(kind, amount)| transaction.step(kind, Amount(amount))));
+        previous = Some(hold);
     }
     steps
 }
@@ -244,10 +241,7 @@ impl TransactionReader<'_> {
 fn hold_view(hold: PendingRecord, unit: TokenUnit, captures: &[PaymentDraft]) -> HoldView {
     let total = |part: fn(&PaymentView) -> Amount| sum(captures.iter().map(|it| part(&it.view)));
     let returns = Returns { refunded: total(|it| it.refunded), reversed: total(|it| it.reversed) };
-    let captured = match hold.status {
-        PendingStatus::Posted(amount) => amount,
-        _ => total(|it| it.amount),
-    };
+    let captured = hold.captured;
     let status = match hold.status {
         PendingStatus::Open => PaymentStatus::Held,
         PendingStatus::Voided if captured.0 == 0 => PaymentStatus::Released,
@@ -266,6 +260,8 @@ fn hold_view(hold: PendingRecord, unit: TokenUnit, captures: &[PaymentDraft]) ->
         agent: hold.agent,
         is_linked: hold.chain != hold.id || !hold.members.is_empty(),
         amount: hold.amount,
+        remaining: hold.remaining(),
+        tolerance: hold.tolerance,
         captured,
         refunded: returns.refunded,
         reversed: returns.reversed,

@@ -282,6 +282,7 @@ fn members_that_are_all_damaged_repair_each_other_and_name_what_is_lost() {
         agent: None,
         linked: false,
         reference: String::new(),
+        tolerance: Amount::ZERO,
     };
     let hold = cluster.draft(0).operation(hold).sign(&key(0)).unwrap();
     let SubmitOutcome::Recorded { height: lost, .. } = submit(&mut cluster, 0, &hold) else {

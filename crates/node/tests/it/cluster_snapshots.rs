@@ -176,6 +176,7 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
         agent: None,
         linked: false,
         reference: "rent".to_owned(),
+        tolerance: Amount::ZERO,
     };
     let hold = cluster.draft(5).operation(hold).sign(&key(5)).unwrap();
     submit(&mut cluster, leader, &hold);
@@ -247,6 +248,7 @@ fn place_holds(cluster: &mut Cluster, at: usize, count: usize) -> Vec<PendingId>
         agent: None,
         linked: false,
         reference: String::new(),
+        tolerance: Amount::ZERO,
     };
     let signed = cluster.draft(0).operations(vec![hold; count]).sign(&key(0)).unwrap();
     submit(cluster, at, &signed);
@@ -254,7 +256,8 @@ fn place_holds(cluster: &mut Cluster, at: usize, count: usize) -> Vec<PendingId>
 }
 
 fn post_holds(cluster: &mut Cluster, at: usize, holds: &[PendingId]) {
-    let posts = holds.iter().map(|hold| Operation::Post { pending: *hold, amount: None });
+    let posts =
+        holds.iter().map(|hold| Operation::Post { pending: *hold, amount: None, keep_rest: false });
     let signed = cluster.draft(1).operations(posts).sign(&key(1)).unwrap();
     submit(cluster, at, &signed);
 }

@@ -175,7 +175,9 @@ fn a_hold_has_events_for_its_capture_release_and_expiry() {
     it.send(1, [hold(FUNDS + 1, LATER)]);
     let id = it.send(1, [hold(120, LATER), hold(200, LATER), hold(300, NOON + 1_000)]);
     let [first, second] = [0, 1].map(|operation| PendingId::derive(id, operation, 0));
-    let capture = |amount| [Operation::Post { pending: first, amount: Some(Amount(amount)) }];
+    let capture = |amount| {
+        [Operation::Post { pending: first, amount: Some(Amount(amount)), keep_rest: false }]
+    };
     it.send(3, capture(30));
     it.send(2, capture(121));
     let captured = it.send(2, capture(30));
@@ -199,7 +201,7 @@ fn a_hold_has_events_for_its_capture_release_and_expiry() {
         "hold.released 200 w1 w2",
         "hold.expired 300 w1 w2",
     ]);
-    assert_eq!(events[5].capture.as_ref().unwrap().hold, first);
+    assert_eq!(events[5].hold_change.as_ref().unwrap().hold, first);
     let (hold, payment) = (events[7].hold.as_ref().unwrap(), events[7].payment.as_ref().unwrap());
     let id = PaymentId { transaction: captured, posting: 1 };
     assert_eq!((hold.id, payment.id, payment.amount), (Some(first), Some(id), Amount(30)));

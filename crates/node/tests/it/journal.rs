@@ -74,8 +74,11 @@ fn a_hold_its_capture_and_a_refund_are_entries_with_running_balances() {
     let held = submit_ok(&client, &signed(&ledger, 1, hold));
     let search = || client.find_payment(ledger.users[1], "order 1").unwrap();
     assert_eq!((search().transaction_id, search().payments), (Some(held), Vec::new()));
-    let post =
-        Operation::Post { pending: PendingId::derive(held, 0, 0), amount: Some(Amount(300)) };
+    let post = Operation::Post {
+        pending: PendingId::derive(held, 0, 0),
+        amount: Some(Amount(300)),
+        keep_rest: false,
+    };
     let payment = client.payment(submit_ok(&client, &signed(&ledger, 2, vec![post]))).unwrap();
     let refund = Operation::Refund {
         payment: payment.id,

@@ -108,8 +108,11 @@ fn an_order_keeps_its_label_and_shows_every_step_to_those_who_may_read_them() {
     let placed = run(&bank, 1, vec![reserve(ledger, EUR, 1, 2, 500, LATER), label(0, "order")]);
     let hold = PendingId::derive(placed, 0, 0);
     assert_eq!(of_hold(all, hold), "held: held 500");
-    let captured =
-        run(&bank, 2, vec![Operation::Post { pending: hold, amount: Some(Amount(300)) }]);
+    let captured = run(
+        &bank,
+        2,
+        vec![Operation::Post { pending: hold, amount: Some(Amount(300)), keep_rest: false }],
+    );
     let payment = all.payment(captured).unwrap().id;
     assert_eq!(of_payment(all, payment), "captured: held 500, captured 300");
     let refunded = refund(&bank, 2, payment, 100);
@@ -298,7 +301,8 @@ fn a_capture_of_a_pruned_hold_says_what_it_lacks() {
         (of_hold(&all, hold), all.hold(hold).unwrap().is_complete),
         ("held: ".to_owned(), false)
     );
-    let captured = submit(&node, 3, vec![Operation::Post { pending: hold, amount: None }]);
+    let captured =
+        submit(&node, 3, vec![Operation::Post { pending: hold, amount: None, keep_rest: false }]);
     let view = all.payment(captured).unwrap();
     assert_eq!(story(view.status, &view.timeline), "captured: captured 5");
     assert_eq!((view.label, view.is_complete), (None, false));

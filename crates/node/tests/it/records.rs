@@ -46,7 +46,11 @@ fn lists_hold_the_rows_of_a_subject_newest_first() {
     // A row keeps the list position of its first version.
     submit_ok(
         &client,
-        &signed(&ledger, 2, vec![Operation::Post { pending: ids[0], amount: None }]),
+        &signed(
+            &ledger,
+            2,
+            vec![Operation::Post { pending: ids[0], amount: None, keep_rest: false }],
+        ),
     );
     let listed = |of: &dyn std::fmt::Display, limit| {
         let pending_payments = list(address, "pending_payments", of, limit).into_iter();

@@ -60,7 +60,7 @@ fn a_retired_hold_is_read_and_proven_by_its_parties_also_after_a_restart() {
     let on = (&bank.ledger, &bank.admin);
     let placed = run(on, (1, NOON), vec![reserve(on.0, VSM, 1, 2, 7, LATER)]);
     let hold = PendingId::derive(placed, 0, 0);
-    let post = || vec![Operation::Post { pending: hold, amount: None }];
+    let post = || vec![Operation::Post { pending: hold, amount: None, keep_rest: false }];
     let posted = run(on, (2, NOON), post());
     clock.set(AFTERWARDS);
     run(on, (0, AFTERWARDS), vec![reserve(on.0, VSM, 0, 3, 1, AFTERWARDS + 9); MANY]);

@@ -164,6 +164,7 @@ fn payments(token: TokenId, from: WalletId, to: WalletId, party: UserId) -> Vec<
             agent,
             linked,
             reference: reference(),
+            tolerance: Amount::ZERO,
         },
         schedule(OnInsufficientFunds::Skip),
         schedule(OnInsufficientFunds::Wait { priority: 0 }),

@@ -42,6 +42,18 @@ pub enum EventType {
     /// A hold that its payer signed was not placed.
     #[serde(rename = "hold.declined")]
     HoldDeclined,
+    /// More was set aside: by the payer, or for a capture within the tolerance.
+    #[serde(rename = "hold.increased")]
+    HoldIncreased,
+    /// An increase that the payer signed was not made. The hold is unchanged.
+    #[serde(rename = "hold.increase_declined")]
+    HoldIncreaseDeclined,
+    /// The agent returned a part of the held funds to the payer.
+    #[serde(rename = "hold.decreased")]
+    HoldDecreased,
+    /// The expiry of a hold was postponed.
+    #[serde(rename = "hold.extended")]
+    HoldExtended,
     /// Held funds were paid.
     #[serde(rename = "hold.captured")]
     HoldCaptured,
@@ -245,7 +257,7 @@ pub struct EventMovement {
     pub item: Option<String>,
 }
 
-/// The hold that an event is about.
+/// The hold that an event is about, as its transaction left it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventHold {
     /// Hold id; null if it was declined.
@@ -260,9 +272,15 @@ pub struct EventHold {
     /// Receiving wallet.
     #[schema(value_type = schema::WalletId)]
     pub to: WalletId,
-    /// The amount of the hold, without its fee.
+    /// The amount of the hold, including what was captured, and without its fee.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,
+    /// The part of `amount` that was captured.
+    #[schema(value_type = schema::Amount)]
+    pub captured: Amount,
+    /// The part of `amount` that is still on hold.
+    #[schema(value_type = schema::Amount)]
+    pub remaining: Amount,
     /// Payment reference, or empty.
     pub reference: String,
     /// The user who may capture or release it; null for the receiving wallet's owner.
@@ -272,13 +290,13 @@ pub struct EventHold {
     pub expires_ms: u64,
 }
 
-/// A request to capture a hold.
+/// A declined capture or increase of a hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct EventCapture {
+pub struct EventHoldChange {
     /// Hold id.
     #[schema(value_type = schema::PendingId)]
     pub hold: PendingId,
-    /// The amount; null for the whole hold.
+    /// The amount to capture or add; null for all that is on hold.
     #[schema(value_type = Option<schema::Amount>)]
     pub amount: Option<Amount>,
 }

@@ -14,7 +14,7 @@ use kanjo_types::label::LabelTarget;
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Entry, Location};
-use kanjo_types::{BundleId, Operation, Table, TransactionBody, codec};
+use kanjo_types::{BundleId, Operation, PendingId, Table, TransactionBody, TransactionId, codec};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -104,11 +104,8 @@ fn inherited<H: History>(
     posting: &Posting,
 ) -> Result<PostingLabel, H::Error> {
     match (posting.item, body.operations.get(posting.operation as usize)) {
-        (Some(item @ Item::Pending(id)), _) => {
-            of_item(history, (entry, body), item, (Table::PendingPayments, RowKey::item(id.0)))
-        }
-        (Some(item @ Item::Bundle(id)), _) => {
-            of_item(history, (entry, body), item, (Table::Bundles, RowKey::item(id.0)))
+        (Some(item @ (Item::Pending(_) | Item::Bundle(_))), _) => {
+            item_label(history, (entry, body), item)
         }
         (Some(Item::Payment(payment)), Some(Operation::Refund { evidence, .. })) => {
             let evidence = codec::from_bytes::<PaymentEvidence>(evidence);
@@ -124,13 +121,37 @@ fn inherited<H: History>(
     }
 }
 
-/// Returns the label of the operation that created a hold or bundle, whose row `entry` wrote.
-fn of_item<H: History>(
+/// Returns the item that an operation of the transaction `id` creates, if its payments inherit that
+/// operation's label.
+#[must_use]
+pub fn labelled_item(id: TransactionId, index: u32, operation: &Operation) -> Option<Item> {
+    match operation {
+        Operation::Reserve { .. } => Some(Item::Pending(PendingId::derive(id, index, 0))),
+        Operation::ProposeBundle { .. } => Some(Item::Bundle(BundleId::derive(id, index, 0))),
+        _ => None,
+    }
+}
+
+/// Returns the row of an item that [`labelled_item`] returns.
+#[must_use]
+pub fn row_of_item(item: Item) -> Option<(Table, RowKey)> {
+    match item {
+        Item::Pending(id) => Some((Table::PendingPayments, RowKey::item(id.0))),
+        Item::Bundle(id) => Some((Table::Bundles, RowKey::item(id.0))),
+        _ => None,
+    }
+}
+
+/// Returns the label of the operation that created an item, whose row `entry` wrote.
+///
+/// # Errors
+/// Fails if `history` does.
+pub fn item_label<H: History>(
     history: &mut H,
     (entry, body): (&Entry, &TransactionBody),
     item: Item,
-    row: (Table, RowKey),
 ) -> Result<PostingLabel, H::Error> {
+    let Some(row) = row_of_item(item) else { return Ok(PostingLabel::default()) };
     let written = entry.rows.iter().find(|it| it.record.table_and_key() == Some(row));
     let first = match written.filter(|it| it.record.version() > 1) {
         None => None,
@@ -142,15 +163,14 @@ fn of_item<H: History>(
         }
     };
     let (entry, body) = first.as_deref().map_or((entry, body), |it| (&it.entry, &it.body));
-    let proposes = |(index, operation): &(u32, &Operation)| {
-        matches!(operation, Operation::ProposeBundle { .. })
-            && item == Item::Bundle(BundleId::derive(entry.record.id, *index, 0))
-    };
-    let index = match item {
-        Item::Bundle(_) => (0..).zip(&body.operations).find(proposes).map(|(index, _)| index),
-        _ => entry.stored_postings.iter().find(|it| it.item == Some(item)).map(|it| it.operation),
-    };
-    let label = index.and_then(|index| own_label(history, body, index));
+    // Only operations with a label are tried, because each costs a digest.
+    let mut labelled = body.operations.iter().filter_map(|it| match it.as_label()?.0 {
+        LabelTarget::Operation(index) => Some((index, body.operations.get(index as usize)?)),
+        LabelTarget::User(_) | LabelTarget::Wallet(_) => None,
+    });
+    let creator =
+        labelled.find(|(index, it)| labelled_item(entry.record.id, *index, it) == Some(item));
+    let label = creator.and_then(|(index, _)| own_label(history, body, index));
     Ok(PostingLabel { label, is_unavailable: false })
 }
 

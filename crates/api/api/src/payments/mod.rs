@@ -8,7 +8,9 @@ mod labels;
 mod returns;
 
 pub use history::{History, RowVersion, StoredTransaction, row_versions};
-pub use labels::{PostingLabel, PostingLabels, posting_labels};
+pub use labels::{
+    PostingLabel, PostingLabels, item_label, labelled_item, posting_labels, row_of_item,
+};
 pub use returns::{ReturnRows, Returns};
 
 use crate::journal::OperationLabel;
@@ -88,8 +90,10 @@ impl FromStr for PaymentStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PaymentStepKind {
-    /// Money was put on hold.
+    /// Money was put on hold, or added to it.
     Held,
+    /// The expiry of a hold was postponed. The amount is what was on hold then.
+    Extended,
     /// Money was paid.
     Paid,
     /// Held money was paid.
@@ -114,6 +118,7 @@ impl PaymentStepKind {
     pub fn name(self) -> &'static str {
         match self {
             Self::Held => "held",
+            Self::Extended => "extended",
             Self::Paid => "paid",
             Self::Captured => "captured",
             Self::Released => "released",
@@ -151,7 +156,7 @@ pub struct HoldView {
     /// Hold id.
     #[schema(value_type = schema::PendingId)]
     pub id: PendingId,
-    /// The present status. After a capture, it is that of the captured money.
+    /// The present status. Once a hold with captures has ended, it is that of the captured money.
     pub status: PaymentStatus,
     /// The transaction that placed the hold; null if its block is not available.
     #[schema(value_type = Option<schema::TransactionId>)]
@@ -175,9 +180,15 @@ pub struct HoldView {
     pub agent: Option<UserId>,
     /// Whether it is captured or released together with other holds.
     pub is_linked: bool,
-    /// The most that can be captured.
+    /// Its amount after all increases and decreases, including what was captured.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,
+    /// The amount that is still on hold, without its fee; 0 once it has ended.
+    #[schema(value_type = schema::Amount)]
+    pub remaining: Amount,
+    /// How much its last capture may exceed `remaining`.
+    #[schema(value_type = schema::Amount)]
+    pub tolerance: Amount,
     /// The amount that was captured.
     #[schema(value_type = schema::Amount)]
     pub captured: Amount,

@@ -153,6 +153,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         agent,
         linked: number > 0,
         reference: leg.reference.clone(),
+        tolerance: kanjo_types::Amount::ZERO,
     });
     let operations = args.label.after_payment(operations.collect(), 0, &signers)?;
     let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
@@ -220,6 +221,7 @@ fn settle(ctx: &Context, args: &SettleArgs, capture: Option<Option<&str>>) -> Cl
         Some(amount) => Operation::Post {
             pending: args.hold,
             amount: amount.map(|text| parse_amount(text, decimals)).transpose()?,
+            keep_rest: false,
         },
         None => Operation::Void { pending: args.hold },
     };

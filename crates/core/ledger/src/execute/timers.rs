@@ -115,6 +115,7 @@ mod tests {
                 agent: None,
                 linked: number % CHAIN_MAX > 0,
                 reference: String::new(),
+                tolerance: Amount::ZERO,
             };
             let operations = (0..CHAINS * CHAIN_MAX).map(reserve).collect();
             bench.run_ok(&["ann"], operations);

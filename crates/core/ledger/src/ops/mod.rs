@@ -25,7 +25,9 @@ use crate::ops::governance::suspension::set_suspended;
 use crate::ops::money::bundle::{agree_bundle, decline_bundle, propose_bundle, require};
 use crate::ops::money::claim::settle_claim;
 use crate::ops::money::closure::close_wallet;
-use crate::ops::money::hold::{capture, expire_hold, hold, release};
+use crate::ops::money::hold::{
+    capture, decrease_hold, expire_hold, extend_hold, hold, increase_hold, release,
+};
 use crate::ops::money::interest::pay_interest;
 use crate::ops::money::queue::{limit_netting, net_payments};
 use crate::ops::money::refund::refund_payment;
@@ -114,7 +116,16 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::Parties { .. } => price(0).map(drop),
         Operation::Require { condition } => require(price(0)?, condition),
         Operation::Reserve { .. } => hold(price(0)?, operation),
-        Operation::Post { pending, amount } => capture(price(0)?, *pending, *amount),
+        Operation::Post { pending, amount, keep_rest } => {
+            capture(price(0)?, *pending, *amount, *keep_rest)
+        }
+        Operation::IncreaseHold { pending, token, amount } => {
+            increase_hold(price(0)?, *pending, (*token, *amount))
+        }
+        Operation::DecreaseHold { pending, amount } => decrease_hold(price(0)?, *pending, *amount),
+        Operation::ExtendHold { pending, expires_ms } => {
+            extend_hold(price(0)?, *pending, *expires_ms)
+        }
         Operation::Void { pending } => release(price(0)?, *pending),
         Operation::ProposeBundle { parties, conditions, legs, expires_ms } => {
             propose_bundle(price(0)?, parties, conditions, legs, *expires_ms)

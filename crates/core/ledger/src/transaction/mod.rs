@@ -30,6 +30,7 @@ use crate::work::ROW_SCANNED;
 use kanjo_expression::WorkBudget;
 use kanjo_types::money::Grant;
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Access, ChainId, Hash, Operation, TransactionId, UserId};
 use std::collections::BTreeSet;
@@ -135,6 +136,12 @@ impl<'a> Transaction<'a> {
 
     pub(crate) fn time_ms(&self) -> u64 {
         self.context.block.time_ms
+    }
+
+    /// Checks that a deadline has not passed, and is at most [`DURATION_MAX_MS`] ahead.
+    pub(crate) fn check_deadline(&self, expires_ms: u64) -> OperationResult {
+        let allowed = self.time_ms()..=self.time_ms().saturating_add(DURATION_MAX_MS);
+        if allowed.contains(&expires_ms) { Ok(()) } else { Err(ResultCode::InvalidTime) }
     }
 
     pub(crate) fn headers(&self) -> &'a [(u64, Hash)] {

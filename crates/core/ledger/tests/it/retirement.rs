@@ -81,6 +81,7 @@ impl Fixture {
             agent: None,
             linked: false,
             reference: String::new(),
+            tolerance: Amount::ZERO,
         }
     }
 
@@ -92,7 +93,11 @@ impl Fixture {
     }
 
     fn post(&mut self, holds: &[PendingId]) -> SignedTransaction {
-        let post = |pending: &PendingId| Operation::Post { pending: *pending, amount: None };
+        let post = |pending: &PendingId| Operation::Post {
+            pending: *pending,
+            amount: None,
+            keep_rest: false,
+        };
         let signed = self.sign(holds.iter().map(post).collect());
         assert_eq!(self.run_signed(&signed).unwrap().result, ResultCode::Ok);
         signed
@@ -223,7 +228,7 @@ fn a_hold_stays_for_the_retention_period_and_cannot_be_used_afterwards() {
     let reserve = fixture.sign(vec![fixture.reserve(START_MS + 30 * RETENTION_MS)]);
     let hold = PendingId::derive(fixture.run_signed(&reserve).unwrap().record.id, 0, 0);
     let post = fixture.post(&[hold]);
-    let again = || vec![Operation::Post { pending: hold, amount: None }];
+    let again = || vec![Operation::Post { pending: hold, amount: None, keep_rest: false }];
 
     fixture.now_ms += RETENTION_MS;
     fixture.hold(500);

@@ -28,11 +28,11 @@ use serde::{Deserialize, Serialize};
 pub enum PendingStatus {
     /// The funds are on hold.
     Open,
-    /// This amount was paid, and the rest was released.
+    /// It ended with a capture. This amount was paid in all, and the rest was released.
     Posted(Amount),
-    /// The agent, a reversal or a seizure released all funds.
+    /// The agent, a reversal or a seizure released all that was not captured.
     Voided,
-    /// The payment expired, and all funds were released.
+    /// It expired, and all that was not captured was released.
     Expired,
 }
 
@@ -49,9 +49,9 @@ pub struct PendingRecord {
     pub from: WalletId,
     /// Receiving wallet.
     pub to: WalletId,
-    /// Maximum amount that can be captured.
+    /// The amount after all increases and decreases, including what has been captured.
     pub amount: Amount,
-    /// Additional amount held for the fee.
+    /// The additional amount for the fee, including what has been paid.
     pub fee: Amount,
     /// Ledger time of creation.
     pub created_ms: u64,
@@ -67,6 +67,34 @@ pub struct PendingRecord {
     pub reference: String,
     /// The current status.
     pub status: PendingStatus,
+    /// How much the last capture may exceed what is on hold.
+    pub tolerance: Amount,
+    /// The part of `amount` that has been captured.
+    pub captured: Amount,
+    /// The part of `fee` that has been paid.
+    pub fee_paid: Amount,
+    /// The part of `amount` that was set aside on the day of `counted_ms`, and so counts towards
+    /// the payer's limit for that day.
+    pub counted: Amount,
+    /// Ledger time at which money was last set aside.
+    pub counted_ms: u64,
+    /// Number of changes after which it stayed open.
+    pub changes: u8,
+    /// Whether the payer revoked its standing authority between the first version and this one.
+    pub disputed: bool,
+}
+
+impl PendingRecord {
+    /// Returns the amount that is on hold, without its fee.
+    #[must_use]
+    pub fn remaining(&self) -> Amount {
+        match self.status {
+            PendingStatus::Open => Amount(self.amount.0.saturating_sub(self.captured.0)),
+            PendingStatus::Posted(_) | PendingStatus::Voided | PendingStatus::Expired => {
+                Amount::ZERO
+            }
+        }
+    }
 }
 
 /// A party to an on-ledger bundle.

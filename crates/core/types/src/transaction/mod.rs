@@ -157,7 +157,7 @@ pub enum Operation {
         from: WalletId,
         /// Receiving wallet.
         to: WalletId,
-        /// Maximum amount that can be captured.
+        /// The amount to set aside.
         amount: Amount,
         /// Last ledger time at which the payment can be captured. The funds are released after
         /// that.
@@ -172,14 +172,21 @@ pub enum Operation {
         /// Payment reference of at most 64 bytes. It is public and permanent.
         #[serde(default)]
         reference: String,
+        /// How much the agent may capture beyond the hold, such as a tip. It is not set aside, so
+        /// that capture can be declined. A chain has no tolerance.
+        #[serde(default)]
+        tolerance: Amount,
     },
     /// Captures a hold and its whole chain. Signed by its agent.
     Post {
         /// The first payment of the chain.
         pending: PendingId,
-        /// The amount to capture; the full amount if absent. The rest is released.
+        /// The amount to capture; all that is on hold if absent.
         #[serde(default)]
         amount: Option<Amount>,
+        /// Keeps the rest on hold for further captures. By default it is released.
+        #[serde(default)]
+        keep_rest: bool,
     },
     /// Releases a hold and its whole chain. Signed by its agent.
     Void {
@@ -630,6 +637,30 @@ pub enum Operation {
         /// The blinding factor with which `amount` opens the commitment to the balance.
         #[serde(default)]
         blinding: Option<Hash>,
+    },
+    /// Sets more money aside for an open hold. Signed by the owner of the paying wallet.
+    IncreaseHold {
+        /// The hold, which must not be in a chain.
+        pending: PendingId,
+        /// The hold's token.
+        token: TokenId,
+        /// The amount to add.
+        amount: Amount,
+    },
+    /// Releases a part of an open hold. Signed by its agent.
+    DecreaseHold {
+        /// The hold, which must not be in a chain.
+        pending: PendingId,
+        /// The amount to release. If nothing is left, the hold ends.
+        amount: Amount,
+    },
+    /// Postpones the expiry of an open hold and its whole chain. Signed by the owners of the paying
+    /// wallets.
+    ExtendHold {
+        /// The first payment of the chain.
+        pending: PendingId,
+        /// The new last ledger time at which it can be captured.
+        expires_ms: u64,
     },
 }
 

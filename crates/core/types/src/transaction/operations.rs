@@ -98,19 +98,20 @@ operations! {
         creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
     }
 
-    Self::Reserve { token, from, to, amount, expires_ms, agent, reference, .. } => {
+    Self::Reserve { token, from, to, amount, expires_ms, agent, reference, tolerance, .. } => {
         checks: [
             check_payment(*from, *to, amount, reference),
             check_number(*expires_ms, "expires_ms"),
         ],
         names: |who| who.owns(*from) || who.owns(*to) || who.is_any(agent),
         discloses: Disclosure::Nothing,
-        signing_kinds: [Kind::Hold], spends: Some((*token, *amount)), can_be_labelled: true,
+        signing_kinds: [Kind::Hold],
+        spends: Some((*token, Amount(amount.0.saturating_add(tolerance.0)))), can_be_labelled: true,
         creates: Some(NewItem::Pending), keys: Keys::None, proofs: 0, volatile: [*expires_ms],
         cost: Cost::Ordinary,
     }
 
-    Self::Post { pending, amount } => {
+    Self::Post { pending, amount, .. } => {
         checks: [amount.as_ref().map_or(Ok(()), check_positive)],
         names: |who| who.reads_item(Table::PendingPayments, pending.0),
         discloses: Disclosure::Nothing,
@@ -461,6 +462,30 @@ operations! {
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: operation.spends(), can_be_labelled: false,
         creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Expensive,
+    }
+
+    Self::IncreaseHold { pending, token, amount } => {
+        checks: [check_positive(amount)],
+        names: |who| who.reads_item(Table::PendingPayments, pending.0),
+        discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Hold], spends: Some((*token, *amount)), can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    Self::DecreaseHold { pending, amount } => {
+        checks: [check_positive(amount)],
+        names: |who| who.reads_item(Table::PendingPayments, pending.0),
+        discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Hold], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    Self::ExtendHold { pending, expires_ms } => {
+        checks: [check_number(*expires_ms, "expires_ms")],
+        names: |who| who.reads_item(Table::PendingPayments, pending.0),
+        discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Hold], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [*expires_ms], cost: Cost::Ordinary,
     }
 }
 

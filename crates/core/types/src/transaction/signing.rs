@@ -16,7 +16,7 @@ pub enum Kind {
     Define,
     /// Grants privileges or transfers ownership.
     Grant,
-    /// Places, captures or releases a hold.
+    /// Places, changes, captures or releases a hold.
     Hold,
     /// Refunds a payment.
     Refund,

@@ -69,6 +69,7 @@ pub fn reserve(token: u32, from: u8, to: u8, amount: u128) -> Operation {
         agent: None,
         linked: false,
         reference: String::new(),
+        tolerance: Amount::ZERO,
     }
 }
 
@@ -461,6 +462,13 @@ impl WriteSet {
             members: vec![],
             reference: reference.clone(),
             status: PendingStatus::Open,
+            tolerance: Amount::ZERO,
+            captured: Amount::ZERO,
+            fee_paid: Amount::ZERO,
+            counted: Amount::ZERO,
+            counted_ms: 0,
+            changes: 0,
+            disputed: false,
         })));
         Some(())
     }

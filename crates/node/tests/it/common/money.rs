@@ -124,6 +124,7 @@ pub fn reserve(
         agent: None,
         linked: false,
         reference: String::new(),
+        tolerance: Amount::ZERO,
     }
 }
 

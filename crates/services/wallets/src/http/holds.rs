@@ -275,6 +275,7 @@ pub(super) async fn place(command: Command<NewHold>) -> Result<Response> {
             agent: Some(manager.user),
             linked: false,
             reference: request.reference,
+            tolerance: kanjo_types::Amount::ZERO,
         };
         Ok(label.around(reserve, payer.customer))
     };
@@ -297,7 +298,9 @@ pub(super) async fn capture(
         let token = manager.token_of(hold.token)?;
         let amount = request.amount.as_ref().map(|amount| amount.units(&token)).transpose()?;
         let signers = hold.agent.into_iter().chain(manager.disputing_payer(&hold, rights)?);
-        Ok(request.label().around(Operation::Post { pending: path.id, amount }, signers))
+        Ok(request
+            .label()
+            .around(Operation::Post { pending: path.id, amount, keep_rest: false }, signers))
     };
     command.run(plan, Manager::payment_of).await
 }

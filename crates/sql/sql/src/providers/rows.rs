@@ -349,6 +349,13 @@ fn pending_payments() -> RowTable {
         column("chain", Kind::Text, of!(Pending, pending => Value::text(pending.chain))),
         column("members", Kind::Text, of!(Pending, pending => Value::json(&pending.members))),
         column("reference", Kind::Text, of!(Pending, pending => Value::text(&pending.reference))),
+        column("captured", Kind::Units, of!(Pending, pending => Value::units(pending.captured))),
+        column(
+            "remaining",
+            Kind::Units,
+            of!(Pending, pending => Value::units(pending.remaining())),
+        ),
+        column("tolerance", Kind::Units, of!(Pending, pending => Value::units(pending.tolerance))),
     ];
     RowTable {
         name: "pending_payments",

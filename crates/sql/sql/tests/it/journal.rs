@@ -112,6 +112,7 @@ impl History {
             agent: None,
             linked: false,
             reference: reference(),
+            tolerance: Amount::ZERO,
         };
         let holds = self.run(BOB, [hold(), hold()]);
         self.run(
@@ -119,6 +120,7 @@ impl History {
             [Operation::Post {
                 pending: PendingId::derive(holds, 0, 0),
                 amount: Some(Amount(300)),
+                keep_rest: false,
             }],
         );
         // The time must still lie ahead when the ledger sees it, however slow the machine is.

@@ -54,6 +54,7 @@ impl Writer<'_> {
             agent: self.0.genesis().user_id("alice"),
             linked: false,
             reference: String::new(),
+            tolerance: Amount::ZERO,
         };
         self.run(vec![reserve; count])
     }
@@ -78,7 +79,7 @@ async fn retired_rows_leave_the_store_and_stay_in_the_history() {
     alice.batch_execute("INSERT INTO notes VALUES (1, 'old'), (2, 'gone')").await.unwrap();
     let (placed, early) = writer.hold(1);
     let hold = PendingId::derive(placed, 0, 0);
-    writer.run(vec![Operation::Post { pending: hold, amount: None }]);
+    writer.run(vec![Operation::Post { pending: hold, amount: None, keep_rest: false }]);
     alice.batch_execute("DELETE FROM notes").await.unwrap();
     let lookup = format!("SELECT status FROM pending_payments WHERE id = '{hold}'");
     let reader = node.connect("alice").await;

@@ -231,6 +231,7 @@ impl LedgerBuilder {
                 agent: None,
                 linked: false,
                 reference: "deposit".to_owned(),
+                tolerance: Amount::ZERO,
             },
             Operation::Schedule {
                 token: VSM,

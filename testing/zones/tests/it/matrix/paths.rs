@@ -259,6 +259,7 @@ fn hold(world: &World) -> Operation {
         agent: Some(world.zones.fz.user("cat")),
         linked: false,
         reference: String::new(),
+        tolerance: Amount::ZERO,
     }
 }
 
@@ -267,7 +268,7 @@ fn held(world: &mut World) -> PendingId {
 }
 
 fn capture(world: &mut World) -> Movement {
-    let capture = Operation::Post { pending: held(world), amount: None };
+    let capture = Operation::Post { pending: held(world), amount: None, keep_rest: false };
     Movement { delegate: Some(world.party(Financial, "cat")), ..signed(world, "cat", capture) }
 }
 

@@ -47,6 +47,7 @@ pub(super) fn hold(
         agent: None,
         linked: false,
         reference: reference.to_owned(),
+        tolerance: Amount::ZERO,
     }
 }
 
@@ -81,7 +82,14 @@ impl Economy {
             }
             SubmitOutcome::Recorded { id, result, .. } if result.is_ok() && is_hold => {
                 let amount = Some(Amount(price.into()));
-                (shop, Operation::Post { pending: PendingId::derive(id, 0, 0), amount })
+                (
+                    shop,
+                    Operation::Post {
+                        pending: PendingId::derive(id, 0, 0),
+                        amount,
+                        keep_rest: false,
+                    },
+                )
             }
             // Other failures are part of the picture: someone may have frozen this wallet.
             _ => return Ok(()),

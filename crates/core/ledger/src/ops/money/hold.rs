@@ -1,67 +1,102 @@
 //! Holds: money is set aside, and later captured, released or left to expire. Holds that are
 //! linked into a chain end together.
 //!
+//! The payer signs whatever binds its money further: the hold, its tolerance, an increase and an
+//! extension. The agent captures, decreases and releases. However often a hold is increased or
+//! captured, it is one payment: the limit per payment and the fee apply to its total.
+//!
 //! A hold is **disputed** once its payer has revoked its standing authority. The payer may be the
 //! victim of a thief, or a customer who wants the goods without paying, so neither side can then
 //! take the money alone: an operator, or the other side, must sign too.
 //!
 //! The formats call these `pending`, `reserve`, `post` and `void`.
 //!
-//! # Invariant
-//! A wallet's held funds in a token equal the amounts and fees of its open holds in that token,
-//! plus what its orders in flight hold.
+//! # Invariants
+//! - A wallet's held funds in a token equal the uncaptured amounts and unpaid fees of its open
+//!   holds in that token, plus what its orders in flight hold.
+//! - An open hold has something left to capture.
+//! - No change ends a dispute.
 
 use crate::ops::money::transfer::Payment;
 use crate::transaction::money::reason::MoveReason;
-use crate::transaction::money::{Delegate, FeeCharge, Movement};
+use crate::transaction::money::{Delegate, FeeCharge, Movement, Part};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
-use kanjo_types::money::CHAIN_MAX;
+use kanjo_types::money::{CHAIN_MAX, HOLD_CHANGES_MAX};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::record::auxiliary::{Links, PendingRecord, PendingStatus};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Amount, Operation, PendingId, TokenId, UserId, WalletId};
 
 pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
-    let Operation::Reserve { token, from, to, amount, expires_ms, agent, linked, reference } =
-        operation
+    let &Operation::Reserve {
+        token,
+        from,
+        to,
+        amount,
+        expires_ms,
+        agent,
+        linked,
+        ref reference,
+        tolerance,
+    } = operation
     else {
         return Err(ResultCode::NotPermitted);
     };
-    let payment = Payment::later(tx, *token, *from, *to, *amount)?;
+    let payment = Payment::later(tx, token, from, to, amount)?;
     if agent.is_some_and(|agent| !tx.user_known(&agent)) {
         return Err(ResultCode::UnknownUser);
     }
     payment.check_signed(tx)?;
-    let latest = tx.time_ms().saturating_add(DURATION_MAX_MS);
-    if !(tx.time_ms()..=latest).contains(expires_ms) {
-        return Err(ResultCode::InvalidTime);
-    }
+    tx.check_deadline(expires_ms)?;
     let id = PendingId::derive(tx.id(), tx.operation(), 0);
-    let chain = if *linked { join_chain(tx, id, *expires_ms)? } else { id };
+    let chain = if linked { join_chain(tx, id, expires_ms, tolerance)? } else { id };
     tx.writes.chain = Some(chain);
-    let pending = PendingRecord {
+    let mut pending = PendingRecord {
         id,
         links: Links::default(),
-        token: *token,
-        from: *from,
-        to: *to,
-        amount: *amount,
+        token,
+        from,
+        to,
+        amount: Amount::ZERO,
         fee: Amount::ZERO,
         created_ms: tx.time_ms(),
-        expires_ms: *expires_ms,
-        agent: *agent,
+        expires_ms,
+        agent,
         chain,
         members: Vec::new(),
         reference: reference.clone(),
         status: PendingStatus::Open,
+        tolerance,
+        captured: Amount::ZERO,
+        fee_paid: Amount::ZERO,
+        counted: Amount::ZERO,
+        counted_ms: tx.time_ms(),
+        changes: 0,
+        disputed: false,
     };
-    let accounts = (Account::Balance(*from), Account::Reserved(*from));
-    let hold = movement(&pending, (MoveReason::Hold, PostingKind::Hold), accounts, *amount);
-    let fee = tx.move_money(Movement { beneficiary: Some(*to), ..hold })?.amount;
-    tx.put(PendingRecord { fee, ..pending });
+    set_aside(tx, &mut pending, MoveReason::Hold, amount)?;
+    tx.put(pending);
+    Ok(())
+}
+
+/// Adds `amount` to a hold, with the fee that it adds.
+fn set_aside(
+    tx: &mut Transaction<'_>,
+    pending: &mut PendingRecord,
+    reason: MoveReason,
+    amount: Amount,
+) -> OperationResult {
+    let whole = pending.amount.checked_add(amount).ok_or(ResultCode::BalanceOverflow)?;
+    let part = Some(Box::new(Part { whole, charged: whole, charged_before: pending.amount }));
+    let accounts = (Account::Balance(pending.from), Account::Reserved(pending.from));
+    let hold = movement(pending, (reason, PostingKind::Hold), accounts, amount);
+    let fee = tx.move_money(Movement { beneficiary: Some(pending.to), part, ..hold })?.amount;
+    pending.fee = pending.fee.checked_add(fee).ok_or(ResultCode::BalanceOverflow)?;
+    let earlier = if tx.is_today(pending.counted_ms) { pending.counted.0 } else { 0 };
+    (pending.counted, pending.counted_ms) = (Amount(earlier + amount.0), tx.time_ms());
+    pending.amount = whole;
     Ok(())
 }
 
@@ -71,12 +106,14 @@ fn join_chain(
     tx: &mut Transaction<'_>,
     id: PendingId,
     expires_ms: u64,
+    tolerance: Amount,
 ) -> Result<PendingId, ResultCode> {
     let head = tx.writes.chain.and_then(|head| find_hold(tx, head));
     let mut head = head.ok_or(ResultCode::InvalidChain)?.clone();
     // This transaction may already have captured or released the chain.
     let can_join = head.status == PendingStatus::Open
         && head.expires_ms == expires_ms
+        && [head.tolerance, tolerance, head.captured] == [Amount::ZERO; 3]
         && head.members.len() + 1 < CHAIN_MAX;
     if !can_join {
         return Err(ResultCode::InvalidChain);
@@ -87,63 +124,167 @@ fn join_chain(
     Ok(chain)
 }
 
+pub(crate) fn increase_hold(
+    tx: &mut Transaction<'_>,
+    pending: PendingId,
+    (token, amount): (TokenId, Amount),
+) -> OperationResult {
+    let mut pending = single(chain_of_payers(tx, pending)?)?;
+    if pending.token != token {
+        return Err(ResultCode::HoldTokenMismatch);
+    }
+    set_aside(tx, &mut pending, MoveReason::Hold, amount)?;
+    keep_open(tx, pending)
+}
+
+pub(crate) fn extend_hold(
+    tx: &mut Transaction<'_>,
+    pending: PendingId,
+    expires_ms: u64,
+) -> OperationResult {
+    let chain = chain_of_payers(tx, pending)?;
+    tx.charge_work(OPERATION * (chain.len() - 1))?;
+    tx.check_deadline(expires_ms)?;
+    for pending in chain {
+        if expires_ms <= pending.expires_ms {
+            return Err(ResultCode::InvalidTime);
+        }
+        // Held funds are out of the payer's hands, so whoever cannot place a hold cannot keep one.
+        let accounts = (Account::Balance(pending.from), Account::Reserved(pending.from));
+        let hold =
+            movement(&pending, (MoveReason::Hold, PostingKind::Hold), accounts, Amount::ZERO);
+        tx.check_movement(&Movement { beneficiary: Some(pending.to), ..hold })?;
+        keep_open(tx, PendingRecord { expires_ms, ..pending })?;
+    }
+    Ok(())
+}
+
+pub(crate) fn decrease_hold(
+    tx: &mut Transaction<'_>,
+    pending: PendingId,
+    amount: Amount,
+) -> OperationResult {
+    let chain = open_chain(tx, pending, is_signed_by_agents)?;
+    check_not_expired(tx, &chain)?;
+    let mut pending = single(chain)?;
+    let left = pending.remaining().checked_sub(amount).ok_or(ResultCode::ExceedsReserved)?;
+    if left == Amount::ZERO {
+        return release_chain(tx, vec![pending], PendingStatus::Voided);
+    }
+    let total = Amount(pending.amount.0 - amount.0);
+    let fee = fee_due(tx, &pending, total).amount;
+    let unneeded = Amount(pending.fee.0 - fee.0);
+    give_back(tx, &mut pending, PostingKind::Release, amount, unneeded)?;
+    keep_open(tx, PendingRecord { amount: total, fee, ..pending })
+}
+
+/// Stages a hold that has changed and stays open.
+fn keep_open(tx: &mut Transaction<'_>, pending: PendingRecord) -> OperationResult {
+    if pending.changes >= HOLD_CHANGES_MAX {
+        return Err(ResultCode::HoldChangeLimit);
+    }
+    // The new version is later than any revocation, so it must remember the dispute.
+    let disputed = disputing(tx, std::slice::from_ref(&pending)).next().is_some();
+    tx.put(PendingRecord { changes: pending.changes + 1, disputed, ..pending });
+    Ok(())
+}
+
 /// Captures a hold, or all payments of a chain in order.
 pub(crate) fn capture(
     tx: &mut Transaction<'_>,
     pending: PendingId,
     amount: Option<Amount>,
+    keep_rest: bool,
 ) -> OperationResult {
     let chain = open_chain(tx, pending, is_signed_by_agents)?;
     if tx.signing_operator().is_none() && disputing(tx, &chain).any(|payer| !tx.signed_by(&payer)) {
         return Err(ResultCode::AuthorityRevoked);
     }
-    let is_single = chain.len() == 1;
     tx.charge_work(OPERATION * (chain.len() - 1))?;
-    for (number, pending) in chain.into_iter().enumerate() {
-        if number == 0 {
-            check_capture(&pending, is_single, amount, tx.time_ms())?;
-        }
-        let amount = amount.unwrap_or(pending.amount);
-        capture_one(tx, pending, amount)?;
+    check_not_expired(tx, &chain)?;
+    if amount.is_some() && chain.len() > 1 {
+        return Err(ResultCode::PartOfChain);
+    }
+    for pending in chain {
+        let amount = amount.unwrap_or(pending.remaining());
+        capture_one(tx, pending, amount, keep_rest)?;
     }
     Ok(())
 }
 
 fn capture_one(
     tx: &mut Transaction<'_>,
-    pending: PendingRecord,
+    mut pending: PendingRecord,
     amount: Amount,
+    keep_rest: bool,
 ) -> OperationResult {
     let PendingRecord { token, from, to, .. } = pending;
-    Payment::now(tx, token, from, to, amount)?;
-    // The payer pays the current fee, but no more than was held for it.
-    let tariff = tx.policy(token, tx.time_ms()).and_then(|policy| policy.fee);
-    let fee = tx.fee_amount(tariff, from, amount).map_or(pending.fee, |fee| fee.min(pending.fee));
-    release_rest(tx, &pending, PostingKind::Release, amount, fee)?;
+    let excess = Amount(amount.0.saturating_sub(pending.remaining().0));
+    if excess > pending.tolerance {
+        return Err(ResultCode::ExceedsReserved);
+    }
+    let payer = Payment::now(tx, token, from, to, amount)?.from_owner;
+    if excess > Amount::ZERO {
+        // An operator decides who gets disputed funds, but cannot add to them.
+        if disputing(tx, std::slice::from_ref(&pending)).any(|payer| !tx.signed_by(&payer)) {
+            return Err(ResultCode::AuthorityRevoked);
+        }
+        tx.depend_on_funds_of([payer]);
+        set_aside(tx, &mut pending, MoveReason::Tolerance, excess)?;
+    }
+    pending.captured.0 += amount.0;
+    let due = fee_due(tx, &pending, pending.captured);
+    let held_fee = FeeCharge { amount: Amount(due.amount.0 - pending.fee_paid.0), ..due };
+    pending.fee_paid = due.amount;
+    let stays_open = keep_rest && pending.remaining() > Amount::ZERO;
+    if !stays_open {
+        release_rest(tx, &mut pending, PostingKind::Release)?;
+    }
     let accounts = (Account::Reserved(from), Account::Balance(to));
     let capture = movement(&pending, (MoveReason::Capture, PostingKind::Capture), accounts, amount);
-    let held_fee = FeeCharge { amount: fee, receiver: tariff.map(|fee| fee.receiver) };
     tx.move_money(Movement { held_fee, ..capture })?;
-    tx.put(PendingRecord { status: PendingStatus::Posted(amount), ..pending });
+    if stays_open {
+        return keep_open(tx, pending);
+    }
+    tx.put(PendingRecord { status: PendingStatus::Posted(pending.captured), ..pending });
     Ok(())
 }
 
-/// Returns to the payer what a hold has beyond `paid` and `fee`. The unpaid amount no longer counts
-/// towards its daily limit.
+/// Returns the whole fee of a hold that pays `total`. That is the current fee, but no more than was
+/// held for it, and no less than earlier captures have paid.
+fn fee_due(tx: &Transaction<'_>, pending: &PendingRecord, total: Amount) -> FeeCharge {
+    let tariff = tx.policy(pending.token, tx.time_ms()).and_then(|policy| policy.fee);
+    let current = tx.fee_amount(tariff, pending.from, total).unwrap_or(pending.fee);
+    let amount = current.min(pending.fee).max(pending.fee_paid);
+    FeeCharge { amount, receiver: tariff.map(|fee| fee.receiver) }
+}
+
+/// Returns to the payer all that an open hold still holds.
 fn release_rest(
     tx: &mut Transaction<'_>,
-    pending: &PendingRecord,
+    pending: &mut PendingRecord,
     kind: PostingKind,
-    paid: Amount,
+) -> OperationResult {
+    let (unpaid, unneeded) = (pending.remaining(), Amount(pending.fee.0 - pending.fee_paid.0));
+    give_back(tx, pending, kind, unpaid, unneeded)
+}
+
+/// Returns a part of a hold's amount and of its fee to the payer. That amount no longer counts
+/// towards the daily limit.
+fn give_back(
+    tx: &mut Transaction<'_>,
+    pending: &mut PendingRecord,
+    kind: PostingKind,
+    amount: Amount,
     fee: Amount,
 ) -> OperationResult {
     let PendingRecord { token, from, .. } = *pending;
-    let unpaid = pending.amount.checked_sub(paid).ok_or(ResultCode::ExceedsReserved)?;
-    let unneeded = pending.fee.checked_sub(fee).ok_or(ResultCode::ExceedsReserved)?;
-    let back = unpaid.checked_add(unneeded).ok_or(ResultCode::BalanceOverflow)?;
+    let back = amount.checked_add(fee).ok_or(ResultCode::BalanceOverflow)?;
     let accounts = (Account::Reserved(from), Account::Balance(from));
     tx.move_money(movement(pending, (MoveReason::Release, kind), accounts, back))?;
-    tx.uncount_payment(from, token, unpaid, pending.created_ms);
+    let uncounted = amount.min(pending.counted);
+    pending.counted.0 -= uncounted.0;
+    tx.uncount_payment(from, token, uncounted, pending.counted_ms);
     Ok(())
 }
 
@@ -203,8 +344,8 @@ fn release_chain(
 ) -> OperationResult {
     let is_expired = status == PendingStatus::Expired;
     let kind = if is_expired { PostingKind::Expiry } else { PostingKind::Release };
-    for pending in chain {
-        release_rest(tx, &pending, kind, Amount::ZERO, Amount::ZERO)?;
+    for mut pending in chain {
+        release_rest(tx, &mut pending, kind)?;
         tx.put(PendingRecord { status, ..pending });
     }
     Ok(())
@@ -221,7 +362,7 @@ fn is_signed_by_agents(tx: &Transaction<'_>, chain: &[PendingRecord]) -> bool {
 fn disputing(tx: &Transaction<'_>, chain: &[PendingRecord]) -> impl Iterator<Item = UserId> {
     chain.iter().filter_map(|pending| {
         let row = (Table::PendingPayments, RowKey::item(pending.id.0));
-        tx.owner_of(pending.from).filter(|payer| tx.is_revoked(*payer, row))
+        tx.owner_of(pending.from).filter(|payer| pending.disputed || tx.is_revoked(*payer, row))
     })
 }
 
@@ -241,6 +382,34 @@ fn open_chain(
         return Err(ResultCode::AlreadySettled);
     }
     Ok(chain)
+}
+
+/// Returns the payments of a chain whose payers have signed, provided that it can still be captured
+/// and is not disputed.
+fn chain_of_payers(
+    tx: &Transaction<'_>,
+    head: PendingId,
+) -> Result<Vec<PendingRecord>, ResultCode> {
+    let is_signed = |tx: &Transaction<'_>, chain: &[PendingRecord]| {
+        chain.iter().all(|it| tx.owner_of(it.from).is_some_and(|payer| tx.signed_by(&payer)))
+    };
+    let chain = open_chain(tx, head, is_signed).map_err(|code| match code {
+        ResultCode::NotAgent => ResultCode::NotWalletOwner,
+        other => other,
+    })?;
+    if disputing(tx, &chain).next().is_some() {
+        return Err(ResultCode::AuthorityRevoked);
+    }
+    check_not_expired(tx, &chain).map(|()| chain)
+}
+
+fn check_not_expired(tx: &Transaction<'_>, chain: &[PendingRecord]) -> OperationResult {
+    let is_expired = chain.iter().any(|pending| tx.time_ms() > pending.expires_ms);
+    if is_expired { Err(ResultCode::PendingExpired) } else { Ok(()) }
+}
+
+fn single(chain: Vec<PendingRecord>) -> Result<PendingRecord, ResultCode> {
+    <[_; 1]>::try_from(chain).map(|[pending]| pending).map_err(|_| ResultCode::PartOfChain)
 }
 
 /// Returns a hold and those linked to it, or `None` if `head` is not the head of a
@@ -266,22 +435,4 @@ fn movement(
     let posting = posting.with_reference(&pending.reference).with_item(Item::Pending(pending.id));
     let delegate = pending.agent.map(|user| Delegate { user, wallet: None });
     Movement { delegate, ..Movement::new(reason, posting) }
-}
-
-/// Checks the preconditions of a capture: the hold has not expired, a chain is captured in full,
-/// and the amount does not exceed the hold.
-fn check_capture(
-    head: &PendingRecord,
-    is_single: bool,
-    amount: Option<Amount>,
-    time_ms: u64,
-) -> OperationResult {
-    if time_ms > head.expires_ms {
-        return Err(ResultCode::PendingExpired);
-    }
-    let Some(amount) = amount else { return Ok(()) };
-    if !is_single {
-        return Err(ResultCode::PartOfChain);
-    }
-    if amount > head.amount { Err(ResultCode::ExceedsReserved) } else { Ok(()) }
 }

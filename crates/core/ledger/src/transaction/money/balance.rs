@@ -295,6 +295,11 @@ impl Transaction<'_> {
         (extra.day, extra.paid_today) = (day, paid);
     }
 
+    /// Returns whether `time_ms` is in the current day of the daily limits.
+    pub(crate) fn is_today(&self, time_ms: u64) -> bool {
+        day_of(time_ms) == day_of(self.time_ms())
+    }
+
     /// Subtracts an amount from the daily total if it was put on hold today and never paid.
     pub(crate) fn uncount_payment(
         &mut self,
@@ -303,9 +308,9 @@ impl Transaction<'_> {
         amount: Amount,
         held_ms: u64,
     ) {
-        let day = day_of(self.time_ms());
+        let (day, is_today) = (day_of(self.time_ms()), self.is_today(held_ms));
         let extra = &mut self.stage_state(wallet, token).extra;
-        if extra.day == day && day_of(held_ms) == day {
+        if extra.day == day && is_today {
             extra.paid_today = Amount(extra.paid_today.0.saturating_sub(amount.0));
         }
     }

@@ -27,12 +27,18 @@ pub(crate) struct DeferredLimit {
 }
 
 impl Transaction<'_> {
-    /// Checks the limits of the payer's class and adds the payment to its daily total.
-    pub(super) fn count_payment(&mut self, from: WalletId, posting: &Posting) -> OperationResult {
+    /// Checks the limits of the payer's class and adds the posting to its daily total. `whole` is
+    /// the amount of the payment of which it may be a part.
+    pub(super) fn count_payment(
+        &mut self,
+        from: WalletId,
+        posting: &Posting,
+        whole: Amount,
+    ) -> OperationResult {
         let Posting { token, amount, .. } = *posting;
         let Some(policy) = self.policy(token, self.time_ms()) else { return Ok(()) };
         let limits = policy.limits(self.terms(from, token).class);
-        if limits.max_payment.is_some_and(|limit| amount > limit) {
+        if limits.max_payment.is_some_and(|limit| whole > limit) {
             return Err(ResultCode::PaymentLimit);
         }
         // Count in every class if any has a daily limit, because a wallet can change class during
@@ -99,9 +105,14 @@ impl Transaction<'_> {
     ) -> Option<(ResultCode, u32)> {
         let exceeded = self.deferred_limit.filter(|limit| limit.is_exceeded);
         let failure = failure.or(exceeded.map(|it| (ResultCode::BalanceLimit, it.operation)))?;
+        let Some(hidden) = self.first_with_hidden_funds else { return Some(failure) };
         let mut steps = operations.iter().filter(|it| !matches!(it, Operation::Parties { .. }));
-        let hidden = self.first_with_hidden_funds.filter(|_| steps.nth(1).is_some());
-        Some(hidden.map_or(failure, |operation| (ResultCode::ReasonWithheld, operation)))
+        Some(match operations.get(hidden as usize) {
+            // Even alone it can fail after the payer's funds were found to suffice.
+            Some(Operation::Post { .. }) => (ResultCode::ExcessDeclined, hidden),
+            _ if steps.nth(1).is_some() => (ResultCode::ReasonWithheld, hidden),
+            _ => failure,
+        })
     }
 
     /// Returns the states of the other wallets that count towards the limits of `wallet`.

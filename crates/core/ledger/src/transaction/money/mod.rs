@@ -39,6 +39,16 @@ pub(crate) struct Delegate {
     pub wallet: Option<WalletId>,
 }
 
+/// How a movement relates to the larger payment of which it is a part.
+#[derive(Clone, Copy)]
+pub(crate) struct Part {
+    /// The amount of the whole payment, to which the limit per payment applies.
+    pub whole: Amount,
+    /// The movement's fee is that for `charged`, less that for `charged_before`.
+    pub charged: Amount,
+    pub charged_before: Amount,
+}
+
 /// A request to move money.
 pub(crate) struct Movement {
     pub reason: MoveReason,
@@ -59,6 +69,8 @@ pub(crate) struct Movement {
     pub held_fee: FeeCharge,
     /// What is on hold for the payee and must fit under its balance limit too.
     pub expected: Amount,
+    /// Boxed, because most movements are whole payments.
+    pub part: Option<Box<Part>>,
 }
 
 /// A payer or payee.
@@ -81,6 +93,7 @@ impl Movement {
             fee_max: None,
             held_fee: FeeCharge::default(),
             expected: Amount::ZERO,
+            part: None,
         }
     }
 
@@ -115,7 +128,8 @@ impl Transaction<'_> {
         let terms = terms.map(|(policy, payer)| self.terms_under(policy, payer.wallet, token));
 
         if let Some(payer) = movement.payer_under(rules.payment_limits).filter(|_| is_limited) {
-            self.count_payment(payer.home, &movement.posting)?;
+            let whole = movement.part.as_ref().map_or(amount, |part| part.whole);
+            self.count_payment(payer.home, &movement.posting, whole)?;
         }
         let fee = self.fee_of(&movement, rules.fee, tariff)?;
         let total = amount.checked_add(fee.amount).ok_or(ResultCode::InsufficientFunds)?;
@@ -188,7 +202,14 @@ impl Transaction<'_> {
         let Some(payer) = movement.payer_under(rule) else {
             return Ok(if rule == Rule::Held { movement.held_fee } else { FeeCharge::default() });
         };
-        let amount = self.fee_amount(tariff, payer.home, movement.posting.amount);
+        let fee_for = |amount| self.fee_amount(tariff, payer.home, amount);
+        let amount = match movement.part.as_deref() {
+            None => fee_for(movement.posting.amount),
+            Some(part) if part.charged_before == Amount::ZERO => fee_for(part.charged),
+            Some(part) => fee_for(part.charged)
+                .zip(fee_for(part.charged_before))
+                .and_then(|(after, before)| after.checked_sub(before)),
+        };
         let amount = match movement.fee_max {
             Some(max) => amount.filter(|amount| *amount <= max).ok_or(ResultCode::FeeTooHigh)?,
             None => amount.ok_or(ResultCode::InsufficientFunds)?,

@@ -101,8 +101,10 @@ reasons! {
     Refund:            Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Yes  Yes;
     /// Interest
     Interest:          Sign Yes  No   Yes  Yes  Na   No   Yes  No   No   Yes  No;
-    /// Hold
+    /// Hold, or its increase
     Hold:              Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  No;
+    /// Increase of a hold within its tolerance, for a capture above it
+    Tolerance:         Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  No;
     /// Capture of a hold
     Capture:           Held Held Yes  Yes  Yes  Yes  Yes  Held Held Held Held Yes;
     /// Release of a hold, or of what an order holds

@@ -143,13 +143,18 @@ impl ScenarioState {
                 agent,
                 linked,
                 reference: if long { LONG.to_owned() } else { String::new() },
+                tolerance: kanjo_types::Amount::ZERO,
             },
-            ["posts", pending] => {
-                Operation::Post { pending: self.pending_id(pending), amount: None }
-            }
-            ["posts", value, "of", pending] => {
-                Operation::Post { pending: self.pending_id(pending), amount: Some(amount(value)) }
-            }
+            ["posts", pending] => Operation::Post {
+                pending: self.pending_id(pending),
+                amount: None,
+                keep_rest: false,
+            },
+            ["posts", value, "of", pending] => Operation::Post {
+                pending: self.pending_id(pending),
+                amount: Some(amount(value)),
+                keep_rest: false,
+            },
             ["voids", pending] => Operation::Void { pending: self.pending_id(pending) },
             ["expires", pending] => Operation::ExpirePending { pending: self.pending_id(pending) },
             _ => panic!("{}: '{text}' is not understood", self.location),

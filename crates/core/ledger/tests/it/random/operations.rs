@@ -189,6 +189,7 @@ impl Run {
             agent: (pick % 5 == 0).then(|| self.user(pick % USERS)),
             linked: flag && pick % 4 == 0,
             reference: String::new(),
+            tolerance: Amount::ZERO,
         };
         Some((reserve, vec![self.user(from)]))
     }
@@ -383,7 +384,7 @@ impl Run {
         let (pending, agent) = one_of(&heads, plan.pick)?;
         let amount = plan.flag.then_some(amount);
         let operation = match plan.kind {
-            Kind::Post => Operation::Post { pending, amount },
+            Kind::Post => Operation::Post { pending, amount, keep_rest: false },
             _ => Operation::Void { pending },
         };
         Some((operation, vec![agent]))

@@ -216,6 +216,7 @@ impl Run {
                 agent: Some(self.user(0)),
                 linked: false,
                 reference: reference(),
+                tolerance: Amount::ZERO,
             },
             Operation::ProposeBundle {
                 parties: vec![self.user(1)],

@@ -85,6 +85,13 @@ fn pending() -> impl Strategy<Value = Record> {
                 members,
                 reference,
                 status,
+                tolerance: Amount::ZERO,
+                captured: Amount::ZERO,
+                fee_paid: Amount::ZERO,
+                counted: Amount::ZERO,
+                counted_ms: 0,
+                changes: 0,
+                disputed: false,
             }))
         },
     )

@@ -241,12 +241,19 @@ pub fn operation() -> impl Strategy<Value = Operation> {
 
 fn parties_and_payments() -> impl Strategy<Value = Operation> {
     let reserve = (token(), wallet(), wallet(), amount(), any::<u64>());
-    let reserve =
-        (reserve, of(user()), any::<bool>(), text(20)).prop_map(
-            |((token, from, to, amount, expires_ms), agent, linked, reference)| {
-                Operation::Reserve { token, from, to, amount, expires_ms, agent, linked, reference }
-            },
-        );
+    let reserve = (reserve, of(user()), any::<bool>(), text(20)).prop_map(
+        |((token, from, to, amount, expires_ms), agent, linked, reference)| Operation::Reserve {
+            token,
+            from,
+            to,
+            amount,
+            expires_ms,
+            agent,
+            linked,
+            reference,
+            tolerance: Amount::ZERO,
+        },
+    );
     let interest = (token(), wallet(), vec(wallet(), 0..4), any::<(u32, u16, u16)>()).prop_map(
         |(token, from, to, (rate_ppm, days, year))| Operation::PayInterest {
             token,
@@ -261,8 +268,11 @@ fn parties_and_payments() -> impl Strategy<Value = Operation> {
         vec(user(), 0..4).prop_map(|users| Operation::Parties { users }),
         condition().prop_map(|condition| Operation::Require { condition }),
         reserve,
-        (pending_id(), of(amount()))
-            .prop_map(|(pending, amount)| Operation::Post { pending, amount }),
+        (pending_id(), of(amount())).prop_map(|(pending, amount)| Operation::Post {
+            pending,
+            amount,
+            keep_rest: false
+        }),
         pending_id().prop_map(|pending| Operation::Void { pending }),
         interest,
         claim_id().prop_map(|claim| Operation::SettleClaim { claim }),

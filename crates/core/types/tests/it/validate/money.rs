@@ -168,6 +168,7 @@ fn reserve(to: WalletId, amount: u128, reference: &str) -> Operation {
         agent: None,
         linked: true,
         reference: reference.to_owned(),
+        tolerance: Amount::ZERO,
     }
 }
 
@@ -184,7 +185,11 @@ fn bundle(parties: Vec<UserId>, conditions: usize, legs: Vec<Leg>) -> Operation 
 fn payments() -> Vec<Scenario> {
     let long = "x".repeat(65);
     let pending = PendingId([1; 16]);
-    let post = |amount: Option<u128>| Operation::Post { pending, amount: amount.map(Amount) };
+    let post = |amount: Option<u128>| Operation::Post {
+        pending,
+        amount: amount.map(Amount),
+        keep_rest: false,
+    };
     let good = || leg(BOB, 1, "");
     let second = |bad| bundle(users(1), 0, vec![good(), bad]);
     let parties = refused(Refusal::InvalidParties, "parties");

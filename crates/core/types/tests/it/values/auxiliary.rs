@@ -35,6 +35,13 @@ fn pending(status: PendingStatus, members: Vec<kanjo_types::PendingId>) -> Recor
         members,
         reference: "hotel".to_owned(),
         status,
+        tolerance: Amount::ZERO,
+        captured: Amount::ZERO,
+        fee_paid: Amount::ZERO,
+        counted: Amount::ZERO,
+        counted_ms: 0,
+        changes: 0,
+        disputed: false,
     }))
 }
 

@@ -212,13 +212,14 @@ fn payments() -> Vec<(&'static str, Operation)> {
         agent,
         linked,
         reference: reference.to_owned(),
+        tolerance: Amount::ZERO,
     };
     let (conditions, legs) = (conditions(), legs());
     vec![
         ("reserve", reserve(None, false, "")),
         ("reserve, linked, with an agent", reserve(Some(agent), true, "hotel")),
-        ("post", Operation::Post { pending, amount: None }),
-        ("post a part", Operation::Post { pending, amount: Some(Amount(1_000)) }),
+        ("post", Operation::Post { pending, amount: None, keep_rest: false }),
+        ("post a part", Operation::Post { pending, amount: Some(Amount(1_000)), keep_rest: false }),
         ("void", Operation::Void { pending }),
         (
             "propose_bundle",
