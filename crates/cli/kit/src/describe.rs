@@ -23,6 +23,7 @@ use kanjo_types::money::{
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{RelationChange, StagingStep};
 use kanjo_types::row::RowChange;
+use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::zone::client::SLOTS_MAX;
 use kanjo_types::{
     Access, ActionId, Amount, BundleId, NettingId, Operation, PendingId, RelationId, TokenId,
@@ -340,6 +341,27 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         }
         Operation::ExtendHold { pending, expires_ms } => {
             format!("extend {} until {}", labels.pending(*pending).0, utc(*expires_ms))
+        }
+        Operation::Split { token, from, amount, parts, reference } => {
+            let total =
+                amount.map_or_else(|| "ALL that is there".into(), |it| labels.money(*token, it));
+            let part = |part: &SplitPart| {
+                let portion = match part.portion {
+                    Portion::Amount(amount) => labels.money(*token, amount),
+                    Portion::Share { numerator, denominator } => {
+                        format!("{numerator}/{denominator}")
+                    }
+                    Portion::Remainder => "the remainder".to_owned(),
+                };
+                format!("{portion} to {}", wallet(&part.to))
+            };
+            let parts: Vec<String> = parts.iter().map(part).collect();
+            format!(
+                "pay {total} from {}: {}{}",
+                wallet(from),
+                parts.join(", "),
+                reference_suffix(reference)
+            )
         }
         Operation::Void { pending } => format!("release {}", labels.pending(*pending).0),
         Operation::ProposeBundle { parties, conditions, legs, expires_ms } => {

@@ -30,7 +30,7 @@
 //! | `field`, `row_key` | checks of single fields; row keys and version links |
 //! | `relation` + `row` + `expression` | user tables; a definition holds values, which have types |
 //! | `policy`, `label`, `netting`, `contract` | token policies, labels, netting and the EVM |
-//! | `posting` | single movements of money |
+//! | `posting`, `split` | single movements of money, and the division of one among several payees |
 //! | `block` + `sub_chain` | headers, which hold sub-blocks and determine the next ones |
 //! | `membership` + `quorum` | the cluster; a membership holds quorums, which count its members |
 //! | `money` + `calendar` + `quota` + `zone` + `bridge` + `record` | tables; see below |
@@ -85,6 +85,7 @@ pub mod row;
 mod row_key;
 pub mod self_test;
 pub mod signature;
+pub mod split;
 pub mod sqlstate;
 pub mod stored;
 pub mod sub_chain;

@@ -390,6 +390,8 @@ codes! {
             when it will. An operator can raise the author's quota log_bytes.";
         EvidenceTooLarge = 54, "evidence_too_large", "Only an operator, a reverser of the token, or a user whose own quota \
             log_bytes covers it may send a transaction of more than 2 MiB.";
+        InvalidSplit = 55, "invalid_split", "A split needs 1 to 64 parts with at most one remainder. They must not exceed its amount, \
+            and without a remainder must add up to it exactly.";
     }
 }
 

@@ -116,6 +116,8 @@ pub enum PostingKind {
     Bridge,
     /// Money that the token's reverser seized.
     Seizure,
+    /// A part of a split.
+    Split,
 }
 
 impl PostingKind {
@@ -131,6 +133,7 @@ impl PostingKind {
                 | Self::Bundle
                 | Self::Netting
                 | Self::Order
+                | Self::Split
         )
     }
 
@@ -161,6 +164,7 @@ impl PostingKind {
             Self::Sync => "sync",
             Self::Bridge => "bridge",
             Self::Seizure => "seizure",
+            Self::Split => "split",
         }
     }
 }

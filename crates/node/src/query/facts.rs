@@ -13,6 +13,7 @@ use kanjo_api::events::{
     Event, EventFreeze, EventHold, EventHoldChange, EventId, EventMovement, EventPayment,
     EventSchedule, EventType, EventWallet,
 };
+use kanjo_api::payments::attempts;
 use kanjo_api::zones::Order;
 use kanjo_ledger::Ledger;
 use kanjo_types::journal::{Item, Posting, PostingKind, all_postings};
@@ -234,7 +235,8 @@ fn type_of(posting: &Posting, body: &TransactionBody) -> EventType {
         | PostingKind::Schedule
         | PostingKind::Bundle
         | PostingKind::Netting
-        | PostingKind::Order => EventType::PaymentSucceeded,
+        | PostingKind::Order
+        | PostingKind::Split => EventType::PaymentSucceeded,
         PostingKind::Hold if is_hold => match cause {
             Some(Operation::Reserve { .. }) => EventType::HoldPlaced,
             _ => EventType::HoldIncreased,
@@ -636,17 +638,20 @@ impl<'a> FactList<'a> {
             if let Some(fact) = self.add_request(index, operation) {
                 fact.operation = Some(index);
             }
+            for posting in attempts((index, operation)).iter().filter(|it| it.kind.is_payment()) {
+                let payer = posting.from.wallet();
+                if let Some(fact) =
+                    payer.and_then(|it| self.add_declined(EventType::PaymentDeclined, it))
+                {
+                    (fact.event.payment, fact.operation) = (payment(None, posting), Some(index));
+                }
+            }
         }
     }
 
     fn add_request(&mut self, index: u32, operation: &Operation) -> Option<&mut Fact<'a>> {
-        let source = self.source;
         let fact;
         match *operation {
-            Operation::Transfer { from, .. } => {
-                fact = self.add_declined(EventType::PaymentDeclined, from)?;
-                fact.event.payment = payment(None, &Posting::implied_by(index, operation)?);
-            }
             Operation::Redeem { from, .. } => {
                 fact = self.add_declined(EventType::FundsDeclined, from)?;
                 fact.event.movement = Posting::implied_by(index, operation).as_ref().map(movement);

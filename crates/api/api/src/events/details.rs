@@ -20,11 +20,11 @@ pub enum EventType {
     /// The transaction failed, and has no event of a declined request.
     #[serde(rename = "transaction.failed")]
     TransactionFailed,
-    /// A payment was made: a transfer, a capture, a scheduled payment, or a leg of a bundle or
-    /// order.
+    /// A payment was made: a transfer, a part of a split, a capture, a scheduled payment, or a leg
+    /// of a bundle or order.
     #[serde(rename = "payment.succeeded")]
     PaymentSucceeded,
-    /// A transfer that its payer signed was not made.
+    /// A payment that its payer signed was not made.
     #[serde(rename = "payment.declined")]
     PaymentDeclined,
     /// The payee returned all or part of a payment.

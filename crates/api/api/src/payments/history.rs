@@ -4,6 +4,7 @@ use super::{PaymentStep, PaymentStepKind};
 use kanjo_types::codec::DecodeError;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind, Postings, all_postings};
 use kanjo_types::record::RowKey;
+use kanjo_types::split::apportion;
 use kanjo_types::stored::{Entry, Location, decode_signed};
 use kanjo_types::{Amount, Operation, Record, ResultCode, Table, TransactionBody};
 use std::sync::Arc;
@@ -39,20 +40,31 @@ pub struct StoredTransaction {
     pub failure: Option<ResultCode>,
 }
 
-/// Returns the payment or hold that an operation asks for.
-fn attempt((operation, request): (u32, &Operation)) -> Option<Posting> {
-    let (kind, token, from, to, amount, reference) = match request {
+/// Returns the payments or the hold that an operation asks for. If a split of all that is there
+/// fails, the amounts that depend on its total are unknown, and are given as zero.
+#[must_use]
+pub fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
+    let (kind, token, from, payees, reference) = match request {
         Operation::Transfer { token, from, to, amount, reference } => {
-            (PostingKind::Payment, token, from, to, amount, reference)
+            (PostingKind::Payment, token, from, vec![(*to, *amount)], reference.as_str())
         }
         Operation::Reserve { token, from, to, amount, reference, .. } => {
-            (PostingKind::Hold, token, from, to, amount, reference)
+            (PostingKind::Hold, token, from, vec![(*to, *amount)], reference.as_str())
         }
-        _ => return None,
+        Operation::Split { token, from, amount, parts, reference } => {
+            let fixed = || parts.iter().map(|part| part.fixed().unwrap_or_default()).collect();
+            let amounts = amount.and_then(|total| apportion(total, parts)).unwrap_or_else(fixed);
+            let payees = parts.iter().map(|part| part.to).zip(amounts).collect();
+            (PostingKind::Split, token, from, payees, reference.as_str())
+        }
+        _ => return Vec::new(),
     };
-    let posting =
-        Posting::new(kind, *token, (Account::Balance(*from), Account::Balance(*to)), *amount);
-    Some(Posting { operation, ..posting.with_reference(reference) })
+    let attempt = |(to, amount)| {
+        let posting =
+            Posting::new(kind, *token, (Account::Balance(*from), Account::Balance(to)), amount);
+        Posting { operation, ..posting.with_reference(reference) }
+    };
+    payees.into_iter().map(attempt).collect()
 }
 
 /// Returns the scheduled payment that a transaction could not make, and the reason.
@@ -74,7 +86,7 @@ impl StoredTransaction {
     pub fn new(entry: Entry) -> Result<Self, DecodeError> {
         let body = decode_signed(&entry.raw)?.0.body;
         let (postings, failure) = if !entry.result.is_ok() {
-            ((0..).zip(&body.operations).filter_map(attempt).collect(), Some(entry.result))
+            ((0..).zip(&body.operations).flat_map(attempts).collect(), Some(entry.result))
         } else if let Some((posting, result)) = bounced(&entry, &body) {
             ([posting].into(), Some(result))
         } else {

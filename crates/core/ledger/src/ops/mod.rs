@@ -34,6 +34,7 @@ use crate::ops::money::refund::refund_payment;
 use crate::ops::money::schedule::{
     cancel_schedule, cancel_schedules, create_schedule, run_schedule,
 };
+use crate::ops::money::split::split;
 use crate::ops::money::supply::{create_token, issue, redeem};
 use crate::ops::money::transfer::transfer;
 use crate::ops::netting::{
@@ -84,6 +85,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::Transfer { token, from, to, amount, reference } => {
             transfer(price(0)?, *token, *from, *to, *amount, reference)
         }
+        Operation::Split { parts, .. } => split(price(OPERATION * parts.len())?, operation),
         Operation::RotateKeys { user, access } => {
             rotate_keys(price(2 * ROW_WRITTEN)?, *user, access)
         }

@@ -65,7 +65,7 @@ pub enum Cost {
     Transfer,
     /// A few lookups and writes.
     Ordinary,
-    /// It changes this many rows of a user table.
+    /// It changes this many rows.
     Rows(usize),
     /// It verifies a payment's proof of this many bytes.
     PaymentProof(usize),

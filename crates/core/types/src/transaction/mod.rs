@@ -33,6 +33,7 @@ use crate::quota::Resource;
 use crate::relation::{RelationChange, StagingStep};
 use crate::row::{RowChange, RowSelection};
 use crate::signature::SecretKey;
+use crate::split::SplitPart;
 use crate::zone::client::ClientTrust;
 use crate::zone::order::ZoneOperation;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -661,6 +662,23 @@ pub enum Operation {
         pending: PendingId,
         /// The new last ledger time at which it can be captured.
         expires_ms: u64,
+    },
+    /// Pays several wallets at once. Each part is a payment with its own fee, and the limit per
+    /// payment applies to their total. Signed by the owner of the paying wallet.
+    Split {
+        /// The token.
+        token: TokenId,
+        /// Paying wallet.
+        from: WalletId,
+        /// The total, without fees. If absent, it is all that the wallet has above its floor, less
+        /// the fees. That never uses a credit line.
+        #[serde(default)]
+        amount: Option<Amount>,
+        /// 1 … [`crate::split::PARTS_MAX`] payees. A part that comes to zero is left out.
+        parts: Vec<SplitPart>,
+        /// Payment reference of at most 64 bytes. It is public and permanent.
+        #[serde(default)]
+        reference: String,
     },
 }
 

@@ -26,6 +26,7 @@ use crate::netting::{check_message, check_netted, check_netting};
 use crate::outcome::Refusal;
 use crate::record::{Audience, Table};
 use crate::relation::{RelationChange, StagingStep};
+use crate::split::check_split;
 use crate::zone::client::check_zone;
 use crate::zone::order::{Payee, ZoneOperation};
 use std::collections::BTreeSet;
@@ -486,6 +487,15 @@ operations! {
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Hold], spends: None, can_be_labelled: false,
         creates: None, keys: Keys::None, proofs: 0, volatile: [*expires_ms], cost: Cost::Ordinary,
+    }
+
+    // A payee reads its own posting, and must not see what the others received.
+    Self::Split { token, from, amount, parts, reference } => {
+        checks: [check_split(*from, *amount, parts, reference)],
+        names: |who| who.owns(*from), discloses: Disclosure::Nothing,
+        signing_kinds: [if amount.is_some() { Kind::Pay } else { Kind::Other }],
+        spends: amount.map(|amount| (*token, amount)), can_be_labelled: true,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Rows(parts.len()),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Operations that move money: transfers, supply, holds, bundles, schedules,
-//! interest, refunds, reversals, claims and closures.
+//! Operations that move money: transfers, splits, payment requests, supply, holds, bundles,
+//! schedules, interest, refunds, reversals, claims and closures.
 
 pub(crate) mod bundle;
 pub(crate) mod claim;
@@ -10,5 +10,6 @@ pub(crate) mod queue;
 pub(crate) mod refund;
 pub mod reversal;
 pub(crate) mod schedule;
+pub(crate) mod split;
 pub(crate) mod supply;
 pub(crate) mod transfer;

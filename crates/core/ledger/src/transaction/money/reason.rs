@@ -89,7 +89,7 @@ macro_rules! reasons {
 reasons! {
     //                      open      freeze
     //                 susp from to   from to   dele list clms lims fee  term bal
-    /// Transfer
+    /// Transfer, part of a split, or payment of a request
     Transfer:          Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Payment of a bundle
     Bundle:            Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
