@@ -13,8 +13,8 @@
 mod details;
 
 pub use details::{
-    EventFreeze, EventHold, EventHoldChange, EventMovement, EventPayment, EventSchedule, EventType,
-    EventWallet,
+    EventFreeze, EventHold, EventHoldChange, EventMovement, EventPayment, EventPaymentRequest,
+    EventSchedule, EventType, EventWallet,
 };
 
 use crate::journal::JournalEntry;
@@ -173,7 +173,7 @@ pub struct Event {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<schema::WalletId>)]
     pub wallets: Vec<WalletId>,
-    /// The payment, in `payment.*`, `hold.captured` and `schedule.paid`.
+    /// The payment, in `payment.*`, `hold.captured`, `payment_request.paid` and `schedule.paid`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payment: Option<Box<EventPayment>>,
     /// Money that is not a payment, such as a refund, a fee or an issuance.
@@ -185,6 +185,9 @@ pub struct Event {
     /// What was asked for, in `hold.capture_declined` and `hold.increase_declined`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold_change: Option<Box<EventHoldChange>>,
+    /// The request, in `payment_request.*`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payment_request: Option<Box<EventPaymentRequest>>,
     /// The schedule, in `schedule.*`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Box<EventSchedule>>,
@@ -212,12 +215,13 @@ pub struct Event {
 }
 
 impl Event {
-    /// Returns the token of the event's payment, movement, hold, schedule or freeze.
+    /// Returns the token of the event's payment, movement, hold, request, schedule or freeze.
     #[must_use]
     pub fn token(&self) -> Option<TokenId> {
         (self.payment.as_ref().map(|it| it.token))
             .or(self.movement.as_ref().map(|it| it.token))
             .or(self.hold.as_ref().map(|it| it.token))
+            .or(self.payment_request.as_ref().map(|it| it.token))
             .or(self.schedule.as_ref().map(|it| it.token))
             .or(self.freeze.as_ref().map(|it| it.token))
     }

@@ -30,7 +30,7 @@ stand_ins! {
     ReversalEvidence Role ScheduleId ScheduledPolicy Side SignedAmount SignedTransaction
     SuspensionRecord Table TokenAmount TokenId TransactionBody TransactionId UserId WalletId
     ClientId ClientStatus ClientTrust Leg OrderId Payee SubBlock
-    Reason ScheduleStatus
+    Reason ScheduleStatus PaymentRequestId PaymentRequestStatus
 }
 
 /// Binary data.

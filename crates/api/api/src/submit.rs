@@ -5,7 +5,7 @@
 //!   never mistakes a failed payment for a paid one.
 
 use crate::{ErrorBody, SubmitOutcome};
-use kanjo_types::id::{ActionId, BundleId, OrderId, PendingId, ScheduleId};
+use kanjo_types::id::{ActionId, BundleId, OrderId, PaymentRequestId, PendingId, ScheduleId};
 use kanjo_types::transaction::{NewItem, RefusalError};
 use kanjo_types::{Operation, TransactionBody, TransactionId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
@@ -57,6 +57,8 @@ pub enum ItemKind {
     Action,
     /// An order in a business zone. It is only accepted: ask `/v1/orders/{id}` for its outcome.
     Order,
+    /// A payment request.
+    PaymentRequest,
 }
 
 /// Returns the items that the operations of `body` create in the transaction `id`. For a replayed
@@ -77,6 +79,9 @@ pub fn created(body: &TransactionBody, id: TransactionId) -> Vec<Created> {
             NewItem::Bundle => (ItemKind::Bundle, BundleId::derive(id, operation, 0).to_string()),
             NewItem::Schedule => {
                 (ItemKind::Schedule, ScheduleId::derive(id, operation, 0).to_string())
+            }
+            NewItem::PaymentRequest => {
+                (ItemKind::PaymentRequest, PaymentRequestId::derive(id, operation, 0).to_string())
             }
             NewItem::Action => (ItemKind::Action, ActionId::derive(id, operation, 0).to_string()),
             NewItem::Order => (ItemKind::Order, OrderId::derive(id, operation, 0).to_string()),

@@ -135,6 +135,7 @@ route_table! {
         get "/v1/payments" READ_OWN => payment::payments,
         get "/v1/holds/{id}" READ_OWN => payment::hold,
         get "/v1/holds" READ_OWN => payment::holds,
+        get "/v1/payment-requests/{id}" READ_OWN => payment::payment_request,
         get "/v1/wallets/{id}/states/{token}" READ_OWN => lookup::wallet_state,
         get "/v1/users/{id}" READ_OWN => lookup::user,
         get "/v1/sign-in" PUBLIC => passkey::sign_in,

@@ -6,8 +6,8 @@ use kanjo_api::TokenRef;
 use kanjo_api::journal::{
     JournalPage, PaymentPage, PaymentView, Statement, StatementQuery, TrialBalance,
 };
-use kanjo_api::payments::{HoldPage, HoldView, PaymentQuery};
-use kanjo_types::{PendingId, TokenId, UserId, WalletId};
+use kanjo_api::payments::{HoldPage, HoldView, PaymentQuery, PaymentRequestView};
+use kanjo_types::{PaymentRequestId, PendingId, TokenId, UserId, WalletId};
 use std::ops::Range;
 
 /// Encodes the parameters that have a value.
@@ -144,6 +144,14 @@ impl Client {
     /// Any [`ClientError`].
     pub fn hold(&self, id: PendingId) -> Result<HoldView, ClientError> {
         self.transport.get_json(&format!("/v1/holds/{id}"))
+    }
+
+    /// Fetches a payment request.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn payment_request(&self, id: PaymentRequestId) -> Result<PaymentRequestView, ClientError> {
+        self.transport.get_json(&format!("/v1/payment-requests/{id}"))
     }
 
     /// Fetches a page of the holds that match a query.

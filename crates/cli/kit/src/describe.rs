@@ -363,6 +363,21 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
                 reference_suffix(reference)
             )
         }
+        Operation::RequestPayment { token, to, amount, expires_ms, reference } => format!(
+            "request {} to {} until {}{}",
+            labels.money(*token, *amount),
+            wallet(to),
+            utc(*expires_ms),
+            reference_suffix(reference)
+        ),
+        Operation::PayRequest { request, token, from, to, amount } => format!(
+            "pay {} from {} to {} for request {request}",
+            labels.money(*token, *amount),
+            wallet(from),
+            wallet(to)
+        ),
+        Operation::CancelRequest { request } => format!("cancel payment request {request}"),
+        Operation::ExpireRequest { request } => format!("end expired payment request {request}"),
         Operation::Void { pending } => format!("release {}", labels.pending(*pending).0),
         Operation::ProposeBundle { parties, conditions, legs, expires_ms } => {
             let names: Vec<String> = parties.iter().map(|id| labels.user(*id)).collect();

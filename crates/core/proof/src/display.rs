@@ -14,8 +14,8 @@ use kanjo_types::policy::{ClawbackPolicy, Policy, TokenRules};
 use kanjo_types::quota::{QuotaRecord, Resource, SuspensionRecord};
 use kanjo_types::record::auxiliary::{
     ActionRecord, ActionStatus, AttributeRecord, AuthorityRecord, BundleRecord, BundleStatus,
-    ClaimRecord, Freeze, FreezeRecord, PendingRecord, PendingStatus, ReversalKind, ReversalRecord,
-    ScheduleRecord, ScheduleStatus, TermsRecord,
+    ClaimRecord, Freeze, FreezeRecord, PaymentRequestRecord, PaymentRequestStatus, PendingRecord,
+    PendingStatus, ReversalKind, ReversalRecord, ScheduleRecord, ScheduleStatus, TermsRecord,
 };
 use kanjo_types::record::{KeyForm, RowKey, StateExtra, TokenRecord, WalletStateRecord};
 use kanjo_types::relation::RelationRecord;
@@ -36,6 +36,7 @@ impl Display for RecordLine<'_> {
             // A transaction record has only one version.
             Record::Transaction(transaction) => return write!(f, "transaction {}", transaction.id),
             Record::Pending(pending) => write_pending(f, pending)?,
+            Record::PaymentRequest(request) => write_request(f, request)?,
             Record::Bundle(bundle) => write_bundle(f, bundle)?,
             Record::Schedule(schedule) => write_schedule(f, schedule)?,
             Record::Authority(authority) => write_authority(f, authority)?,
@@ -200,6 +201,18 @@ fn write_pending(f: &mut Formatter<'_>, pending: &PendingRecord) -> fmt::Result 
         Some(status),
     ];
     write_phrases(f, &phrases)
+}
+
+fn write_request(f: &mut Formatter<'_>, request: &PaymentRequestRecord) -> fmt::Result {
+    let PaymentRequestRecord { id, token, to, amount, .. } = request;
+    write!(f, "payment request {id}: {amount} of token {token} to {to}")?;
+    let status = match request.status {
+        PaymentRequestStatus::Open => format!("open until {}", Utc(request.expires_ms)),
+        PaymentRequestStatus::Paid => "paid".to_owned(),
+        PaymentRequestStatus::Cancelled => "cancelled".to_owned(),
+        PaymentRequestStatus::Expired => "expired".to_owned(),
+    };
+    write_phrases(f, &[Some(status), request.from.map(|from| format!("from {from}"))])
 }
 
 fn write_bundle(f: &mut Formatter<'_>, bundle: &BundleRecord) -> fmt::Result {

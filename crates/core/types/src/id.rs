@@ -203,6 +203,12 @@ item_id!(
     "kjc"
 );
 item_id!(
+    /// The id of a payment request. Text form `kjr1…`.
+    PaymentRequestId,
+    "payment request",
+    "kjr"
+);
+item_id!(
     /// The id of a payment order in a business zone. Text form `kjo1…`.
     OrderId,
     "order",

@@ -101,7 +101,7 @@ pub use genesis::Genesis;
 pub use hash::Hash;
 pub use id::{
     ActionId, BridgeId, BundleId, ChainId, ClaimId, ClientId, NettingId, OrderId, PaymentId,
-    PendingId, RelationId, ScheduleId, TokenId, TransactionId, UserId, WalletId,
+    PaymentRequestId, PendingId, RelationId, ScheduleId, TokenId, TransactionId, UserId, WalletId,
 };
 pub use membership::Membership;
 pub use outcome::{Refusal, ResultCode};

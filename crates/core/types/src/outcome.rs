@@ -304,6 +304,12 @@ codes! {
         HoldChangeLimit = 197, "hold_change_limit", "The hold was changed or partly captured 64 times; capture or release the rest.";
         ExcessDeclined = 198, "excess_declined", "The capture above the hold was declined, or a later operation failed. The reason \
             would reveal the payer's funds; capture at most what is on hold.";
+        UnknownPaymentRequest = 199, "unknown_payment_request", "There is no such payment request, or it ended long ago.";
+        PaymentRequestMismatch = 200, "payment_request_mismatch", "The token, payee or amount is not that of the payment request.";
+        PaymentRequestPaid = 201, "payment_request_paid", "The payment request was already paid.";
+        PaymentRequestCancelled = 202, "payment_request_cancelled", "The payee has cancelled the payment request.";
+        PaymentRequestExpired = 203, "payment_request_expired", "The payment request has expired; ask the payee for a new one.";
+        NotPayee = 204, "not_payee", "Only the owner of the receiving wallet may create or cancel a payment request.";
     }
 }
 

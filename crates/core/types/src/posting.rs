@@ -4,8 +4,8 @@
 use crate::amount::Amount;
 use crate::contract::Address;
 use crate::id::{
-    ActionId, BridgeId, BundleId, ClaimId, NettingId, OrderId, PaymentId, PendingId, ScheduleId,
-    TokenId, WalletId,
+    ActionId, BridgeId, BundleId, ClaimId, NettingId, OrderId, PaymentId, PaymentRequestId,
+    PendingId, ScheduleId, TokenId, WalletId,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -193,6 +193,8 @@ pub enum Item {
     Contract(Address),
     /// A bridge.
     Bridge(BridgeId),
+    /// A payment request.
+    Request(PaymentRequestId),
 }
 
 /// Displays the item's id.
@@ -208,6 +210,7 @@ impl fmt::Display for Item {
             Self::Order(id) => id.fmt(f),
             Self::Contract(address) => address.fmt(f),
             Self::Bridge(id) => id.fmt(f),
+            Self::Request(id) => id.fmt(f),
         }
     }
 }

@@ -167,11 +167,15 @@ impl Caller {
 
     /// Checks that the client may get a proof of the state of `table`, which shows the keys of
     /// neighbouring rows. Those of some tables say who is frozen or suspended, had its keys stolen,
-    /// or has an attribute.
+    /// or has an attribute, and the key of a payment request is the right to read it.
     pub(super) fn check_neighbours(&self, table: Table) -> Result<(), ApiError> {
         let has_secret_keys = matches!(
             table,
-            Table::Freezes | Table::Suspensions | Table::Revocations | Table::Attributes
+            Table::Freezes
+                | Table::Suspensions
+                | Table::Revocations
+                | Table::Attributes
+                | Table::PaymentRequests
         );
         if has_secret_keys && !self.reads_ledger() {
             return Err(forbidden(

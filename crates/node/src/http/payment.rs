@@ -1,5 +1,5 @@
-//! Payments and holds: the lookup by id, with the evidence for a refund, the search by external id,
-//! and lists.
+//! Payments, holds and payment requests: the lookup by id, with the evidence for a refund, the
+//! search by external id, and lists.
 
 use super::access::{Caller, forbidden};
 use super::accounts::keys_after;
@@ -16,6 +16,8 @@ use super::transaction::{find_location, withheld_transaction};
 use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys;
+use crate::query::history::version_at;
+use crate::query::journal::token_unit;
 use crate::query::payment_list::{Bounds, Filter, IndexScan, Place, Source, hold_keys};
 use crate::query::payments::{HoldDraft, PaymentDraft};
 use crate::query::reader::Reader;
@@ -23,21 +25,24 @@ use crate::query::rows::LedgerRows;
 use crate::query::transactions::TransactionReader;
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::journal::{PaymentPage, PaymentView};
+use kanjo_api::journal::{PaymentPage, PaymentView, TokenUnit};
+use kanjo_api::payments::History as _;
 use kanjo_api::payments::{
-    HoldPage, HoldView, PAYMENTS_PAGE_MAX, PaymentQuery, PaymentStatus, labelled_item, row_of_item,
-    row_versions,
+    HoldPage, HoldView, PAYMENTS_PAGE_MAX, PaymentQuery, PaymentRequestView, PaymentStatus,
+    item_label, labelled_item, row_of_item, row_versions,
 };
 use kanjo_api::schema;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_store::log::ReadError;
-use kanjo_types::journal::{Posting, PostingIndex, PostingKind, StateJournal};
+use kanjo_types::journal::{Item, Posting, PostingIndex, PostingKind, StateJournal};
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::record::RowKey;
+use kanjo_types::record::auxiliary::PaymentRequestStatus;
 use kanjo_types::stored::Location;
 use kanjo_types::{
-    PaymentId, PendingId, Record, Table, TokenId, TransactionId, UserId, WalletId, codec,
+    PaymentId, PaymentRequestId, PendingId, Record, Table, TokenId, TransactionId, UserId,
+    WalletId, codec,
 };
 use std::sync::Arc;
 
@@ -172,7 +177,7 @@ fn labelled_operation(
     }
 }
 
-/// Returns the payments of an operation, or of the hold or bundle that it created.
+/// Returns the payments of an operation, or of the hold, bundle or request that it created.
 async fn payments_of_operation(
     (api, caller): (&Arc<Api>, &Caller),
     (at, id, operation): (Location, TransactionId, u32),
@@ -299,10 +304,10 @@ fn complete_from(reader: &Reader) -> Result<u64, ApiError> {
 /// The work for a page is bounded, so a page may be short or empty; continue with its
 /// `next_cursor`. A list that reaches pruned blocks ends with `dropped`.
 ///
-/// An external id finds the payments of its operation, or those that its hold or bundle made, in
-/// one page. A single one comes with its evidence. Failed payments and holds are listed only with
-/// the status `failed`. Refunded and reversed ones are in the order of their first refund or
-/// reversal.
+/// An external id finds the payments of its operation, or those that its hold, bundle or request
+/// made, in one page. A single one comes with its evidence. Failed payments and holds are listed
+/// only with the status `failed`. Refunded and reversed ones are in the order of their first refund
+/// or reversal.
 #[utoipa::path(get, path = "/v1/payments", tag = "journal", operation_id = "find_payments",
     params(PaymentQuery),
     responses((status = 200, body = PaymentPage, description = "A page of payments."), (status = 404), (status = 410)))]
@@ -431,4 +436,61 @@ pub(super) async fn holds(
     let drafts = drafts.await?;
     let holds = hold_views((&api, &caller), drafts).await?;
     Ok(Json(HoldPage { holds, next_cursor: next.map(cursor_text) }))
+}
+
+/// Returns a payment request, even if its row has been retired. Its id is the right to read it,
+/// because a payer has nothing else; only the payer and the payee learn who has paid.
+#[utoipa::path(get, path = "/v1/payment-requests/{id}", tag = "journal", operation_id = "get_payment_request",
+    params(("id" = schema::PaymentRequestId, Path, description = "The request.")),
+    responses((status = 200, body = PaymentRequestView, description = "The request."), (status = 404), (status = 410)))]
+pub(super) async fn payment_request(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Path(id): Path<PaymentRequestId>,
+) -> ApiResult<PaymentRequestView> {
+    let (table, key) = (Table::PaymentRequests, RowKey::item(id.0));
+    let Some(at) = newest_locations(&api, table, &[key]).await?.pop().flatten() else {
+        super::coverage::require_full_history(&api, "this request, which may have been retired")?;
+        return Err(unknown_row(table));
+    };
+    wait_final(&api, at.height).await?;
+    let (view, draft) = read((&api, &caller), move |history| {
+        let reader = history.reader;
+        let found = version_at(&mut reader.cursor(), table, key, at)?.0.record;
+        let Record::PaymentRequest(request) = found else { return Err(unknown_row(table)) };
+        let unit = token_unit(&reader.ledger.read(), request.token);
+        let TokenUnit { id: token, symbol, decimals } = unit.ok_or_else(|| unknown_row(table))?;
+        // A payment must not be left out because its block is not held.
+        let newest = match request.payment {
+            Some(_) => Some(history.read(at)?),
+            None => history.transaction(at)?,
+        };
+        let (mut label, mut draft) = (None, None);
+        if let Some(it) = &newest {
+            label = item_label(history, (&it.entry, &it.body), Item::Request(id))?.label;
+            let paid = it.payments().find(|(_, paid)| paid.item == Some(Item::Request(id)));
+            let paid = paid.filter(|(_, paid)| history.may_read_posting(it, paid));
+            draft = paid.and_then(|paid| history.payment_draft(it, paid));
+        }
+        let is_late = request.status == PaymentRequestStatus::Open
+            && reader.tip().time_ms > request.expires_ms;
+        let view = PaymentRequestView {
+            id,
+            status: if is_late { PaymentRequestStatus::Expired } else { request.status },
+            token,
+            symbol,
+            decimals,
+            to: request.to,
+            amount: request.amount,
+            reference: request.reference,
+            created_ms: request.created_ms,
+            expires_ms: request.expires_ms,
+            label: label.map(Arc::unwrap_or_clone),
+            payment: None,
+        };
+        Ok((view, draft))
+    })
+    .await?;
+    let payment = payment_views((&api, &caller), Vec::from_iter(draft), true).await?.pop();
+    Ok(Json(PaymentRequestView { payment, ..view }))
 }

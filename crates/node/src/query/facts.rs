@@ -11,7 +11,7 @@
 use crate::query::rows::newest_location;
 use kanjo_api::events::{
     Event, EventFreeze, EventHold, EventHoldChange, EventId, EventMovement, EventPayment,
-    EventSchedule, EventType, EventWallet,
+    EventPaymentRequest, EventSchedule, EventType, EventWallet,
 };
 use kanjo_api::payments::attempts;
 use kanjo_api::zones::Order;
@@ -21,8 +21,9 @@ use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{AdminAction, FreezeTarget, Reason, ReversalEvidence, Scope};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{
-    ActionStatus, ClaimRecord, FreezeRecord, PendingRecord, PendingStatus, RefundRecord,
-    ReversalKind, ReversalRecord, ScheduleRecord, ScheduleStatus,
+    ActionStatus, ClaimRecord, FreezeRecord, PaymentRequestRecord, PaymentRequestStatus,
+    PendingRecord, PendingStatus, RefundRecord, ReversalKind, ReversalRecord, ScheduleRecord,
+    ScheduleStatus,
 };
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::Disclosure;
@@ -126,6 +127,7 @@ impl<'a> Source<'a> {
             movement: None,
             hold: None,
             hold_change: None,
+            payment_request: None,
             schedule: None,
             wallet: None,
             user: None,
@@ -312,6 +314,7 @@ impl<'a> FactList<'a> {
         self.add_postings(&postings);
         self.add_reversals(&postings);
         self.add_extensions();
+        self.add_payment_requests(&postings);
         self.add_schedules();
         for row in source.rows() {
             if !matches!(row, Record::Label(it) if created.contains(&RowKey::label(it.subject))) {
@@ -410,6 +413,29 @@ impl<'a> FactList<'a> {
                 && heads.contains(&it.chain)
             {
                 self.add_hold(EventType::HoldExtended, row, it).item = Some(Item::Pending(it.id));
+            }
+        }
+    }
+
+    /// Adds what has happened to payment requests.
+    fn add_payment_requests(&mut self, postings: &[Posting]) {
+        for row in self.source.rows() {
+            let Record::PaymentRequest(it) = row else { continue };
+            let PaymentRequestRecord { id, token, to, amount, expires_ms, .. } = **it;
+            let end = match it.status {
+                PaymentRequestStatus::Open => None,
+                PaymentRequestStatus::Paid => Some(EventType::PaymentRequestPaid),
+                PaymentRequestStatus::Cancelled => Some(EventType::PaymentRequestCancelled),
+                PaymentRequestStatus::Expired => Some(EventType::PaymentRequestExpired),
+            };
+            let created = (row.version() == 1).then_some(EventType::PaymentRequestCreated);
+            for kind in created.into_iter().chain(end) {
+                let (fact, reference) = (self.add(kind, Some(row)), it.reference.clone());
+                let request = EventPaymentRequest { id, token, to, amount, reference, expires_ms };
+                fact.concerns([to]).concerns(it.from).item = Some(Item::Request(id));
+                fact.event.payment_request = Some(Box::new(request));
+                fact.event.payment =
+                    it.payment.and_then(|id| payment(Some(id), postings.get(id.posting as usize)?));
             }
         }
     }

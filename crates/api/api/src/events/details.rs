@@ -5,7 +5,9 @@ use crate::schema;
 use kanjo_types::journal::PostingKind;
 use kanjo_types::money::Direction;
 use kanjo_types::record::auxiliary::ScheduleStatus;
-use kanjo_types::{Amount, PaymentId, PendingId, ScheduleId, TokenId, UserId, WalletId};
+use kanjo_types::{
+    Amount, PaymentId, PaymentRequestId, PendingId, ScheduleId, TokenId, UserId, WalletId,
+};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::openapi::{RefOr, Schema};
@@ -66,6 +68,18 @@ pub enum EventType {
     /// A hold expired, and its funds returned to the payer.
     #[serde(rename = "hold.expired")]
     HoldExpired,
+    /// A payee asked for a payment.
+    #[serde(rename = "payment_request.created")]
+    PaymentRequestCreated,
+    /// A payment request was paid.
+    #[serde(rename = "payment_request.paid")]
+    PaymentRequestPaid,
+    /// The payee cancelled a payment request.
+    #[serde(rename = "payment_request.cancelled")]
+    PaymentRequestCancelled,
+    /// Nobody paid a payment request in time.
+    #[serde(rename = "payment_request.expired")]
+    PaymentRequestExpired,
     /// A payment was scheduled.
     #[serde(rename = "schedule.created")]
     ScheduleCreated,
@@ -221,7 +235,7 @@ pub struct EventPayment {
     pub amount: Amount,
     /// Payment reference, or empty; null in `payment.refunded`.
     pub reference: Option<String>,
-    /// The id of the hold, schedule, bundle, order or contract that made it; absent in
+    /// The id of the hold, schedule, bundle, order, request or contract that made it; absent in
     /// `payment.refunded`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub item: Option<String>,
@@ -299,6 +313,27 @@ pub struct EventHoldChange {
     /// The amount to capture or add; null for all that is on hold.
     #[schema(value_type = Option<schema::Amount>)]
     pub amount: Option<Amount>,
+}
+
+/// The payment request that an event is about.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventPaymentRequest {
+    /// Request id.
+    #[schema(value_type = schema::PaymentRequestId)]
+    pub id: PaymentRequestId,
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// Receiving wallet.
+    #[schema(value_type = schema::WalletId)]
+    pub to: WalletId,
+    /// The amount.
+    #[schema(value_type = schema::Amount)]
+    pub amount: Amount,
+    /// Payment reference, or empty.
+    pub reference: String,
+    /// Last time at which it can be paid.
+    pub expires_ms: u64,
 }
 
 /// The schedule that an event is about, as its transaction left it.

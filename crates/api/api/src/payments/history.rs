@@ -51,6 +51,9 @@ pub fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
         Operation::Reserve { token, from, to, amount, reference, .. } => {
             (PostingKind::Hold, token, from, vec![(*to, *amount)], reference.as_str())
         }
+        Operation::PayRequest { token, from, to, amount, .. } => {
+            (PostingKind::Payment, token, from, vec![(*to, *amount)], "")
+        }
         Operation::Split { token, from, amount, parts, reference } => {
             let fixed = || parts.iter().map(|part| part.fixed().unwrap_or_default()).collect();
             let amounts = amount.and_then(|total| apportion(total, parts)).unwrap_or_else(fixed);

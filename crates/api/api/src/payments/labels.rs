@@ -1,5 +1,5 @@
 //! Label inheritance: a posting has the label of its operation, completed by that of the hold,
-//! bundle or payment from which it stems.
+//! bundle, payment request or payment from which it stems.
 //!
 //! # Invariants
 //! - A client sees an inherited label only if it may read it in the transaction that gave it.
@@ -14,7 +14,9 @@ use kanjo_types::label::LabelTarget;
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Entry, Location};
-use kanjo_types::{BundleId, Operation, PendingId, Table, TransactionBody, TransactionId, codec};
+use kanjo_types::{
+    BundleId, Operation, PaymentRequestId, PendingId, Table, TransactionBody, TransactionId, codec,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -104,7 +106,7 @@ fn inherited<H: History>(
     posting: &Posting,
 ) -> Result<PostingLabel, H::Error> {
     match (posting.item, body.operations.get(posting.operation as usize)) {
-        (Some(item @ (Item::Pending(_) | Item::Bundle(_))), _) => {
+        (Some(item @ (Item::Pending(_) | Item::Bundle(_) | Item::Request(_))), _) => {
             item_label(history, (entry, body), item)
         }
         (Some(Item::Payment(payment)), Some(Operation::Refund { evidence, .. })) => {
@@ -127,6 +129,9 @@ fn inherited<H: History>(
 pub fn labelled_item(id: TransactionId, index: u32, operation: &Operation) -> Option<Item> {
     match operation {
         Operation::Reserve { .. } => Some(Item::Pending(PendingId::derive(id, index, 0))),
+        Operation::RequestPayment { .. } => {
+            Some(Item::Request(PaymentRequestId::derive(id, index, 0)))
+        }
         Operation::ProposeBundle { .. } => Some(Item::Bundle(BundleId::derive(id, index, 0))),
         _ => None,
     }
@@ -137,6 +142,7 @@ pub fn labelled_item(id: TransactionId, index: u32, operation: &Operation) -> Op
 pub fn row_of_item(item: Item) -> Option<(Table, RowKey)> {
     match item {
         Item::Pending(id) => Some((Table::PendingPayments, RowKey::item(id.0))),
+        Item::Request(id) => Some((Table::PaymentRequests, RowKey::item(id.0))),
         Item::Bundle(id) => Some((Table::Bundles, RowKey::item(id.0))),
         _ => None,
     }

@@ -13,9 +13,12 @@ pub use labels::{
 };
 pub use returns::{ReturnRows, Returns};
 
-use crate::journal::OperationLabel;
+use crate::journal::{OperationLabel, PaymentView};
 use crate::{TokenRef, schema};
-use kanjo_types::{Amount, PaymentId, PendingId, TokenId, TransactionId, UserId, WalletId};
+use kanjo_types::record::auxiliary::PaymentRequestStatus;
+use kanjo_types::{
+    Amount, PaymentId, PaymentRequestId, PendingId, TokenId, TransactionId, UserId, WalletId,
+};
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
@@ -224,6 +227,42 @@ pub struct HoldPage {
     pub holds: Vec<HoldView>,
     /// Pass as `cursor`, with the same filters, to get the next page; null on the last page.
     pub next_cursor: Option<String>,
+}
+
+/// A payment request. Whoever knows its id may read its terms and its status.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PaymentRequestView {
+    /// Request id.
+    #[schema(value_type = schema::PaymentRequestId)]
+    pub id: PaymentRequestId,
+    /// The present status. It stays `paid` after a refund or reversal, which `payment` shows.
+    #[schema(value_type = schema::PaymentRequestStatus)]
+    pub status: PaymentRequestStatus,
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// Token symbol.
+    #[schema(examples("JPY"))]
+    pub symbol: String,
+    /// Decimal places of the token.
+    pub decimals: u8,
+    /// The wallet that is to be paid, whose owner signed the request.
+    #[schema(value_type = schema::WalletId)]
+    pub to: WalletId,
+    /// The amount.
+    #[schema(value_type = schema::Amount)]
+    pub amount: Amount,
+    /// The reference, or empty.
+    #[schema(examples("invoice 1042"))]
+    pub reference: String,
+    /// The time of its creation, in milliseconds since 1970-01-01 UTC.
+    pub created_ms: u64,
+    /// The last time at which it can be paid.
+    pub expires_ms: u64,
+    /// The request's label, if it has one that the client may read.
+    pub label: Option<OperationLabel>,
+    /// The payment, if there is one that the client may read.
+    pub payment: Option<PaymentView>,
 }
 
 /// The filters and the page of a list of payments or holds.

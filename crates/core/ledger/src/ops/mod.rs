@@ -31,6 +31,7 @@ use crate::ops::money::hold::{
 use crate::ops::money::interest::pay_interest;
 use crate::ops::money::queue::{limit_netting, net_payments};
 use crate::ops::money::refund::refund_payment;
+use crate::ops::money::request::{cancel_request, expire_request, pay_request, request_payment};
 use crate::ops::money::schedule::{
     cancel_schedule, cancel_schedules, create_schedule, run_schedule,
 };
@@ -86,6 +87,9 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             transfer(price(0)?, *token, *from, *to, *amount, reference)
         }
         Operation::Split { parts, .. } => split(price(OPERATION * parts.len())?, operation),
+        Operation::RequestPayment { .. } => request_payment(price(0)?, operation),
+        Operation::PayRequest { .. } => pay_request(price(0)?, operation),
+        Operation::CancelRequest { request } => cancel_request(price(0)?, *request),
         Operation::RotateKeys { user, access } => {
             rotate_keys(price(2 * ROW_WRITTEN)?, *user, access)
         }
@@ -204,12 +208,14 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             limit_netting(price(0)?, (*token, *from, *to), *max_amount)
         }
         Operation::ExpirePending { pending } if is_system => expire_hold(price(0)?, *pending),
+        Operation::ExpireRequest { request } if is_system => expire_request(price(0)?, *request),
         Operation::RunSchedule { schedule, .. } if is_system => run_schedule(price(0)?, *schedule),
         Operation::PurgeRelation { relation, .. } if is_system => {
             purge_relation(price(0)?, *relation)
         }
         // Validation already refuses these from clients. Notices are applied by `execute::notice`.
         Operation::ExpirePending { .. }
+        | Operation::ExpireRequest { .. }
         | Operation::RunSchedule { .. }
         | Operation::PurgeRelation { .. }
         | Operation::ApplyNotice { .. } => Err(ResultCode::NotPermitted),

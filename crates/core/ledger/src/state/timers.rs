@@ -2,7 +2,9 @@
 //! rows.
 
 use crate::state::State;
-use kanjo_types::record::auxiliary::{PendingStatus, ScheduleRecord, ScheduleStatus};
+use kanjo_types::record::auxiliary::{
+    PaymentRequestStatus, PendingStatus, ScheduleRecord, ScheduleStatus,
+};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{ClientId, Operation, TokenId, UserId, WalletId};
 use std::collections::BTreeSet;
@@ -24,6 +26,9 @@ fn due_ms(record: &Record) -> Option<u64> {
         }
         Record::Schedule(schedule) if schedule.status == ScheduleStatus::Active => {
             Some(schedule.next_ms)
+        }
+        Record::PaymentRequest(request) if request.status == PaymentRequestStatus::Open => {
+            request.expires_ms.checked_add(1)
         }
         Record::Relation(relation) => match relation.open_lease() {
             Some(lease) => lease.expires_ms,
@@ -151,6 +156,7 @@ impl State {
                 schedule: schedule.id,
                 version: schedule.links.version,
             }),
+            Record::PaymentRequest(it) => Some(Operation::ExpireRequest { request: it.id }),
             Record::Relation(relation) => Some(Operation::PurgeRelation {
                 relation: relation.number,
                 version: relation.links.version,

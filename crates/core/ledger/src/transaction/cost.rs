@@ -4,7 +4,9 @@
 
 use kanjo_types::quota::Resource;
 use kanjo_types::record::Record;
-use kanjo_types::record::auxiliary::{ActionStatus, BundleStatus, PendingStatus, ScheduleStatus};
+use kanjo_types::record::auxiliary::{
+    ActionStatus, BundleStatus, PaymentRequestStatus, PendingStatus, ScheduleStatus,
+};
 use kanjo_types::row::Value;
 use kanjo_types::{UserId, WalletId, codec};
 
@@ -78,6 +80,12 @@ impl Cost {
                     holdings: one(Holder::OwnerOf(it.from), Resource::PendingPayments, is_open),
                     ..plain
                 }
+            }
+            // Like a hold, it has a timer.
+            Record::PaymentRequest(it) => {
+                let is_open = it.status == PaymentRequestStatus::Open;
+                let holdings = one(Holder::OwnerOf(it.to), Resource::PendingPayments, is_open);
+                Self { holdings, ..plain }
             }
             Record::Schedule(it) => {
                 let is_active = it.status == ScheduleStatus::Active;

@@ -97,6 +97,7 @@ impl RowClass {
             | Record::WalletState(_)
             | Record::Transaction(_)
             | Record::Pending(_)
+            | Record::PaymentRequest(_)
             | Record::Schedule(_)
             | Record::Bundle(_)
             | Record::Action(_)

@@ -1,5 +1,6 @@
 //! Records of the auxiliary tables: holds, bundles, schedules, authorities, actions,
-//! terms, freezes, reversals, claims, attributes, refunds, closures and revocations.
+//! terms, freezes, reversals, claims, attributes, refunds, closures, revocations and payment
+//! requests.
 //!
 //! Like all records, they are hash-linked and provable: [`Links`] refers to the previous version
 //! and to the creating transaction.
@@ -9,8 +10,8 @@ pub use crate::row_key::Links;
 use crate::amount::Amount;
 use crate::hash::Hash;
 use crate::id::{
-    ActionId, BundleId, ClaimId, PaymentId, PendingId, ScheduleId, TokenId, TransactionId, UserId,
-    WalletId,
+    ActionId, BundleId, ClaimId, PaymentId, PaymentRequestId, PendingId, ScheduleId, TokenId,
+    TransactionId, UserId, WalletId,
 };
 use crate::money::{
     AdminAction, Condition, Direction, FreezeTarget, Leg, OnInsufficientFunds, Reason, Recurrence,
@@ -95,6 +96,49 @@ impl PendingRecord {
             }
         }
     }
+}
+
+/// The status of a payment request.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum PaymentRequestStatus {
+    /// It can be paid.
+    Open,
+    /// It was paid. A refund or reversal does not open it again.
+    Paid,
+    /// The payee cancelled it.
+    Cancelled,
+    /// Nobody paid it in time.
+    Expired,
+}
+
+/// A request for one payment, which its payee has signed and anyone can pay once.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct PaymentRequestRecord {
+    /// The id of the request.
+    pub id: PaymentRequestId,
+    /// Version and hash links.
+    pub links: Links,
+    /// The token.
+    pub token: TokenId,
+    /// Receiving wallet.
+    pub to: WalletId,
+    /// The amount.
+    pub amount: Amount,
+    /// The reference that the payment gets.
+    pub reference: String,
+    /// Ledger time of creation.
+    pub created_ms: u64,
+    /// Last ledger time at which it can be paid.
+    pub expires_ms: u64,
+    /// The current status.
+    pub status: PaymentRequestStatus,
+    /// The wallet that paid it.
+    pub from: Option<WalletId>,
+    /// The payment that paid it.
+    pub payment: Option<PaymentId>,
 }
 
 /// A party to an on-ledger bundle.

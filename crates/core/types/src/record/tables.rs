@@ -17,7 +17,8 @@ use crate::bridge::{BridgeRecord, BridgeTokenRecord, BridgeTransferRecord};
 use crate::contract::{EvmAccountRecord, EvmCodeRecord, EvmReceiptRecord, EvmStorageRecord};
 use crate::hash::Hash;
 use crate::id::{
-    ActionId, BundleId, ClaimId, ClientId, NettingId, PendingId, ScheduleId, TokenId, UserId,
+    ActionId, BundleId, ClaimId, ClientId, NettingId, PaymentRequestId, PendingId, ScheduleId,
+    TokenId, UserId,
 };
 use crate::label::{ExternalIdRecord, LabelRecord, LabelSubject};
 use crate::membership::Membership;
@@ -27,8 +28,9 @@ use crate::outcome::ResultCode;
 use crate::quota::{QuotaRecord, SuspensionRecord};
 use crate::record::auxiliary::{
     ActionRecord, ActionStatus, AttributeRecord, AuthorityRecord, BundleRecord, BundleStatus,
-    ClaimRecord, ClosureRecord, FreezeRecord, PendingRecord, PendingStatus, RefundRecord,
-    ReversalRecord, RevocationRecord, ScheduleRecord, ScheduleStatus, TermsRecord,
+    ClaimRecord, ClosureRecord, FreezeRecord, PaymentRequestRecord, PaymentRequestStatus,
+    PendingRecord, PendingStatus, RefundRecord, ReversalRecord, RevocationRecord, ScheduleRecord,
+    ScheduleStatus, TermsRecord,
 };
 use crate::relation::RelationRecord;
 use crate::row::{RowOrigin, RowRecord};
@@ -675,6 +677,21 @@ tables! {
             concerns: |it, who| who.is(it.user),
             is_also_shown_to: |_, _| false,
             retirement: Retirement::Never, is_finished: |_| false,
+        }
+
+        /// Payment requests by id.
+        PaymentRequests = 41, "payment_requests", PaymentRequest(PaymentRequestRecord) {
+            key: [id],
+            key_form: KeyForm::Item(PaymentRequestId::FORMAT),
+            plural: "payment requests", row_text: Some("payment request {0}"),
+            unknown: UnknownRow::Code(ResultCode::UnknownPaymentRequest),
+            subjects: |it| { Wallet: [it.to], Token: [it.token] },
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Content,
+            concerns: |it, who| who.owns(it.to) || it.from.is_some_and(|from| who.owns(from)),
+            is_also_shown_to: |_, _| false,
+            retirement: Retirement::Item,
+            is_finished: |it| it.status != PaymentRequestStatus::Open,
         }
     }
 }

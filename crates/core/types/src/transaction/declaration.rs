@@ -55,6 +55,8 @@ pub enum NewItem<'a> {
     Action,
     /// An order in a business zone.
     Order,
+    /// A payment request.
+    PaymentRequest,
 }
 
 /// A class of execution time, by which a node shares its time among clients. It does not affect any

@@ -18,8 +18,8 @@ use crate::codec::{self, read_ascending};
 use crate::contract::{Address, ContractOperation};
 use crate::hash::{self, Hash, TAG_CONTENT, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{
-    ActionId, BundleId, ChainId, ClaimId, ClientId, NettingId, PaymentId, PendingId, RelationId,
-    ScheduleId, TokenId, TransactionId, UserId, WalletId, first_16,
+    ActionId, BundleId, ChainId, ClaimId, ClientId, NettingId, PaymentId, PaymentRequestId,
+    PendingId, RelationId, ScheduleId, TokenId, TransactionId, UserId, WalletId, first_16,
 };
 use crate::idempotency::ShortDigest;
 use crate::label::{Label, LabelTarget};
@@ -679,6 +679,45 @@ pub enum Operation {
         /// Payment reference of at most 64 bytes. It is public and permanent.
         #[serde(default)]
         reference: String,
+    },
+    /// Creates a payment request, which anyone who knows its id can pay once. Signed by the owner
+    /// of the receiving wallet.
+    RequestPayment {
+        /// The token.
+        token: TokenId,
+        /// Receiving wallet.
+        to: WalletId,
+        /// The amount.
+        amount: Amount,
+        /// Last ledger time at which it can be paid.
+        expires_ms: u64,
+        /// The payment's reference, of at most 64 bytes. It is public and permanent.
+        #[serde(default)]
+        reference: String,
+    },
+    /// Pays an open payment request. It repeats the request's terms, so that the payer signs what
+    /// it pays. Signed by the owner of the paying wallet.
+    PayRequest {
+        /// The request.
+        request: PaymentRequestId,
+        /// The request's token.
+        token: TokenId,
+        /// Paying wallet.
+        from: WalletId,
+        /// The request's receiving wallet.
+        to: WalletId,
+        /// The request's amount.
+        amount: Amount,
+    },
+    /// Cancels an open payment request. Signed by the owner of the receiving wallet.
+    CancelRequest {
+        /// The request.
+        request: PaymentRequestId,
+    },
+    /// System operation: ends a payment request that nobody has paid in time.
+    ExpireRequest {
+        /// The request.
+        request: PaymentRequestId,
     },
 }
 

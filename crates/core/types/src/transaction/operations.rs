@@ -18,7 +18,9 @@ use super::validate::{
 };
 use crate::amount::Amount;
 use crate::bridge::BridgeOperation;
-use crate::field::{ValidationResult, check_each, check_payment, check_positive, check_token};
+use crate::field::{
+    ValidationResult, check_each, check_payment, check_positive, check_reference, check_token,
+};
 use crate::id::TokenId;
 use crate::label::{Label, LabelTarget};
 use crate::money::{AdminAction, check_attribute_name, check_parties, check_policy};
@@ -496,6 +498,40 @@ operations! {
         signing_kinds: [if amount.is_some() { Kind::Pay } else { Kind::Other }],
         spends: amount.map(|amount| (*token, amount)), can_be_labelled: true,
         creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Rows(parts.len()),
+    }
+
+    Self::RequestPayment { to, amount, expires_ms, reference, .. } => {
+        checks: [
+            check_positive(amount), check_reference(reference),
+            check_number(*expires_ms, "expires_ms"),
+        ],
+        names: |who| who.owns(*to), discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Pay], spends: None, can_be_labelled: true,
+        creates: Some(NewItem::PaymentRequest), keys: Keys::None, proofs: 0,
+        volatile: [*expires_ms], cost: Cost::Ordinary,
+    }
+
+    Self::PayRequest { token, from, to, amount, .. } => {
+        checks: [check_payment(*from, *to, amount, "")],
+        names: |who| who.owns(*from) || who.owns(*to), discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Pay], spends: Some((*token, *amount)), can_be_labelled: true,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    Self::CancelRequest { request } => {
+        checks: [],
+        names: |who| who.reads_item(Table::PaymentRequests, request.0),
+        discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Pay], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    Self::ExpireRequest { request } => {
+        checks: [SYSTEM_ONLY],
+        names: |who| who.reads_item(Table::PaymentRequests, request.0),
+        discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
     }
 }
 

@@ -8,7 +8,7 @@ use std::str::FromStr;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// Makes a payment.
+    /// Makes or requests a payment.
     Pay,
     /// Inserts, updates or deletes rows.
     Write,

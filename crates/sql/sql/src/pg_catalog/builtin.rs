@@ -103,4 +103,5 @@ pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
     builtin("bridge_tokens", &["bridge", "token"], &[("bridge", "bridges"), ("token", "tokens")]),
     builtin("bridge_transfers", &["bridge", "direction", "sequence"], &[("bridge", "bridges")]),
     builtin("payment_statuses", &["id"], &[("transaction_id", "transactions")]),
+    builtin("payment_requests", &["id"], PAYMENT_REFERENCES),
 ];

@@ -6,8 +6,8 @@ use kanjo_types::bridge::BridgeDirection;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::record::RowKey;
 use kanjo_types::{
-    ActionId, Address, BridgeId, BundleId, ClaimId, ClientId, Hash, NettingId, PendingId,
-    ScheduleId, UserId, WalletId,
+    ActionId, Address, BridgeId, BundleId, ClaimId, ClientId, Hash, NettingId, PaymentRequestId,
+    PendingId, ScheduleId, UserId, WalletId,
 };
 use std::ops::Bound;
 use std::str::FromStr;
@@ -29,6 +29,7 @@ pub(crate) enum KeyEncoding {
     Schedule,
     Action,
     Claim,
+    PaymentRequest,
     Netting,
     Client,
     /// The part of a client id that the key of a binding has.
@@ -100,6 +101,7 @@ impl KeyEncoding {
             Self::Bundle => id::<BundleId>(value)?.0,
             Self::Schedule => id::<ScheduleId>(value)?.0,
             Self::Action => id::<ActionId>(value)?.0,
+            Self::PaymentRequest => id::<PaymentRequestId>(value)?.0,
             Self::Claim => id::<ClaimId>(value)?.0,
             Self::Netting => id::<NettingId>(value)?.0,
             Self::Client => id::<ClientId>(value)?.0,

@@ -184,6 +184,7 @@ pub(crate) fn tables() -> Vec<RowTable> {
         quotas(),
         suspensions(),
         revocations(),
+        payment_requests(),
         labels::labels(),
         labels::external_ids(),
         labels::refunds(),
@@ -361,6 +362,35 @@ fn pending_payments() -> RowTable {
         name: "pending_payments",
         table: Table::PendingPayments,
         key: &[KeyPart { column: "id", encoding: KeyEncoding::Pending }],
+        columns: with_links(columns, false),
+    }
+}
+
+fn payment_requests() -> RowTable {
+    let columns = vec![
+        column("id", Kind::Text, of!(PaymentRequest, it => Value::text(it.id))),
+        column("token", Kind::Bigint, of!(PaymentRequest, it => Value::Bigint(it.token.0.into()))),
+        optional(
+            "from_wallet",
+            Kind::Text,
+            of!(PaymentRequest, it => Value::option(it.from, Value::text)),
+        ),
+        column("to_wallet", Kind::Text, of!(PaymentRequest, it => Value::text(it.to))),
+        column("amount", Kind::Units, of!(PaymentRequest, it => Value::units(it.amount))),
+        column("status", Kind::Text, of!(PaymentRequest, it => Value::name(&it.status))),
+        optional(
+            "payment_id",
+            Kind::Text,
+            of!(PaymentRequest, it => Value::option(it.payment, Value::text)),
+        ),
+        column("created", Kind::Time, of!(PaymentRequest, it => Value::Time(it.created_ms))),
+        optional("expires", Kind::Time, of!(PaymentRequest, it => Value::Time(it.expires_ms))),
+        column("reference", Kind::Text, of!(PaymentRequest, it => Value::text(&it.reference))),
+    ];
+    RowTable {
+        name: "payment_requests",
+        table: Table::PaymentRequests,
+        key: &[KeyPart { column: "id", encoding: KeyEncoding::PaymentRequest }],
         columns: with_links(columns, false),
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod hold;
 pub(crate) mod interest;
 pub(crate) mod queue;
 pub(crate) mod refund;
+pub(crate) mod request;
 pub mod reversal;
 pub(crate) mod schedule;
 pub(crate) mod split;

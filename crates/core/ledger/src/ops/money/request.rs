@@ -1,0 +1,97 @@
+//! Payment requests: a payee asks for one amount until a deadline, and anyone can pay it once.
+//!
+//! # Invariant
+//! A request leaves the status `open` once, and only with it can money move for the request. An
+//! unknown request cannot be paid either, so a finished one can be retired.
+
+use crate::ops::money::transfer::Payment;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
+use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::invariant::narrow;
+use kanjo_types::journal::{Item, PostingKind};
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::RowKey;
+use kanjo_types::record::auxiliary::{Links, PaymentRequestRecord, PaymentRequestStatus};
+use kanjo_types::{Operation, PaymentId, PaymentRequestId, WalletId};
+
+pub(crate) fn request_payment(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
+    let &Operation::RequestPayment { token, to, amount, expires_ms, ref reference } = operation
+    else {
+        return Err(ResultCode::NotPermitted);
+    };
+    tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
+    check_payee(tx, to)?;
+    tx.check_deadline(expires_ms)?;
+    tx.check_open(token, &[to])?;
+    tx.put(PaymentRequestRecord {
+        id: PaymentRequestId::derive(tx.id(), tx.operation(), 0),
+        links: Links::default(),
+        token,
+        to,
+        amount,
+        reference: reference.clone(),
+        created_ms: tx.time_ms(),
+        expires_ms,
+        status: PaymentRequestStatus::Open,
+        from: None,
+        payment: None,
+    });
+    Ok(())
+}
+
+pub(crate) fn pay_request(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
+    let &Operation::PayRequest { request, token, from, to, amount } = operation else {
+        return Err(ResultCode::NotPermitted);
+    };
+    let record = find(tx, request)?;
+    let payment = Payment::now(tx, token, from, to, amount)?;
+    payment.check_signed(tx)?;
+    if (record.token, record.to, record.amount) != (token, to, amount) {
+        return Err(ResultCode::PaymentRequestMismatch);
+    }
+    check_open(tx, &record)?;
+    let number = narrow(tx.postings().len(), "the work budget bounds the postings");
+    let posting = payment.posting(PostingKind::Payment).with_reference(&record.reference);
+    tx.move_money(Movement::new(MoveReason::Transfer, posting.with_item(Item::Request(request))))?;
+    let (status, from) = (PaymentRequestStatus::Paid, Some(from));
+    let payment = Some(PaymentId { transaction: tx.id(), posting: number });
+    tx.put(PaymentRequestRecord { status, from, payment, ..record });
+    Ok(())
+}
+
+pub(crate) fn cancel_request(tx: &mut Transaction<'_>, id: PaymentRequestId) -> OperationResult {
+    let record = find(tx, id)?;
+    check_payee(tx, record.to)?;
+    check_open(tx, &record)?;
+    tx.put(PaymentRequestRecord { status: PaymentRequestStatus::Cancelled, ..record });
+    Ok(())
+}
+
+/// Runs as a system transaction for an open request whose deadline has passed.
+pub(crate) fn expire_request(tx: &mut Transaction<'_>, id: PaymentRequestId) -> OperationResult {
+    let record = find(tx, id)?;
+    tx.put(PaymentRequestRecord { status: PaymentRequestStatus::Expired, ..record });
+    Ok(())
+}
+
+fn find(tx: &Transaction<'_>, id: PaymentRequestId) -> Result<PaymentRequestRecord, ResultCode> {
+    tx.get(RowKey::item(id.0)).cloned().ok_or(ResultCode::UnknownPaymentRequest)
+}
+
+fn check_payee(tx: &Transaction<'_>, to: WalletId) -> OperationResult {
+    let owner = tx.owner_of(to).ok_or(ResultCode::UnknownTargetWallet)?;
+    if tx.signed_by(&owner) { Ok(()) } else { Err(ResultCode::NotPayee) }
+}
+
+fn check_open(tx: &Transaction<'_>, record: &PaymentRequestRecord) -> OperationResult {
+    match record.status {
+        // The timer can be late, when many fall due at once.
+        PaymentRequestStatus::Open if tx.time_ms() <= record.expires_ms => Ok(()),
+        PaymentRequestStatus::Open | PaymentRequestStatus::Expired => {
+            Err(ResultCode::PaymentRequestExpired)
+        }
+        PaymentRequestStatus::Paid => Err(ResultCode::PaymentRequestPaid),
+        PaymentRequestStatus::Cancelled => Err(ResultCode::PaymentRequestCancelled),
+    }
+}
