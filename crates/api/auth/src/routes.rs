@@ -110,6 +110,7 @@ route_table! {
         get "/v1/transactions" PUBLIC => transaction::outcomes,
         get "/v1/users/{id}/idempotency-keys/{key}" READ_OWN => replay::idempotency_key,
         get "/v1/transactions/{id}" READ_OWN => transaction::transaction,
+        post "/v1/dry-runs" READ_OWN => dry_run::dry_run,
         post "/v1/sql/plan" SUBMIT => sql::plan,
         post "/v1/sql/query" READ_ALL => sql::query,
         // A contract can read any balance.

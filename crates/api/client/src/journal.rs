@@ -3,6 +3,7 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use kanjo_api::TokenRef;
+use kanjo_api::dry_run::{DRY_RUN_PATH, DryRun, DryRunRequest};
 use kanjo_api::journal::{
     JournalPage, PaymentPage, PaymentView, Statement, StatementQuery, TrialBalance,
 };
@@ -144,6 +145,14 @@ impl Client {
     /// Any [`ClientError`].
     pub fn hold(&self, id: PendingId) -> Result<HoldView, ClientError> {
         self.transport.get_json(&format!("/v1/holds/{id}"))
+    }
+
+    /// Returns the outcome and the fees that a transaction would have now. Nothing is recorded.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]. That the transaction would fail is not an error.
+    pub fn dry_run(&self, request: &DryRunRequest) -> Result<DryRun, ClientError> {
+        self.transport.post_json(DRY_RUN_PATH, request)
     }
 
     /// Fetches a payment request.

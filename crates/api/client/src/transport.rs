@@ -391,6 +391,19 @@ impl Transport {
         self.parse_json(&bytes)
     }
 
+    /// Sends a JSON request once, and parses the response.
+    pub(crate) fn post_json<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: &impl serde::Serialize,
+    ) -> Result<T, ClientError> {
+        let bytes = serde_json::to_vec(request)
+            .map_err(|error| self.bad_response(&format!("can't write JSON: {error}")))?;
+        let content = RequestBody { media_type: "application/json", bytes: &bytes };
+        let response = self.post_once(path, content, Accept::Json);
+        self.parse_json(&response.map_err(TransportError::into_error)?)
+    }
+
     pub(crate) fn parse_json<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, ClientError> {
         serde_json::from_slice(bytes).map_err(|error| self.bad_response(&error.to_string()))
     }

@@ -8,6 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use kanjo_api::dry_run::DRY_RUN_PATH;
 use kanjo_api::statistics::ACTIVITY_PATH;
 use kanjo_api::{AT_LEAST_HEADER, FORWARDED_HEADER};
 use kanjo_auth::Principal;
@@ -24,6 +25,8 @@ use tokio::time::Instant;
 const ETHEREUM: &str = "/v1/eth";
 /// A query with a body. It changes nothing, so it can be repeated on another node.
 const SQL_QUERY: &str = "/v1/sql/query";
+/// The requests with a body that can be repeated on another node.
+const REPEATABLE: [&str; 3] = [ETHEREUM, SQL_QUERY, DRY_RUN_PATH];
 /// Timeout for receiving the response headers, across all nodes tried.
 const RESPONSE_HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval for checking that the node with the in-flight query still responds to polls.
@@ -50,12 +53,12 @@ pub(crate) async fn read(
 ) -> Response {
     let (parts, body) = request.into_parts();
     let is_sql = parts.method == Method::POST && parts.uri.path() == SQL_QUERY;
-    let has_body = is_sql || parts.method == Method::POST && parts.uri.path() == ETHEREUM;
+    let has_body = parts.method == Method::POST && REPEATABLE.contains(&parts.uri.path());
     // A sign-up has no body and is idempotent, so it can be sent like a query.
     let is_sign_up = parts.uri.path() == SIGN_UP_PATH;
     if !has_body && !is_sign_up && !matches!(parts.method, Method::GET | Method::HEAD) {
         let message = "A gateway passes on only GET requests and POST /v1/transactions, /v1/sign-up, \
-            /v1/eth and /v1/sql/query; send other requests directly to a node.";
+            /v1/dry-runs, /v1/eth and /v1/sql/query; send other requests directly to a node.";
         let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message);
         return ([(header::ALLOW, "")], error.field("method")).into_response();
     }

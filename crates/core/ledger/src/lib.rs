@@ -59,6 +59,7 @@ pub use admission::{
     decode, decode_light, prepare, prepare_value, verify, verify_one,
 };
 pub use execute::Ledger;
+pub use execute::dry_run::DryRunOutcome;
 pub use execute::parallel::{PARALLEL_RUN_MAX, Parallelism, SubChainTask, SubChainThreads};
 pub use genesis::genesis_rows;
 pub use kanjo_expression::TRANSACTION_WORK_MAX;
@@ -71,5 +72,6 @@ pub use state::idempotency::FirstOutcome;
 pub use state::supply::SupplyMismatch;
 pub use state::undo::RollbackEffects;
 pub use state::{BlockContext, State};
+pub use transaction::money::dry_run::PlannedMovement;
 pub use transaction::relations::Violation;
 pub use work::{BLOCK_WORK_MAX, DUE_WORK_MAX};

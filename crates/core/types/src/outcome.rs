@@ -398,6 +398,8 @@ codes! {
             log_bytes covers it may send a transaction of more than 2 MiB.";
         InvalidSplit = 55, "invalid_split", "A split needs 1 to 64 parts with at most one remainder. They must not exceed its amount, \
             and without a remainder must add up to it exactly.";
+        NoDryRun = 56, "no_dry_run", "A dry run takes only transfers, splits, payments of requests, refunds, operations on holds, \
+            issuance and redemption, with their parties, conditions and labels.";
     }
 }
 

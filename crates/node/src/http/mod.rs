@@ -9,6 +9,7 @@ mod cluster;
 mod codes;
 mod coverage;
 mod credentials;
+mod dry_run;
 mod error;
 mod eth;
 mod events;

@@ -141,20 +141,7 @@ impl VerifiedTransaction {
     /// before execution. The list is almost always empty.
     #[must_use]
     pub fn required_header_heights(&self) -> Vec<u64> {
-        let operations = &self.prepared.transaction.body.operations;
-        let mut heights = Vec::new();
-        for operation in operations {
-            match operation {
-                Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
-                    heights.extend(evidence.iter().map(|evidence| evidence.header.height));
-                }
-                Operation::Refund { evidence, .. } => heights.extend(evidence_height(evidence)),
-                _ => {}
-            }
-        }
-        heights.sort_unstable();
-        heights.dedup();
-        heights
+        required_header_heights(&self.prepared.transaction.body.operations)
     }
 
     /// Sets the header hashes of earlier blocks, in ascending order of height.
@@ -164,6 +151,24 @@ impl VerifiedTransaction {
     pub fn set_headers(&mut self, headers: Vec<(u64, Hash)>) {
         self.headers = headers;
     }
+}
+
+/// Returns the heights of the blocks that the evidence in `operations` refers to, ascending.
+#[must_use]
+pub fn required_header_heights(operations: &[Operation]) -> Vec<u64> {
+    let mut heights = Vec::new();
+    for operation in operations {
+        match operation {
+            Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
+                heights.extend(evidence.iter().map(|evidence| evidence.header.height));
+            }
+            Operation::Refund { evidence, .. } => heights.extend(evidence_height(evidence)),
+            _ => {}
+        }
+    }
+    heights.sort_unstable();
+    heights.dedup();
+    heights
 }
 
 /// Decodes a transaction and runs all checks that need neither ledger state nor signature

@@ -8,6 +8,7 @@
 
 mod batch;
 mod checks;
+pub(crate) mod dry_run;
 mod idempotency;
 mod notice;
 pub(crate) mod parallel;

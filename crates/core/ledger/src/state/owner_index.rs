@@ -56,8 +56,14 @@ impl State {
         }
     }
 
+    /// Returns whether [`State::rebuild_owner_index`] must run before a rule does.
+    #[must_use]
+    pub fn has_stale_owner_index(&self) -> bool {
+        self.owner_index.stale
+    }
+
     /// Rebuilds the index from the rows if it is stale.
-    pub(crate) fn rebuild_owner_index(&mut self) {
+    pub fn rebuild_owner_index(&mut self) {
         if !std::mem::take(&mut self.owner_index.stale) {
             return;
         }

@@ -24,6 +24,7 @@ use crate::state::resolved::ResolvedReads;
 use crate::state::settings::Settings;
 use crate::state::{BlockContext, State};
 use crate::transaction::cost::WEIGHT_MAX;
+use crate::transaction::money::dry_run::DryRunNotes;
 use crate::transaction::money::limits::DeferredLimit;
 use crate::transaction::write_set::WriteSet;
 use crate::work::ROW_SCANNED;
@@ -33,6 +34,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Access, ChainId, Hash, Operation, TransactionId, UserId};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 /// The result of one operation.
@@ -62,11 +64,14 @@ pub(crate) struct Transaction<'a> {
     state: &'a State,
     context: Context<'a>,
     operation: u32,
-    /// Whether [`Transaction::move_netted`] is running, which checks the funds at its end.
+    /// Whether [`Transaction::move_netted`] is running, which checks the funds at its end, or a dry
+    /// run must not look at the payer's.
     defers_funds_check: bool,
     deferred_limit: Option<DeferredLimit>,
     /// The first operation whose outcome depends on the funds of a user who did not sign.
     first_with_hidden_funds: Option<u32>,
+    /// Present if the transaction is unsigned and will be discarded.
+    pub dry_run: Option<&'a RefCell<DryRunNotes>>,
     /// Borrowed, so that consecutive transactions reuse its allocations.
     pub writes: &'a mut WriteSet,
 }
@@ -83,6 +88,7 @@ impl<'a> Transaction<'a> {
             defers_funds_check: false,
             deferred_limit: None,
             first_with_hidden_funds: None,
+            dry_run: None,
             writes,
         }
     }

@@ -60,6 +60,21 @@ impl Transaction<'_> {
         check(rules, |actor| actor.wallet)
     }
 
+    /// Checks that no freeze of the whole token stops money that leaves or enters a wallet.
+    pub(super) fn check_token_freeze(
+        &self,
+        token: TokenId,
+        leaves: bool,
+        enters: bool,
+    ) -> OperationResult {
+        let is_stopped =
+            self.freeze_at(token, FreezeTarget::Token, self.time_ms()).is_some_and(|it| {
+                (leaves && it.direction.stops_outgoing())
+                    || (enters && it.direction.stops_incoming())
+            });
+        if is_stopped { Err(ResultCode::TokenFrozen) } else { Ok(()) }
+    }
+
     fn check_freezes(
         &self,
         token: TokenId,
@@ -73,11 +88,7 @@ impl Transaction<'_> {
         let direction = |target| Some(self.freeze_at(token, target, self.time_ms())?.direction);
         let stops_outgoing = |target| direction(target).is_some_and(Direction::stops_outgoing);
         let stops_incoming = |target| direction(target).is_some_and(Direction::stops_incoming);
-        if (payer.is_some() && stops_outgoing(FreezeTarget::Token))
-            || (payee.is_some() && stops_incoming(FreezeTarget::Token))
-        {
-            return Err(ResultCode::TokenFrozen);
-        }
+        self.check_token_freeze(token, payer.is_some(), payee.is_some())?;
         let targets = |wallet| {
             [FreezeTarget::Wallet(wallet), FreezeTarget::User(self.owner_of_actor(wallet))]
         };

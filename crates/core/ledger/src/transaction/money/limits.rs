@@ -92,7 +92,7 @@ impl Transaction<'_> {
 
     /// Notes that the outcome of the current operation depends on the balances of `owners`.
     pub(crate) fn depend_on_funds_of(&mut self, owners: impl IntoIterator<Item = UserId>) {
-        if owners.into_iter().any(|owner| !self.signed_by(&owner)) {
+        if self.dry_run.is_none() && owners.into_iter().any(|owner| !self.signed_by(&owner)) {
             self.first_with_hidden_funds.get_or_insert(self.operation);
         }
     }

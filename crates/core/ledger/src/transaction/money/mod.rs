@@ -11,6 +11,7 @@
 
 pub(super) mod balance;
 mod checks;
+pub(crate) mod dry_run;
 pub(super) mod limits;
 pub(crate) mod reason;
 
@@ -117,7 +118,8 @@ impl Transaction<'_> {
     /// The token and the wallets must exist. After an error, the caller must fail or roll back.
     pub(crate) fn move_money(&mut self, movement: Movement) -> Result<FeeCharge, ResultCode> {
         let Posting { token, from, to, amount, .. } = movement.posting;
-        let rules = movement.reason.rules();
+        let rules =
+            if self.dry_run.is_some() { self.plan(&movement)? } else { movement.reason.rules() };
         self.check_suspension(&movement, rules)?;
         self.charge_posting(&movement.posting);
         let policy = self.policy(token, self.time_ms());
@@ -165,7 +167,7 @@ impl Transaction<'_> {
 
     /// Checks the rules of a movement that do not depend on its amount. Changes nothing.
     pub(crate) fn check_movement(&self, movement: &Movement) -> OperationResult {
-        let (rules, token) = (movement.reason.rules(), movement.posting.token);
+        let (rules, token) = (self.visible_rules(movement)?, movement.posting.token);
         self.check_suspension(movement, rules)?;
         self.check_restrictions(movement, rules, self.policy(token, self.time_ms()))
     }

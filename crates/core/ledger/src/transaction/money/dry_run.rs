@@ -1,0 +1,86 @@
+//! What a dry run changes about a movement.
+//!
+//! A dry run is free and leaves no trace, so its outcome must not depend on what its client may not
+//! read. Otherwise a bisection on a payee's balance limit would find the balance. The rules that
+//! look at the wallet of someone who would not sign are therefore skipped, not hidden afterwards.
+
+use crate::transaction::Transaction;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::{Rule, Rules};
+use kanjo_types::journal::{Account, Posting};
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::{Amount, WalletId};
+
+/// A movement that a dry run made or attempted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlannedMovement {
+    /// Its accounts and amount, without the fee. A hold names the wallet that is to be paid.
+    pub posting: Posting,
+    /// The fee that is paid or set aside with it.
+    pub fee: Amount,
+}
+
+/// What a dry run has found so far.
+#[derive(Debug, Default)]
+pub(crate) struct DryRunNotes {
+    /// Whether the client reads only the wallets of the signers.
+    pub is_restricted: bool,
+    pub has_skipped_rules: bool,
+    pub movements: Vec<PlannedMovement>,
+}
+
+impl Transaction<'_> {
+    /// Notes a movement of a dry run, and returns the rules that it may apply.
+    #[cold]
+    pub(super) fn plan(&mut self, movement: &Movement) -> Result<Rules, ResultCode> {
+        let Posting { token, to, amount, .. } = movement.posting;
+        if let Some(notes) = self.dry_run.filter(|_| amount > Amount::ZERO) {
+            let tariff = self.policy(token, self.time_ms()).and_then(|policy| policy.fee);
+            let fee = self.fee_of(movement, movement.reason.rules().fee, tariff)?.amount;
+            let to = movement.beneficiary.map_or(to, Account::Balance);
+            let posting = Posting { operation: self.operation, to, ..movement.posting.clone() };
+            notes.borrow_mut().movements.push(PlannedMovement { posting, fee });
+        }
+        self.defers_funds_check = self.is_hidden(movement.posting.from.wallet());
+        self.visible_rules(movement)
+    }
+
+    /// Returns whether this is a dry run whose client may not read `wallet`.
+    fn is_hidden(&self, wallet: Option<WalletId>) -> bool {
+        self.dry_run.is_some_and(|notes| notes.borrow().is_restricted)
+            && wallet.is_some_and(|wallet| !self.signed_by(&self.owner_of_actor(wallet)))
+    }
+
+    /// Returns the rules of a movement, without those that a dry run must skip.
+    pub(super) fn visible_rules(&self, movement: &Movement) -> Result<Rules, ResultCode> {
+        let mut rules = movement.reason.rules();
+        let Some(notes) = self.dry_run else { return Ok(rules) };
+        let Posting { token, from, to, .. } = movement.posting;
+        // A freeze of the whole token is public.
+        if self.policy(token, self.time_ms()).is_some_and(|policy| policy.freezable) {
+            let payer = movement.payer_under(rules.payer_freeze).is_some();
+            self.check_token_freeze(
+                token,
+                payer,
+                movement.payee_under(rules.payee_freeze).is_some(),
+            )?;
+        }
+        let Rules { suspension, payer_open, payer_freeze, claims, payment_limits, terms, .. } =
+            &mut rules;
+        if self.is_hidden(from.wallet()) {
+            let of_payer = [suspension, payer_open, payer_freeze, claims, payment_limits, terms];
+            notes.borrow_mut().has_skipped_rules |= skip(of_payer);
+        }
+        let Rules { payee_open, payee_freeze, allow_list, balance_limit, .. } = &mut rules;
+        if self.is_hidden(movement.beneficiary.or(to.wallet())) {
+            let of_payee = [payee_open, payee_freeze, allow_list, balance_limit];
+            notes.borrow_mut().has_skipped_rules |= skip(of_payee);
+        }
+        Ok(rules)
+    }
+}
+
+/// Turns rules off, and returns whether any of them applied.
+fn skip<const N: usize>(rules: [&mut Rule; N]) -> bool {
+    rules.map(|rule| std::mem::replace(rule, Rule::No).applies()).contains(&true)
+}
