@@ -19,6 +19,7 @@ pub mod frames;
 pub mod health;
 pub mod journal;
 pub mod passkey;
+pub mod payee_name;
 pub mod payments;
 mod problem;
 pub mod relay;

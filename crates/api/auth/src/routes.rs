@@ -124,6 +124,8 @@ route_table! {
         get "/v1/users" READ_OWN => accounts::users,
         get "/v1/wallets" READ_OWN => accounts::wallets,
         get "/v1/wallets/{id}" READ_OWN => lookup::wallet,
+        get "/v1/wallets/{id}/payee-name" READ_OWN => payee_name::payee_name,
+        post "/v1/payee-names" SUBMIT => payee_name::publish,
         get "/v1/wallets/{id}/history" READ_OWN => lookup::wallet_history,
         get "/v1/wallets/{id}/journal" READ_OWN => journal::journal,
         get "/v1/wallets/{id}/statement" READ_OWN => journal::statement,

@@ -3,8 +3,29 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use kanjo_api::accounts::{AccountQuery, UserPage, WalletPage};
+use kanjo_api::payee_name::{PAYEE_NAMES_PATH, PayeeName, PayeeNameOpening, PublishedName};
+use kanjo_types::WalletId;
 
 impl Client {
+    /// Fetches the name that the sponsor of a wallet's owner attests.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn payee_name(&self, wallet: WalletId) -> Result<PayeeName, ClientError> {
+        self.transport.get_json(&format!("/v1/wallets/{wallet}/payee-name"))
+    }
+
+    /// Gives the nodes a payee name to which the user's sponsor has committed on the ledger.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]; `name_not_attested` if it opens no such commitment.
+    pub fn publish_payee_name(
+        &self,
+        opening: &PayeeNameOpening,
+    ) -> Result<PublishedName, ClientError> {
+        self.transport.post_json(PAYEE_NAMES_PATH, opening)
+    }
+
     /// Fetches a page of the users that match `query`.
     ///
     /// # Errors

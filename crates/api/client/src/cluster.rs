@@ -54,20 +54,7 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`]; `clock_mismatch` if the node's wall clock shows another time.
     pub fn confirm_clock(&self, time_ms: u64) -> Result<ClockStatus, ClientError> {
-        self.administer("/v1/admin/clock", &ConfirmClockRequest { time_ms })
-    }
-
-    /// Sends an administrative request once.
-    fn administer<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        request: &impl serde::Serialize,
-    ) -> Result<T, ClientError> {
-        let bytes = serde_json::to_vec(request)
-            .map_err(|error| self.transport.bad_response(&format!("can't write JSON: {error}")))?;
-        let content = RequestBody { media_type: "application/json", bytes: &bytes };
-        let response = self.transport.post_once(path, content, Accept::Json);
-        self.transport.parse_json(&response.map_err(TransportError::into_error)?)
+        self.transport.post_json("/v1/admin/clock", &ConfirmClockRequest { time_ms })
     }
 
     /// Fetches all credentials, in order of their names. It needs the scope `administer`.
@@ -90,7 +77,7 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`]; `no_quorum` if the node cannot reach a majority of the voters.
     pub fn create_api_key(&self, request: &CreateKeyRequest) -> Result<CreatedKey, ClientError> {
-        self.administer("/v1/admin/credentials", request)
+        self.transport.post_json("/v1/admin/credentials", request)
     }
 
     /// Revokes a credential, and all that it has created, at all nodes and gateways. It needs the
@@ -102,7 +89,7 @@ impl Client {
         // No name has other characters, and these need no escaping.
         let name =
             name.replace(|it: char| !it.is_ascii_alphanumeric() && !"-_.@".contains(it), "*");
-        self.administer(&format!("/v1/admin/credentials/{name}/revoke"), &())
+        self.transport.post_json(&format!("/v1/admin/credentials/{name}/revoke"), &())
     }
 
     /// Makes the named node leave the quorum. It must be the node that this client talks to, and

@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use kanjo_api::dry_run::DRY_RUN_PATH;
+use kanjo_api::payee_name::PAYEE_NAMES_PATH;
 use kanjo_api::statistics::ACTIVITY_PATH;
 use kanjo_api::{AT_LEAST_HEADER, FORWARDED_HEADER};
 use kanjo_auth::Principal;
@@ -26,7 +27,7 @@ const ETHEREUM: &str = "/v1/eth";
 /// A query with a body. It changes nothing, so it can be repeated on another node.
 const SQL_QUERY: &str = "/v1/sql/query";
 /// The requests with a body that can be repeated on another node.
-const REPEATABLE: [&str; 3] = [ETHEREUM, SQL_QUERY, DRY_RUN_PATH];
+const REPEATABLE: [&str; 4] = [ETHEREUM, SQL_QUERY, DRY_RUN_PATH, PAYEE_NAMES_PATH];
 /// Timeout for receiving the response headers, across all nodes tried.
 const RESPONSE_HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval for checking that the node with the in-flight query still responds to polls.
@@ -58,7 +59,8 @@ pub(crate) async fn read(
     let is_sign_up = parts.uri.path() == SIGN_UP_PATH;
     if !has_body && !is_sign_up && !matches!(parts.method, Method::GET | Method::HEAD) {
         let message = "A gateway passes on only GET requests and POST /v1/transactions, /v1/sign-up, \
-            /v1/dry-runs, /v1/eth and /v1/sql/query; send other requests directly to a node.";
+            /v1/dry-runs, /v1/payee-names, /v1/eth and /v1/sql/query; \
+            send other requests directly to a node.";
         let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message);
         return ([(header::ALLOW, "")], error.field("method")).into_response();
     }

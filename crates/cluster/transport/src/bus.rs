@@ -68,11 +68,13 @@ pub enum Topic {
     History = 16,
     /// Changes of the API's credentials.
     Credentials = 17,
+    /// Payee names, which are kept off the ledger.
+    PayeeNames = 18,
 }
 
 impl Topic {
     /// All topics, indexed by number.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Append,
         Self::Elect,
         Self::Transfer,
@@ -91,6 +93,7 @@ impl Topic {
         Self::Placement,
         Self::History,
         Self::Credentials,
+        Self::PayeeNames,
     ];
 
     /// Returns the topic's name, as used in metrics.
@@ -115,6 +118,7 @@ impl Topic {
             Self::Placement => "placement",
             Self::History => "history",
             Self::Credentials => "credentials",
+            Self::PayeeNames => "payee_names",
         }
     }
 
@@ -225,6 +229,6 @@ mod tests {
             assert_eq!(Topic::from_number(number), Some(topic));
             assert_eq!(Topic::ALL.iter().filter(|other| other.name() == topic.name()).count(), 1);
         }
-        assert_eq!(Topic::from_number(18), None);
+        assert_eq!(Topic::from_number(19), None);
     }
 }

@@ -41,6 +41,8 @@ pub(crate) enum RequestError {
     History(#[from] HistoryError),
     #[error(transparent)]
     Sign(#[from] SignError),
+    #[error("cannot use the payee names: {0}")]
+    PayeeNames(std::io::Error),
     #[error("cannot read the Raft log: {0}")]
     Log(#[from] std::io::Error),
     #[error(transparent)]

@@ -8,8 +8,10 @@ use crate::cluster::commit::signing::ToSign;
 use crate::cluster::control::{attestation, recovery};
 use crate::cluster::credentials::CredentialSync;
 use crate::cluster::error::RequestError;
+use crate::cluster::payee_names;
 use crate::cluster::snapshot;
 use crate::persist::store::BlockStore;
+use crate::query::payee_names::PayeeNames;
 use crate::query::reader::Reader;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
@@ -42,6 +44,7 @@ pub(crate) struct Routes {
     pub finality: Sender<Event>,
     pub signer: Sender<ToSign>,
     credentials: Arc<CredentialSync>,
+    payee_names: Arc<PayeeNames>,
     clock: Arc<NodeClock>,
     readers: Arc<Semaphore>,
     /// Apart from `readers`, so that old blocks never delay the certificates that finality needs.
@@ -66,6 +69,7 @@ impl Routes {
             finality,
             signer,
             credentials,
+            payee_names: reader.payee_names.clone(),
             clock: reader.clock.clone(),
             readers,
             history_readers: Arc::new(Semaphore::new(READERS_MAX)),
@@ -193,6 +197,10 @@ impl Handler for Router {
             Topic::Credentials => {
                 let credentials = routes.credentials.clone();
                 respond(async move { credentials.answer(from, &body).await })
+            }
+            Topic::PayeeNames => {
+                let parts = (routes.cluster.clone(), routes.payee_names.clone());
+                respond(payee_names::answer(parts, from, body))
             }
             Topic::Attestation => {
                 let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());

@@ -20,6 +20,7 @@ pub(crate) mod handler;
 pub(crate) mod history;
 pub(crate) mod monitor;
 mod options;
+pub(crate) mod payee_names;
 pub(crate) mod raft;
 pub(crate) mod snapshot;
 pub(crate) mod state;

@@ -22,6 +22,7 @@ mod lookup;
 mod openapi;
 mod orders;
 mod passkey;
+mod payee_name;
 mod payment;
 mod proof;
 mod proposals;
@@ -196,7 +197,9 @@ impl Drop for Server {
 pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Server> {
     let (gate, limiter, queries) =
         (api.gate.clone(), api.limiter.clone(), limits::query_runtime()?);
-    let router = router(Arc::new(api), queries.handle().clone());
+    let api = Arc::new(api);
+    queries.spawn(payee_name::sweep(Arc::downgrade(&api)));
+    let router = router(api, queries.handle().clone());
     let service =
         HttpService::start("kanjo-http", Some(HTTP_THREADS), listener, router, gate, limiter)?;
     Ok(Server { service: Some(service), queries: Some(queries) })

@@ -32,6 +32,7 @@ use crate::pipeline::sub_chains::SubChainPool;
 use crate::priority::lower_priority;
 use crate::query::lost_rows;
 use crate::query::memberships::MembershipProofCache;
+use crate::query::payee_names::PayeeNames;
 use crate::query::reader::Reader;
 use crate::query::reversal_proof::{HeaderSource, PendingHeaders};
 use crate::query::tables::TableQueryQueue;
@@ -119,11 +120,13 @@ impl NodeBuilder {
         let timelines = timelines::read(&config.data)
             .map_err(|source| DataError::Io { path: timelines::path(&config.data), source })
             .map_err(OpenLedgerError::from)?;
+        let ledger = Arc::new(RwLock::new(ledger));
         let reader = Arc::new(Reader {
+            payee_names: Arc::new(PayeeNames::new(&config.data, &ledger)),
             indexed_blocks: Default::default(),
             timelines: Arc::new(RwLock::new(timelines)),
             genesis,
-            ledger: Arc::new(RwLock::new(ledger)),
+            ledger,
             history: Arc::new(RwLock::new(history)),
             store: Arc::new(BlockStore::new(blocks, index, tip)),
             clock,

@@ -8,6 +8,7 @@ pub(crate) mod holders;
 pub(crate) mod journal;
 pub(crate) mod lost_rows;
 pub(crate) mod memberships;
+pub(crate) mod payee_names;
 pub(crate) mod payment_list;
 pub(crate) mod payments;
 pub(crate) mod proofs;

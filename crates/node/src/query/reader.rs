@@ -5,6 +5,7 @@ use crate::persist::blocks::HistoryError;
 use crate::persist::store::{BlockStore, Tip};
 use crate::query::history::BlockCursor;
 use crate::query::memberships::MembershipProofCache;
+use crate::query::payee_names::PayeeNames;
 use crate::query::transactions::IndexedBlockCache;
 use kanjo_api::health::ClockStatus;
 use kanjo_api::timeline::Timelines;
@@ -27,6 +28,7 @@ pub(crate) struct Reader {
     pub clock: Arc<NodeClock>,
     pub memberships: MembershipProofCache,
     pub indexed_blocks: IndexedBlockCache,
+    pub payee_names: Arc<PayeeNames>,
     pub timelines: Arc<RwLock<Timelines>>,
 }
 

@@ -74,9 +74,12 @@ impl TrafficClass {
     pub const fn of(topic: Topic) -> Self {
         match topic {
             Topic::Append => Self::Append,
-            Topic::Snapshot | Topic::Fetch | Topic::Netting | Topic::Ring | Topic::History => {
-                Self::Bulk
-            }
+            Topic::Snapshot
+            | Topic::Fetch
+            | Topic::Netting
+            | Topic::Ring
+            | Topic::History
+            | Topic::PayeeNames => Self::Bulk,
             Topic::Elect
             | Topic::Transfer
             | Topic::Votes

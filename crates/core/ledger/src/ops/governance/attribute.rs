@@ -1,7 +1,9 @@
 //! Commitments to personal attributes, and their erasure.
 
+use crate::state::State;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::quota::Resource;
 use kanjo_types::record::auxiliary::{AttributeRecord, Links};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Hash, UserId};
@@ -54,4 +56,21 @@ pub(crate) fn erase_attribute(
     erased.erased_ms = Some(tx.time_ms());
     tx.put(Record::Attribute(erased));
     Ok(())
+}
+
+impl State {
+    /// Returns an attribute that is not erased, if the user's sponsor has committed to it.
+    ///
+    /// That sponsor must be an operator, or have been allowed by one to register users. With open
+    /// registration, anyone could otherwise register a second user and vouch for it.
+    #[must_use]
+    pub fn attested_attribute(&self, user: UserId, name: &str) -> Option<&AttributeRecord> {
+        let row = self.auxiliary(Table::Attributes).get(&RowKey::attribute(user, name))?;
+        let Record::Attribute(record) = &row.record else { return None };
+        let sponsor = record.custodian;
+        let is_trusted = self.is_operator(&sponsor)
+            || (sponsor != user
+                && self.committed().recorded_quota(sponsor).own_limit(Resource::Users).is_some());
+        (is_trusted && record.erased_ms.is_none()).then_some(record)
+    }
 }
