@@ -35,11 +35,11 @@ export const ResultCodeMessages = {
   policy_forbids: "The token's policy does not permit this.",
   against_charter: "The change is stricter for holders than the token's charter allows.",
   invalid_time: "The time is in the past or too far in the future.",
-  invalid_chain: "A linked hold must follow another in the same transaction with the same expiry; a chain has at most 64.",
+  invalid_chain: "A linked hold must follow another in the same transaction with the same expiry; a chain has at most 64, and no tolerance.",
   already_settled: "The hold was already captured or released, or has expired.",
   pending_expired: "The hold has expired; the funds return to the payer.",
-  exceeds_reserved: "The amount exceeds the amount on hold.",
-  part_of_chain: "A chain of holds can only be captured in full; omit the amount.",
+  exceeds_reserved: "The amount exceeds what is on hold, plus the tolerance for a capture.",
+  part_of_chain: "A chain of holds can only be captured in full, and its amounts cannot change.",
   bundle_closed: "The bundle was already paid or declined.",
   bundle_expired: "The deadline to agree to the bundle has passed.",
   already_agreed: "The signer has already agreed.",
@@ -199,6 +199,15 @@ export const ResultCodeMessages = {
   balance_not_proven: "The amount is not proven to be the member's balance; give its blinding factor, or close the other accounts first.",
   reason_withheld: "This operation depends on the funds of a user who did not sign, and it or a later one failed; submit each alone to learn why.",
   user_changed: "Condition not met: the user's keys have changed since they were read; read them again.",
+  hold_token_mismatch: "The hold is in another token.",
+  hold_change_limit: "The hold was changed or partly captured 64 times; capture or release the rest.",
+  excess_declined: "The capture above the hold was declined, or a later operation failed. The reason would reveal the payer's funds; capture at most what is on hold.",
+  unknown_payment_request: "There is no such payment request, or it ended long ago.",
+  payment_request_mismatch: "The token, payee or amount is not that of the payment request.",
+  payment_request_paid: "The payment request was already paid.",
+  payment_request_cancelled: "The payee has cancelled the payment request.",
+  payment_request_expired: "The payment request has expired; ask the payee for a new one.",
+  not_payee: "Only the owner of the receiving wallet may create or cancel a payment request.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -260,6 +269,8 @@ export const RefusalMessages = {
   invalid_bridge: "A bridge needs a name like a zone's, and 1 to 16 signers in ascending order of whom a majority must sign; a minimum cannot exceed the daily limit; a transfer needs a foreign address and a timeout of 1 second to 7 days; a send or a relay must be the only operation, and the others can be combined only with operations on bridges.",
   log_budget_exceeded: "The author's log budget does not cover this transaction; the field says when it will. An operator can raise the author's quota log_bytes.",
   evidence_too_large: "Only an operator, a reverser of the token, or a user whose own quota log_bytes covers it may send a transaction of more than 2 MiB.",
+  invalid_split: "A split needs 1 to 64 parts with at most one remainder. They must not exceed its amount, and without a remainder must add up to it exactly.",
+  no_dry_run: "A dry run takes only transfers, splits, payments of requests, refunds, operations on holds, issuance and redemption, with their parties, conditions and labels.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -498,8 +509,8 @@ export type PendingStatus = "open" | { posted: Amount } | "voided" | "expired";
 export const PendingStatus: c.Codec<PendingStatus> = c.union(["open", null], ["posted", Amount], ["voided", null], ["expired", null]);
 
 /** A hold: money that is set aside for a later payment. */
-export type PendingRecord = { id: PendingId; links: Links; token: TokenId; from: WalletId; to: WalletId; amount: Amount; fee: Amount; created_ms: number; expires_ms: number; agent: UserId | null; chain: PendingId; members: PendingId[]; reference: string; status: PendingStatus };
-export const PendingRecord: c.Codec<PendingRecord> = c.struct({ id: PendingId, links: Links, token: TokenId, from: WalletId, to: WalletId, amount: Amount, fee: Amount, created_ms: c.u64, expires_ms: c.u64, agent: c.option(UserId), chain: PendingId, members: c.list(PendingId), reference: c.string, status: PendingStatus });
+export type PendingRecord = { id: PendingId; links: Links; token: TokenId; from: WalletId; to: WalletId; amount: Amount; fee: Amount; created_ms: number; expires_ms: number; agent: UserId | null; chain: PendingId; members: PendingId[]; reference: string; status: PendingStatus; tolerance: Amount; captured: Amount; fee_paid: Amount; counted: Amount; counted_ms: number; changes: number; disputed: boolean };
+export const PendingRecord: c.Codec<PendingRecord> = c.struct({ id: PendingId, links: Links, token: TokenId, from: WalletId, to: WalletId, amount: Amount, fee: Amount, created_ms: c.u64, expires_ms: c.u64, agent: c.option(UserId), chain: PendingId, members: c.list(PendingId), reference: c.string, status: PendingStatus, tolerance: Amount, captured: Amount, fee_paid: Amount, counted: Amount, counted_ms: c.u64, changes: c.u8, disputed: c.bool });
 
 /** A party to an on-ledger bundle. */
 export type BundleParty = { user: UserId; agreed: boolean };
@@ -1001,6 +1012,18 @@ export const BridgeTransferRecord: c.Codec<BridgeTransferRecord> = c.struct({ br
 export type RevocationRecord = { user: UserId; links: Links; revoked_ms: number };
 export const RevocationRecord: c.Codec<RevocationRecord> = c.struct({ user: UserId, links: Links, revoked_ms: c.u64 });
 
+/** The id of a payment request. Text form `kjr1…`. */
+export type PaymentRequestId = string;
+export const PaymentRequestId: c.Codec<PaymentRequestId> = c.id("kjr");
+
+/** The status of a payment request. */
+export type PaymentRequestStatus = "open" | "paid" | "cancelled" | "expired";
+export const PaymentRequestStatus: c.Codec<PaymentRequestStatus> = c.union(["open", null], ["paid", null], ["cancelled", null], ["expired", null]);
+
+/** A request for one payment, which its payee has signed and anyone can pay once. */
+export type PaymentRequestRecord = { id: PaymentRequestId; links: Links; token: TokenId; to: WalletId; amount: Amount; reference: string; created_ms: number; expires_ms: number; status: PaymentRequestStatus; from: WalletId | null; payment: PaymentId | null };
+export const PaymentRequestRecord: c.Codec<PaymentRequestRecord> = c.struct({ id: PaymentRequestId, links: Links, token: TokenId, to: WalletId, amount: Amount, reference: c.string, created_ms: c.u64, expires_ms: c.u64, status: PaymentRequestStatus, from: c.option(WalletId), payment: c.option(PaymentId) });
+
 /** A version of a row of any table. */
 export type Record =
   | ({ table: "user" } & UserRecord)
@@ -1044,7 +1067,8 @@ export type Record =
   | ({ table: "bridge" } & BridgeRecord)
   | ({ table: "bridge_token" } & BridgeTokenRecord)
   | ({ table: "bridge_transfer" } & BridgeTransferRecord)
-  | ({ table: "revocation" } & RevocationRecord);
+  | ({ table: "revocation" } & RevocationRecord)
+  | ({ table: "payment_request" } & PaymentRequestRecord);
 export const Record: c.Codec<Record> = c.tagged("table",
   ["user", UserRecord],
   ["wallet", WalletRecord],
@@ -1087,11 +1111,12 @@ export const Record: c.Codec<Record> = c.tagged("table",
   ["bridge", BridgeRecord],
   ["bridge_token", BridgeTokenRecord],
   ["bridge_transfer", BridgeTransferRecord],
-  ["revocation", RevocationRecord]);
+  ["revocation", RevocationRecord],
+  ["payment_request", PaymentRequestRecord]);
 
 /** The rule by which money moved. */
-export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure";
-export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null]);
+export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure" | "split";
+export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null], ["split", null]);
 
 /** An account of the journal, in one token. */
 export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing";
@@ -1102,8 +1127,8 @@ export type OrderId = string;
 export const OrderId: c.Codec<OrderId> = c.id("kjo");
 
 /** The object that caused a posting. */
-export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId };
-export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId]);
+export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId } | { request: PaymentRequestId };
+export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId], ["request", PaymentRequestId]);
 
 /** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
 export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null };
@@ -1247,6 +1272,14 @@ export const BridgeOperation: c.Codec<BridgeOperation> = c.tagged("type",
   ["cover", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, amount: Amount })],
   ["claim", c.strict({ bridge: BridgeId, sequence: c.u64 })]);
 
+/** How much of a split one payee receives. */
+export type Portion = { amount: Amount } | { share: { numerator: number; denominator: number } } | "remainder";
+export const Portion: c.Codec<Portion> = c.union(["amount", Amount], ["share", c.strict({ numerator: c.u32, denominator: c.u32 })], ["remainder", null]);
+
+/** A payee of a split. */
+export type SplitPart = { to: WalletId; portion: Portion };
+export const SplitPart: c.Codec<SplitPart> = c.strict({ to: WalletId, portion: Portion });
+
 /** One operation of a transaction. */
 export type Operation =
   | { type: "create_user"; access: Access; number: bigint }
@@ -1258,8 +1291,8 @@ export type Operation =
   | { type: "rotate_keys"; user: UserId; access: Access }
   | { type: "parties"; users: UserId[] }
   | { type: "require"; condition: Condition }
-  | { type: "reserve"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; expires_ms: number; agent?: UserId | null; linked?: boolean; reference?: string }
-  | { type: "post"; pending: PendingId; amount?: Amount | null }
+  | { type: "reserve"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; expires_ms: number; agent?: UserId | null; linked?: boolean; reference?: string; tolerance?: Amount }
+  | { type: "post"; pending: PendingId; amount?: Amount | null; keep_rest?: boolean }
   | { type: "void"; pending: PendingId }
   | { type: "propose_bundle"; parties: UserId[]; conditions?: Condition[]; legs: Leg[]; expires_ms: number }
   | { type: "agree_bundle"; bundle: BundleId }
@@ -1308,7 +1341,15 @@ export type Operation =
   | { type: "bridge"; operation: BridgeOperation }
   | { type: "revoke_authority"; user: UserId }
   | { type: "wind_down_netting"; netting: NettingId }
-  | { type: "close_netting_account"; netting: NettingId; member: number; amount: Amount; blinding?: Hash | null };
+  | { type: "close_netting_account"; netting: NettingId; member: number; amount: Amount; blinding?: Hash | null }
+  | { type: "increase_hold"; pending: PendingId; token: TokenId; amount: Amount }
+  | { type: "decrease_hold"; pending: PendingId; amount: Amount }
+  | { type: "extend_hold"; pending: PendingId; expires_ms: number }
+  | { type: "split"; token: TokenId; from: WalletId; amount?: Amount | null; parts: SplitPart[]; reference?: string }
+  | { type: "request_payment"; token: TokenId; to: WalletId; amount: Amount; expires_ms: number; reference?: string }
+  | { type: "pay_request"; request: PaymentRequestId; token: TokenId; from: WalletId; to: WalletId; amount: Amount }
+  | { type: "cancel_request"; request: PaymentRequestId }
+  | { type: "expire_request"; request: PaymentRequestId };
 export const Operation: c.Codec<Operation> = c.tagged("type",
   ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
   ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
@@ -1319,8 +1360,8 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["rotate_keys", c.strict({ user: UserId, access: Access })],
   ["parties", c.strict({ users: c.list(UserId) })],
   ["require", c.strict({ condition: Condition })],
-  ["reserve", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, expires_ms: c.u64, agent: c.option(UserId), linked: c.or(c.bool, false), reference: c.or(c.string, "") })],
-  ["post", c.strict({ pending: PendingId, amount: c.option(Amount) })],
+  ["reserve", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, expires_ms: c.u64, agent: c.option(UserId), linked: c.or(c.bool, false), reference: c.or(c.string, ""), tolerance: c.or(Amount, "0") })],
+  ["post", c.strict({ pending: PendingId, amount: c.option(Amount), keep_rest: c.or(c.bool, false) })],
   ["void", c.strict({ pending: PendingId })],
   ["propose_bundle", c.strict({ parties: c.list(UserId), conditions: c.or(c.list(Condition), []), legs: c.list(Leg), expires_ms: c.u64 })],
   ["agree_bundle", c.strict({ bundle: BundleId })],
@@ -1369,7 +1410,15 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["bridge", c.strict({ operation: BridgeOperation })],
   ["revoke_authority", c.strict({ user: UserId })],
   ["wind_down_netting", c.strict({ netting: NettingId })],
-  ["close_netting_account", c.strict({ netting: NettingId, member: c.u16, amount: Amount, blinding: c.option(Hash) })]);
+  ["close_netting_account", c.strict({ netting: NettingId, member: c.u16, amount: Amount, blinding: c.option(Hash) })],
+  ["increase_hold", c.strict({ pending: PendingId, token: TokenId, amount: Amount })],
+  ["decrease_hold", c.strict({ pending: PendingId, amount: Amount })],
+  ["extend_hold", c.strict({ pending: PendingId, expires_ms: c.u64 })],
+  ["split", c.strict({ token: TokenId, from: WalletId, amount: c.option(Amount), parts: c.list(SplitPart), reference: c.or(c.string, "") })],
+  ["request_payment", c.strict({ token: TokenId, to: WalletId, amount: Amount, expires_ms: c.u64, reference: c.or(c.string, "") })],
+  ["pay_request", c.strict({ request: PaymentRequestId, token: TokenId, from: WalletId, to: WalletId, amount: Amount })],
+  ["cancel_request", c.strict({ request: PaymentRequestId })],
+  ["expire_request", c.strict({ request: PaymentRequestId })]);
 
 /** The signed part of a transaction. */
 export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
@@ -1440,8 +1489,8 @@ export type MembershipProof = { at: SignedHeader; membership: Membership; index:
 export const MembershipProof: c.Codec<MembershipProof> = c.struct({ at: SignedHeader, membership: Membership, index: c.u32, path: c.list(Hash), receipt: ProvenReceipt });
 
 /** A table of the ledger that has a state tree. */
-export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations";
-export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null]);
+export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests";
+export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null]);
 
 /** The location of a leaf and the sibling digests on its path to the state root. */
 export type StatePath = { table: Table; partition: number; slot: number; leaves: number; siblings: Hash[]; partitions: Hash[] };
@@ -1661,8 +1710,8 @@ export type ProblemDetails = {
 export const ProblemDetails: c.Codec<ProblemDetails> = c.struct({ type: c.string, title: c.string, status: c.u16, detail: c.string, code: c.string, field: c.option(c.string), position: c.option(c.u32), outcome: c.option(SubmitOutcome), transaction_id: c.option(TransactionId), common_height: c.option(c.u64), resume_after: c.option(EventId) });
 
 /** The kind of a `Created` item. */
-export type ItemKind = "user" | "wallet" | "pending" | "bundle" | "schedule" | "action" | "order";
-export const ItemKind: c.Codec<ItemKind> = c.union(["user", null], ["wallet", null], ["pending", null], ["bundle", null], ["schedule", null], ["action", null], ["order", null]);
+export type ItemKind = "user" | "wallet" | "pending" | "bundle" | "schedule" | "action" | "order" | "payment_request";
+export const ItemKind: c.Codec<ItemKind> = c.union(["user", null], ["wallet", null], ["pending", null], ["bundle", null], ["schedule", null], ["action", null], ["order", null], ["payment_request", null]);
 
 /** An item that an operation created. */
 export type Created = {
@@ -1923,6 +1972,25 @@ export type WalletPage = {
 };
 export const WalletPage: c.Codec<WalletPage> = c.struct({ wallets: c.list(WalletSummary), next_cursor: c.option(c.string) });
 
+/** An amount with a sign, from −(2¹²⁸ − 1) to 2¹²⁸ − 1: a balance less an overdraft, or a change. The JSON form is a string of decimal digits, after a `-` if it is negative. */
+export type SignedAmount = bigint;
+export const SignedAmount: c.Codec<SignedAmount> = c.signedAmount;
+
+/** What a freeze applies to. */
+export type FreezeScope = "wallet" | "user" | "token";
+export const FreezeScope: c.Codec<FreezeScope> = c.union(["wallet", null], ["user", null], ["token", null]);
+
+/** A freeze that is in force on a balance. */
+export type FreezeView = {
+  /** What is frozen. */
+  scope: FreezeScope;
+  /** The payments that are blocked. */
+  direction: Direction;
+  /** The last time at which it applies, in milliseconds since 1970-01-01 UTC; null until it is lifted. */
+  until_ms: number | null;
+};
+export const FreezeView: c.Codec<FreezeView> = c.struct({ scope: FreezeScope, direction: Direction, until_ms: c.option(c.u64) });
+
 /** The terms that the approver set for a wallet in one token. */
 export type TermsView = {
   /** Whether the wallet may receive payments if the token has an allow-list. */
@@ -1950,12 +2018,16 @@ export type BalanceView = {
   reserved: Amount;
   /** Amount by which the wallet is overdrawn. If this is positive, the balance is zero. */
   overdraft: Amount;
+  /** The booked balance, as on a statement: the balance and the amount on hold, less the overdraft. */
+  booked: SignedAmount;
   /** Sum of the open claims that the wallet owes. */
   claims: Amount;
   /** Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the floor plus the remaining credit. Zero while the wallet owes claims. */
   available: Amount;
   /** Direction of the payments that active freezes of the wallet, its owner or the token block. */
   frozen: Direction | null;
+  /** Those freezes, each with its end. */
+  freezes: FreezeView[];
   /** The terms that the approver set for this wallet, if any. */
   terms: TermsView | null;
   /** Version of the wallet state. */
@@ -1963,7 +2035,7 @@ export type BalanceView = {
   /** Hash of the wallet state. */
   state: Hash;
 };
-export const BalanceView: c.Codec<BalanceView> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: c.or(Amount, "0"), overdraft: c.or(Amount, "0"), claims: c.or(Amount, "0"), available: c.or(Amount, "0"), frozen: c.option(Direction), terms: c.option(TermsView), version: c.u64, state: Hash });
+export const BalanceView: c.Codec<BalanceView> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: c.or(Amount, "0"), overdraft: c.or(Amount, "0"), booked: SignedAmount, claims: c.or(Amount, "0"), available: c.or(Amount, "0"), frozen: c.option(Direction), freezes: c.list(FreezeView), terms: c.option(TermsView), version: c.u64, state: Hash });
 
 /** A wallet and its balances. */
 export type WalletView = {
@@ -2006,10 +2078,6 @@ export type OperationLabel = {
   metadata: { [key: string]: string };
 };
 export const OperationLabel: c.Codec<OperationLabel> = c.struct({ namespace: UserId, external_id: c.option(c.string), category: c.option(c.string), metadata: c.map(c.string) });
-
-/** An amount with a sign, from −(2¹²⁸ − 1) to 2¹²⁸ − 1: a balance less an overdraft, or a change. The JSON form is a string of decimal digits, after a `-` if it is negative. */
-export type SignedAmount = bigint;
-export const SignedAmount: c.Codec<SignedAmount> = c.signedAmount;
 
 /** One side of a posting. `height`, `position`, `posting` and `direction` identify it. */
 export type JournalEntry = {
@@ -2057,12 +2125,16 @@ export type JournalEntry = {
   label: OperationLabel | null;
   /** Whether a label that the entry may inherit is in a block that the node could not read. */
   label_unavailable: boolean;
-  /** The wallet's balance less its overdraft after this entry; null without a wallet. */
+  /** False if the posting only sets money aside or releases it, within one wallet. */
+  is_booked: boolean;
+  /** The wallet's booked balance after this entry, which includes its held funds; null without a wallet. */
+  booked: SignedAmount | null;
+  /** The wallet's balance less its overdraft after this entry, without its held funds; null without a wallet. */
   balance: SignedAmount | null;
   /** The wallet's held funds after this entry; null without a wallet. */
   reserved: Amount | null;
 };
-export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(OperationLabel), label_unavailable: c.or(c.bool, false), balance: c.option(SignedAmount), reserved: c.option(Amount) });
+export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(OperationLabel), label_unavailable: c.or(c.bool, false), is_booked: c.bool, booked: c.option(SignedAmount), balance: c.option(SignedAmount), reserved: c.option(Amount) });
 
 /** A transaction in a final block. */
 export type TransactionView = {
@@ -2233,34 +2305,40 @@ export type Statement = {
   from_ms: number;
   /** The first millisecond after the period. */
   to_ms: number;
-  /** The balance less the overdraft before the first entry. */
+  /** The booked balance at the start, which includes the held funds. */
   opening_balance: SignedAmount;
-  /** The held funds before the first entry. */
+  /** The held funds at the start. */
   opening_reserved: Amount;
-  /** The sum of the debits of the account `balance`. */
+  /** The booked balance less the held funds at the start, without any credit line or floor. */
+  opening_available: SignedAmount;
+  /** The sum of the booked debits. */
   total_debits: Amount;
-  /** The sum of the credits of the account `balance`. */
+  /** The sum of the booked credits. */
   total_credits: Amount;
-  /** The balance less the overdraft after the last entry. */
+  /** The booked balance at the end, which includes the held funds. */
   closing_balance: SignedAmount;
-  /** The held funds after the last entry. */
+  /** The held funds at the end. */
   closing_reserved: Amount;
-  /** The entries, oldest first. */
+  /** The booked balance less the held funds at the end, without any credit line or floor. */
+  closing_available: SignedAmount;
+  /** The booked entries, oldest first. Their running balance is `booked`. */
   entries: JournalEntry[];
+  /** The entries that are not booked, oldest first: a credit of the account `reserved` where money was set aside, and of the account `balance` where it was released. */
+  hold_entries: JournalEntry[];
   /** Whether this is the last page and the ledger has a block after the period, so that no entry can be added. */
   is_final: boolean;
   /** Pass as `cursor`, with the same other parameters, to get the next page; null on the last. */
   next_cursor: string | null;
 };
-export const Statement: c.Codec<Statement> = c.struct({ wallet: WalletId, token: TokenId, symbol: c.string, decimals: c.u8, from: c.option(c.string), to: c.option(c.string), time_zone: c.string, from_ms: c.u64, to_ms: c.u64, opening_balance: SignedAmount, opening_reserved: Amount, total_debits: Amount, total_credits: Amount, closing_balance: SignedAmount, closing_reserved: Amount, entries: c.list(JournalEntry), is_final: c.bool, next_cursor: c.option(c.string) });
+export const Statement: c.Codec<Statement> = c.struct({ wallet: WalletId, token: TokenId, symbol: c.string, decimals: c.u8, from: c.option(c.string), to: c.option(c.string), time_zone: c.string, from_ms: c.u64, to_ms: c.u64, opening_balance: SignedAmount, opening_reserved: Amount, opening_available: SignedAmount, total_debits: Amount, total_credits: Amount, closing_balance: SignedAmount, closing_reserved: Amount, closing_available: SignedAmount, entries: c.list(JournalEntry), hold_entries: c.list(JournalEntry), is_final: c.bool, next_cursor: c.option(c.string) });
 
 /** The present status of a payment or hold. */
 export type PaymentStatus = "held" | "paid" | "captured" | "released" | "expired" | "failed" | "partly_refunded" | "refunded" | "partly_reversed" | "reversed";
 export const PaymentStatus: c.Codec<PaymentStatus> = c.union(["held", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["partly_refunded", null], ["refunded", null], ["partly_reversed", null], ["reversed", null]);
 
 /** What happened to a payment or hold. */
-export type PaymentStepKind = "held" | "paid" | "captured" | "released" | "expired" | "failed" | "refunded" | "refund_reversed" | "reversed";
-export const PaymentStepKind: c.Codec<PaymentStepKind> = c.union(["held", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["refunded", null], ["refund_reversed", null], ["reversed", null]);
+export type PaymentStepKind = "held" | "extended" | "paid" | "captured" | "released" | "expired" | "failed" | "refunded" | "refund_reversed" | "reversed";
+export const PaymentStepKind: c.Codec<PaymentStepKind> = c.union(["held", null], ["extended", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["refunded", null], ["refund_reversed", null], ["reversed", null]);
 
 /** One step in the timeline of a payment or hold. */
 export type PaymentStep = {
@@ -2347,7 +2425,7 @@ export const PaymentPage: c.Codec<PaymentPage> = c.struct({ transaction_id: c.op
 export type HoldView = {
   /** Hold id. */
   id: PendingId;
-  /** The present status. After a capture, it is that of the captured money. */
+  /** The present status. Once a hold with captures has ended, it is that of the captured money. */
   status: PaymentStatus;
   /** The transaction that placed the hold; null if its block is not available. */
   transaction_id: TransactionId | null;
@@ -2365,8 +2443,12 @@ export type HoldView = {
   agent: UserId | null;
   /** Whether it is captured or released together with other holds. */
   is_linked: boolean;
-  /** The most that can be captured. */
+  /** Its amount after all increases and decreases, including what was captured. */
   amount: Amount;
+  /** The amount that is still on hold, without its fee; 0 once it has ended. */
+  remaining: Amount;
+  /** How much its last capture may exceed `remaining`. */
+  tolerance: Amount;
   /** The amount that was captured. */
   captured: Amount;
   /** The part of `captured` that was refunded. */
@@ -2388,7 +2470,7 @@ export type HoldView = {
   /** False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. If `payments` lacks a capture, its refunds and reversals are unknown too. */
   is_complete: boolean;
 };
-export const HoldView: c.Codec<HoldView> = c.struct({ id: PendingId, status: PaymentStatus, transaction_id: c.option(TransactionId), token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, agent: c.option(UserId), is_linked: c.bool, amount: Amount, captured: Amount, refunded: Amount, reversed: Amount, created_ms: c.u64, expires_ms: c.u64, reference: c.string, label: c.option(OperationLabel), payments: c.list(PaymentId), timeline: c.list(PaymentStep), is_complete: c.bool });
+export const HoldView: c.Codec<HoldView> = c.struct({ id: PendingId, status: PaymentStatus, transaction_id: c.option(TransactionId), token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, agent: c.option(UserId), is_linked: c.bool, amount: Amount, remaining: Amount, tolerance: Amount, captured: Amount, refunded: Amount, reversed: Amount, created_ms: c.u64, expires_ms: c.u64, reference: c.string, label: c.option(OperationLabel), payments: c.list(PaymentId), timeline: c.list(PaymentStep), is_complete: c.bool });
 
 /** A page of holds, newest first. */
 export type HoldPage = {
@@ -2398,6 +2480,97 @@ export type HoldPage = {
   next_cursor: string | null;
 };
 export const HoldPage: c.Codec<HoldPage> = c.struct({ holds: c.list(HoldView), next_cursor: c.option(c.string) });
+
+/** A payment request. Whoever knows its id may read its terms and its status. */
+export type PaymentRequestView = {
+  /** Request id. */
+  id: PaymentRequestId;
+  /** The present status. It stays `paid` after a refund or reversal, which `payment` shows. */
+  status: PaymentRequestStatus;
+  /** Token id. */
+  token: TokenId;
+  /** Token symbol. */
+  symbol: string;
+  /** Decimal places of the token. */
+  decimals: number;
+  /** The wallet that is to be paid, whose owner signed the request. */
+  to: WalletId;
+  /** The amount. */
+  amount: Amount;
+  /** The reference, or empty. */
+  reference: string;
+  /** The time of its creation, in milliseconds since 1970-01-01 UTC. */
+  created_ms: number;
+  /** The last time at which it can be paid. */
+  expires_ms: number;
+  /** The request's label, if it has one that the client may read. */
+  label: OperationLabel | null;
+  /** The payment, if there is one that the client may read. */
+  payment: PaymentView | null;
+};
+export const PaymentRequestView: c.Codec<PaymentRequestView> = c.struct({ id: PaymentRequestId, status: PaymentRequestStatus, token: TokenId, symbol: c.string, decimals: c.u8, to: WalletId, amount: Amount, reference: c.string, created_ms: c.u64, expires_ms: c.u64, label: c.option(OperationLabel), payment: c.option(PaymentView) });
+
+/** Money that a transaction would move or set aside. */
+export type DryRunMovement = {
+  /** Zero-based index of its operation. */
+  operation: number;
+  /** The rule that moves it. */
+  kind: PostingKind;
+  /** Token id. */
+  token: TokenId;
+  /** Paying wallet; null for an issuance. */
+  from: WalletId | null;
+  /** Receiving wallet; null for a redemption. */
+  to: WalletId | null;
+  /** The amount, without the fee. That of a release includes the fee that returns with it. */
+  amount: Amount;
+  /** The fee that the paying wallet pays on top. A hold sets it aside, and its capture pays it. */
+  fee: Amount;
+};
+export const DryRunMovement: c.Codec<DryRunMovement> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), amount: Amount, fee: Amount });
+
+/** What a transaction would do now. Nothing was recorded or reserved. */
+export type DryRun = {
+  /** `ok`, or why it would fail. */
+  result: ResultCode;
+  /** What the result means. */
+  message: string;
+  /** Zero-based index of the operation that would fail. */
+  failed_operation: number | null;
+  /** The movements of the wallets that the client may read. If it would fail, none is made, and the list ends with the one that failed. */
+  movements: DryRunMovement[];
+  /** False if rules about the wallets of others were skipped, because the client may not read them. The payee may then still be frozen, closed, not approved or at its balance limit. */
+  is_complete: boolean;
+  /** Height of the block whose state it ran on. */
+  height: number;
+};
+export const DryRun: c.Codec<DryRun> = c.struct({ result: ResultCode, message: c.string, failed_operation: c.option(c.u32), movements: c.list(DryRunMovement), is_complete: c.bool, height: c.u64 });
+
+/** Whether a wallet has a registered name. */
+export type PayeeNameStatus = "attested" | "unregistered" | "unavailable";
+export const PayeeNameStatus: c.Codec<PayeeNameStatus> = c.union(["attested", null], ["unregistered", null], ["unavailable", null]);
+
+/** The registered name of a wallet's owner. */
+export type PayeeName = {
+  /** The wallet. */
+  wallet: WalletId;
+  /** Whether it has a name. */
+  status: PayeeNameStatus;
+  /** The name; null unless the status is `attested`. */
+  name: string | null;
+  /** The sponsor who attests it; null if the status is `unregistered`. */
+  sponsor: UserId | null;
+};
+export const PayeeName: c.Codec<PayeeName> = c.struct({ wallet: WalletId, status: PayeeNameStatus, name: c.option(c.string), sponsor: c.option(UserId) });
+
+/** Where a published name is stored. */
+export type PublishedName = {
+  /** The number of nodes that have stored it. */
+  copies: number;
+  /** The executors that have not. Each fetches it from another when it is asked for it. */
+  missing: string[];
+};
+export const PublishedName: c.Codec<PublishedName> = c.struct({ copies: c.u32, missing: c.list(c.string) });
 
 /** The accounts of one kind and category. */
 export type TrialBalanceLine = {
@@ -2435,9 +2608,145 @@ export type TrialBalance = {
 };
 export const TrialBalance: c.Codec<TrialBalance> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, height: c.u64, time_ms: c.u64, lines: c.list(TrialBalanceLine), total_debit: Amount, total_credit: Amount });
 
-/** The type of an event. */
-export type EventType = "transaction.succeeded" | "transaction.failed";
-export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null]);
+/** The type of an event: its object, a dot, and what has happened to it. */
+export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.declined" | "fee.charged" | "interest.paid" | "claim.created" | "claim.paid" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";
+export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null], ["payment.succeeded", null], ["payment.declined", null], ["payment.refunded", null], ["payment.reversed", null], ["refund.declined", null], ["hold.placed", null], ["hold.declined", null], ["hold.increased", null], ["hold.increase_declined", null], ["hold.decreased", null], ["hold.extended", null], ["hold.captured", null], ["hold.capture_declined", null], ["hold.released", null], ["hold.expired", null], ["payment_request.created", null], ["payment_request.paid", null], ["payment_request.cancelled", null], ["payment_request.expired", null], ["schedule.created", null], ["schedule.declined", null], ["schedule.paid", null], ["schedule.bounced", null], ["schedule.ended", null], ["schedule.cancelled", null], ["funds.issued", null], ["funds.redeemed", null], ["funds.seized", null], ["funds.reversed", null], ["funds.moved", null], ["funds.declined", null], ["fee.charged", null], ["interest.paid", null], ["claim.created", null], ["claim.paid", null], ["wallet.opened", null], ["wallet.closed", null], ["wallet.reopened", null], ["wallet.frozen", null], ["wallet.unfrozen", null], ["wallet.terms_changed", null], ["wallet.labelled", null], ["user.created", null], ["user.keys_changed", null], ["user.suspended", null], ["user.resumed", null], ["user.frozen", null], ["user.unfrozen", null], ["user.authority_revoked", null], ["user.guardians_changed", null], ["user.recovery_requested", null], ["user.recovery_rejected", null], ["user.attribute_set", null], ["user.attribute_erased", null], ["user.labelled", null], ["token.frozen", null], ["token.unfrozen", null], ["order.updated", null]);
+
+/** The payment that an event is about. In a refund or reversal, it is the original payment. */
+export type EventPayment = {
+  /** Payment id; null if it was declined. */
+  id: PaymentId | null;
+  /** Token id. */
+  token: TokenId;
+  /** Paying wallet. */
+  from: WalletId;
+  /** Receiving wallet. */
+  to: WalletId;
+  /** The amount, without its fee. */
+  amount: Amount;
+  /** Payment reference, or empty; null in `payment.refunded`. */
+  reference: string | null;
+  /** The id of the hold, schedule, bundle, order, request or contract that made it; absent in `payment.refunded`. */
+  item: string | null;
+  /** In `payment.refunded` and `payment.reversed`: how much of it has been refunded and reversed so far. If a reversal followed money through it, only what reversals took. */
+  returned: Amount | null;
+};
+export const EventPayment: c.Codec<EventPayment> = c.struct({ id: c.option(PaymentId), token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.option(c.string), item: c.option(c.string), returned: c.option(Amount) });
+
+/** Money that moved other than as a payment, was to move, or is owed. */
+export type EventMovement = {
+  /** The rule that moves it. */
+  kind: PostingKind;
+  /** Token id. */
+  token: TokenId;
+  /** Paying wallet; null if the money comes from no wallet. */
+  from: WalletId | null;
+  /** Receiving wallet; null if the money goes to no wallet. */
+  to: WalletId | null;
+  /** The amount. */
+  amount: Amount;
+  /** Payment reference, or empty. */
+  reference: string;
+  /** The id of the payment, action, claim or other object behind it. */
+  item: string | null;
+};
+export const EventMovement: c.Codec<EventMovement> = c.struct({ kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), amount: Amount, reference: c.string, item: c.option(c.string) });
+
+/** The hold that an event is about, as its transaction left it. */
+export type EventHold = {
+  /** Hold id; null if it was declined. */
+  id: PendingId | null;
+  /** Token id. */
+  token: TokenId;
+  /** Paying wallet. */
+  from: WalletId;
+  /** Receiving wallet. */
+  to: WalletId;
+  /** The amount of the hold, including what was captured, and without its fee. */
+  amount: Amount;
+  /** The part of `amount` that was captured. */
+  captured: Amount;
+  /** The part of `amount` that is still on hold. */
+  remaining: Amount;
+  /** Payment reference, or empty. */
+  reference: string;
+  /** The user who may capture or release it; null for the receiving wallet's owner. */
+  agent: UserId | null;
+  /** Last time at which it can be captured. */
+  expires_ms: number;
+};
+export const EventHold: c.Codec<EventHold> = c.struct({ id: c.option(PendingId), token: TokenId, from: WalletId, to: WalletId, amount: Amount, captured: Amount, remaining: Amount, reference: c.string, agent: c.option(UserId), expires_ms: c.u64 });
+
+/** A declined capture or increase of a hold. */
+export type EventHoldChange = {
+  /** Hold id. */
+  hold: PendingId;
+  /** The amount to capture or add; null for all that is on hold. */
+  amount: Amount | null;
+};
+export const EventHoldChange: c.Codec<EventHoldChange> = c.struct({ hold: PendingId, amount: c.option(Amount) });
+
+/** The payment request that an event is about. */
+export type EventPaymentRequest = {
+  /** Request id. */
+  id: PaymentRequestId;
+  /** Token id. */
+  token: TokenId;
+  /** Receiving wallet. */
+  to: WalletId;
+  /** The amount. */
+  amount: Amount;
+  /** Payment reference, or empty. */
+  reference: string;
+  /** Last time at which it can be paid. */
+  expires_ms: number;
+};
+export const EventPaymentRequest: c.Codec<EventPaymentRequest> = c.struct({ id: PaymentRequestId, token: TokenId, to: WalletId, amount: Amount, reference: c.string, expires_ms: c.u64 });
+
+/** The schedule that an event is about, as its transaction left it. */
+export type EventSchedule = {
+  /** Schedule id; null if it was declined. */
+  id: ScheduleId | null;
+  /** Token id. */
+  token: TokenId;
+  /** Paying wallet. */
+  from: WalletId;
+  /** Receiving wallet. */
+  to: WalletId;
+  /** The amount of each payment. */
+  amount: Amount;
+  /** Payment reference, or empty. */
+  reference: string;
+  /** The status; null if it was declined. */
+  status: ScheduleStatus | null;
+  /** The due date of the latest attempt; null before the first. */
+  due_ms: number | null;
+  /** The time of the next attempt; null if there is none. */
+  next_ms: number | null;
+};
+export const EventSchedule: c.Codec<EventSchedule> = c.struct({ id: c.option(ScheduleId), token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.string, status: c.option(ScheduleStatus), due_ms: c.option(c.u64), next_ms: c.option(c.u64) });
+
+/** The wallet that an event is about. */
+export type EventWallet = {
+  /** Wallet id. */
+  id: WalletId;
+  /** Its owner. */
+  owner: UserId;
+  /** The owner's external id, if it has one that the client may read. */
+  owner_external_id: string | null;
+};
+export const EventWallet: c.Codec<EventWallet> = c.struct({ id: WalletId, owner: UserId, owner_external_id: c.option(c.string) });
+
+/** A freeze that was set or lifted. */
+export type EventFreeze = {
+  /** Token id. */
+  token: TokenId;
+  /** The payments that are blocked; null if the freeze was lifted. */
+  direction: Direction | null;
+  /** Last time at which the freeze applies. It then lapses without an event. */
+  until_ms: number | null;
+};
+export const EventFreeze: c.Codec<EventFreeze> = c.struct({ token: TokenId, direction: c.option(Direction), until_ms: c.option(c.u64) });
 
 /** How far an order has got. */
 export type OrderStatus = "accepted" | "settled" | "refused" | "delivered" | "returned";
@@ -2458,11 +2767,11 @@ export type OrderUpdate = {
 };
 export const OrderUpdate: c.Codec<OrderUpdate> = c.struct({ id: OrderId, client: ClientId, status: OrderStatus, result: c.option(ResultCode), reference: c.string });
 
-/** A recorded transaction, or one part of a transaction with many journal entries. */
+/** One fact that a transaction established. Its type says which of the optional members it has. */
 export type Event = {
   /** `HEIGHT-POSITION-PART`. Resume after it, and use it to recognise a repeated delivery. */
   id: EventId;
-  /** Whether the transaction succeeded. */
+  /** What has happened. */
   type: EventType;
   /** Id of the transaction. */
   transaction_id: TransactionId;
@@ -2474,18 +2783,44 @@ export type Event = {
   author: UserId;
   /** The transaction's idempotency key, if it has one and the client may read its author. */
   idempotency_key: string | null;
-  /** `ok`, or the code of the failure. */
+  /** `ok`, or why the transaction failed or the scheduled payment bounced. */
   result: ResultCode;
   /** Zero-based index of the operation that failed. */
   failed_operation: number | null;
+  /** The object's external id, if it has one that the client may read. */
+  external_id: string | null;
+  /** The user who assigned `external_id`. Other users can assign the same text. */
+  namespace: UserId | null;
+  /** The wallets concerned that the client may read; with a wallet filter, that wallet. */
+  wallets: WalletId[];
+  /** The payment, in `payment.*`, `hold.captured`, `payment_request.paid` and `schedule.paid`. */
+  payment: EventPayment | null;
+  /** Money that is not a payment, such as a refund, a fee or an issuance. */
+  movement: EventMovement | null;
+  /** The hold, in `hold.*` unless there is a `hold_change`. */
+  hold: EventHold | null;
+  /** What was asked for, in `hold.capture_declined` and `hold.increase_declined`. */
+  hold_change: EventHoldChange | null;
+  /** The request, in `payment_request.*`. */
+  payment_request: EventPaymentRequest | null;
+  /** The schedule, in `schedule.*`. */
+  schedule: EventSchedule | null;
+  /** The wallet, in `wallet.*`. */
+  wallet: EventWallet | null;
+  /** The user, in `user.*`; the author, with a `hold_change`. */
+  user: UserId | null;
+  /** The freeze, in `*.frozen` and `*.unfrozen`. */
+  freeze: EventFreeze | null;
+  /** The reason that was given for a freeze or a suspension, or for ending one. */
+  justification: Reason | null;
+  /** The order, in `order.updated`. */
+  order: OrderUpdate | null;
   /** The journal entries that the client may read; with a wallet filter, those of that wallet. */
   entries: JournalEntry[];
-  /** The orders whose status the transaction set, as far as the client may read them; with a wallet filter, those that moved or held that wallet's funds. */
-  orders: OrderUpdate[];
-  /** Whether the next event holds further entries or orders of the same transaction. */
+  /** Whether the next event is of the same transaction. */
   continued: boolean;
 };
-export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), entries: c.list(JournalEntry), orders: c.or(c.list(OrderUpdate), []), continued: c.bool });
+export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), external_id: c.option(c.string), namespace: c.option(UserId), wallets: c.or(c.list(WalletId), []), payment: c.option(EventPayment), movement: c.option(EventMovement), hold: c.option(EventHold), hold_change: c.option(EventHoldChange), payment_request: c.option(EventPaymentRequest), schedule: c.option(EventSchedule), wallet: c.option(EventWallet), user: c.option(UserId), freeze: c.option(EventFreeze), justification: c.option(Reason), order: c.option(OrderUpdate), entries: c.list(JournalEntry), continued: c.bool });
 
 /** A page of events, oldest first. */
 export type EventPage = {

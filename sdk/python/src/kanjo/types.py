@@ -14,9 +14,9 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee"]  # Result of a recorded transaction.
 
-Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
+Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
 ChainId: TypeAlias = Hash  # The digest of a genesis. It binds everything that is signed to one ledger.
 UserId: TypeAlias = str  # The id of a user: a person or company with keys and roles. Text form `kju1…`.
@@ -463,7 +463,7 @@ class Links:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PendingStatusPosted:
-    "This amount was paid, and the rest was released."
+    "It ended with a capture. This amount was paid in all, and the rest was released."
     value: Amount
 
 PendingStatus: TypeAlias = Literal["open", "voided", "expired"] | PendingStatusPosted  # The status of a hold.
@@ -476,8 +476,8 @@ class PendingRecord:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # Maximum amount that can be captured.
-    fee: Amount  # Additional amount held for the fee.
+    amount: Amount  # The amount after all increases and decreases, including what has been captured.
+    fee: Amount  # The additional amount for the fee, including what has been paid.
     created_ms: int  # Ledger time of creation.
     expires_ms: int  # Last ledger time at which the payment can be captured.
     agent: UserId | None = None  # The user who may capture or release the hold; the receiving wallet's owner if absent.
@@ -485,6 +485,13 @@ class PendingRecord:
     members: List[PendingId]  # The other payments of the chain. Set only in the first payment.
     reference: str  # Payment reference.
     status: PendingStatus  # The current status.
+    tolerance: Amount  # How much the last capture may exceed what is on hold.
+    captured: Amount  # The part of `amount` that has been captured.
+    fee_paid: Amount  # The part of `fee` that has been paid.
+    counted: Amount  # The part of `amount` that was set aside on the day of `counted_ms`, and so counts towards the payer's limit for that day.
+    counted_ms: int  # Ledger time at which money was last set aside.
+    changes: int  # Number of changes after which it stayed open.
+    disputed: bool  # Whether the payer revoked its standing authority between the first version and this one.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BundleParty:
@@ -1627,10 +1634,28 @@ class RevocationRecord:
     user: UserId  # The user.
     links: Links  # Version and hash links.
     revoked_ms: int  # Ledger time of the revocation.
+PaymentRequestId: TypeAlias = str  # The id of a payment request. Text form `kjr1…`.
 
-Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord  # A version of a row of any table.
+PaymentRequestStatus: TypeAlias = Literal["open", "paid", "cancelled", "expired"]  # The status of a payment request.
 
-PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure"]  # The rule by which money moved.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PaymentRequestRecord:
+    "A request for one payment, which its payee has signed and anyone can pay once."
+    id: PaymentRequestId  # The id of the request.
+    links: Links  # Version and hash links.
+    token: TokenId  # The token.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount.
+    reference: str  # The reference that the payment gets.
+    created_ms: int  # Ledger time of creation.
+    expires_ms: int  # Last ledger time at which it can be paid.
+    status: PaymentRequestStatus  # The current status.
+    from_: WalletId | None = None  # The wallet that paid it.
+    payment: PaymentId | None = None  # The payment that paid it.
+
+Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord | PaymentRequestRecord  # A version of a row of any table.
+
+PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure", "split"]  # The rule by which money moved.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccountBalance:
@@ -1695,7 +1720,12 @@ class ItemBridge:
     "A bridge."
     value: BridgeId
 
-Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge  # The object that caused a posting.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemRequest:
+    "A payment request."
+    value: PaymentRequestId
+
+Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge | ItemRequest  # The object that caused a posting.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Posting:
@@ -2120,6 +2150,25 @@ class BridgeOperationClaim:
 BridgeOperation: TypeAlias = BridgeOperationRegister | BridgeOperationSetSigners | BridgeOperationAllow | BridgeOperationListGuest | BridgeOperationSend | BridgeOperationRelay | BridgeOperationHalt | BridgeOperationRewind | BridgeOperationResume | BridgeOperationCover | BridgeOperationClaim  # An operation on a bridge.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class PortionAmount:
+    "Exactly this amount."
+    value: Amount
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PortionShare:
+    "A fraction of the total, such as 1/3, or 25/1000 for 2.5 %."
+    numerator: int  # At least 1.
+    denominator: int  # At least the numerator. The shares of a split need a common denominator below 2^32.
+
+Portion: TypeAlias = Literal["remainder"] | PortionAmount | PortionShare  # How much of a split one payee receives.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SplitPart:
+    "A payee of a split."
+    to: WalletId  # Receiving wallet.
+    portion: Portion  # How much it receives.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class OperationCreateUser:
     "Registers a user, whose id is derived from the keys and the number. The author becomes its sponsor and may also open wallets for it."
     access: Access  # Keys of the new user.
@@ -2186,17 +2235,19 @@ class OperationReserve:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # Maximum amount that can be captured.
+    amount: Amount  # The amount to set aside.
     expires_ms: int  # Last ledger time at which the payment can be captured. The funds are released after that.
     agent: UserId | None = None  # The user who may capture or release the hold; the receiving wallet's owner if absent.
     linked: bool = False  # Links this hold to the previous one in the transaction, so that they are captured or released together.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+    tolerance: Amount = 0  # How much the agent may capture beyond the hold, such as a tip. It is not set aside, so that capture can be declined. A chain has no tolerance.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationPost:
     "Captures a hold and its whole chain. Signed by its agent."
     pending: PendingId  # The first payment of the chain.
-    amount: Amount | None = None  # The amount to capture; the full amount if absent. The rest is released.
+    amount: Amount | None = None  # The amount to capture; all that is on hold if absent.
+    keep_rest: bool = False  # Keeps the rest on hold for further captures. By default it is released.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationVoid:
@@ -2516,7 +2567,63 @@ class OperationCloseNettingAccount:
     amount: Amount  # The member's balance, which can be zero.
     blinding: Hash | None = None  # The blinding factor with which `amount` opens the commitment to the balance.
 
-Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount  # One operation of a transaction.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationIncreaseHold:
+    "Sets more money aside for an open hold. Signed by the owner of the paying wallet."
+    pending: PendingId  # The hold, which must not be in a chain.
+    token: TokenId  # The hold's token.
+    amount: Amount  # The amount to add.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationDecreaseHold:
+    "Releases a part of an open hold. Signed by its agent."
+    pending: PendingId  # The hold, which must not be in a chain.
+    amount: Amount  # The amount to release. If nothing is left, the hold ends.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationExtendHold:
+    "Postpones the expiry of an open hold and its whole chain. Signed by the owners of the paying wallets."
+    pending: PendingId  # The first payment of the chain.
+    expires_ms: int  # The new last ledger time at which it can be captured.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSplit:
+    "Pays several wallets at once. Each part is a payment with its own fee, and the limit per payment applies to their total. Signed by the owner of the paying wallet."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    amount: Amount | None = None  # The total, without fees. If absent, it is all that the wallet has above its floor, less the fees. That never uses a credit line.
+    parts: List[SplitPart]  # 1 … `crate::split::PARTS_MAX` payees. A part that comes to zero is left out.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRequestPayment:
+    "Creates a payment request, which anyone who knows its id can pay once. Signed by the owner of the receiving wallet."
+    token: TokenId  # The token.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount.
+    expires_ms: int  # Last ledger time at which it can be paid.
+    reference: str = ''  # The payment's reference, of at most 64 bytes. It is public and permanent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPayRequest:
+    "Pays an open payment request. It repeats the request's terms, so that the payer signs what it pays. Signed by the owner of the paying wallet."
+    request: PaymentRequestId  # The request.
+    token: TokenId  # The request's token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # The request's receiving wallet.
+    amount: Amount  # The request's amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCancelRequest:
+    "Cancels an open payment request. Signed by the owner of the receiving wallet."
+    request: PaymentRequestId  # The request.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationExpireRequest:
+    "System operation: ends a payment request that nobody has paid in time."
+    request: PaymentRequestId  # The request.
+
+Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount | OperationIncreaseHold | OperationDecreaseHold | OperationExtendHold | OperationSplit | OperationRequestPayment | OperationPayRequest | OperationCancelRequest | OperationExpireRequest  # One operation of a transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TransactionBody:
@@ -2654,7 +2761,7 @@ class MembershipProof:
     path: List[Hash]  # RFC 6962 path to the receipt's rows root, lowest first.
     receipt: ProvenReceipt  # Receipt of the transaction that created the row.
 
-Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations"]  # A table of the ledger that has a state tree.
+Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations", "payment_requests"]  # A table of the ledger that has a state tree.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StatePath:
@@ -2987,7 +3094,7 @@ class ProblemDetails:
     common_height: int | None = None  # With `ledger_restored`: the last block that the client is known to share with the ledger.
     resume_after: EventId | None = None  # With `ledger_restored`: the event id of the end of that block.
 
-ItemKind: TypeAlias = Literal["user", "wallet", "pending", "bundle", "schedule", "action", "order"]  # The kind of a `Created` item.
+ItemKind: TypeAlias = Literal["user", "wallet", "pending", "bundle", "schedule", "action", "order", "payment_request"]  # The kind of a `Created` item.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Created:
@@ -3146,6 +3253,16 @@ class WalletPage:
     "A page of wallets."
     wallets: List[WalletSummary]  # The wallets. A page can be short or empty although later ones are not.
     next_cursor: str | None = None  # Pass as `cursor`, with the same filters, to get the next page; null on the last page.
+SignedAmount: TypeAlias = int  # An amount with a sign, from −(2¹²⁸ − 1) to 2¹²⁸ − 1: a balance less an overdraft, or a change. The JSON form is a string of decimal digits, after a `-` if it is negative.
+
+FreezeScope: TypeAlias = Literal["wallet", "user", "token"]  # What a freeze applies to.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FreezeView:
+    "A freeze that is in force on a balance."
+    scope: FreezeScope  # What is frozen.
+    direction: Direction  # The payments that are blocked.
+    until_ms: int | None = None  # The last time at which it applies, in milliseconds since 1970-01-01 UTC; null until it is lifted.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TermsView:
@@ -3164,9 +3281,11 @@ class BalanceView:
     balance: Amount  # Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
     reserved: Amount = 0  # Amount on hold; not included in the balance.
     overdraft: Amount = 0  # Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
+    booked: SignedAmount  # The booked balance, as on a statement: the balance and the amount on hold, less the overdraft.
     claims: Amount = 0  # Sum of the open claims that the wallet owes.
     available: Amount = 0  # Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the floor plus the remaining credit. Zero while the wallet owes claims.
     frozen: Direction | None = None  # Direction of the payments that active freezes of the wallet, its owner or the token block.
+    freezes: List[FreezeView]  # Those freezes, each with its end.
     terms: TermsView | None = None  # The terms that the approver set for this wallet, if any.
     version: int  # Version of the wallet state.
     state: Hash  # Hash of the wallet state.
@@ -3194,7 +3313,6 @@ class OperationLabel:
     external_id: str | None = None  # The payment's id in the author's own system.
     category: str | None = None  # The category.
     metadata: Mapping[str, str]  # The metadata.
-SignedAmount: TypeAlias = int  # An amount with a sign, from −(2¹²⁸ − 1) to 2¹²⁸ − 1: a balance less an overdraft, or a change. The JSON form is a string of decimal digits, after a `-` if it is negative.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class JournalEntry:
@@ -3221,7 +3339,9 @@ class JournalEntry:
     refunded_payment: PaymentId | None = None  # The payment that the posting refunds.
     label: OperationLabel | None = None  # The operation's label, completed by that of the hold, bundle or payment from which the posting stems, as far as the client may read them. Proofs do not cover it.
     label_unavailable: bool = False  # Whether a label that the entry may inherit is in a block that the node could not read.
-    balance: SignedAmount | None = None  # The wallet's balance less its overdraft after this entry; null without a wallet.
+    is_booked: bool  # False if the posting only sets money aside or releases it, within one wallet.
+    booked: SignedAmount | None = None  # The wallet's booked balance after this entry, which includes its held funds; null without a wallet.
+    balance: SignedAmount | None = None  # The wallet's balance less its overdraft after this entry, without its held funds; null without a wallet.
     reserved: Amount | None = None  # The wallet's held funds after this entry; null without a wallet.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -3327,19 +3447,22 @@ class Statement:
     time_zone: str  # The IANA time zone of the dates.
     from_ms: int  # The start of the period, in milliseconds since 1970-01-01 UTC.
     to_ms: int  # The first millisecond after the period.
-    opening_balance: SignedAmount  # The balance less the overdraft before the first entry.
-    opening_reserved: Amount  # The held funds before the first entry.
-    total_debits: Amount  # The sum of the debits of the account `balance`.
-    total_credits: Amount  # The sum of the credits of the account `balance`.
-    closing_balance: SignedAmount  # The balance less the overdraft after the last entry.
-    closing_reserved: Amount  # The held funds after the last entry.
-    entries: List[JournalEntry]  # The entries, oldest first.
+    opening_balance: SignedAmount  # The booked balance at the start, which includes the held funds.
+    opening_reserved: Amount  # The held funds at the start.
+    opening_available: SignedAmount  # The booked balance less the held funds at the start, without any credit line or floor.
+    total_debits: Amount  # The sum of the booked debits.
+    total_credits: Amount  # The sum of the booked credits.
+    closing_balance: SignedAmount  # The booked balance at the end, which includes the held funds.
+    closing_reserved: Amount  # The held funds at the end.
+    closing_available: SignedAmount  # The booked balance less the held funds at the end, without any credit line or floor.
+    entries: List[JournalEntry]  # The booked entries, oldest first. Their running balance is `booked`.
+    hold_entries: List[JournalEntry]  # The entries that are not booked, oldest first: a credit of the account `reserved` where money was set aside, and of the account `balance` where it was released.
     is_final: bool  # Whether this is the last page and the ledger has a block after the period, so that no entry can be added.
     next_cursor: str | None = None  # Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
 
 PaymentStatus: TypeAlias = Literal["held", "paid", "captured", "released", "expired", "failed", "partly_refunded", "refunded", "partly_reversed", "reversed"]  # The present status of a payment or hold.
 
-PaymentStepKind: TypeAlias = Literal["held", "paid", "captured", "released", "expired", "failed", "refunded", "refund_reversed", "reversed"]  # What happened to a payment or hold.
+PaymentStepKind: TypeAlias = Literal["held", "extended", "paid", "captured", "released", "expired", "failed", "refunded", "refund_reversed", "reversed"]  # What happened to a payment or hold.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PaymentStep:
@@ -3390,7 +3513,7 @@ class PaymentPage:
 class HoldView:
     "A hold, with what has become of the money that it paid."
     id: PendingId  # Hold id.
-    status: PaymentStatus  # The present status. After a capture, it is that of the captured money.
+    status: PaymentStatus  # The present status. Once a hold with captures has ended, it is that of the captured money.
     transaction_id: TransactionId | None = None  # The transaction that placed the hold; null if its block is not available.
     token: TokenId  # Token id.
     symbol: str  # Token symbol.
@@ -3399,7 +3522,9 @@ class HoldView:
     to: WalletId  # The wallet that is paid.
     agent: UserId | None = None  # The user who captures or releases the hold; null for the owner of `to`.
     is_linked: bool  # Whether it is captured or released together with other holds.
-    amount: Amount  # The most that can be captured.
+    amount: Amount  # Its amount after all increases and decreases, including what was captured.
+    remaining: Amount  # The amount that is still on hold, without its fee; 0 once it has ended.
+    tolerance: Amount  # How much its last capture may exceed `remaining`.
     captured: Amount  # The amount that was captured.
     refunded: Amount  # The part of `captured` that was refunded.
     reversed: Amount  # The part of `captured` that was reversed.
@@ -3416,6 +3541,59 @@ class HoldPage:
     "A page of holds, newest first."
     holds: List[HoldView]  # The holds. A page can be short or empty although more follow.
     next_cursor: str | None = None  # Pass as `cursor`, with the same filters, to get the next page; null on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PaymentRequestView:
+    "A payment request. Whoever knows its id may read its terms and its status."
+    id: PaymentRequestId  # Request id.
+    status: PaymentRequestStatus  # The present status. It stays `paid` after a refund or reversal, which `payment` shows.
+    token: TokenId  # Token id.
+    symbol: str  # Token symbol.
+    decimals: int  # Decimal places of the token.
+    to: WalletId  # The wallet that is to be paid, whose owner signed the request.
+    amount: Amount  # The amount.
+    reference: str  # The reference, or empty.
+    created_ms: int  # The time of its creation, in milliseconds since 1970-01-01 UTC.
+    expires_ms: int  # The last time at which it can be paid.
+    label: OperationLabel | None = None  # The request's label, if it has one that the client may read.
+    payment: PaymentView | None = None  # The payment, if there is one that the client may read.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DryRunMovement:
+    "Money that a transaction would move or set aside."
+    operation: int  # Zero-based index of its operation.
+    kind: PostingKind  # The rule that moves it.
+    token: TokenId  # Token id.
+    from_: WalletId | None = None  # Paying wallet; null for an issuance.
+    to: WalletId | None = None  # Receiving wallet; null for a redemption.
+    amount: Amount  # The amount, without the fee. That of a release includes the fee that returns with it.
+    fee: Amount  # The fee that the paying wallet pays on top. A hold sets it aside, and its capture pays it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DryRun:
+    "What a transaction would do now. Nothing was recorded or reserved."
+    result: ResultCode  # `ok`, or why it would fail.
+    message: str  # What the result means.
+    failed_operation: int | None = None  # Zero-based index of the operation that would fail.
+    movements: List[DryRunMovement]  # The movements of the wallets that the client may read. If it would fail, none is made, and the list ends with the one that failed.
+    is_complete: bool  # False if rules about the wallets of others were skipped, because the client may not read them. The payee may then still be frozen, closed, not approved or at its balance limit.
+    height: int  # Height of the block whose state it ran on.
+
+PayeeNameStatus: TypeAlias = Literal["attested", "unregistered", "unavailable"]  # Whether a wallet has a registered name.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PayeeName:
+    "The registered name of a wallet's owner."
+    wallet: WalletId  # The wallet.
+    status: PayeeNameStatus  # Whether it has a name.
+    name: str | None = None  # The name; null unless the status is `attested`.
+    sponsor: UserId | None = None  # The sponsor who attests it; null if the status is `unregistered`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PublishedName:
+    "Where a published name is stored."
+    copies: int  # The number of nodes that have stored it.
+    missing: List[str]  # The executors that have not. Each fetches it from another when it is asked for it.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TrialBalanceLine:
@@ -3438,7 +3616,87 @@ class TrialBalance:
     total_debit: Amount  # The sum of the debit balances.
     total_credit: Amount  # The sum of the credit balances, which equals `total_debit`.
 
-EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed"]  # The type of an event.
+EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.declined", "fee.charged", "interest.paid", "claim.created", "claim.paid", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventPayment:
+    "The payment that an event is about. In a refund or reversal, it is the original payment."
+    id: PaymentId | None = None  # Payment id; null if it was declined.
+    token: TokenId  # Token id.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount, without its fee.
+    reference: str | None = None  # Payment reference, or empty; null in `payment.refunded`.
+    item: str | None = None  # The id of the hold, schedule, bundle, order, request or contract that made it; absent in `payment.refunded`.
+    returned: Amount | None = None  # In `payment.refunded` and `payment.reversed`: how much of it has been refunded and reversed so far. If a reversal followed money through it, only what reversals took.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventMovement:
+    "Money that moved other than as a payment, was to move, or is owed."
+    kind: PostingKind  # The rule that moves it.
+    token: TokenId  # Token id.
+    from_: WalletId | None = None  # Paying wallet; null if the money comes from no wallet.
+    to: WalletId | None = None  # Receiving wallet; null if the money goes to no wallet.
+    amount: Amount  # The amount.
+    reference: str  # Payment reference, or empty.
+    item: str | None = None  # The id of the payment, action, claim or other object behind it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventHold:
+    "The hold that an event is about, as its transaction left it."
+    id: PendingId | None = None  # Hold id; null if it was declined.
+    token: TokenId  # Token id.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount of the hold, including what was captured, and without its fee.
+    captured: Amount  # The part of `amount` that was captured.
+    remaining: Amount  # The part of `amount` that is still on hold.
+    reference: str  # Payment reference, or empty.
+    agent: UserId | None = None  # The user who may capture or release it; null for the receiving wallet's owner.
+    expires_ms: int  # Last time at which it can be captured.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventHoldChange:
+    "A declined capture or increase of a hold."
+    hold: PendingId  # Hold id.
+    amount: Amount | None = None  # The amount to capture or add; null for all that is on hold.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventPaymentRequest:
+    "The payment request that an event is about."
+    id: PaymentRequestId  # Request id.
+    token: TokenId  # Token id.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount.
+    reference: str  # Payment reference, or empty.
+    expires_ms: int  # Last time at which it can be paid.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventSchedule:
+    "The schedule that an event is about, as its transaction left it."
+    id: ScheduleId | None = None  # Schedule id; null if it was declined.
+    token: TokenId  # Token id.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount of each payment.
+    reference: str  # Payment reference, or empty.
+    status: ScheduleStatus | None = None  # The status; null if it was declined.
+    due_ms: int | None = None  # The due date of the latest attempt; null before the first.
+    next_ms: int | None = None  # The time of the next attempt; null if there is none.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventWallet:
+    "The wallet that an event is about."
+    id: WalletId  # Wallet id.
+    owner: UserId  # Its owner.
+    owner_external_id: str | None = None  # The owner's external id, if it has one that the client may read.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventFreeze:
+    "A freeze that was set or lifted."
+    token: TokenId  # Token id.
+    direction: Direction | None = None  # The payments that are blocked; null if the freeze was lifted.
+    until_ms: int | None = None  # Last time at which the freeze applies. It then lapses without an event.
 
 OrderStatus: TypeAlias = Literal["accepted", "settled", "refused", "delivered", "returned"]  # How far an order has got.
 
@@ -3453,19 +3711,32 @@ class OrderUpdate:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Event:
-    "A recorded transaction, or one part of a transaction with many journal entries."
+    "One fact that a transaction established. Its type says which of the optional members it has."
     id: EventId  # `HEIGHT-POSITION-PART`. Resume after it, and use it to recognise a repeated delivery.
-    type: EventType  # Whether the transaction succeeded.
+    type: EventType  # What has happened.
     transaction_id: TransactionId  # Id of the transaction.
     height: int  # Height of the block.
     time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
     author: UserId  # The transaction's author.
     idempotency_key: str | None = None  # The transaction's idempotency key, if it has one and the client may read its author.
-    result: ResultCode  # `ok`, or the code of the failure.
+    result: ResultCode  # `ok`, or why the transaction failed or the scheduled payment bounced.
     failed_operation: int | None = None  # Zero-based index of the operation that failed.
+    external_id: str | None = None  # The object's external id, if it has one that the client may read.
+    namespace: UserId | None = None  # The user who assigned `external_id`. Other users can assign the same text.
+    wallets: List[WalletId] = ()  # The wallets concerned that the client may read; with a wallet filter, that wallet.
+    payment: EventPayment | None = None  # The payment, in `payment.*`, `hold.captured`, `payment_request.paid` and `schedule.paid`.
+    movement: EventMovement | None = None  # Money that is not a payment, such as a refund, a fee or an issuance.
+    hold: EventHold | None = None  # The hold, in `hold.*` unless there is a `hold_change`.
+    hold_change: EventHoldChange | None = None  # What was asked for, in `hold.capture_declined` and `hold.increase_declined`.
+    payment_request: EventPaymentRequest | None = None  # The request, in `payment_request.*`.
+    schedule: EventSchedule | None = None  # The schedule, in `schedule.*`.
+    wallet: EventWallet | None = None  # The wallet, in `wallet.*`.
+    user: UserId | None = None  # The user, in `user.*`; the author, with a `hold_change`.
+    freeze: EventFreeze | None = None  # The freeze, in `*.frozen` and `*.unfrozen`.
+    justification: Reason | None = None  # The reason that was given for a freeze or a suspension, or for ending one.
+    order: OrderUpdate | None = None  # The order, in `order.updated`.
     entries: List[JournalEntry]  # The journal entries that the client may read; with a wallet filter, those of that wallet.
-    orders: List[OrderUpdate] = ()  # The orders whose status the transaction set, as far as the client may read them; with a wallet filter, those that moved or held that wallet's funds.
-    continued: bool  # Whether the next event holds further entries or orders of the same transaction.
+    continued: bool  # Whether the next event is of the same transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EventPage:

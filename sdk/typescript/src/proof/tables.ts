@@ -48,10 +48,11 @@ export const TABLES = {
   bridge_token: "bridge_tokens",
   bridge_transfer: "bridge_transfers",
   revocation: "revocations",
+  payment_request: "payment_requests",
 } as const;
 
 /** Returns the parts of a key that is a concatenation of fields, in hexadecimal. */
-export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet" | "token" | "wallet_state" | "pending" | "bundle" | "schedule" | "action" | "terms" | "claim" | "membership" | "relation" | "row" | "netting" | "netting_account" | "quota" | "suspension" | "closure" | "zone_client" | "zone_packet" | "zone_receipt" | "zone_permit" | "mirror_token" | "mirror" | "evm_code" | "evm_receipt" | "bridge" | "bridge_token" | "bridge_transfer" | "revocation" }>): string[] {
+export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet" | "token" | "wallet_state" | "pending" | "bundle" | "schedule" | "action" | "terms" | "claim" | "membership" | "relation" | "row" | "netting" | "netting_account" | "quota" | "suspension" | "closure" | "zone_client" | "zone_packet" | "zone_receipt" | "zone_permit" | "mirror_token" | "mirror" | "evm_code" | "evm_receipt" | "bridge" | "bridge_token" | "bridge_transfer" | "revocation" | "payment_request" }>): string[] {
   switch (row.table) {
     case "user": return [bytesToHex(encode(ledger.UserId, row.id))];
     case "wallet": return [bytesToHex(encode(ledger.WalletId, row.id))];
@@ -83,5 +84,6 @@ export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet"
     case "bridge_token": return [bytesToHex(encode(ledger.BridgeId, row.bridge)), bigEndian(row.token, 4)];
     case "bridge_transfer": return [bytesToHex(encode(ledger.BridgeId, row.bridge)), bytesToHex(encode(ledger.BridgeDirection, row.direction)), bigEndian(row.sequence, 8)];
     case "revocation": return [bytesToHex(encode(ledger.UserId, row.user))];
+    case "payment_request": return [bytesToHex(encode(ledger.PaymentRequestId, row.id))];
   }
 }
