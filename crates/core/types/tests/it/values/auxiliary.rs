@@ -15,7 +15,25 @@ pub fn records() -> Vec<(&'static str, Record)> {
     all.extend(bundles());
     all.extend(administration());
     all.extend(reversals());
+    all.push(("payment request", payment_request()));
     all
+}
+
+fn payment_request() -> Record {
+    let ((_, _, from, to), transaction) = (ids(), kanjo_types::TransactionId(filled(0xc1)));
+    Record::PaymentRequest(Box::new(PaymentRequestRecord {
+        id: kanjo_types::PaymentRequestId::derive(transaction, 5, 0),
+        links: links(2),
+        token: TokenId(1),
+        to,
+        amount: Amount(1_250),
+        reference: "invoice".to_owned(),
+        created_ms: 1_767_225_600_000,
+        expires_ms: LATER_MS,
+        status: PaymentRequestStatus::Paid,
+        from: Some(from),
+        payment: Some(kanjo_types::PaymentId { transaction, posting: 0 }),
+    }))
 }
 
 fn pending(status: PendingStatus, members: Vec<kanjo_types::PendingId>) -> Record {
@@ -35,12 +53,12 @@ fn pending(status: PendingStatus, members: Vec<kanjo_types::PendingId>) -> Recor
         members,
         reference: "hotel".to_owned(),
         status,
-        tolerance: Amount::ZERO,
-        captured: Amount::ZERO,
-        fee_paid: Amount::ZERO,
-        counted: Amount::ZERO,
-        counted_ms: 0,
-        changes: 0,
+        tolerance: Amount(250),
+        captured: if let PendingStatus::Posted(all) = status { all } else { Amount(300) },
+        fee_paid: Amount(2),
+        counted: Amount(950),
+        counted_ms: 1_767_225_660_000,
+        changes: 1,
         disputed: false,
     }))
 }

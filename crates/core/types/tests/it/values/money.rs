@@ -7,8 +7,9 @@ use kanjo_types::money::{
     OnInsufficientFunds, Reason, Recurrence, ReversalEvidence, Role, attribute_commitment,
 };
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
+use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{ActionId, BundleId, ClaimId, PendingId, ScheduleId};
+use kanjo_types::{ActionId, BundleId, ClaimId, PaymentRequestId, PendingId, ScheduleId};
 
 pub const LATER_MS: u64 = 1_767_312_000_000;
 
@@ -212,14 +213,34 @@ fn payments() -> Vec<(&'static str, Operation)> {
         agent,
         linked,
         reference: reference.to_owned(),
-        tolerance: Amount::ZERO,
+        tolerance: if agent.is_none() { Amount(250) } else { Amount::ZERO },
     };
+    let request = PaymentRequestId::derive(TransactionId(filled(0xc1)), 5, 0);
+    let third = Portion::Share { numerator: 1, denominator: 3 };
+    let parts = [Portion::Amount(Amount(100)), third, Portion::Remainder];
+    let parts = parts.map(|portion| SplitPart { to, portion }).to_vec();
+    let split = |amount| Operation::Split {
+        token,
+        from,
+        amount,
+        parts: parts.clone(),
+        reference: "order".to_owned(),
+    };
+    let reference = "invoice".to_owned();
     let (conditions, legs) = (conditions(), legs());
     vec![
         ("reserve", reserve(None, false, "")),
         ("reserve, linked, with an agent", reserve(Some(agent), true, "hotel")),
         ("post", Operation::Post { pending, amount: None, keep_rest: false }),
-        ("post a part", Operation::Post { pending, amount: Some(Amount(1_000)), keep_rest: false }),
+        ("post a part", Operation::Post { pending, amount: Some(Amount(1_000)), keep_rest: true }),
+        ("increase_hold", Operation::IncreaseHold { pending, token, amount }),
+        ("decrease_hold", Operation::DecreaseHold { pending, amount }),
+        ("extend_hold", Operation::ExtendHold { pending, expires_ms }),
+        ("split", split(Some(amount))),
+        ("split all that is there", split(None)),
+        ("request_payment", Operation::RequestPayment { token, to, amount, expires_ms, reference }),
+        ("pay_request", Operation::PayRequest { request, token, from, to, amount }),
+        ("cancel_request", Operation::CancelRequest { request }),
         ("void", Operation::Void { pending }),
         (
             "propose_bundle",
