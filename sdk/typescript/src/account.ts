@@ -1,13 +1,15 @@
 /** A user with its signers, and a shortcut for each transaction of one operation. */
 
+import { bytesToHex, randomBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import type * as args from "./arguments.js";
 import { parseAccess, TransactionBuilder } from "./builder.js";
 import type { Kanjo } from "./client.js";
-import { parseField } from "./codec.js";
+import { encode, parseField, string, u64 } from "./codec.js";
 import { InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
-import { userId, walletId } from "./ids.js";
+import { digest, userId, walletId } from "./ids.js";
 import type { Signer } from "./key.js";
 import { type Access, type ChainId, type PendingId, PublicKey, type ScheduleId, UserId, WalletId } from "./ledger.js";
+import type { PaymentRequestId, PublishedName } from "./ledger.js";
 import type { Receipt } from "./transaction.js";
 
 export interface AccountOptions {
@@ -20,6 +22,10 @@ export interface AccountOptions {
 }
 
 type Submit<Arguments> = Arguments & args.SubmitOptions;
+
+const PAYEE_NAME = "payee_name";
+/** The names that a node accepts. Committing to another would withdraw the user's present name. */
+const VALID_NAME = /^(?!\s)[^\p{Cc}\xad\u061c\u200b\u200e\u200f\ufeff\u2028-\u202e\u2060-\u206f]{1,140}(?<!\s)$/u;
 
 /**
  * A user for whom this process can sign. Each method submits one transaction and resolves once it
@@ -109,10 +115,64 @@ export class Account {
     return this.transaction({ idempotencyKey, signal }).pay(payment).submit();
   }
 
+  /** Pays several wallets at once. */
+  split({ idempotencyKey, signal, ...split }: Submit<args.Split>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).split(split).submit();
+  }
+
+  /** Asks for a payment. Whoever knows the `requestId` can pay it, once. */
+  async requestPayment({
+    idempotencyKey,
+    signal,
+    ...request
+  }: Submit<args.RequestPayment>): Promise<Receipt & { requestId: PaymentRequestId }> {
+    const receipt = await this.transaction({ idempotencyKey, signal }).requestPayment(request).submit();
+    return { ...receipt, requestId: receipt.created[0]!.id };
+  }
+
+  /** Pays a payment request. */
+  payRequest({ idempotencyKey, signal, ...payment }: Submit<args.PayRequest>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).payRequest(payment).submit();
+  }
+
+  /** Cancels a payment request that this user made. */
+  async cancelRequest({ request, ...options }: Submit<{ request: PaymentRequestId }>): Promise<Receipt> {
+    return this.transaction(options).cancelRequest(request).submit();
+  }
+
+  /**
+   * Registers the name that payers see for a user, as its sponsor: it commits to the name on the
+   * ledger, and then gives it to the nodes. Repeat the call if it fails, and after a restore.
+   */
+  async attestPayeeName({ user, name, signal, ...rest }: args.AttestPayeeName): Promise<PublishedName> {
+    refuseUnknown(rest);
+    if (!VALID_NAME.test(parseField("name", string, name)))
+      throw new InvalidArgumentError("name", "expected 1 to 140 visible characters, without a space at either end");
+    const salt = bytesToHex(randomBytes(32));
+    const commitment = digest("kanjo/attrib/1", salt, encode(u64, PAYEE_NAME.length), utf8ToBytes(PAYEE_NAME + name));
+    await this.transaction({ signal }).add({ type: "set_attribute", user, name: PAYEE_NAME, commitment }).submit();
+    return this.#kanjo.publishPayeeName({ user, name, salt }, { signal });
+  }
+
   /** Reserves funds, which the receiver can capture or release until they expire. */
   async hold({ idempotencyKey, signal, ...hold }: Submit<args.Hold>): Promise<Receipt & { holdId: PendingId }> {
     const receipt = await this.transaction({ idempotencyKey, signal }).hold(hold).submit();
     return { ...receipt, holdId: receipt.created[0]!.id };
+  }
+
+  /** Sets more money aside for a hold, as its payer. */
+  increaseHold({ idempotencyKey, signal, ...change }: Submit<args.ChangeHold>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).increaseHold(change).submit();
+  }
+
+  /** Returns a part of a hold to its payer. */
+  decreaseHold({ idempotencyKey, signal, ...change }: Submit<args.ChangeHold>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).decreaseHold(change).submit();
+  }
+
+  /** Postpones the expiry of a hold, as its payer. */
+  extendHold({ idempotencyKey, signal, ...change }: Submit<args.ExtendHold>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).extendHold(change).submit();
   }
 
   /** Pays all or part of a hold. */

@@ -6,7 +6,7 @@
  */
 
 import type { BytesInput } from "./contract.js";
-import type { Address, BridgeId } from "./ledger.js";
+import type { Address, BridgeId, PaymentRequestId } from "./ledger.js";
 import type { Access, Condition, Grant, OnInsufficientFunds, PendingId, Policy, UserId, WalletId } from "./ledger.js";
 import type { AmountInput, TokenInput } from "./money.js";
 
@@ -96,16 +96,60 @@ export interface Hold extends Pay {
   agent?: UserId;
   /** Whether it is captured or released together with the previous hold of the transaction. */
   linked?: boolean;
+  /** How much the agent may capture beyond the hold, such as a tip. It is not set aside. */
+  tolerance?: AmountInput;
 }
 
 export interface Capture extends Label {
   hold: PendingId;
-  /** Default: the whole hold. The rest returns to the payer. */
+  /** Default: all that is on hold. */
   amount?: AmountInput;
+  /** Keeps the rest on hold for further captures. By default it returns to the payer. */
+  keepRest?: boolean;
+}
+
+export interface ChangeHold {
+  hold: PendingId;
+  /** The amount to add or to release. */
+  amount: AmountInput;
+}
+
+export interface ExtendHold {
+  hold: PendingId;
+  expiresAt: Time;
+}
+
+/** A payee of a split, who receives an amount, a fraction of the total, or what the others leave. */
+export type SplitPart = { to: WalletId } & (
+  { amount: AmountInput } | { share: readonly [numerator: number, denominator: number] } | { remainder: true }
+);
+
+export interface Split extends Omit<Pay, "to"> {
+  /** The total without fees, or `"all"` for all that the wallet can pay without credit. */
+  amount: AmountInput;
+  /** At most 64, of which one can be the remainder. */
+  parts: readonly SplitPart[];
+}
+
+export interface RequestPayment extends Omit<Pay, "from" | "to"> {
+  /** Default: the account's wallet. */
+  to?: WalletId;
+  expiresAt: Time;
+}
+
+/** State `to`, `amount` and `token` as the payer saw them, or none of them to pay whatever it asks for. */
+export interface PayRequest extends Partial<Omit<Leg, "reference">>, Label {
+  request: PaymentRequestId;
+}
+
+export interface AttestPayeeName extends Cancellable {
+  user: UserId;
+  /** 1 to 140 characters, without control or invisible ones. */
+  name: string;
 }
 
 export interface Refund extends Label {
-  /** A payment's id, or the id of a transaction with exactly one payment. */
+  /** A payment's id, such as that of one part of a split, or that of a transaction with one payment. */
   payment: string;
   /** Default: what earlier refunds and reversals have left. */
   amount?: AmountInput;

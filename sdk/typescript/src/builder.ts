@@ -9,7 +9,9 @@ import { digitsOf } from "./contract.js";
 import { ApiError, FailedError, InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
 import { idBytes, userId, walletId } from "./ids.js";
 import { Access, KeySignature, type Operation, PendingId, TransactionBody, UserId, WalletId } from "./ledger.js";
-import type { BundleId, Condition, LabelTarget, PaymentView, Recurrence, ScheduleId } from "./ledger.js";
+import type { BundleId, Condition, LabelTarget, PaymentRequestId, PaymentView, Recurrence } from "./ledger.js";
+import type { ScheduleId, SplitPart } from "./ledger.js";
+import type { AmountInput, Token } from "./money.js";
 import { type Receipt, SignedTransaction, transactionId } from "./transaction.js";
 
 /**
@@ -44,6 +46,16 @@ function labelOf(target: LabelTarget, { externalId, category, metadata, ...rest 
   refuseUnknown(rest);
   const isEmpty = externalId === undefined && category === undefined && metadata === undefined;
   return isEmpty ? [] : [{ type: "label", target, external_id: externalId, category, metadata }];
+}
+
+function partOf(token: Token, { to, ...portion }: args.SplitPart): SplitPart {
+  if (Object.keys(portion).length === 1) {
+    if ("amount" in portion) return { to, portion: { amount: token.amount(portion.amount).units } };
+    if ("remainder" in portion && portion.remainder === true) return { to, portion: "remainder" };
+    if ("share" in portion && portion.share?.length === 2)
+      return { to, portion: { share: { numerator: portion.share[0], denominator: portion.share[1] } } };
+  }
+  throw new InvalidArgumentError("parts", "each needs one of amount, share: [numerator, denominator] and remainder");
 }
 
 /**
@@ -82,6 +94,11 @@ export class TransactionBuilder {
   async #money(input: args.Leg["token"], amount: args.Leg["amount"]) {
     const token = await this.#kanjo.prover.token(input, this.#signal);
     return { token: token.id, amount: token.amount(amount).units };
+  }
+
+  /** Like `#money`, in the token of a hold. */
+  async #moneyOfHold(hold: PendingId, amount: AmountInput) {
+    return this.#money(await this.#kanjo.prover.tokenOfHold(parseField("hold", PendingId, hold), this.#signal), amount);
   }
 
   /** Adds any operation of the ledger, with token numbers and amounts in smallest units. */
@@ -176,6 +193,55 @@ export class TransactionBuilder {
     }));
   }
 
+  /** Pays several wallets at once. Each part is a payment with its own id and fee, and all share the label. */
+  split({ from = this.#author.wallet, amount, token, parts, reference, ...label }: args.Split): this {
+    return this.#labelled(label, async () => {
+      if (!Array.isArray(parts)) throw new InvalidArgumentError("parts", "expected an array");
+      const unit = await this.#kanjo.prover.token(token, this.#signal);
+      const total = amount === "all" ? null : unit.amount(amount).units;
+      return {
+        type: "split",
+        token: unit.id,
+        from,
+        amount: total,
+        parts: parts.map((it) => partOf(unit, it)),
+        reference,
+      };
+    });
+  }
+
+  /** Asks for a payment, as its payee. Whoever knows the request's id can pay it, once. */
+  requestPayment({
+    to = this.#author.wallet,
+    amount,
+    token,
+    reference,
+    expiresAt,
+    ...label
+  }: args.RequestPayment): this {
+    return this.#labelled(label, async () => {
+      const expires_ms = milliseconds("expiresAt", expiresAt);
+      return { type: "request_payment", to, reference, expires_ms, ...(await this.#money(token, amount)) };
+    });
+  }
+
+  /** Pays a request. The ledger checks its terms, whether they are stated or come from the node. */
+  payRequest({ request, from = this.#author.wallet, to, amount, token, ...label }: args.PayRequest): this {
+    return this.#labelled(label, async () => {
+      if (to !== undefined && amount !== undefined && token !== undefined)
+        return { type: "pay_request", request, from, to, ...(await this.#money(token, amount)) };
+      if ([to, amount, token].some((it) => it !== undefined))
+        throw new InvalidArgumentError("request", "state all of to, amount and token, or none");
+      const terms = await this.#kanjo.paymentRequest(request, { signal: this.#signal });
+      return { type: "pay_request", request, from, to: terms.to, token: terms.token, amount: terms.amount };
+    });
+  }
+
+  /** Cancels an open request, as its payee. */
+  cancelRequest(request: PaymentRequestId): this {
+    return this.add({ type: "cancel_request", request });
+  }
+
   /** Reserves funds for a later {@link TransactionBuilder.capture}. */
   hold({
     from = this.#author.wallet,
@@ -186,21 +252,45 @@ export class TransactionBuilder {
     expiresAt,
     agent,
     linked,
+    tolerance = "0",
     ...label
   }: args.Hold): this {
     return this.#labelled(label, async () => {
       const terms = { expires_ms: milliseconds("expiresAt", expiresAt), agent, linked };
-      return { type: "reserve", from, to, reference, ...terms, ...(await this.#money(token, amount)) };
+      const [money, excess] = [await this.#money(token, amount), await this.#money(token, tolerance)];
+      return { type: "reserve", from, to, reference, ...terms, ...money, tolerance: excess.amount };
     });
   }
 
-  /** Pays all or part of a hold, as its agent. */
-  capture({ hold, amount, ...label }: args.Capture): this {
+  /** Sets more money aside for a hold, as its payer. */
+  increaseHold({ hold, amount, ...rest }: args.ChangeHold): this {
+    return this.#step(async () => {
+      refuseUnknown(rest);
+      return [{ type: "increase_hold", pending: hold, ...(await this.#moneyOfHold(hold, amount)) }];
+    });
+  }
+
+  /** Returns a part of a hold to its payer, as its agent. */
+  decreaseHold({ hold, amount, ...rest }: args.ChangeHold): this {
+    return this.#step(async () => {
+      refuseUnknown(rest);
+      return [{ type: "decrease_hold", pending: hold, amount: (await this.#moneyOfHold(hold, amount)).amount }];
+    });
+  }
+
+  /** Postpones the expiry of a hold, as its payer. */
+  extendHold({ hold, expiresAt, ...rest }: args.ExtendHold): this {
+    return this.#step(() => {
+      refuseUnknown(rest);
+      return [{ type: "extend_hold", pending: hold, expires_ms: milliseconds("expiresAt", expiresAt) }];
+    });
+  }
+
+  /** Pays all or part of a hold, or more within its tolerance, as its agent. */
+  capture({ hold, amount, keepRest: keep_rest, ...label }: args.Capture): this {
     return this.#labelled(label, async () => {
-      const pending = parseField("hold", PendingId, hold);
-      if (amount === undefined) return { type: "post", pending };
-      const token = await this.#kanjo.prover.tokenOfHold(pending, this.#signal);
-      return { type: "post", pending, amount: token.amount(amount).units };
+      const money = amount === undefined ? null : await this.#moneyOfHold(hold, amount);
+      return { type: "post", pending: parseField("hold", PendingId, hold), amount: money?.amount, keep_rest };
     });
   }
 
@@ -346,16 +436,16 @@ export class TransactionBuilder {
     });
   }
 
-  /**
-   * Signs a new transaction, with a random salt. Store it if you must be able to resubmit it after
-   * a crash.
-   */
-  async sign(): Promise<SignedTransaction> {
-    const parties = [...this.#parties.values()].sort((a, b) => byId(a.user, b.user));
-    const operations: Operation[] =
-      parties.length > 0 ? [{ type: "parties", users: parties.map(({ user }) => user) }] : [];
+  #sortedParties(): Account[] {
+    return [...this.#parties.values()].sort((a, b) => byId(a.user, b.user));
+  }
+
+  /** @internal Returns the body of a new transaction, with a random salt. */
+  async body(): Promise<TransactionBody> {
+    const users = this.#sortedParties().map(({ user }) => user);
+    const operations: Operation[] = users.length > 0 ? [{ type: "parties", users }] : [];
     for (const step of this.#steps) operations.push(...(await step(operations.length)));
-    const body = TransactionBody.parse({
+    return TransactionBody.parse({
       version: 1,
       chain: this.#kanjo.chain,
       author: this.#author.user,
@@ -364,6 +454,14 @@ export class TransactionBuilder {
       operations,
       idempotency_key: this.#idempotencyKey,
     });
+  }
+
+  /**
+   * Signs a new transaction, with a random salt. Store it if you must be able to resubmit it after
+   * a crash.
+   */
+  async sign(): Promise<SignedTransaction> {
+    const [parties, body] = [this.#sortedParties(), await this.body()];
     const id = transactionId(body);
     const signatures: KeySignature[] = [];
     // Key positions run through the author's keys, and then through those of each party.

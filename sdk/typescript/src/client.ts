@@ -205,8 +205,8 @@ export class Kanjo extends Reader {
   }
 
   /**
-   * Like {@link proveRow}, but proves the last version of a hold, bundle, schedule, action, claim
-   * or EVM receipt that is finished and has been retired from the state.
+   * Like {@link proveRow}, but proves the last version of a hold, payment request, bundle,
+   * schedule, action, claim or EVM receipt that is finished and has been retired from the state.
    */
   async proveItem(
     table: Table,

@@ -33,8 +33,8 @@ export function userId(chain: ChainId, access: Access, number: bigint | number =
 }
 
 /**
- * Returns the id of the hold (`kjp`), bundle (`kjb`), schedule (`kjs`) or action (`kja`) of an
- * operation.
+ * Returns the id of the hold (`kjp`), payment request (`kjr`), bundle (`kjb`), schedule (`kjs`) or
+ * action (`kja`) of an operation.
  */
 export function itemId(prefix: string, transaction: TransactionId, operation: number, part = 0): string {
   const hash = digest("kanjo/item/1", transaction, utf8ToBytes(prefix), encode(u32, operation), encode(u32, part));

@@ -42,6 +42,7 @@ function isFinished(record: RecordView["record"]): boolean {
   switch (record.table) {
     case "pending":
     case "bundle":
+    case "payment_request":
       return record.status !== "open";
     case "schedule":
       return record.status !== "active" && record.status !== "waiting";

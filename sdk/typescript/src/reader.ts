@@ -4,6 +4,7 @@
  */
 
 import type { Cancellable, ReadContract, Time } from "./arguments.js";
+import type { TransactionBuilder } from "./builder.js";
 import { type Codec, parseField, string, stringify, u64 } from "./codec.js";
 import { CallResponse, digitsOf, type Hex, outputOf, throwIfTemporary } from "./contract.js";
 import { Deadline } from "./deadline.js";
@@ -90,6 +91,11 @@ export abstract class Reader {
     return this.#transport.get(codec, `/v1/${path}`, query, signalOf(options));
   }
 
+  /** Posts a request that is safe to repeat, with the retries of a read. */
+  async #ask<T>(codec: Codec<T>, path: string, request: object, options?: Cancellable): Promise<T> {
+    return parseResponse(codec, await this.#transport.open(`/v1/${path}`, {}, signalOf(options), readText, request));
+  }
+
   async *#pages<Page extends { next_cursor: string | null }>(
     codec: Codec<Page>,
     path: string,
@@ -168,6 +174,31 @@ export abstract class Reader {
   /** Returns a hold with its status and timeline. */
   async hold(id: ledger.PendingId, options?: Cancellable): Promise<ledger.HoldView> {
     return this.#get(ledger.HoldView, `holds/${parseField("hold", ledger.PendingId, id)}`, {}, options);
+  }
+
+  /** Returns the terms and the status of a payment request. */
+  async paymentRequest(id: ledger.PaymentRequestId, options?: Cancellable): Promise<ledger.PaymentRequestView> {
+    const path = `payment-requests/${parseField("request", ledger.PaymentRequestId, id)}`;
+    return this.#get(ledger.PaymentRequestView, path, {}, options);
+  }
+
+  /** Returns the name that the sponsor of a wallet's owner attests. Show it before a payment. */
+  async payeeName(wallet: WalletId, options?: Cancellable): Promise<ledger.PayeeName> {
+    return this.#get(ledger.PayeeName, `wallets/${parseField("wallet", WalletId, wallet)}/payee-name`, {}, options);
+  }
+
+  /** @internal */
+  async publishPayeeName(opening: { user: UserId; name: string; salt: ledger.Hash }, options?: Cancellable) {
+    return this.#ask(ledger.PublishedName, "payee-names", opening, options);
+  }
+
+  /**
+   * Returns the outcome and the fees that a transaction would have now. Nothing is signed or
+   * recorded. That it would fail is not an error: check `result`.
+   */
+  async dryRun(transaction: TransactionBuilder, options?: Cancellable): Promise<ledger.DryRun> {
+    const { author, operations } = await transaction.body();
+    return this.#ask(ledger.DryRun, "dry-runs", { author, operations }, options);
   }
 
   async #paymentQuery(filter: PaymentFilter): Promise<[Query, Paging]> {
@@ -318,7 +349,7 @@ export abstract class Reader {
   }
 
   /**
-   * Yields the event of each recorded transaction, in the ledger's order, until you leave the loop
+   * Yields the events of the recorded transactions, in the ledger's order, until you leave the loop
    * or abort the signal. It reconnects by itself, to any node, without a gap or a repeat.
    */
   async *events({ after, wallet, ...options }: EventOptions = {}): AsyncGenerator<ledger.Event, void> {

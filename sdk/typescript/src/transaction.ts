@@ -17,7 +17,7 @@ export interface Receipt {
   /** Whether an earlier call recorded it, so that this one changed nothing. */
   replayed: boolean;
   /**
-   * The users, wallets, holds, bundles, schedules, actions and orders that it created. Empty in a look-up.
+   * The users, wallets, holds, payment requests and other items that it created. Empty in a look-up.
    */
   created: ledger.Created[];
   /** Its deployments and calls. Absent in a look-up, and if they could not be read afterwards. */
@@ -63,6 +63,7 @@ const ITEMS: Partial<Record<ledger.Operation["type"], [ledger.ItemKind, prefix: 
   propose_bundle: ["bundle", "kjb"],
   schedule: ["schedule", "kjs"],
   action: ["action", "kja"],
+  request_payment: ["payment_request", "kjr"],
 };
 
 /** Returns what the operations of `body` create in the recorded transaction `id`. */

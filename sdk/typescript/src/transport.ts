@@ -4,7 +4,7 @@
  * An API key leaves this machine only over TLS, and no redirect is followed.
  */
 
-import { type Codec, parseJson } from "./codec.js";
+import { type Codec, parseJson, stringify } from "./codec.js";
 import { backOff, Deadline } from "./deadline.js";
 import { ApiError, InvalidArgumentError, LedgerRestoredError, UnreachableError } from "./errors.js";
 
@@ -167,7 +167,7 @@ export class Transport {
     read: (response: Response) => Promise<T>,
     json?: object,
   ) {
-    const post = json && { method: "POST", body: JSON.stringify(json) };
+    const post = json && { method: "POST", body: stringify(json) };
     const pairs = Object.entries(query).flatMap(([name, value]) => (value == null ? [] : [[name, `${value}`]]));
     const target = pairs.length > 0 ? `${path}?${new URLSearchParams(pairs)}` : path;
     const deadline = new Deadline(this.timeoutMs, signal);
