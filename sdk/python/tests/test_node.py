@@ -7,7 +7,10 @@ import subprocess
 import time
 import uuid
 from dataclasses import replace
+from datetime import datetime, timedelta, timezone
+from fractions import Fraction
 from pathlib import Path
+from typing import Any
 
 import pytest
 from conftest import Ledger, Proxy, Request, Response
@@ -17,6 +20,7 @@ from kanjo import (
     InvalidArgumentError,
     Kanjo,
     Key,
+    Part,
     ProofError,
     UnreachableError,
     shared_access,
@@ -158,3 +162,24 @@ def test_a_secured_node_is_used_with_its_ca_an_api_key_and_an_encrypted_key(tmp_
             distrustful.account(Key.generate()).create_wallet(number=1)
         node.stdin.close()
         node.stdout.read()
+
+
+def test_an_ambiguous_split_or_request_is_not_signed(ledger: Ledger) -> None:
+    builder, third = ledger.payer.transaction(), Fraction(1, 3)
+    portions: list[Any] = [
+        {},
+        {"share": 0.5},
+        {"share": third, "amount": "1"},
+        {"share": third, "remainder": True},
+    ]
+    for portion in portions:
+        with pytest.raises(InvalidArgumentError):
+            builder.split(amount="9", token="JPY", parts=[Part(to=ledger.payee, **portion)])
+    missing: Any = None
+    with pytest.raises(InvalidArgumentError):
+        builder.split(amount=missing, token="JPY", parts=[Part(to=ledger.payee, remainder=True)])
+
+    expiry = datetime.now(timezone.utc) + timedelta(hours=1)
+    request = ledger.operator.request_payment(amount="9", token="JPY", expires_at=expiry).request_id
+    with pytest.raises(InvalidArgumentError):
+        builder.pay_request(request=request, amount="1")

@@ -19,7 +19,7 @@ from .errors import (
 )
 from .keys import Key, Signer, shared_access
 from .money import Balance, Token
-from .operations import Leg
+from .operations import Leg, Part
 from .passkey import verify_assertion
 from .proof import ProvenStatement, VerifiedProof, verify_proof
 from .transaction import Receipt, Transaction
@@ -39,6 +39,7 @@ __all__ = [
     "Leg",
     "OrderReturnedError",
     "OutcomeUnknownError",
+    "Part",
     "ProofError",
     "ProvenStatement",
     "Receipt",

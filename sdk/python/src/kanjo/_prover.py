@@ -27,7 +27,7 @@ from .proof._rows import big_endian, padded, storage_key, transfer_key
 from .proof._subject import TOKEN_MAX
 
 T = TypeVar("T")
-Item = TypeVar("Item", t.PendingRecord, t.BundleRecord, t.EvmReceiptRecord)
+Item = TypeVar("Item", t.PendingRecord, t.PaymentRequestRecord, t.BundleRecord, t.EvmReceiptRecord)
 _SYMBOL = re.compile("[A-Z][A-Z0-9]{0,11}")
 #: The end of a statement without a last date: the start of the year 10000.
 _END_OF_TIME_MS = 253_402_300_800_000
@@ -144,6 +144,11 @@ class Prover(Queries):
         """Returns a hold with its status."""
         item = codec.to_bytes(hold, "PendingId")
         return self._prove_item(t.PendingRecord, "pending_payments", item, "unknown_pending")
+
+    def prove_payment_request(self, request: t.PaymentRequestId) -> t.PaymentRequestRecord:
+        """Returns a payment request with its status. The client must be able to read its row."""
+        item, absence = codec.to_bytes(request, "PaymentRequestId"), "unknown_payment_request"
+        return self._prove_item(t.PaymentRequestRecord, "payment_requests", item, absence)
 
     def prove_bundle(self, bundle: t.BundleId) -> t.BundleRecord:
         """Returns a bundle with its legs and parties."""

@@ -21,6 +21,7 @@ from . import types as t
 from ._submitter import receipt_of
 from ._text import parse_prefixed
 from ._transport import JSON_RPC_PATH, Query, Transport, decode, is_temporary
+from .account import TransactionBuilder
 from .errors import ApiError, InvalidArgumentError, KanjoError, Revert, RevertedError
 from .money import Balance, Token
 from .operations import Amount, TokenRef, milliseconds
@@ -181,7 +182,8 @@ class Queries(ABC):
     def find_payment(self, *, external_id: str, namespace: t.UserId) -> t.PaymentView | None:
         """Returns the payment to which the user `namespace` gave this external id.
 
-        Of a bundle it returns the first leg. An issue or a refund is not a payment.
+        Of a bundle, a split or a hold with several captures, it returns one, and `payments` lists
+        all. An issue or a refund is not a payment.
         """
         query = {"external_id": external_id, "namespace": namespace}
         return next(iter(self._transport.read(t.PaymentPage, "/v1/payments", query).payments), None)
@@ -189,6 +191,25 @@ class Queries(ABC):
     def hold(self, hold: t.PendingId) -> t.HoldView:
         """Returns a hold with its status and timeline."""
         return self._transport.read(t.HoldView, f"/v1/holds/{checked('PendingId', hold)}")
+
+    def payment_request(self, request: t.PaymentRequestId) -> t.PaymentRequestView:
+        """Returns the terms and the status of a payment request."""
+        path = f"/v1/payment-requests/{checked('PaymentRequestId', request)}"
+        return self._transport.read(t.PaymentRequestView, path)
+
+    def payee_name(self, wallet: t.WalletId) -> t.PayeeName:
+        """Returns the name that the sponsor of a wallet's owner attests. Show it to a payer."""
+        path = f"/v1/wallets/{checked('WalletId', wallet)}/payee-name"
+        return self._transport.read(t.PayeeName, path)
+
+    def dry_run(self, transaction: TransactionBuilder) -> t.DryRun:
+        """Returns the outcome and the fees that a transaction would have now.
+
+        Nothing is signed or recorded. That it would fail is not an error: check `result`.
+        """
+        operations = [codec.to_json(it, "Operation") for it in transaction._operations]
+        request = json.dumps({"author": transaction.user, "operations": operations})
+        return self._transport.read(t.DryRun, "/v1/dry-runs", body=request)
 
     def _payment_query(self, filters: PaymentFilter) -> Query:
         if unknown := filters.keys() - PaymentFilter.__annotations__.keys():

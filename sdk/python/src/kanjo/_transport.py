@@ -250,8 +250,10 @@ class Transport:
             self.closed.wait(pause_s)
         raise UnreachableError("the client is closed")
 
-    def read(self, kind: type[T], path: str, query: Query | None = None) -> T:
-        return decode(kind, self.get(path, query))
+    def read(
+        self, kind: type[T], path: str, query: Query | None = None, body: str | None = None
+    ) -> T:
+        return decode(kind, self.get(path, query, body))
 
 
 def is_foreign(error: KanjoError) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 import secrets
 import time
 from collections.abc import Iterable, Sequence
@@ -20,6 +22,12 @@ if TYPE_CHECKING:
     from .client import Kanjo
 
 _BODY_VERSION = 1
+_PAYEE_NAME = "payee_name"
+# The names that a node accepts. Committing to another would withdraw the user's present name.
+_VALID_NAME = re.compile(
+    r"(?!\s)[^\x00-\x1f\x7f-\x9f\xad\u061c\u200b\u200e\u200f\ufeff\u2028-\u202e\u2060-\u206f"
+    r"\ud800-\udfff]{1,140}(?<!\s)"
+)
 
 
 class Account(Operations[Receipt]):
@@ -75,6 +83,22 @@ class Account(Operations[Receipt]):
         access = t.AccessSingle(value=key.public_key)
         self.transaction().create_user(access=access, **options).submit()
         return self.kanjo.account(key)
+
+    def attest_payee_name(self, *, user: t.UserId, name: str) -> t.PublishedName:
+        """Registers the name that payers see for a user of whom this account is the sponsor.
+
+        It commits to the name on the ledger, and then gives it to the nodes. Repeat the call if it
+        fails, and after a restore.
+        """
+        if not isinstance(name, str) or not _VALID_NAME.fullmatch(name):
+            raise InvalidArgumentError(
+                "a name has 1 to 140 visible characters, without a space at either end"
+            )
+        salt = secrets.token_bytes(32)
+        commitment = ids.attribute_commitment(salt, _PAYEE_NAME, name)
+        self.add(t.OperationSetAttribute(user=user, name=_PAYEE_NAME, commitment=commitment))
+        opening = json.dumps({"user": user, "name": name, "salt": salt.hex()})
+        return self.kanjo._transport.read(t.PublishedName, "/v1/payee-names", body=opening)
 
 
 class TransactionBuilder(Operations["TransactionBuilder"]):

@@ -63,6 +63,12 @@ def bridge_id(chain: t.ChainId, name: str) -> t.BridgeId:
     return format_id("kjg", raw[:16])
 
 
+def attribute_commitment(salt: bytes, name: str, value: str) -> t.Hash:
+    """Returns the commitment to a personal attribute. The salt is 32 random bytes."""
+    key = name.encode()
+    return digest("kanjo/attrib/1", salt, to_bytes(len(key), "u64"), key, value.encode()).hex()
+
+
 def wallet_address(wallet: t.WalletId) -> t.Address:
     """Returns the EVM address of a wallet, unless it belongs to a contract or an Ethereum key."""
     return "0x" + (b"kjw1" + to_bytes(wallet, "WalletId")).hex()

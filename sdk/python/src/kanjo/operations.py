@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
+from fractions import Fraction
 from typing import TYPE_CHECKING, Generic, TypeAlias, TypedDict, TypeVar
 
 from typing_extensions import Unpack
@@ -59,6 +60,29 @@ class Leg:
     reference: str = ""
 
 
+@dataclass(frozen=True, kw_only=True)
+class Part:
+    """A payee of a split. It has one of `amount`, `share` and `remainder`."""
+
+    to: t.WalletId
+    amount: Amount | None = None
+    #: A fraction of the total, such as `Fraction(1, 3)` or `Fraction("0.025")`.
+    share: Fraction | None = None
+    #: Whether it receives what the other parts leave.
+    remainder: bool = False
+
+
+def _portion(part: Part, token: Token) -> t.Portion:
+    match part.amount, part.share, part.remainder:
+        case None, None, True:
+            return "remainder"
+        case None, Fraction() as share, False:
+            return t.PortionShare(numerator=share.numerator, denominator=share.denominator)
+        case amount, None, False if amount is not None:
+            return t.PortionAmount(value=token.to_units(amount))
+    raise InvalidArgumentError("a part needs one of an amount, a Fraction as share, and remainder")
+
+
 def milliseconds(time: datetime) -> int:
     """Returns a time as the ledger counts it."""
     if not isinstance(time, datetime) or time.utcoffset() is None:
@@ -86,6 +110,9 @@ class Operations(ABC, Generic[R]):
     def _units(self, amount: Amount, token: TokenRef) -> tuple[t.TokenId, t.Amount]:
         found = self.kanjo.token(token)
         return found.id, found.to_units(amount)
+
+    def _units_of_hold(self, amount: Amount, hold: t.PendingId) -> tuple[t.TokenId, t.Amount]:
+        return self._units(amount, self.kanjo.prove_hold(hold).token)
 
     def _leg(self, leg: Leg) -> t.Leg:
         token, units = self._units(leg.amount, leg.token)
@@ -155,6 +182,82 @@ class Operations(ABC, Generic[R]):
         )
         return self.add(operation, **options)
 
+    def split(
+        self,
+        *,
+        amount: Amount,
+        token: TokenRef,
+        parts: Iterable[Part],
+        from_: t.WalletId | None = None,
+        reference: str = "",
+        **options: Unpack[LabelOptions],
+    ) -> R:
+        """Pays several wallets at once. Each part is a payment with its own id and fee.
+
+        `amount` is the total without fees, or `"all"` for all that the wallet can pay without
+        credit. All parts share the label.
+        """
+        unit = self.kanjo.token(token)
+        operation = t.OperationSplit(
+            token=unit.id,
+            from_=self._payer(from_),
+            amount=None if amount == "all" else unit.to_units(amount),
+            parts=tuple(t.SplitPart(to=it.to, portion=_portion(it, unit)) for it in parts),
+            reference=reference,
+        )
+        return self.add(operation, **options)
+
+    def request_payment(
+        self,
+        *,
+        amount: Amount,
+        token: TokenRef,
+        expires_at: datetime,
+        to: t.WalletId | None = None,
+        reference: str = "",
+        **options: Unpack[LabelOptions],
+    ) -> R:
+        """Asks for a payment to the author. Whoever knows the `request_id` can pay it, once."""
+        token, units = self._units(amount, token)
+        operation = t.OperationRequestPayment(
+            token=token,
+            to=self.wallet if to is None else to,
+            amount=units,
+            expires_ms=milliseconds(expires_at),
+            reference=reference,
+        )
+        return self.add(operation, **options)
+
+    def pay_request(
+        self,
+        *,
+        request: t.PaymentRequestId,
+        to: t.WalletId | None = None,
+        amount: Amount | None = None,
+        token: TokenRef | None = None,
+        from_: t.WalletId | None = None,
+        **options: Unpack[LabelOptions],
+    ) -> R:
+        """Pays a request. The ledger checks its terms, whether they are stated or come from a node.
+
+        State `to`, `amount` and `token` as the payer saw them, or none to pay whatever it asks for.
+        """
+        if to is not None and amount is not None and token is not None:
+            token, units = self._units(amount, token)
+        elif (to, amount, token) == (None, None, None):
+            terms = self.kanjo.payment_request(request)
+            to, token, units = terms.to, terms.token, terms.amount
+        else:
+            raise InvalidArgumentError("state all of `to`, `amount` and `token`, or none")
+        operation = t.OperationPayRequest(
+            request=request, token=token, from_=self._payer(from_), to=to, amount=units
+        )
+        return self.add(operation, **options)
+
+    def cancel_request(self, *, request: t.PaymentRequestId, **options: Unpack[Options]) -> R:
+        """Cancels an open request of which the author is the payee."""
+        return self.add(t.OperationCancelRequest(request=request), **options)
+
     def hold(
         self,
         *,
@@ -165,10 +268,14 @@ class Operations(ABC, Generic[R]):
         from_: t.WalletId | None = None,
         agent: t.UserId | None = None,
         linked: bool = False,
+        tolerance: Amount = "0",
         reference: str = "",
         **options: Unpack[LabelOptions],
     ) -> R:
-        """Reserves money, which `agent`, by default the payee, can capture or release."""
+        """Reserves money, which `agent`, by default the payee, can capture or release.
+
+        The agent may capture `tolerance` beyond the hold, such as a tip. That is not set aside.
+        """
         token, units = self._units(amount, token)
         operation = t.OperationReserve(
             token=token,
@@ -178,18 +285,42 @@ class Operations(ABC, Generic[R]):
             expires_ms=milliseconds(expires_at),
             agent=agent,
             linked=linked,
+            tolerance=self._units(tolerance, token)[1],
             reference=reference,
         )
         return self.add(operation, **options)
 
-    def capture(
-        self, *, hold: t.PendingId, amount: Amount | None = None, **options: Unpack[LabelOptions]
+    def increase_hold(self, *, hold: t.PendingId, amount: Amount, **options: Unpack[Options]) -> R:
+        """Sets more money aside for a hold of which the author is the payer."""
+        token, units = self._units_of_hold(amount, hold)
+        return self.add(t.OperationIncreaseHold(pending=hold, token=token, amount=units), **options)
+
+    def decrease_hold(self, *, hold: t.PendingId, amount: Amount, **options: Unpack[Options]) -> R:
+        """Returns a part of a hold to the payer."""
+        _, units = self._units_of_hold(amount, hold)
+        return self.add(t.OperationDecreaseHold(pending=hold, amount=units), **options)
+
+    def extend_hold(
+        self, *, hold: t.PendingId, expires_at: datetime, **options: Unpack[Options]
     ) -> R:
-        """Pays all or part of a hold. The rest returns to the payer."""
-        units = (
-            None if amount is None else self._units(amount, self.kanjo.prove_hold(hold).token)[1]
-        )
-        return self.add(t.OperationPost(pending=hold, amount=units), **options)
+        """Postpones the expiry of a hold of which the author is the payer."""
+        operation = t.OperationExtendHold(pending=hold, expires_ms=milliseconds(expires_at))
+        return self.add(operation, **options)
+
+    def capture(
+        self,
+        *,
+        hold: t.PendingId,
+        amount: Amount | None = None,
+        keep_rest: bool = False,
+        **options: Unpack[LabelOptions],
+    ) -> R:
+        """Pays all or part of a hold, or more within its tolerance.
+
+        The rest returns to the payer, unless `keep_rest` keeps it on hold for further captures.
+        """
+        units = None if amount is None else self._units_of_hold(amount, hold)[1]
+        return self.add(t.OperationPost(pending=hold, amount=units, keep_rest=keep_rest), **options)
 
     def release(self, *, hold: t.PendingId, **options: Unpack[Options]) -> R:
         """Returns a hold to the payer."""
@@ -205,7 +336,8 @@ class Operations(ABC, Generic[R]):
     ) -> R:
         """Returns part of a payment that the author received, or by default what is left of it.
 
-        `payment` is a payment id, or the id of a transaction with one payment.
+        `payment` is a payment id, such as that of one part of a split, or the id of a transaction
+        with one payment.
         """
         # The ledger compares the token and the wallets with the evidence, so a node cannot lie.
         paid = self.kanjo.payment(payment)
@@ -256,7 +388,7 @@ class Operations(ABC, Generic[R]):
         on_insufficient_funds: t.OnInsufficientFunds = "skip",
         from_: t.WalletId | None = None,
         reference: str = "",
-        **options: Unpack[Options],
+        **options: Unpack[LabelOptions],
     ) -> R:
         """Has the ledger pay later, once or repeatedly. `Kanjo.every` builds calendar periods."""
         token, units = self._units(amount, token)
@@ -288,7 +420,7 @@ class Operations(ABC, Generic[R]):
         legs: Iterable[Leg],
         expires_at: datetime,
         conditions: Sequence[t.Condition] = (),
-        **options: Unpack[Options],
+        **options: Unpack[LabelOptions],
     ) -> R:
         """Proposes an atomic exchange, which is paid when all the other `parties` have agreed."""
         operation = t.OperationProposeBundle(

@@ -11,6 +11,7 @@ from .errors import InvalidArgumentError
 # The operations whose item id follows from the transaction id: the item's kind and prefix.
 _ITEMS: dict[type, tuple[t.ItemKind, str]] = {
     t.OperationReserve: ("pending", "kjp"),
+    t.OperationRequestPayment: ("payment_request", "kjr"),
     t.OperationProposeBundle: ("bundle", "kjb"),
     t.OperationSchedule: ("schedule", "kjs"),
     t.OperationAction: ("action", "kja"),
@@ -60,6 +61,11 @@ class Receipt:
     def hold_id(self) -> t.PendingId:
         """The id of the only hold that the transaction created."""
         return self._created("pending")
+
+    @property
+    def request_id(self) -> t.PaymentRequestId:
+        """The id of the only payment request that the transaction created."""
+        return self._created("payment_request")
 
     @property
     def schedule_id(self) -> t.ScheduleId:
