@@ -1,15 +1,25 @@
 package org.kanjo;
 
+import java.nio.charset.StandardCharsets;
+import java.security.SecureRandom;
 import java.util.List;
 import java.util.SortedMap;
 import java.util.TreeMap;
+import java.util.regex.Pattern;
+import org.kanjo.api.PublishedName;
 import org.kanjo.types.*;
+import tools.jackson.databind.node.JsonNodeFactory;
 
 /**
  * A user of the ledger, with enough of its keys to sign for it. Immutable and thread-safe. Get one
  * from {@link Kanjo#account}.
  */
 public final class Account {
+  private static final String PAYEE_NAME = "payee_name";
+  /** The names that a node accepts. Committing to another would withdraw the present name. */
+  private static final Pattern VALID_NAME =
+      Pattern.compile("(?U)(?!\\s)[^\\p{Cc}\\p{Cs}\\xad\\u061c\\u200b\\u200e\\u200f\\ufeff\\u2028-\\u202e\\u2060-\\u206f]{1,140}(?<!\\s)");
+
   private final Kanjo kanjo;
   private final UserId user;
   private final WalletId wallet;
@@ -69,6 +79,23 @@ public final class Account {
   public Account createUser(String idempotencyKey, Signer signer, Label label) {
     transaction(idempotencyKey).createUser(new Access.Single(signer.publicKey())).label(label).submit();
     return kanjo.account(signer);
+  }
+
+  /**
+   * Registers the name that payers see for a user of whom this account is the sponsor. It commits
+   * to the name on the ledger, and then gives it to the nodes. Repeat the call if it fails, and
+   * after a restore.
+   */
+  public PublishedName attestPayeeName(UserId customer, String name) {
+    InvalidArgumentException.check(VALID_NAME.matcher(name).matches(),
+        "a name has 1 to 140 visible characters, without a space at either end");
+    byte[] random = new byte[32];
+    new SecureRandom().nextBytes(random);
+    var salt = new Hash(random);
+    Hash commitment = Ids.attribute(salt, PAYEE_NAME, name.getBytes(StandardCharsets.UTF_8));
+    transaction().add(new Operation.SetAttribute(customer, PAYEE_NAME, commitment)).submit();
+    var opening = JsonNodeFactory.instance.objectNode().put("user", customer.toString()).put("name", name).put("salt", salt.toString());
+    return kanjo.transport().ask("/v1/payee-names", opening, PublishedName.CODEC);
   }
 
   Hash chain() {

@@ -20,6 +20,7 @@ import org.kanjo.codec.Codec;
 import org.kanjo.proof.ProofException;
 import org.kanjo.proof.RowId;
 import org.kanjo.types.*;
+import tools.jackson.databind.node.ObjectNode;
 
 /**
  * The client of one ledger. It is thread-safe; share one, so that concurrent submissions share
@@ -217,7 +218,10 @@ public final class Kanjo implements AutoCloseable {
     return payment(transactionId.toString(), id -> id.transaction().equals(transactionId));
   }
 
-  /** Finds the payment to which the user {@code namespace} gave an external id. */
+  /**
+   * Finds the payment to which the user {@code namespace} gave an external id. Of a bundle, a split
+   * or a hold with several captures, it returns one, and {@link #payments} lists all.
+   */
   public Optional<PaymentView> findPayment(UserId namespace, String externalId) {
     return transport.get(search("/v1/payments", namespace, externalId), PaymentPage.CODEC).payments().stream().findFirst();
   }
@@ -236,6 +240,25 @@ public final class Kanjo implements AutoCloseable {
   /** Lists holds, newest first. */
   public Stream<HoldView> holds(PaymentFilter filter) {
     return pages(filter.query("/v1/holds", pageSize), HoldPage.CODEC, HoldPage::nextCursor).flatMap(page -> page.holds().stream());
+  }
+
+  /** Returns the terms and the status of a payment request. */
+  public PaymentRequestView paymentRequest(PaymentRequestId id) {
+    return transport.get("/v1/payment-requests/" + id, PaymentRequestView.CODEC);
+  }
+
+  /** Returns the name that the sponsor of a wallet's owner attests. Show it before a payment. */
+  public PayeeName payeeName(WalletId wallet) {
+    return transport.get("/v1/wallets/" + wallet + "/payee-name", PayeeName.CODEC);
+  }
+
+  /**
+   * Returns the outcome and the fees that a transaction would have now. Nothing is signed or
+   * recorded. That it would fail is not an error: check {@link DryRun#result()}.
+   */
+  public DryRun dryRun(TransactionBuilder transaction) {
+    var body = (ObjectNode) TransactionBody.CODEC.toJson(transaction.body());
+    return transport.ask("/v1/dry-runs", body.retain("author", "operations"), DryRun.CODEC);
   }
 
   /** Finds the user to which the user {@code namespace} gave an external id. */

@@ -87,8 +87,8 @@ public final class Prover {
 
   /**
    * Proves the current version of any row; empty if it is not in the state. For a retired hold,
-   * bundle, schedule, action, claim or EVM receipt, this is its last version, with the header of
-   * that block.
+   * payment request, bundle, schedule, action, claim or EVM receipt, this is its last version, with
+   * the header of that block.
    */
   public Proven<Optional<LedgerRecord>> record(RowId row) {
     try {
@@ -111,6 +111,8 @@ public final class Prover {
   /** Returns the version of an item, which must be the last that it can have. */
   private static long lastVersion(LedgerRecord record) {
     if (record instanceof PendingRecord it && !(it.status() instanceof PendingStatus.Open)) {
+      return it.links().version();
+    } else if (record instanceof PaymentRequestRecord it && it.status() != PaymentRequestStatus.OPEN) {
       return it.links().version();
     } else if (record instanceof BundleRecord it && it.status() != BundleStatus.OPEN) {
       return it.links().version();

@@ -1,5 +1,6 @@
 package org.kanjo;
 
+import java.math.BigInteger;
 import java.security.SecureRandom;
 import java.time.Duration;
 import java.time.Instant;
@@ -11,6 +12,7 @@ import java.util.TreeMap;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
+import org.kanjo.api.PaymentRequestView;
 import org.kanjo.api.PaymentView;
 import org.kanjo.types.*;
 
@@ -131,6 +133,47 @@ public final class TransactionBuilder {
   }
 
   /**
+   * Pays several wallets at once. Each part is a payment with its own id and fee, and all share the
+   * reference and the label. {@code total} excludes the fees.
+   */
+  public TransactionBuilder split(Money total, List<Part> parts, String reference) {
+    return split(total.token(), total.units(), parts, reference);
+  }
+
+  /** Like {@link #split}, for all that the wallet can pay without credit. */
+  public TransactionBuilder splitAll(Token token, List<Part> parts, String reference) {
+    return split(token, null, parts, reference);
+  }
+
+  private TransactionBuilder split(Token token, BigInteger total, List<Part> parts, String reference) {
+    return add(new Operation.Split(token.id(), from, total, parts.stream().map(part -> part.in(token)).toList(), reference));
+  }
+
+  /**
+   * Asks for a payment to a wallet of the author. Whoever knows the
+   * {@link TransactionReceipt#requestId()} can pay it, once.
+   */
+  public TransactionBuilder requestPayment(WalletId to, Money amount, Instant expiresAt, String reference) {
+    return add(new Operation.RequestPayment(amount.token().id(), to, amount.units(), expiresAt.toEpochMilli(), reference));
+  }
+
+  /** Pays whatever a request asks for. This fetches its terms, which the ledger checks. */
+  public TransactionBuilder payRequest(PaymentRequestId request) {
+    PaymentRequestView terms = kanjo.paymentRequest(request);
+    return add(new Operation.PayRequest(request, terms.token(), from, terms.to(), terms.amount()));
+  }
+
+  /** Pays a request, provided that these are its terms. */
+  public TransactionBuilder payRequest(PaymentRequestId request, WalletId to, Money amount) {
+    return add(new Operation.PayRequest(request, amount.token().id(), from, to, amount.units()));
+  }
+
+  /** Cancels an open request of which the author is the payee. */
+  public TransactionBuilder cancelRequest(PaymentRequestId request) {
+    return add(new Operation.CancelRequest(request));
+  }
+
+  /**
    * Reserves funds that the owner of {@code to} can capture until {@code expiresAt}. See
    * {@link TransactionReceipt#holdId()}.
    */
@@ -140,21 +183,53 @@ public final class TransactionBuilder {
 
   /** Reserves funds, with a reference. */
   public TransactionBuilder hold(WalletId to, Money amount, Instant expiresAt, String reference) {
-    return add(new Operation.Reserve(amount.token().id(), from, to, amount.units(), expiresAt.toEpochMilli(), null, false, reference));
+    return hold(to, amount, expiresAt, reference, amount.token().units(BigInteger.ZERO));
   }
 
-  /** Captures a hold in full. */
+  /** Reserves funds. The payee may capture {@code tolerance} more, which is not set aside. */
+  public TransactionBuilder hold(WalletId to, Money amount, Instant expiresAt, String reference, Money tolerance) {
+    checkToken(amount.token().id(), tolerance);
+    return add(new Operation.Reserve(amount.token().id(), from, to, amount.units(), expiresAt.toEpochMilli(), null, false, reference,
+        tolerance.units()));
+  }
+
+  /** Sets more money aside for a hold of which the author is the payer. */
+  public TransactionBuilder increaseHold(PendingId hold, Money amount) {
+    return add(new Operation.IncreaseHold(hold, amount.token().id(), amount.units()));
+  }
+
+  /** Returns a part of a hold to the payer. This fetches a proof of the hold's token. */
+  public TransactionBuilder decreaseHold(PendingId hold, Money amount) {
+    return add(new Operation.DecreaseHold(hold, unitsOfHold(hold, amount)));
+  }
+
+  /** Postpones the expiry of a hold of which the author is the payer. */
+  public TransactionBuilder extendHold(PendingId hold, Instant expiresAt) {
+    return add(new Operation.ExtendHold(hold, expiresAt.toEpochMilli()));
+  }
+
+  /** Captures all that is on hold. */
   public TransactionBuilder capture(PendingId hold) {
-    return add(new Operation.Post(hold, null));
+    return add(new Operation.Post(hold, null, false));
   }
 
   /**
-   * Captures part of a hold and releases the rest. The operation names no token, so this fetches a
-   * proof of the hold's.
+   * Captures part of a hold, or more within its tolerance, and releases the rest. This fetches a
+   * proof of the hold's token.
    */
   public TransactionBuilder capture(PendingId hold, Money amount) {
+    return add(new Operation.Post(hold, unitsOfHold(hold, amount), false));
+  }
+
+  /** Like {@link #capture(PendingId, Money)}, but keeps the rest on hold for further captures. */
+  public TransactionBuilder captureKeepingRest(PendingId hold, Money amount) {
+    return add(new Operation.Post(hold, unitsOfHold(hold, amount), true));
+  }
+
+  /** Checks an amount's token, which the ledger cannot do for an operation that names none. */
+  private BigInteger unitsOfHold(PendingId hold, Money amount) {
     checkToken(kanjo.prove().hold(hold).value().token(), amount);
-    return add(new Operation.Post(hold, amount.units()));
+    return amount.units();
   }
 
   /** Returns the funds of a hold to the payer. */
@@ -163,19 +238,20 @@ public final class TransactionBuilder {
   }
 
   /**
-   * Refunds what earlier refunds and reversals have left of a payment that the author received. Get
-   * it from {@link Kanjo#payment(PaymentId)}.
+   * Refunds what earlier refunds and reversals have left of a payment that the author received.
+   * This fetches the payment's present state.
    */
   public TransactionBuilder refund(PaymentView payment) {
+    PaymentView present = kanjo.payment(payment.id());
     // If nothing is left, the ledger's failure says why.
-    var units = payment.refundable().signum() > 0 ? payment.refundable() : payment.amount();
+    var units = present.refundable().signum() > 0 ? present.refundable() : present.amount();
     // A retry must repeat the amount of the first attempt, which has changed what is left.
     for (Operation operation : firstAttempt()) {
       if (operation instanceof Operation.Refund first && first.payment().equals(payment.id())) {
         units = first.amount();
       }
     }
-    return refund(payment, kanjo.token(payment.token()).units(units));
+    return refund(present, kanjo.token(present.token()).units(units));
   }
 
   /** Returns the operations of the transaction that has used the idempotency key, if any. */
@@ -195,9 +271,11 @@ public final class TransactionBuilder {
   public TransactionBuilder refund(PaymentView payment, Money amount) {
     checkToken(payment.token(), amount);
     InvalidArgumentException.check(payment.failure() == null, "the payment failed, so it cannot be refunded");
-    InvalidArgumentException.check(payment.evidence() != null, "this client may not read the wallet that received the payment");
+    // The payments of a list, such as the parts of a split, come without their evidence.
+    String evidence = payment.evidence() != null ? payment.evidence() : kanjo.payment(payment.id()).evidence();
+    InvalidArgumentException.check(evidence != null, "this client may not read the wallet that received the payment");
     return add(new Operation.Refund(payment.id(), payment.token(), payment.to(), payment.from(), amount.units(), "",
-        Bytes.parse(payment.evidence())));
+        Bytes.parse(evidence)));
   }
 
   /**
@@ -280,11 +358,7 @@ public final class TransactionBuilder {
    * submit it again after a crash.
    */
   public SignedTransaction sign() {
-    InvalidArgumentException.check(!operations.isEmpty(), "a transaction needs an operation");
-    List<Operation> all = parties.isEmpty()
-        ? operations
-        : Stream.concat(Stream.of(new Operation.Parties(List.copyOf(parties.keySet()))), operations.stream().map(this::shifted)).toList();
-    var body = new TransactionBody(1, kanjo.chain(), author.user(), kanjo.validUntilMs(), RANDOM.nextLong(), all, idempotencyKey);
+    TransactionBody body = body();
     Hash id = Ids.transaction(body);
     List<KeySignature> signatures = new ArrayList<>();
     int position = author.sign(id, 0, signatures);
@@ -304,6 +378,15 @@ public final class TransactionBuilder {
     return kanjo.submitAsync(sign());
   }
 
+  /** Returns the body of a new transaction. */
+  TransactionBody body() {
+    InvalidArgumentException.check(!operations.isEmpty(), "a transaction needs an operation");
+    List<Operation> all = parties.isEmpty()
+        ? operations
+        : Stream.concat(Stream.of(new Operation.Parties(List.copyOf(parties.keySet()))), operations.stream().map(this::shifted)).toList();
+    return new TransactionBody(1, kanjo.chain(), author.user(), kanjo.validUntilMs(), RANDOM.nextLong(), all, idempotencyKey);
+  }
+
   /** Adjusts a label to the list of parties, which moves every operation by one. */
   private Operation shifted(Operation operation) {
     return operation instanceof Operation.Label label && label.target() instanceof LabelTarget.Operation index
@@ -311,7 +394,7 @@ public final class TransactionBuilder {
         : operation;
   }
 
-  private static void checkToken(long expected, Money amount) {
+  static void checkToken(long expected, Money amount) {
     InvalidArgumentException.check(amount.token().id() == expected,
         "the amount must be in token " + expected + ", not " + amount.token().symbol());
   }

@@ -14,7 +14,7 @@ import org.kanjo.types.*;
  * @param height the height of its block
  * @param position its position in the block
  * @param replayed whether an earlier call had already recorded it, so that this one changed nothing
- * @param created the ids of the users, wallets, holds, bundles, schedules, actions and orders that it
+ * @param created the ids of the users, wallets, holds, payment requests and other items that it
  *     created, in order. Empty in the result of a look-up.
  * @param calls its deployments and calls. Empty in the result of a look-up, and if they could not
  *     be read afterwards.
@@ -25,6 +25,11 @@ public record TransactionReceipt(Hash id, long height, long position, boolean re
   /** Returns the id of the first hold that the transaction created. */
   public PendingId holdId() {
     return created(PendingId.class).get(0);
+  }
+
+  /** Returns the id of the first payment request that the transaction created. */
+  public PaymentRequestId requestId() {
+    return created(PaymentRequestId.class).get(0);
   }
 
   /** Returns the id of the first schedule that the transaction created. */
@@ -61,6 +66,8 @@ public record TransactionReceipt(Hash id, long height, long position, boolean re
       return Ids.wallet(body.chain(), it.owner(), it.number());
     } else if (operation instanceof Operation.Reserve) {
       return new PendingId(Ids.item(PendingId.PREFIX, id, index, 0));
+    } else if (operation instanceof Operation.RequestPayment) {
+      return new PaymentRequestId(Ids.item(PaymentRequestId.PREFIX, id, index, 0));
     } else if (operation instanceof Operation.ProposeBundle) {
       return new BundleId(Ids.item(BundleId.PREFIX, id, index, 0));
     } else if (operation instanceof Operation.Schedule) {

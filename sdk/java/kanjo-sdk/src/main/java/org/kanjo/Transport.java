@@ -133,6 +133,11 @@ final class Transport implements AutoCloseable {
     return decode(get(path), codec);
   }
 
+  /** Posts a request that is safe to repeat, with the retries of a read. */
+  <T> T ask(String path, JsonNode request, Codec<T> codec) {
+    return decode(read(path, request.toString(), UnaryOperator.identity()), codec);
+  }
+
   /** Like {@link #get(String, Codec)}, but returns nothing if the ledger has no such item. */
   <T> Optional<T> find(String path, Codec<T> codec) {
     try {

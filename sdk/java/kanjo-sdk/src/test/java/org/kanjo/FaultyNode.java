@@ -17,14 +17,11 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.stream.Stream;
 import org.kanjo.api.BatchSubmitResponse;
-import org.kanjo.api.Event;
-import org.kanjo.api.EventType;
 import org.kanjo.api.SubmitOutcome;
 import org.kanjo.codec.Codecs;
 import org.kanjo.types.Genesis;
 import org.kanjo.types.Hash;
 import org.kanjo.types.Ids;
-import org.kanjo.types.ResultCode;
 import org.kanjo.types.SignedTransaction;
 import org.kanjo.types.UserId;
 import tools.jackson.databind.JsonNode;
@@ -83,9 +80,9 @@ final class FaultyNode implements AutoCloseable {
   }
 
   static String event(String id) {
-    var event = new Event(id, EventType.TRANSACTION_SUCCEEDED, Hash.ZERO, 1, 0, new UserId(new byte[16]), null, ResultCode.OK, null,
-        null, null, List.of(), null, null, null, null, null, null, null, null, null, null, List.of(), false);
-    return Event.CODEC.toJson(event).toString();
+    return """
+        {"id": "%s", "type": "transaction.succeeded", "transaction_id": "%s", "height": 1, "time_ms": 0, "author": "%s", \
+        "result": "ok", "entries": [], "continued": false}""".formatted(id, Hash.ZERO, new UserId(new byte[16]));
   }
 
   @Override

@@ -2,17 +2,22 @@ package org.kanjo.spring;
 
 import java.math.BigDecimal;
 import java.time.Instant;
+import java.util.List;
 import java.util.function.Consumer;
 import org.kanjo.Account;
 import org.kanjo.Balance;
 import org.kanjo.Kanjo;
 import org.kanjo.Label;
 import org.kanjo.Money;
+import org.kanjo.Part;
 import org.kanjo.Signer;
 import org.kanjo.TransactionBuilder;
 import org.kanjo.TransactionReceipt;
+import org.kanjo.api.DryRun;
 import org.kanjo.api.PaymentView;
 import org.kanjo.types.Hash;
+import org.kanjo.types.PaymentId;
+import org.kanjo.types.PaymentRequestId;
 import org.kanjo.types.PendingId;
 import org.kanjo.types.WalletId;
 import org.springframework.util.Assert;
@@ -69,6 +74,13 @@ public class KanjoTemplate {
     return transaction.submit();
   }
 
+  /** Returns what {@link #execute} would do now; see {@link Kanjo#dryRun}. */
+  public DryRun dryRun(Consumer<TransactionBuilder> operations) {
+    TransactionBuilder transaction = account().transaction();
+    operations.accept(transaction);
+    return kanjo.dryRun(transaction);
+  }
+
   /** See {@link Account#createUser}. */
   public Account createUser(String idempotencyKey, Signer signer, Label label) {
     return account().createUser(idempotencyKey, signer, label);
@@ -82,6 +94,24 @@ public class KanjoTemplate {
   /** See {@link TransactionBuilder#pay(WalletId, Money, String)}. */
   public TransactionReceipt pay(String idempotencyKey, WalletId to, Money amount, String reference) {
     return execute(idempotencyKey, transaction -> transaction.pay(to, amount, reference));
+  }
+
+  /** See {@link TransactionBuilder#split}. */
+  public TransactionReceipt split(String idempotencyKey, Money total, List<Part> parts, String reference) {
+    return execute(idempotencyKey, transaction -> transaction.split(total, parts, reference));
+  }
+
+  /**
+   * Asks for a payment to the account's wallet, and returns the id of the request; see
+   * {@link TransactionBuilder#requestPayment}.
+   */
+  public PaymentRequestId requestPayment(String idempotencyKey, Money amount, Instant expiresAt, String reference) {
+    return execute(idempotencyKey, transaction -> transaction.requestPayment(account().wallet(), amount, expiresAt, reference)).requestId();
+  }
+
+  /** See {@link TransactionBuilder#payRequest(PaymentRequestId, WalletId, Money)}. */
+  public TransactionReceipt payRequest(String idempotencyKey, PaymentRequestId request, WalletId to, Money amount) {
+    return execute(idempotencyKey, transaction -> transaction.payRequest(request, to, amount));
   }
 
   /**
@@ -108,6 +138,11 @@ public class KanjoTemplate {
    */
   public TransactionReceipt refund(String idempotencyKey, Hash transactionId, Money amount) {
     return execute(idempotencyKey, transaction -> transaction.refund(kanjo.payment(transactionId), amount));
+  }
+
+  /** Refunds some or all of one payment, such as a part of a split. */
+  public TransactionReceipt refund(String idempotencyKey, PaymentId payment, Money amount) {
+    return execute(idempotencyKey, transaction -> transaction.refund(kanjo.payment(payment), amount));
   }
 
   /** Returns a wallet's balance in a token. */

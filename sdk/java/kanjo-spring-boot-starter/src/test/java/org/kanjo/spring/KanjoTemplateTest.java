@@ -23,6 +23,8 @@ import org.kanjo.Kanjo;
 import org.kanjo.KanjoBuilder;
 import org.kanjo.Key;
 import org.kanjo.Label;
+import org.kanjo.Part;
+import org.kanjo.PaymentFilter;
 import org.kanjo.RevertedException;
 import org.kanjo.Token;
 import org.kanjo.api.UserSummary;
@@ -108,8 +110,40 @@ class KanjoTemplateTest {
     assertThat(kanjo.outcomeOfKey(template.account().user(), "a/b?c#d%..")).isPresent();
     assertThatThrownBy(() -> template.as(shop).capture(null, hold, template.money("5", "JPY")))
         .isInstanceOf(InvalidArgumentException.class);
+    assertThatThrownBy(() -> shop.transaction().decreaseHold(hold, template.money("5", "JPY")))
+        .isInstanceOf(InvalidArgumentException.class);
     template.as(shop).release(null, hold);
     assertThat(kanjo.prove().hold(hold).value().status()).isEqualTo(new PendingStatus.Voided());
+  }
+
+  @Test
+  void aListedPartOfASplitIsRefundedFromItsPresentState() {
+    Account seller = template.createUser(null, Key.generate(), Label.NONE);
+    Account buyer = template.createUser(null, Key.generate(), Label.NONE);
+    var price = template.money("100", "JPY");
+    template.issue(null, buyer.wallet(), price);
+    var parts = List.of(Part.share(template.account().wallet(), 1, 3), Part.remainder(seller.wallet()));
+    assertThat(template.as(buyer).dryRun(it -> it.split(price, parts, "")).movements()).hasSize(2);
+    template.as(buyer).split(null, price, parts, "");
+
+    var listed = kanjo.payments(PaymentFilter.ALL.withWallet(seller.wallet())).findFirst().orElseThrow();
+    seller.transaction().refund(listed, template.money("2", "JPY")).submit();
+    template.as(seller).refund(null, listed.id(), template.money("5", "JPY"));
+    seller.transaction().refund(listed).submit();
+    assertThat(template.balance(buyer.wallet(), "JPY").balance()).hasToString("67 JPY");
+
+    var inAnotherToken = List.of(Part.amount(seller.wallet(), template.money("1", "VSM")), parts.get(1));
+    assertThatThrownBy(() -> template.split(null, price, inAnotherToken, "")).isInstanceOf(InvalidArgumentException.class);
+  }
+
+  @Test
+  void aRequestIsPaidOnce() {
+    Account shop = template.createUser(null, Key.generate(), Label.NONE);
+    var price = template.money("3", "VSM");
+    var request = template.as(shop).requestPayment(null, price, Instant.now().plusSeconds(600), "invoice 1");
+    template.payRequest(null, request, shop.wallet(), price);
+    assertThatThrownBy(() -> template.payRequest(null, request, shop.wallet(), price))
+        .isInstanceOfSatisfying(FailedException.class, it -> assertThat(it.code()).isEqualTo("payment_request_paid"));
   }
 
   @Test
