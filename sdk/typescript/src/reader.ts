@@ -164,6 +164,7 @@ export abstract class Reader {
     throw new ApiError("bad_response", "The node answered with another payment.", 200);
   }
 
+  /** Returns the first payment with an external id. {@link Reader.payments} lists all of a split or hold. */
   async findPayment({ externalId, namespace, ...options }: ExternalId): Promise<ledger.PaymentView | null> {
     return (
       (await this.#get(ledger.PaymentPage, "payments", searchQuery({ externalId, namespace }), options)).payments[0] ??

@@ -122,3 +122,17 @@ test("an idempotency key in a trailing argument is refused, not dropped", async 
   for (const call of calls) await assert.rejects(call, InvalidArgumentError);
   assert.equal(await spent(key), 0n);
 });
+
+test("an ambiguous split or request is not signed", async () => {
+  const payer = kanjo.account(await fundedKey());
+  const split = (amount, portion) =>
+    payer.transaction().split({ amount, token: "JPY", parts: [{ to: operator.wallet, ...portion }] });
+  const portions = [{}, { share: 0.5 }, { share: [0.5, 1] }, { share: [1, 1], amount: "9" }, { remainder: false }];
+  const { requestId } = await operator.requestPayment({ amount: "9", token: "JPY", expiresAt: Date.now() + 3_600_000 });
+  for (const builder of [
+    ...portions.map((portion) => split("9", portion)),
+    split(undefined, { remainder: true }),
+    payer.transaction().payRequest({ request: requestId, amount: "1" }),
+  ])
+    await assert.rejects(builder.sign(), InvalidArgumentError);
+});
