@@ -7,11 +7,12 @@ import threading
 import uuid
 from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import date, datetime, timedelta, timezone
+from fractions import Fraction
 from itertools import islice
 from queue import Queue
 from typing import Any
 
-from kanjo import Account, Kanjo, KanjoError, Key, LedgerRestoredError, Leg, Receipt, codec
+from kanjo import Account, Kanjo, KanjoError, Key, LedgerRestoredError, Leg, Part, Receipt, codec
 
 Arguments = dict[str, Any]
 
@@ -46,6 +47,10 @@ class Driver:
             arguments |= {name: date.fromisoformat(arguments[name]) for name in ("from_", "to")}
         if "legs" in arguments:
             arguments["legs"] = [Leg(**self._translate(leg)) for leg in arguments["legs"]]
+        if "share" in arguments:
+            arguments["share"] = Fraction(*arguments["share"])
+        if "parts" in arguments:
+            arguments["parts"] = [Part(**self._translate(part)) for part in arguments["parts"]]
         for name in {"condition", "operation"} & arguments.keys():
             arguments[name] = codec.from_json(name.title(), arguments[name])
         return arguments
@@ -66,13 +71,31 @@ class Driver:
     def create_user(self, by: str, name: str, **label: Any) -> Any:
         return self._keep(name, self.accounts[by].create_user(key=Key.generate(), **label))
 
-    def transaction(self, by: str, operations: list[Arguments], **options: Any) -> Receipt:
+    def _build(self, by: str, operations: list[Arguments], **options: Any) -> Any:
         signed_by = [self.accounts[name] for name in options.pop("signed_by", [])]
-        submissions = options.pop("submissions", 1)
         builder = self.accounts[by].transaction(signed_by=signed_by, **options)
         for operation in operations:
             getattr(builder, operation.pop("call"))(**self._translate(operation))
-        return [self.kanjo.submit(builder.sign()) for _ in range(submissions)][-1]
+        return builder
+
+    def transaction(self, submissions: int = 1, **request: Any) -> Receipt:
+        signed = self._build(**request).sign()
+        return [self.kanjo.submit(signed) for _ in range(submissions)][-1]
+
+    def dry_run(self, **request: Any) -> Any:
+        return codec.to_json(self.kanjo.dry_run(self._build(**request)))
+
+    def attest_payee_name(self, by: str, user: str, name: str) -> Any:
+        return codec.to_json(self.accounts[by].attest_payee_name(user=user, name=name))
+
+    def payee_name(self, wallet: str) -> Any:
+        return codec.to_json(self.kanjo.payee_name(wallet))
+
+    def get_request(self, id: str) -> Any:
+        return codec.to_json(self.kanjo.payment_request(id))
+
+    def prove_request(self, id: str) -> Any:
+        return self.kanjo.prove_payment_request(id).status
 
     def balance(self, wallet: str, token: str) -> Any:
         held = self.kanjo.balance(wallet, token)

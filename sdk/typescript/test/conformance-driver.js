@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { bookedBalance, isBooked, Kanjo, KanjoError, Key, stringify } from "../dist/index.js";
+import { bookedBalance, idKey, isBooked, Kanjo, KanjoError, Key, stringify } from "../dist/index.js";
 
 const RENAMED = {
   expires_ms: "expiresAt",
@@ -36,6 +36,12 @@ function inBackground(promise) {
   return promise;
 }
 
+function build({ operations, signedBy = [], ...options }, by) {
+  const builder = by.transaction(options).signedBy(...signedBy.map((name) => accounts[name]));
+  for (const { call, ...rest } of operations) builder[camel(call)](rest.condition ?? rest.operation ?? camelKeys(rest));
+  return builder;
+}
+
 /** The calls that are not simply a method of an account. */
 const CALLS = {
   async connect({ nodes, genesis, operatorKey }) {
@@ -45,14 +51,16 @@ const CALLS = {
   createUser: async ({ name, ...label }, by) => keep(name, await by.createUser({ key: Key.generate(), ...label })),
   schedule: async ({ months, timeZone, ...rest }, by) =>
     receipt(await by.schedule({ ...rest, every: months && { months, timeZone } })),
-  async transaction({ operations, signedBy = [], submissions = 1, ...options }, by) {
-    const builder = by.transaction(options).signedBy(...signedBy.map((name) => accounts[name]));
-    for (const { call, ...rest } of operations)
-      builder[camel(call)](rest.condition ?? rest.operation ?? camelKeys(rest));
-    const signed = await builder.sign();
+  async transaction({ submissions = 1, ...request }, by) {
+    const signed = await build(request, by).sign();
     while (--submissions > 0) await kanjo.submit(signed);
     return receipt(await kanjo.submit(signed));
   },
+  dryRun: (request, by) => kanjo.dryRun(build(request, by)),
+  attestPayeeName: (request, by) => by.attestPayeeName(request),
+  payeeName: ({ wallet }) => kanjo.payeeName(wallet),
+  getRequest: ({ id }) => kanjo.paymentRequest(id),
+  proveRequest: async ({ id }) => (await kanjo.proveItem("payment_requests", idKey(id))).fact.record.status,
   balance: ({ wallet, token }) => kanjo.balance(wallet, token),
   journal: ({ wallet, ...options }) => collect(kanjo.journal(wallet, options)),
   wallets: async (filter) => (await collect(kanjo.wallets(filter))).map(({ id }) => id),

@@ -17,8 +17,8 @@ use std::process::Command;
 const PAYMENTS_PER_PHASE: u64 = 100;
 /// Payments in flight at the same time.
 const CONCURRENCY: u64 = 16;
-/// The time after a step that `$setup/soon` stands for. The step must be recorded within it.
-const SOON: SignedDuration = SignedDuration::from_secs(15);
+/// The seconds after a step that `$setup/soon` stands for, in each attempt to record it in time.
+const SOON_S: [i64; 5] = [2, 4, 8, 16, 32];
 
 /// Starts a cluster, and runs the scenario through the driver that `command` starts.
 pub fn run(mut command: Command) {
@@ -36,13 +36,17 @@ pub fn run(mut command: Command) {
         "past": (now - day).strftime("%F").to_string(),
         "future": (now + day * 2).strftime("%F").to_string(),
         "later": (now + day).as_millisecond(),
+        "much_later": (now + day * 2).as_millisecond(),
     });
     let mut saved = json!({ "setup": setup });
     let mut driver = Driver::start(&mut command);
     let scenario =
         std::fs::read_to_string(checkout("spec/conformance.json")).expect("the scenario");
     for step in serde_json::from_str::<Vec<Value>>(&scenario).expect("a list of steps") {
-        saved["setup"]["soon"] = json!((Timestamp::now() + SOON).as_millisecond());
+        if step.to_string().contains("$setup/soon") {
+            perform_in_time(&mut driver, step, &harness, &mut saved);
+            continue;
+        }
         let Value::Object(step) = substitute(step, &saved) else { panic!("a step is an object") };
         if step["call"] == "failover" {
             fail_over(&mut driver, &step, &harness, &cluster.announcement);
@@ -107,6 +111,12 @@ fn leader(harness: &Harness) -> usize {
     leader.expect("a leader") as usize
 }
 
+/// Returns the height of the newest final block, as the text after which a subscription starts.
+fn height(harness: &Harness) -> String {
+    let of_node = |api| get(&format!("{api}/v1/status"))?["height"].as_u64();
+    harness.apis.iter().filter_map(of_node).max().expect("a height").to_string()
+}
+
 /// Replaces each string `$name/member` by that part of a saved result.
 fn substitute(value: Value, saved: &Value) -> Value {
     match value {
@@ -158,6 +168,25 @@ fn perform(driver: &mut Driver, mut step: Map<String, Value>, saved: &mut Value)
     }
 }
 
+/// Performs a step with a time that is about to pass, and repeats it if the machine was too slow.
+fn perform_in_time(driver: &mut Driver, mut step: Value, harness: &Harness, saved: &mut Value) {
+    let [_, save] = ["note", "save"].map(|name| step.as_object_mut()?.remove(name));
+    let name = save.as_ref().and_then(Value::as_str).expect("a name for the result");
+    for seconds in SOON_S {
+        let after = height(harness);
+        let soon = Timestamp::now() + SignedDuration::from_secs(seconds);
+        saved["setup"]["soon"] = json!(soon.as_millisecond());
+        let mut response = driver.try_call(&substitute(step.clone(), saved));
+        if response["error"]["code"] != "invalid_time" {
+            assert!(response["ok"].is_object(), "{step} gave {response}");
+            saved[name] = response["ok"].take();
+            saved[name]["after"] = json!(after);
+            return;
+        }
+    }
+    panic!("{step} was never recorded in time");
+}
+
 /// Kills the leader under load, and checks that no payment or event was lost or repeated.
 fn fail_over(driver: &mut Driver, step: &Map<String, Value>, harness: &Harness, cluster: &Value) {
     let text = |name: &str| step[name].as_str().expect("a string");
@@ -169,7 +198,7 @@ fn fail_over(driver: &mut Driver, step: &Map<String, Value>, harness: &Harness, 
         let view = get(&format!("{survivor}/v1/wallets/{wallet}"))?;
         Some(view["balances"][0]["balance"].as_str()?.parse::<u64>().ok()? / units)
     };
-    let after = harness.status(leader)["height"].to_string();
+    let after = height(harness);
     driver.call(&json!({ "call": "subscribe", "wallet": wallet, "after": after }));
     driver.call(&json!({
         "call": "start_payments", "by": step["by"], "to": wallet, "amount": step["amount"],

@@ -33,21 +33,27 @@ import org.kanjo.Key;
 import org.kanjo.Label;
 import org.kanjo.LedgerRestoredException;
 import org.kanjo.Money;
+import org.kanjo.Part;
 import org.kanjo.PaymentFilter;
 import org.kanjo.Token;
 import org.kanjo.TransactionBuilder;
 import org.kanjo.TransactionReceipt;
+import org.kanjo.api.DryRun;
 import org.kanjo.api.Event;
 import org.kanjo.api.FreezeView;
 import org.kanjo.api.HoldView;
 import org.kanjo.api.JournalEntry;
+import org.kanjo.api.PayeeName;
+import org.kanjo.api.PaymentRequestView;
 import org.kanjo.api.PaymentStatus;
 import org.kanjo.api.PaymentView;
+import org.kanjo.api.PublishedName;
 import org.kanjo.api.Statement;
 import org.kanjo.api.UserSummary;
 import org.kanjo.api.WalletSummary;
 import org.kanjo.codec.Codecs;
 import org.kanjo.proof.ProvenStatement;
+import org.kanjo.proof.RowId;
 import org.kanjo.types.*;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
@@ -115,6 +121,12 @@ final class ConformanceDriver {
       case "find_payment" -> kanjo.findPayment(user(it, "namespace"), text(it, "external_id")).map(PaymentView::id).orElse(null);
       case "get_payment" -> PaymentView.CODEC.toJson(payment(text(it, "id")));
       case "get_hold" -> HoldView.CODEC.toJson(kanjo.hold(PendingId.parse(text(it, "id"))));
+      case "get_request" -> PaymentRequestView.CODEC.toJson(kanjo.paymentRequest(PaymentRequestId.parse(text(it, "id"))));
+      case "prove_request" -> kanjo.prove().record(RowId.of(Table.PAYMENT_REQUESTS, PaymentRequestId.parse(text(it, "id")))).value()
+          .map(record -> ((PaymentRequestRecord) record).status()).orElseThrow();
+      case "dry_run" -> DryRun.CODEC.toJson(kanjo.dryRun(build(it)));
+      case "attest_payee_name" -> PublishedName.CODEC.toJson(author(it).attestPayeeName(user(it, "user"), text(it, "name")));
+      case "payee_name" -> PayeeName.CODEC.toJson(kanjo.payeeName(wallet(it, "wallet")));
       case "payments" -> kanjo.payments(filter(it)).map(PaymentView.CODEC::toJson).toList();
       case "holds" -> kanjo.holds(filter(it)).map(HoldView.CODEC::toJson).toList();
       case "outcome_of_key" -> kanjo.outcomeOfKey(user(it, "user"), text(it, "key")).orElse(null);
@@ -147,14 +159,18 @@ final class ConformanceDriver {
     };
   }
 
-  private TransactionReceipt submit(JsonNode request) {
+  private TransactionBuilder build(JsonNode request) {
     TransactionBuilder transaction = author(request).transaction(text(request, "idempotency_key"));
     request.path("signed_by").forEach(party -> transaction.signedBy(accounts.get(party.asString())));
     for (JsonNode operation : request.has("operations") ? request.get("operations") : List.of(request)) {
       transaction.from(operation.has("from") ? wallet(operation, "from") : author(request).wallet());
       add(transaction, author(request), operation).label(label(operation));
     }
-    SignedTransaction signed = transaction.sign();
+    return transaction;
+  }
+
+  private TransactionReceipt submit(JsonNode request) {
+    SignedTransaction signed = build(request).sign();
     for (int repeat = 1; repeat < request.path("submissions").asInt(1); repeat++) {
       kanjo.submit(signed);
     }
@@ -167,13 +183,31 @@ final class ConformanceDriver {
       case "create_token" -> transaction.createToken(text(it, "symbol"), text(it, "name"), it.get("decimals").asInt(), Policy.DEFAULT);
       case "issue" -> transaction.issue(wallet(it, "to"), money(it));
       case "redeem" -> transaction.redeem(money(it));
-      case "pay" -> transaction.pay(wallet(it, "to"), money(it), it.path("reference").asString(""));
-      case "hold" -> transaction.hold(wallet(it, "to"), money(it), time(it, "expires_ms"));
-      case "capture" -> {
-        PendingId hold = PendingId.parse(text(it, "hold"));
-        yield it.has("amount") ? transaction.capture(hold, money(it, kanjo.prove().hold(hold).value().token())) : transaction.capture(hold);
+      case "pay" -> transaction.pay(wallet(it, "to"), money(it), reference(it));
+      case "split" -> {
+        List<Part> parts = it.get("parts").valueStream().map(part -> part(part, token(it))).toList();
+        yield text(it, "amount").equals("all")
+            ? transaction.splitAll(token(it), parts, reference(it))
+            : transaction.split(money(it), parts, reference(it));
       }
-      case "release" -> transaction.release(PendingId.parse(text(it, "hold")));
+      case "request_payment" -> transaction.requestPayment(author.wallet(), money(it), time(it, "expires_ms"), reference(it));
+      case "pay_request" -> it.has("to")
+          ? transaction.payRequest(request(it), wallet(it, "to"), money(it))
+          : transaction.payRequest(request(it));
+      case "cancel_request" -> transaction.cancelRequest(request(it));
+      case "hold" -> it.has("tolerance")
+          ? transaction.hold(wallet(it, "to"), money(it), time(it, "expires_ms"), "", token(it).amount(text(it, "tolerance")))
+          : transaction.hold(wallet(it, "to"), money(it), time(it, "expires_ms"));
+      case "increase_hold" -> transaction.increaseHold(hold(it), moneyOfHold(it));
+      case "decrease_hold" -> transaction.decreaseHold(hold(it), moneyOfHold(it));
+      case "extend_hold" -> transaction.extendHold(hold(it), time(it, "expires_ms"));
+      case "capture" -> {
+        if (it.has("keep_rest")) {
+          yield transaction.captureKeepingRest(hold(it), moneyOfHold(it));
+        }
+        yield it.has("amount") ? transaction.capture(hold(it), moneyOfHold(it)) : transaction.capture(hold(it));
+      }
+      case "release" -> transaction.release(hold(it));
       case "refund" -> {
         PaymentView payment = payment(text(it, "payment"));
         yield it.has("amount") ? transaction.refund(payment, money(it, payment.token())) : transaction.refund(payment);
@@ -259,6 +293,29 @@ final class ConformanceDriver {
 
   private Money money(JsonNode request, long token) {
     return kanjo.token(token).amount(text(request, "amount"));
+  }
+
+  private Money moneyOfHold(JsonNode request) {
+    return money(request, kanjo.prove().hold(hold(request)).value().token());
+  }
+
+  private Part part(JsonNode it, Token token) {
+    if (it.has("share")) {
+      return Part.share(wallet(it, "to"), it.at("/share/0").asLong(), it.at("/share/1").asLong());
+    }
+    return it.has("amount") ? Part.amount(wallet(it, "to"), money(it, token.id())) : Part.remainder(wallet(it, "to"));
+  }
+
+  private static PendingId hold(JsonNode request) {
+    return PendingId.parse(text(request, "hold"));
+  }
+
+  private static PaymentRequestId request(JsonNode it) {
+    return PaymentRequestId.parse(text(it, "request"));
+  }
+
+  private static String reference(JsonNode request) {
+    return request.path("reference").asString("");
   }
 
   private PaymentView payment(String id) {
