@@ -73,6 +73,16 @@ impl Transaction<'_> {
             && (self.is_staged(revocation) || location(revocation) > location(row))
     }
 
+    /// Returns whether one transaction both changed an older row and revoked `user`'s authority.
+    /// A change that came first could not know of the revocation, which still covers the row.
+    pub(crate) fn was_revoked_with(&self, user: UserId, (table, key): (Table, RowKey)) -> bool {
+        let revocation = self.committed().row(Table::Revocations, RowKey::user(user));
+        revocation.is_some_and(|revocation| {
+            let row = self.committed().row(table, key);
+            row.is_some_and(|it| it.record.version() > 1 && it.location() == revocation.location())
+        })
+    }
+
     /// Like [`crate::State::is_closed`], including this transaction's pending writes.
     pub(crate) fn is_closed(&self, wallet: WalletId) -> bool {
         self.get::<ClosureRecord>(RowKey::wallet(wallet)).is_some_and(|it| it.closed)

@@ -362,7 +362,10 @@ fn is_signed_by_agents(tx: &Transaction<'_>, chain: &[PendingRecord]) -> bool {
 fn disputing(tx: &Transaction<'_>, chain: &[PendingRecord]) -> impl Iterator<Item = UserId> {
     chain.iter().filter_map(|pending| {
         let row = (Table::PendingPayments, RowKey::item(pending.id.0));
-        tx.owner_of(pending.from).filter(|payer| pending.disputed || tx.is_revoked(*payer, row))
+        let is_disputed = |payer: &UserId| {
+            pending.disputed || tx.is_revoked(*payer, row) || tx.was_revoked_with(*payer, row)
+        };
+        tx.owner_of(pending.from).filter(is_disputed)
     })
 }
 
