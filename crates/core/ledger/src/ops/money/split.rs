@@ -31,7 +31,12 @@ pub(crate) fn split(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
     let first = |is_wanted: fn(&SplitPart) -> bool| paid.iter().position(|(it, _)| is_wanted(it));
     let gets_spare =
         first(|part| part.portion == Portion::Remainder).or(first(|part| part.fixed().is_none()));
-    let whole = Amount(total.0 + gets_spare.map_or(0, |_| spare.0));
+    // Rounding leaves at most a unit per part. More is left if a further part cannot pay its flat
+    // fee, and must neither stay behind nor go to another payee.
+    if spare.0 > gets_spare.map_or(0, |_| paid.len() as u128) {
+        return Err(ResultCode::InsufficientFunds);
+    }
+    let whole = Amount(total.0 + spare.0);
     for (number, &(part, charged)) in paid.iter().enumerate() {
         let amount = Amount(charged.0 + if gets_spare == Some(number) { spare.0 } else { 0 });
         let payment = Payment::now(tx, token, from, part.to, amount)?;
