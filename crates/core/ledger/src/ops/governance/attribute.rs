@@ -68,9 +68,10 @@ impl State {
         let row = self.auxiliary(Table::Attributes).get(&RowKey::attribute(user, name))?;
         let Record::Attribute(record) = &row.record else { return None };
         let sponsor = record.custodian;
-        let is_trusted = self.is_operator(&sponsor)
-            || (sponsor != user
-                && self.committed().recorded_quota(sponsor).own_limit(Resource::Users).is_some());
+        // A limit of zero is how an operator stops a sponsor.
+        let users = self.committed().recorded_quota(sponsor).own_limit(Resource::Users);
+        let is_trusted =
+            self.is_operator(&sponsor) || (sponsor != user && users.is_some_and(|it| it > 0));
         (is_trusted && record.erased_ms.is_none()).then_some(record)
     }
 }
