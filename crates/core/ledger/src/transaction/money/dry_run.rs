@@ -33,15 +33,22 @@ impl Transaction<'_> {
     /// Notes a movement of a dry run, and returns the rules that it may apply.
     #[cold]
     pub(super) fn plan(&mut self, movement: &Movement) -> Result<Rules, ResultCode> {
-        let Posting { token, to, amount, .. } = movement.posting;
+        let Posting { token, from, to, amount, .. } = movement.posting;
         if let Some(notes) = self.dry_run.filter(|_| amount > Amount::ZERO) {
             let tariff = self.policy(token, self.time_ms()).and_then(|policy| policy.fee);
-            let fee = self.fee_of(movement, movement.reason.rules().fee, tariff)?.amount;
+            // A fee that overflows fails the movement later, in the order of the rules.
+            let fee = self.fee_of(movement, movement.reason.rules().fee, tariff);
+            let fee = fee.unwrap_or_default().amount;
             let to = movement.beneficiary.map_or(to, Account::Balance);
             let posting = Posting { operation: self.operation, to, ..movement.posting.clone() };
             notes.borrow_mut().movements.push(PlannedMovement { posting, fee });
         }
-        self.defers_funds_check = self.is_hidden(movement.posting.from.wallet());
+        // Otherwise a bisection on which of the two overflows first would find the payee's balance.
+        if from == Account::Issuance && self.is_hidden(to.wallet()) {
+            let issued = self.token_record(token).and_then(|it| it.issued.checked_add(amount));
+            issued.ok_or(ResultCode::SupplyOverflow)?;
+        }
+        self.defers_funds_check = self.is_hidden(from.wallet());
         self.visible_rules(movement)
     }
 
@@ -54,9 +61,15 @@ impl Transaction<'_> {
     /// Returns the rules of a movement, without those that a dry run must skip.
     pub(super) fn visible_rules(&self, movement: &Movement) -> Result<Rules, ResultCode> {
         let mut rules = movement.reason.rules();
-        let Some(notes) = self.dry_run else { return Ok(rules) };
         let Posting { token, from, to, .. } = movement.posting;
-        // A freeze of the whole token is public.
+        let wallets = [from.wallet(), movement.beneficiary.or(to.wallet())];
+        let [hidden_payer, hidden_payee] = wallets.map(|wallet| self.is_hidden(wallet));
+        let Some(notes) = self.dry_run.filter(|_| hidden_payer || hidden_payee) else {
+            return Ok(rules);
+        };
+        // Mirror tokens, the numbers of zone wallets and a freeze of the whole token are public.
+        let payee = movement.payee_under(rules.payee_open).map(|payee| payee.wallet);
+        self.check_not_zone_money(token, payee.as_slice())?;
         if self.policy(token, self.time_ms()).is_some_and(|policy| policy.freezable) {
             let payer = movement.payer_under(rules.payer_freeze).is_some();
             self.check_token_freeze(
@@ -67,12 +80,12 @@ impl Transaction<'_> {
         }
         let Rules { suspension, payer_open, payer_freeze, claims, payment_limits, terms, .. } =
             &mut rules;
-        if self.is_hidden(from.wallet()) {
+        if hidden_payer {
             let of_payer = [suspension, payer_open, payer_freeze, claims, payment_limits, terms];
             notes.borrow_mut().has_skipped_rules |= skip(of_payer);
         }
         let Rules { payee_open, payee_freeze, allow_list, balance_limit, .. } = &mut rules;
-        if self.is_hidden(movement.beneficiary.or(to.wallet())) {
+        if hidden_payee {
             let of_payee = [payee_open, payee_freeze, allow_list, balance_limit];
             notes.borrow_mut().has_skipped_rules |= skip(of_payee);
         }
