@@ -104,7 +104,7 @@ reasons! {
     /// Hold, or its increase
     Hold:              Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  No;
     /// Increase of a hold within its tolerance, for a capture above it
-    Tolerance:         Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  No;
+    Tolerance:         Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes;
     /// Capture of a hold
     Capture:           Held Held Yes  Yes  Yes  Yes  Yes  Held Held Held Held Yes;
     /// Release of a hold, or of what an order holds
