@@ -130,7 +130,7 @@ mod tests {
             assert!(!bench.ledger.is_block_full(), "payments fit into the same block");
             bench.ledger.end_block();
         }
-        assert_eq!(result, [53, 53, 53, 53, 42]);
+        assert_eq!(result, [50, 50, 50, 50, 50, 4]);
         assert_eq!(bench.balance("ann"), 20_000);
     }
 }

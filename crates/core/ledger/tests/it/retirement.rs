@@ -16,8 +16,8 @@ use kanjo_types::relation::{Column, ColumnType, Definition, ForeignKeyTarget, Le
 use kanjo_types::row::{ByteRange, RowChange, RowSelection, Value};
 use kanjo_types::stored::Entry;
 use kanjo_types::{
-    Amount, BundleId, Operation, PendingId, ResultCode, ScheduleId, SignedTransaction, Table,
-    TokenId, WalletId, codec,
+    Amount, BundleId, Operation, PaymentRequestId, PendingId, ResultCode, ScheduleId,
+    SignedTransaction, Table, TokenId, WalletId, codec,
 };
 
 /// The replay window plus the idempotency window of the test genesis.
@@ -246,6 +246,27 @@ fn a_hold_stays_for_the_retention_period_and_cannot_be_used_afterwards() {
     }
     let payee = fixture.chain.ledger.states().get(&(fixture.wallet(1), TOKEN)).unwrap();
     assert_eq!(payee.balance, Amount((1 << 30) + 1));
+}
+
+#[test]
+fn a_retired_payment_request_cannot_be_paid_again() {
+    let mut fixture = Fixture::new(definition());
+    let (token, from, to, amount) = (TOKEN, fixture.wallet(0), fixture.wallet(1), Amount(1));
+    let (expires_ms, reference) = (START_MS + 30 * RETENTION_MS, String::new());
+    let create = Operation::RequestPayment { token, to, amount, expires_ms, reference };
+    let created = fixture.run_ok(vec![create.clone(); 2]).record.id;
+    let pay = |operation| {
+        let request = PaymentRequestId::derive(created, operation, 0);
+        vec![Operation::PayRequest { request, token, from, to, amount }]
+    };
+    fixture.run_ok(pay(0));
+    fixture.now_ms += RETENTION_MS;
+    fixture.run_ok(vec![create.clone(); 500]);
+    assert_eq!(fixture.run(pay(0)).result, ResultCode::PaymentRequestPaid);
+    fixture.now_ms += 1;
+    fixture.run_ok(vec![create; 500]);
+    assert_eq!(fixture.run(pay(0)).result, ResultCode::UnknownPaymentRequest);
+    fixture.run_ok(pay(1));
 }
 
 #[test]

@@ -105,6 +105,7 @@ struct Coverage {
     due: usize,
     recorded: usize,
     loss_checks: usize,
+    predicted: usize,
     taken_from_frozen: usize,
 }
 
@@ -125,6 +126,7 @@ impl Coverage {
                 *self.retired.entry(row.record.table_and_key().unwrap().0).or_default() += 1;
             }
         }
+        self.predicted += run.chain.predicted;
         self.taken_from_frozen += run.chain.freezes.taken;
         self.postings.extend(&run.chain.books.kinds);
         self.due += run.executed.iter().map(|executed| executed.due.len()).sum::<usize>();
@@ -162,10 +164,11 @@ fn random_histories_keep_all_invariants() {
     );
     println!("{:?}\n{:?}\nretired: {:?}", coverage.done, coverage.codes, coverage.retired);
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(coverage.done.len(), 44, "every kind of operation succeeded: {:?}", coverage.done);
+    assert_eq!(coverage.done.len(), 51, "every kind of operation succeeded: {:?}", coverage.done);
     assert!(coverage.postings.len() >= 13, "most rules moved money: {:?}", coverage.postings);
     assert!(["pay_in", "bridge", "seizure"].iter().all(|kind| coverage.postings.contains(kind)));
     assert!(coverage.codes.len() > 40, "many ways to fail: {:?}", coverage.codes);
+    assert!(coverage.predicted > 500, "enough outcomes were compared with a dry run");
     assert!(coverage.loss_checks > 1_000, "enough entries were checked for losses");
     assert!(
         coverage.retired.len() >= 4,

@@ -2,10 +2,10 @@
 //! every row of the ledger.
 
 use kanjo_types::journal::{
-    Account, JournalLine, PostingIndex, PostingKind, Side, StateJournal, block_lines,
+    Account, Item, JournalLine, Posting, PostingIndex, PostingKind, Side, StateJournal, block_lines,
 };
-use kanjo_types::stored::{Block, Row};
-use kanjo_types::{Record, TokenId, codec};
+use kanjo_types::stored::{Block, Entry, Row};
+use kanjo_types::{PaymentId, Record, TokenId, codec};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The balance of every account, modulo 2¹²⁸.
@@ -40,6 +40,7 @@ impl Books {
                     StateJournal::new(&entry.record, &index, state.key()).hash()
                 );
             }
+            check_items(entry, &postings);
             for (payment, fee) in postings.iter().zip(postings.iter().skip(1)) {
                 let is_charged = payment.kind.is_payment() || payment.kind == PostingKind::Bridge;
                 let is_its_fee = is_charged && payment.from == fee.from;
@@ -98,5 +99,25 @@ impl Books {
                 _ => {}
             }
         }
+    }
+}
+
+/// Asserts that the payment of a request is the one that its row names, and that no capture exceeds
+/// what its hold records.
+fn check_items(entry: &Entry, postings: &[Posting]) {
+    let records = || entry.rows.iter().map(|row| &row.record);
+    for (number, posting) in (0..).zip(postings) {
+        let id = PaymentId { transaction: entry.record.id, posting: number };
+        let is_recorded = match (posting.kind, posting.item) {
+            (PostingKind::Payment, Some(Item::Request(request))) => records().any(|it| {
+                matches!(it, Record::PaymentRequest(it)
+                    if (it.id, it.payment, it.amount) == (request, Some(id), posting.amount))
+            }),
+            (PostingKind::Capture, Some(Item::Pending(hold))) => records().any(|it| {
+                matches!(it, Record::Pending(it) if it.id == hold && it.captured >= posting.amount)
+            }),
+            _ => true,
+        };
+        assert!(is_recorded, "{posting:?}");
     }
 }

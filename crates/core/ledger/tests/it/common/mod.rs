@@ -9,6 +9,7 @@
 
 pub mod checkpoints;
 pub mod cluster;
+mod dry_run;
 mod freezes;
 mod journal;
 pub mod rules;
@@ -32,6 +33,7 @@ use kanjo_types::id::PaymentId;
 use kanjo_types::journal::{PostingIndex, StateJournal};
 use kanjo_types::membership::{Notice, NoticeSignature};
 use kanjo_types::money::ReversalEvidence;
+use kanjo_types::record::auxiliary::PaymentRequestStatus;
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::{
@@ -175,6 +177,8 @@ pub struct Chain {
     pub work: u64,
     /// The interval, in blocks, of the expensive comparison of the trees and the redone ledger.
     pub compared_every: u64,
+    /// The number of transactions whose outcome was compared with a dry run.
+    pub predicted: usize,
     pub books: journal::Books,
     pub freezes: freezes::Freezes,
     /// Overdrafts by wallet-state key.
@@ -205,6 +209,7 @@ impl Chain {
             due: 0,
             work: 0,
             compared_every: 1,
+            predicted: 0,
             books: journal::Books::default(),
             freezes: freezes::Freezes::default(),
             overdrafts: BTreeMap::new(),
@@ -258,10 +263,17 @@ impl Chain {
         while let Some(transaction) = transactions.get(outcomes.len()) {
             let position = u32::try_from(entries.len()).unwrap();
             let next = transactions[outcomes.len()..].iter();
+            let body = &transaction.prepared().transaction().body;
+            let is_small = body.operations.len() <= 16;
+            let prediction = is_small.then(|| self.dry_run(context, body, false));
             let mut executed = self.ledger.execute_batch(context, position, next);
             if executed.is_empty() {
                 let transaction = self.with_headers(transaction.clone());
                 executed.push(self.ledger.execute(context, position, &transaction));
+            }
+            if let (Some(Ok(prediction)), Ok(entry)) = (prediction, &executed[0]) {
+                dry_run::check(&prediction, entry);
+                self.predicted += 1;
             }
             entries.extend(executed.iter().flatten().cloned());
             outcomes.extend(executed);
@@ -367,13 +379,16 @@ impl Chain {
 
     /// Supplies the header hashes that the transaction's reversal proofs refer to, as a node does.
     pub fn with_headers(&self, mut transaction: VerifiedTransaction) -> VerifiedTransaction {
+        transaction.set_headers(self.headers(transaction.required_header_heights()));
+        transaction
+    }
+
+    fn headers(&self, heights: Vec<u64>) -> Vec<(u64, Hash)> {
         let hash = |height: u64| {
             let block = self.blocks.get(usize::try_from(height).ok()?)?;
             Some((height, block.header.hash()))
         };
-        let headers = transaction.required_header_heights().into_iter().filter_map(hash).collect();
-        transaction.set_headers(headers);
-        transaction
+        heights.into_iter().filter_map(hash).collect()
     }
 
     /// Checks a block, redoes it, and returns the tables and partitions that the redo changed.
@@ -461,6 +476,10 @@ impl Chain {
             assert!(seen.insert(row_key), "one new version of a row in a transaction");
             assert_eq!(row.hash, row.record.hash());
             assert_eq!(row.record.transaction(), transaction);
+            if let Record::PaymentRequest(it) = &row.record {
+                let ends = it.status != PaymentRequestStatus::Open;
+                assert_eq!(it.links.version, 1 + u64::from(ends), "a request ends once");
+            }
             if let Some(retired) = &row.retired {
                 let last = self.latest.remove(&(row_key.0, retired.key));
                 assert_eq!(last.map(|last| last.at), Some(retired.at), "names its last version");

@@ -4,7 +4,8 @@ use super::Chain;
 use kanjo_ledger::Ledger;
 use kanjo_types::quota::{Quotas, Resource};
 use kanjo_types::record::auxiliary::{
-    ActionStatus, BundleStatus, ClaimRecord, PendingRecord, PendingStatus, ScheduleStatus,
+    ActionStatus, BundleStatus, ClaimRecord, PaymentRequestStatus, PendingRecord, PendingStatus,
+    ScheduleStatus,
 };
 use kanjo_types::record::{RowKey, StateExtra};
 use kanjo_types::stored::Row;
@@ -38,7 +39,8 @@ fn reserved(ledger: &Ledger) -> Sums {
     for pending in pending_payments(ledger).filter(|pending| pending.status == PendingStatus::Open)
     {
         let sum = sums.entry((pending.from, pending.token)).or_default();
-        *sum += pending.amount.0 + pending.fee.0;
+        assert!(pending.captured < pending.amount, "an open hold has something to capture");
+        *sum += pending.amount.0 - pending.captured.0 + (pending.fee.0 - pending.fee_paid.0);
     }
     // An escrow holds what is in flight, and the ledger's own tokens that are abroad.
     for record in records(ledger, Table::BridgeTransfers) {
@@ -107,6 +109,9 @@ fn check_quotas(ledger: &Ledger) {
         Record::Pending(one) if one.status == PendingStatus::Open => {
             Some(ledger.wallets().get(&one.from).unwrap().owner)
         }
+        Record::PaymentRequest(one) if one.status == PaymentRequestStatus::Open => {
+            Some(ledger.wallets().get(&one.to).unwrap().owner)
+        }
         Record::Schedule(one) if one.status == ScheduleStatus::Active => Some(one.payer),
         Record::Bundle(one) if one.status == BundleStatus::Open => Some(one.proposer),
         Record::Action(one) => {
@@ -124,7 +129,9 @@ fn check_quotas(ledger: &Ledger) {
         (Table::Relations, Resource::Relations),
     ] {
         let mut open: BTreeMap<UserId, u64> = BTreeMap::new();
-        let holders = records(ledger, table).filter_map(holder);
+        let requests = (table == Table::PendingPayments).then_some(Table::PaymentRequests);
+        let tables = requests.into_iter().chain([table]);
+        let holders = tables.flat_map(|table| records(ledger, table)).filter_map(holder);
         holders
             .filter(|user| !ledger.is_operator(user))
             .for_each(|user| *open.entry(user).or_default() += 1);

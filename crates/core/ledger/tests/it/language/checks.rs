@@ -82,6 +82,12 @@ impl ScenarioState {
     fn status_text(&mut self, what: &str, name: &str, expected: &[&str]) -> String {
         match what {
             "pending" => self.pending_text(name),
+            "requests" => self.request_text(name),
+            "attested" => {
+                let user = self.user(name);
+                let attribute = self.chain().ledger.attested_attribute(user, expected[0]);
+                format!("{} {}", expected[0], if attribute.is_some() { "yes" } else { "no" })
+            }
             "bundles" => self.bundle_text(name),
             "schedules" => self.schedule_text(name, expected),
             "actions" => match self.action_record(name).map(|action| action.status) {
@@ -119,11 +125,15 @@ impl ScenarioState {
         else {
             return "unknown".to_owned();
         };
-        match pending.status {
-            PendingStatus::Open => "open".to_owned(),
-            PendingStatus::Posted(amount) => format!("posted {}", amount.0),
-            PendingStatus::Voided => "voided".to_owned(),
-            PendingStatus::Expired => "expired".to_owned(),
+        let status = match pending.status {
+            PendingStatus::Open => "open",
+            PendingStatus::Posted(amount) => return format!("posted {}", amount.0),
+            PendingStatus::Voided => "voided",
+            PendingStatus::Expired => "expired",
+        };
+        match pending.captured.0 {
+            0 => status.to_owned(),
+            captured => format!("{status} after {captured}"),
         }
     }
 

@@ -6,6 +6,7 @@ mod actions;
 mod checks;
 mod cluster;
 mod operations;
+mod payments;
 mod quotas;
 mod start;
 mod state;

@@ -33,8 +33,12 @@ impl ScenarioState {
             "sets" if text.starts_with("sets quota") => self.quota_operation(text),
             "suspends" | "resumes" => self.quota_operation(text),
             "creates" | "opens" | "changes" => self.registration(who, text),
+            _ if text.split(' ').nth(1) == Some("request") => self.payment_request(who, text),
             "issues" | "redeems" | "pays" => self.payment(who, text),
+            "splits" => self.split(who, text),
+            "requests" => self.payment_request(who, text),
             "reserves" | "posts" | "voids" | "expires" => self.pending(who, text),
+            "increases" | "decreases" | "extends" => self.pending(who, text),
             "revokes" => Operation::RevokeAuthority {
                 user: self.user(Words::new(text).clause("of").unwrap_or(who)),
             },
@@ -130,9 +134,11 @@ impl ScenarioState {
         let mut words = Words::new(text);
         let long = words.flag("with a long reference");
         let from = words.clause("from").unwrap_or(who);
-        let agent = words.clause("by").map(|name| self.user(name));
+        let agent = text.starts_with("reserves").then(|| words.clause("by")).flatten();
+        let agent = agent.map(|name| self.user(name));
         let until = words.clause("until");
-        let linked = words.flag("linked");
+        let (linked, keep_rest) = (words.flag("linked"), words.flag("keeping the rest"));
+        let tolerance = amount(words.clause("tolerating").unwrap_or("0"));
         match words.0[..] {
             ["reserves", value, symbol, "for", to] => Operation::Reserve {
                 token: self.token(symbol),
@@ -143,17 +149,27 @@ impl ScenarioState {
                 agent,
                 linked,
                 reference: if long { LONG.to_owned() } else { String::new() },
-                tolerance: kanjo_types::Amount::ZERO,
+                tolerance,
             },
-            ["posts", pending] => Operation::Post {
-                pending: self.pending_id(pending),
-                amount: None,
-                keep_rest: false,
-            },
+            ["posts", pending] => {
+                Operation::Post { pending: self.pending_id(pending), amount: None, keep_rest }
+            }
             ["posts", value, "of", pending] => Operation::Post {
                 pending: self.pending_id(pending),
                 amount: Some(amount(value)),
-                keep_rest: false,
+                keep_rest,
+            },
+            ["increases", pending, "by", value, symbol] => Operation::IncreaseHold {
+                pending: self.pending_id(pending),
+                token: self.token(symbol),
+                amount: amount(value),
+            },
+            ["decreases", pending, "by", value] => {
+                Operation::DecreaseHold { pending: self.pending_id(pending), amount: amount(value) }
+            }
+            ["extends", pending] => Operation::ExtendHold {
+                pending: self.pending_id(pending),
+                expires_ms: ledger_time(until.expect("until when")),
             },
             ["voids", pending] => Operation::Void { pending: self.pending_id(pending) },
             ["expires", pending] => Operation::ExpirePending { pending: self.pending_id(pending) },

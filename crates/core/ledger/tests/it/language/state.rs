@@ -5,8 +5,9 @@ use super::tables::Tables;
 use super::words::{seconds, wallet_ref};
 use crate::common::{self, Chain, KeySet, START_MS};
 use crate::contracts::{outcome, transfer_input};
-use kanjo_ledger::VerifiedTransaction;
+use kanjo_ledger::{BlockContext, DryRunOutcome, VerifiedTransaction};
 use kanjo_types::contract::ContractOperation;
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{
     Address, ChainId, Genesis, Hash, KeySignature, Operation, SignedTransaction, TokenId,
     TransactionBody, TransactionId, UserId, WalletId, codec,
@@ -153,7 +154,7 @@ impl ScenarioState {
 impl ScenarioState {
     /// Builds and signs a row's transaction. `who` is `alice`, `alice with KEYS`, `alice with 0 2`,
     /// `alice with KEYS 0 2`, `alice + bob` or `alice + bob without bob`.
-    fn sign(&mut self, who: &str, does: &str) -> SignedTransaction {
+    pub fn sign(&mut self, who: &str, does: &str) -> SignedTransaction {
         let (who, without) = who.split_once(" without ").unwrap_or((who, ""));
         let (names, with) = who.split_once(" with ").unwrap_or((who, ""));
         let mut names = names.split(" + ");
@@ -259,6 +260,10 @@ impl ScenarioState {
         };
         let found = match does.split_whitespace().collect::<Vec<_>>()[..] {
             ["time", "passes"] => self.pass_time(),
+            [client @ ("tries:" | "previews:"), ..] => {
+                let outcome = self.dry_run(who, &does[client.len()..], client == "tries:");
+                outcome.as_ref().map_or_else(refused, dry_run_text)
+            }
             ["sends", "noise"] => self.send_raw(vec![1; 300]),
             ["sends", "too", "much"] => self.send_raw(vec![1; (2 << 20) + 1]),
             ["sends", named, "again"] => {
@@ -308,6 +313,22 @@ impl ScenarioState {
         self.covered_codes.insert(code.to_owned());
     }
 
+    /// Runs a row's transaction without effects, for a client that reads everything or, if
+    /// `is_restricted`, only the signers' wallets.
+    pub fn dry_run(
+        &mut self,
+        who: &str,
+        does: &str,
+        is_restricted: bool,
+    ) -> Result<DryRunOutcome, RefusalError> {
+        // A contract call has no dry run.
+        let pays_by_facade = std::mem::take(&mut self.pays_by_facade);
+        let (body, time_ms) = (self.sign(who, does.trim()).body, self.time_ms);
+        self.pays_by_facade = pays_by_facade;
+        let block = BlockContext { height: self.chain().height() + 1, time_ms };
+        self.chain().dry_run(block, &body, is_restricted)
+    }
+
     /// Executes a block that contains only due timers.
     fn pass_time(&mut self) -> String {
         let time_ms = self.time_ms;
@@ -343,6 +364,15 @@ impl ScenarioState {
     }
 }
 
-fn refused(error: &kanjo_types::transaction::RefusalError) -> String {
+/// Describes a dry run by its result and its movements with their fees, as in `ok so far: 60+1`.
+fn dry_run_text(outcome: &DryRunOutcome) -> String {
+    let result = outcome.failure.map_or("ok", |(code, _)| code.code());
+    let movements = outcome.movements.iter();
+    let amounts: String =
+        movements.map(|it| format!(" {}+{}", it.posting.amount, it.fee)).collect();
+    format!("{result}{}:{amounts}", if outcome.has_skipped_rules { " so far" } else { "" })
+}
+
+fn refused(error: &RefusalError) -> String {
     format!("refused: {}", error.refusal.code())
 }

@@ -111,12 +111,10 @@ impl Run {
             Kind::Recover => self.recovery(plan)?,
             Kind::Reverse => return self.reversal(plan, token),
             Kind::ReversePart => return self.partial_reversal(plan, token),
-            Kind::Seize => AdminAction::Seize {
-                token,
-                from: wallet,
-                to: self.wallet(to, 0),
-                amount: Amount(amount),
-            },
+            Kind::Seize => {
+                let (token, from) = self.frozen_wallet(plan).unwrap_or((token, wallet));
+                AdminAction::Seize { token, from, to: self.wallet(to, 0), amount: Amount(amount) }
+            }
             _ => match pick % 3 {
                 0 => AdminAction::Issue { token, to: self.wallet(to, 0), amount: Amount(amount) },
                 1 => AdminAction::Redeem { token, from: self.wallet(0, 0), amount: Amount(amount) },
@@ -138,6 +136,16 @@ impl Run {
         let number = self.users.iter().position(|other| *other == user)?;
         let access = self.key_sets[number][usize::from(plan.pick % 3)].access.clone();
         Some(AdminAction::Recover { user, access: Box::new(access) })
+    }
+
+    /// Picks a wallet that has been frozen, for half of the plans.
+    fn frozen_wallet(&self, plan: &Plan) -> Option<(TokenId, WalletId)> {
+        let frozen = records(&self.chain.ledger, Table::Freezes).filter_map(|record| {
+            let Record::Freeze(it) = record else { return None };
+            let FreezeTarget::Wallet(wallet) = it.target else { return None };
+            Some((it.token, wallet))
+        });
+        one_of(&frozen.collect::<Vec<_>>(), plan.pick).filter(|_| plan.flag)
     }
 
     /// Lifts one of the existing freezes.

@@ -1,8 +1,9 @@
 //! Checks that a wallet loses money only through what its owner signed or what the rules permit.
 
 use super::Run;
+use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::record::WalletStateRecord;
-use kanjo_types::record::auxiliary::{PendingStatus, ScheduleRecord};
+use kanjo_types::record::auxiliary::ScheduleRecord;
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Operation, Record, SignedTransaction, TokenId, UserId, WalletId, codec};
@@ -34,8 +35,13 @@ fn takes_from_others(operation: &Operation) -> bool {
 /// Returns the wallets that an entry may debit under an earlier authorization: the payers of
 /// pending payments that it posts and of a schedule that it runs.
 fn agreed_earlier(entry: &Entry) -> Vec<WalletId> {
+    let postings = entry.postings().unwrap();
+    let is_captured = |hold| {
+        let capture = (PostingKind::Capture, Some(Item::Pending(hold)));
+        postings.iter().any(|it| (it.kind, it.item) == capture)
+    };
     let payer = |record: &Record| match record {
-        Record::Pending(one) if matches!(one.status, PendingStatus::Posted(_)) => Some(one.from),
+        Record::Pending(one) if is_captured(one.id) => Some(one.from),
         Record::Schedule(one) => {
             let ScheduleRecord { from, last_attempt, .. } = **one;
             last_attempt.filter(|run| run.result.is_ok()).map(|_| from)

@@ -10,6 +10,7 @@
 mod actions;
 mod loss;
 mod operations;
+mod payments;
 mod pools;
 mod run;
 pub mod tables;
@@ -70,6 +71,13 @@ pub enum Kind {
     Spend,
     Netting,
     Bridge,
+    Increase,
+    Decrease,
+    Extend,
+    Split,
+    Request,
+    PayRequest,
+    CancelRequest,
 }
 
 /// The plan of an operation. Its numbers select among the objects that exist at execution time.
@@ -125,7 +133,12 @@ fn kinds() -> impl Strategy<Value = Kind> {
         6 => Just(Kind::Settle), 1 => Just(Kind::Quota), 1 => Just(Kind::Suspension),
         3 => Just(Kind::Seize), 3 => Just(Kind::ReversePart), 1 => Just(Kind::Revoke),
     ];
-    prop_oneof![5 => money, 3 => actions]
+    let payments = prop_oneof![
+        2 => Just(Kind::Increase), 2 => Just(Kind::Decrease), 2 => Just(Kind::Extend),
+        3 => Just(Kind::Split), 3 => Just(Kind::Request), 3 => Just(Kind::PayRequest),
+        1 => Just(Kind::CancelRequest), 2 => Just(Kind::Reserve),
+    ];
+    prop_oneof![5 => money, 3 => actions, 1 => payments]
 }
 
 fn amounts() -> impl Strategy<Value = u128> {

@@ -3,7 +3,7 @@
 use super::run::Run;
 use super::{Kind, Plan, SECOND_MS, USERS};
 use crate::common::payment_evidence;
-use crate::common::rules::{claims, pending_payments, records};
+use crate::common::rules::{claims, records};
 use kanjo_types::contract::ContractOperation;
 use kanjo_types::journal::{Posting, block_lines};
 use kanjo_types::label::LabelTarget;
@@ -12,10 +12,10 @@ use kanjo_types::money::{
 };
 use kanjo_types::quota::Resource;
 use kanjo_types::record::Table;
-use kanjo_types::record::auxiliary::{BundleStatus, PendingStatus, ScheduleStatus};
+use kanjo_types::record::auxiliary::{BundleStatus, ScheduleStatus};
 use kanjo_types::{
-    Address, Amount, BundleId, ClaimId, Hash, Operation, PaymentId, PendingId, Record, ScheduleId,
-    TokenId, UserId, WalletId, codec,
+    Address, Amount, BundleId, ClaimId, Hash, Operation, PaymentId, Record, ScheduleId, TokenId,
+    UserId, WalletId, codec,
 };
 
 /// Picks one item, or returns `None` if there are none.
@@ -56,7 +56,12 @@ impl Run {
                 (Operation::Require { condition }, vec![self.user(from)])
             }
             Kind::Reserve => return self.reserve(plan, token, time_ms),
-            Kind::Post | Kind::Void => return self.settle_pending(plan, amount),
+            Kind::Post | Kind::Void | Kind::Increase | Kind::Decrease | Kind::Extend => {
+                return self.change_hold(plan);
+            }
+            Kind::Split => self.split(plan, token),
+            Kind::Request => self.request(plan, token, time_ms),
+            Kind::PayRequest | Kind::CancelRequest => return self.end_request(plan),
             Kind::Propose | Kind::Agree | Kind::Decline => {
                 return self.bundle(plan, token, time_ms);
             }
@@ -189,7 +194,7 @@ impl Run {
             agent: (pick % 5 == 0).then(|| self.user(pick % USERS)),
             linked: flag && pick % 4 == 0,
             reference: String::new(),
-            tolerance: Amount::ZERO,
+            tolerance: Amount(if pick % 4 == 1 { 30 } else { 0 }),
         };
         Some((reserve, vec![self.user(from)]))
     }
@@ -373,21 +378,6 @@ impl Run {
             4 => Condition::NotBefore { time_ms },
             _ => Condition::NotAfter { time_ms: time_ms - u64::from(plan.flag) },
         }
-    }
-
-    fn settle_pending(&self, plan: &Plan, amount: Amount) -> OperationWithSigners {
-        let heads: Vec<(PendingId, UserId)> = pending_payments(&self.chain.ledger)
-            .filter(|one| one.chain == one.id || plan.pick > 250)
-            .filter(|one| one.status == PendingStatus::Open || plan.pick < 20)
-            .map(|one| (one.id, one.agent.unwrap_or_else(|| self.owner(one.to))))
-            .collect();
-        let (pending, agent) = one_of(&heads, plan.pick)?;
-        let amount = plan.flag.then_some(amount);
-        let operation = match plan.kind {
-            Kind::Post => Operation::Post { pending, amount, keep_rest: false },
-            _ => Operation::Void { pending },
-        };
-        Some((operation, vec![agent]))
     }
 
     fn bundle(&self, plan: &Plan, token: TokenId, time_ms: u64) -> OperationWithSigners {

@@ -249,9 +249,28 @@ impl Run {
         [created, self.signed(&[self.user(0)], finish.collect(), START_MS)]
     }
 
+    /// Returns a transaction that places holds in the tokens with fees. They last longer than most
+    /// histories, so that those change them several times.
+    fn lasting_holds(&mut self) -> SignedTransaction {
+        let hold = |(token, payer, amount): (u32, u8, u128)| Operation::Reserve {
+            token: TokenId(token),
+            from: self.wallet(payer, 0),
+            to: self.wallet(3, 0),
+            amount: Amount(amount),
+            expires_ms: START_MS + 20 * VALID_MS,
+            agent: None,
+            linked: false,
+            reference: String::new(),
+            tolerance: Amount(30),
+        };
+        let holds = [(2, 2, 25), (5, 0, 90)].map(hold).to_vec();
+        self.signed(&[self.user(0), self.user(2)], holds, START_MS)
+    }
+
     /// Executes the first block.
     fn make_tokens(&mut self) {
         let first = [self.setup(START_MS)].into_iter().chain(self.finished_items());
+        let first = first.chain([self.lasting_holds()]);
         let first = first.map(|signed| self.chain.admit(&signed).expect("well formed")).collect();
         self.block(START_MS, first);
         for (_, done) in &self.executed[0].items {
