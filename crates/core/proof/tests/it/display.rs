@@ -66,6 +66,7 @@ fn an_absent_row_of_every_table_is_named() {
     let freeze = |target| absent(Table::Freezes, RowKey::freeze(token, target));
     for (table, name) in [
         (Table::PendingPayments, "hold"),
+        (Table::PaymentRequests, "payment request"),
         (Table::Bundles, "bundle"),
         (Table::Schedules, "scheduled payment"),
         (Table::Actions, "action"),

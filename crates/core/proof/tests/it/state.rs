@@ -69,7 +69,7 @@ fn a_leaf(number: u64) -> Leaf {
 fn the_empty_state_is_pinned() {
     let empty = StateTree::new();
     assert_eq!(empty.root(), naive_root(&BTreeMap::new()));
-    let pinned = "752c4ef189002a8eb2b5a34af7ba5ec65c4dc2e82fd5bc7653241fe804ea7887";
+    let pinned = "b5e6286d691d7d0b10af90bad53939d1bdd20040ac8e2ca7fe5e488b95c338f3";
     assert_eq!(empty.root().to_string(), pinned);
 }
 
@@ -81,7 +81,7 @@ fn a_fixed_sequence_is_pinned() {
     ledger.put((0..300).map(|number| balance(number, 1, 7, zero)).collect());
     ledger.put((100..700).map(|number| balance(number, 1, 8, zero)).collect());
     assert_eq!(ledger.tree.root(), naive_root(&ledger.leaves));
-    let pinned = "240bbb2d178a87e526a90ac28557f4e7d2215fe9c245fa78d06d2639749a19f2";
+    let pinned = "d4d1407e0b6a0796f1cc1b0be3da91e5fe6149d7f7d6efb1806e3f45c7c8ab68";
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 

@@ -299,7 +299,7 @@ fn fixtures() -> Vec<Fixture> {
 
 /// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
 /// format.
-const PINNED: &str = "6ffc75828fd91d700612ab3075e8f2ce2fb73b8be1a87efd8e64c2000846ace2";
+const PINNED: &str = "25cccd5b724ca0cf1824eb3510fdd63dcb7c52b1b108fa76ed81c3ac86cc0a7f";
 
 #[test]
 #[ignore = "writes spec/vectors/blocks.json"]

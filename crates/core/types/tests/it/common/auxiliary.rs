@@ -47,7 +47,7 @@ pub fn record() -> impl Strategy<Value = Record> {
 }
 
 fn payments() -> impl Strategy<Value = Record> {
-    prop_oneof![pending(), schedule(), claim()]
+    prop_oneof![pending(), payment_request(), schedule(), claim()]
 }
 
 fn agreements() -> impl Strategy<Value = Record> {
@@ -67,9 +67,12 @@ fn pending() -> impl Strategy<Value = Record> {
     ];
     let payment = (token(), wallet(), wallet(), amount(), amount(), text(20));
     let chain = (pending_id(), vec(pending_id(), 0..3), of(user()));
-    (pending_id(), links(), payment, any::<(u64, u64)>(), chain, status).prop_map(
-        |(id, links, payment, (created_ms, expires_ms), (chain, members, agent), status)| {
+    let (times, changes) = (any::<[u64; 3]>(), ([(); 4].map(|()| amount()), any::<(u8, bool)>()));
+    (pending_id(), links(), payment, times, chain, status, changes).prop_map(
+        |(id, links, payment, times, (chain, members, agent), status, changes)| {
             let (token, from, to, amount, fee, reference) = payment;
+            let [created_ms, expires_ms, counted_ms] = times;
+            let ([tolerance, captured, fee_paid, counted], (changes, disputed)) = changes;
             Record::Pending(Box::new(PendingRecord {
                 id,
                 links,
@@ -85,13 +88,39 @@ fn pending() -> impl Strategy<Value = Record> {
                 members,
                 reference,
                 status,
-                tolerance: Amount::ZERO,
-                captured: Amount::ZERO,
-                fee_paid: Amount::ZERO,
-                counted: Amount::ZERO,
-                counted_ms: 0,
-                changes: 0,
-                disputed: false,
+                tolerance,
+                captured,
+                fee_paid,
+                counted,
+                counted_ms,
+                changes,
+                disputed,
+            }))
+        },
+    )
+}
+
+fn payment_request() -> impl Strategy<Value = Record> {
+    use PaymentRequestStatus::{Cancelled, Expired, Open, Paid};
+    let terms = (token(), wallet(), amount(), text(20), any::<(u64, u64)>());
+    let payment = (hash().prop_map(TransactionId), any::<u32>())
+        .prop_map(|(transaction, posting)| kanjo_types::PaymentId { transaction, posting });
+    let status = select(vec![Open, Paid, Cancelled, Expired]);
+    (request_id(), links(), terms, status, of(wallet()), of(payment)).prop_map(
+        |(id, links, terms, status, from, payment)| {
+            let (token, to, amount, reference, (created_ms, expires_ms)) = terms;
+            Record::PaymentRequest(Box::new(PaymentRequestRecord {
+                id,
+                links,
+                token,
+                to,
+                amount,
+                reference,
+                created_ms,
+                expires_ms,
+                status,
+                from,
+                payment,
             }))
         },
     )

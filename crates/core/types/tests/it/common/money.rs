@@ -1,17 +1,22 @@
 //! Proptest strategies for policies, operations, administrative actions and reversal proofs.
 
 use super::*;
-use kanjo_types::id::{ActionId, BundleId, ClaimId, PendingId, ScheduleId};
+use kanjo_types::id::{ActionId, BundleId, ClaimId, PaymentRequestId, PendingId, ScheduleId};
 use kanjo_types::money::{
     ActionRequest, AdminAction, CalendarUnit, Condition, Direction, FreezeTarget, Grant, Leg,
     OnInsufficientFunds, Reason, Recurrence, ReversalEvidence, Role, Scope,
 };
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
+use kanjo_types::split::{Portion, SplitPart};
 use proptest::option::of;
 use proptest::sample::select;
 
 pub fn pending_id() -> impl Strategy<Value = PendingId> {
     bytes::<16>().prop_map(PendingId)
+}
+
+pub fn request_id() -> impl Strategy<Value = PaymentRequestId> {
+    bytes::<16>().prop_map(PaymentRequestId)
 }
 
 pub fn bundle_id() -> impl Strategy<Value = BundleId> {
@@ -231,6 +236,8 @@ pub fn evidence() -> impl Strategy<Value = ReversalEvidence> {
 pub fn operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
         parties_and_payments().boxed(),
+        hold_changes_and_splits().boxed(),
+        payment_requests().boxed(),
         bundles_and_schedules().boxed(),
         admin_operations().boxed(),
         system_operation().boxed(),
@@ -241,17 +248,19 @@ pub fn operation() -> impl Strategy<Value = Operation> {
 
 fn parties_and_payments() -> impl Strategy<Value = Operation> {
     let reserve = (token(), wallet(), wallet(), amount(), any::<u64>());
-    let reserve = (reserve, of(user()), any::<bool>(), text(20)).prop_map(
-        |((token, from, to, amount, expires_ms), agent, linked, reference)| Operation::Reserve {
-            token,
-            from,
-            to,
-            amount,
-            expires_ms,
-            agent,
-            linked,
-            reference,
-            tolerance: Amount::ZERO,
+    let reserve = (reserve, of(user()), any::<bool>(), text(20), amount()).prop_map(
+        |((token, from, to, amount, expires_ms), agent, linked, reference, tolerance)| {
+            Operation::Reserve {
+                token,
+                from,
+                to,
+                amount,
+                expires_ms,
+                agent,
+                linked,
+                reference,
+                tolerance,
+            }
         },
     );
     let interest = (token(), wallet(), vec(wallet(), 0..4), any::<(u32, u16, u16)>()).prop_map(
@@ -268,15 +277,53 @@ fn parties_and_payments() -> impl Strategy<Value = Operation> {
         vec(user(), 0..4).prop_map(|users| Operation::Parties { users }),
         condition().prop_map(|condition| Operation::Require { condition }),
         reserve,
-        (pending_id(), of(amount())).prop_map(|(pending, amount)| Operation::Post {
-            pending,
-            amount,
-            keep_rest: false
+        (pending_id(), of(amount()), any::<bool>()).prop_map(|(pending, amount, keep_rest)| {
+            Operation::Post { pending, amount, keep_rest }
         }),
         pending_id().prop_map(|pending| Operation::Void { pending }),
         interest,
         claim_id().prop_map(|claim| Operation::SettleClaim { claim }),
     ]
+}
+
+fn hold_changes_and_splits() -> impl Strategy<Value = Operation> {
+    let portion = prop_oneof![
+        amount().prop_map(Portion::Amount),
+        any::<(u32, u32)>()
+            .prop_map(|(numerator, denominator)| Portion::Share { numerator, denominator }),
+        Just(Portion::Remainder),
+    ];
+    let parts = vec((wallet(), portion).prop_map(|(to, portion)| SplitPart { to, portion }), 0..4);
+    prop_oneof![
+        (pending_id(), token(), amount()).prop_map(|(pending, token, amount)| {
+            Operation::IncreaseHold { pending, token, amount }
+        }),
+        (pending_id(), amount())
+            .prop_map(|(pending, amount)| Operation::DecreaseHold { pending, amount }),
+        (pending_id(), any::<u64>())
+            .prop_map(|(pending, expires_ms)| Operation::ExtendHold { pending, expires_ms }),
+        (token(), wallet(), of(amount()), parts, text(20)).prop_map(
+            |(token, from, amount, parts, reference)| {
+                Operation::Split { token, from, amount, parts, reference }
+            }
+        ),
+    ]
+}
+
+fn payment_requests() -> impl Strategy<Value = Operation> {
+    let create = (token(), wallet(), amount(), any::<u64>(), text(20));
+    let create = create.prop_map(|(token, to, amount, expires_ms, reference)| {
+        Operation::RequestPayment { token, to, amount, expires_ms, reference }
+    });
+    let pay = (request_id(), token(), wallet(), wallet(), amount());
+    let pay = pay.prop_map(|(request, token, from, to, amount)| Operation::PayRequest {
+        request,
+        token,
+        from,
+        to,
+        amount,
+    });
+    prop_oneof![create, pay, request_id().prop_map(|request| Operation::CancelRequest { request })]
 }
 
 fn bundles_and_schedules() -> impl Strategy<Value = Operation> {
@@ -336,6 +383,7 @@ fn admin_operations() -> impl Strategy<Value = Operation> {
 pub fn system_operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
         pending_id().prop_map(|pending| Operation::ExpirePending { pending }),
+        request_id().prop_map(|request| Operation::ExpireRequest { request }),
         (schedule_id(), any::<u64>())
             .prop_map(|(schedule, version)| Operation::RunSchedule { schedule, version }),
     ]

@@ -22,7 +22,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
 fn payment_request() -> Record {
     let ((_, _, from, to), transaction) = (ids(), kanjo_types::TransactionId(filled(0xc1)));
     Record::PaymentRequest(Box::new(PaymentRequestRecord {
-        id: kanjo_types::PaymentRequestId::derive(transaction, 5, 0),
+        id: super::money::request_id(),
         links: links(2),
         token: TokenId(1),
         to,

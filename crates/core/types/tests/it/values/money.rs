@@ -215,7 +215,7 @@ fn payments() -> Vec<(&'static str, Operation)> {
         reference: reference.to_owned(),
         tolerance: if agent.is_none() { Amount(250) } else { Amount::ZERO },
     };
-    let request = PaymentRequestId::derive(TransactionId(filled(0xc1)), 5, 0);
+    let request = request_id();
     let third = Portion::Share { numerator: 1, denominator: 3 };
     let parts = [Portion::Amount(Amount(100)), third, Portion::Remainder];
     let parts = parts.map(|portion| SplitPart { to, portion }).to_vec();
@@ -295,11 +295,16 @@ fn attributes() -> Vec<(&'static str, Operation)> {
     ]
 }
 
+pub fn request_id() -> PaymentRequestId {
+    PaymentRequestId::derive(TransactionId(filled(0xc1)), 5, 0)
+}
+
 pub fn of_the_ledger() -> Vec<(&'static str, Operation)> {
     let (pending, schedule) = (pending_id(), schedule_id());
     vec![
         ("expire_pending", Operation::ExpirePending { pending }),
         ("run_schedule", Operation::RunSchedule { schedule, version: 3 }),
+        ("expire_request", Operation::ExpireRequest { request: request_id() }),
     ]
 }
 
