@@ -10,9 +10,12 @@ use kanjo_types::ResultCode::{self, *};
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Grant, OnInsufficientFunds, Role};
 use kanjo_types::netting::{NettingMember, NettingTimeouts};
 use kanjo_types::outcome::Refusal;
+use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::zone::binding::{BINDINGS_MAX, SyncStatus, zone_wallet_number};
 use kanjo_types::zone::order::{Payee, ZoneOperation};
-use kanjo_types::{Amount, Hash, Operation, Policy, Record, Table, TokenId, UserId, WalletId};
+use kanjo_types::{
+    Amount, Hash, Operation, Policy, Record, Table, TokenId, TransactionBody, UserId, WalletId,
+};
 use kanjo_zone_sim::fixtures::{GOVERNOR, RELAYER, START_MS, key};
 
 #[test]
@@ -166,6 +169,13 @@ fn payments(token: TokenId, from: WalletId, to: WalletId, party: UserId) -> Vec<
             reference: reference(),
             tolerance: Amount::ZERO,
         },
+        Operation::Split {
+            token,
+            from,
+            amount: Some(amount),
+            parts: vec![SplitPart { to, portion: Portion::Remainder }],
+            reference: reference(),
+        },
         schedule(OnInsufficientFunds::Skip),
         schedule(OnInsufficientFunds::Wait { priority: 0 }),
         Operation::ProposeBundle { parties: vec![party], conditions: Vec::new(), legs, expires_ms },
@@ -201,6 +211,7 @@ fn no_ordinary_operation_takes_a_zone_wallet() {
         operations.extend(payments(token, home, wallet, bank));
         operations.extend(payments(token, wallet, home, bank));
         operations.extend(issuer_operations(token, wallet, home));
+        operations.push(payment_request(token, wallet));
     }
     for operation in operations {
         let code = zones.code(Financial, &["ann", GOVERNOR], operation.clone());
@@ -217,13 +228,38 @@ fn no_ordinary_operation_takes_a_zone_wallet() {
     assert_eq!(zones.fz.block(&[transaction])[0].as_ref().unwrap().result, ZoneWallet);
 }
 
+fn payment_request(token: TokenId, to: WalletId) -> Operation {
+    let (amount, expires_ms, reference) = (Amount(1), START_MS + 60_000, String::new());
+    Operation::RequestPayment { token, to, amount, expires_ms, reference }
+}
+
+#[test]
+fn a_restricted_dry_run_refuses_another_users_zone_wallet() {
+    let zones = Economy::charged();
+    let (chain, from, to) = (&zones.fz, zones.fz.wallet("bob"), zones.zone_wallet("ann"));
+    let block = BlockContext { height: chain.blocks.len() as u64, time_ms: chain.time_ms };
+    let body = TransactionBody {
+        version: 1,
+        chain: chain.id(),
+        author: chain.user("bob"),
+        valid_until_ms: chain.time_ms,
+        salt: 0,
+        operations: vec![transfer(YEN, from, to, 1)],
+        idempotency_key: None,
+    };
+    let outcome = chain.ledger.dry_run(block, (&body, &[]), true).unwrap();
+    assert_eq!(outcome.failure, Some((ZoneWallet, 0)));
+}
+
 #[test]
 fn no_ordinary_operation_moves_mirror_money() {
     let mut zones = Economy::charged();
     let (token, from, to) =
         (mirror_of(YEN), zones.mirror_wallet("ann"), zones.mirror_wallet("bob"));
     let payments = payments(token, from, to, zones.bz.user(GOVERNOR));
-    for operation in [payments, issuer_operations(token, from, to)].concat() {
+    for operation in
+        [payments, issuer_operations(token, from, to), vec![payment_request(token, from)]].concat()
+    {
         let code = zones.code(Business, &["ann", GOVERNOR], operation.clone());
         assert_eq!(code, MirrorToken, "{operation:?}");
     }

@@ -58,6 +58,8 @@ struct Movement {
     delegate: Option<Party>,
     /// It nets payments, which the ledger refuses to do in a token with fees, limits or reversals.
     is_netted: bool,
+    /// It adds to a hold, and so pays no flat fee of its own.
+    is_increase: bool,
     finish: Box<dyn FnOnce(&mut Economy) -> Outcome>,
 }
 
@@ -200,7 +202,7 @@ fn try_cell(path: Path, probe: &Probe, cell: &str) -> Option<Result<(), String>>
     if (probe.is_for_home && cell != "both") || !(probe.impose)(&mut world, &movement) {
         return None;
     }
-    let (side, payee, is_netted) = (movement.side, movement.payee, movement.is_netted);
+    let Movement { side, payee, is_netted, is_increase, .. } = movement;
     let Effect { outcome, postings, .. } = world.finish(movement);
     let is_fee = |it: &Posting| {
         it.kind == PostingKind::Fee || (it.kind == PostingKind::Hold && it.amount.0 == AMOUNT + FEE)
@@ -215,7 +217,9 @@ fn try_cell(path: Path, probe: &Probe, cell: &str) -> Option<Result<(), String>>
         "reopens" => outcome == "ok" && !payee.is_some_and(is_closed),
         _ if is_applied => {
             is_stopped
-                && (probe.codes.contains(&outcome) || (is_netted && NOT_NETTED.contains(&outcome)))
+                && (probe.codes.contains(&outcome)
+                    || (is_netted && NOT_NETTED.contains(&outcome))
+                    || (is_increase && outcome == "excess_declined"))
         }
         // Only an empty wallet can be closed, so there may be nothing to move.
         "exempt" | "at hold" if probe.codes == ["wallet_closed"] => outcome != "wallet_closed",
@@ -249,7 +253,10 @@ fn check_column(column: &str) {
                 faults.extend(result.err().map(fault));
             }
         }
-        if tried == 0 && !matches!(cell, "exempt" | "at hold") {
+        // A wallet with an open hold cannot close, and a reversal releases it before any claim.
+        let cannot_arise =
+            name.ends_with("tolerance") && ["payer closed", "open claims"].contains(&column);
+        if tried == 0 && !cannot_arise && !matches!(cell, "exempt" | "at hold") {
             faults.push(format!("{name}: no probe tests the entry {cell}"));
         }
     }

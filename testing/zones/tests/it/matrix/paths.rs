@@ -13,9 +13,10 @@ use kanjo_evm::facade::IKanjoToken;
 use kanjo_evm::{revert_reason, to_alloy};
 use kanjo_types::contract::ContractOperation;
 use kanjo_types::money::{ActionRequest, AdminAction, OnInsufficientFunds, Role};
+use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::{
-    ActionId, Address, Amount, BundleId, Operation, PendingId, Policy, Record, ResultCode,
-    ScheduleId, Table, TokenId,
+    ActionId, Address, Amount, BundleId, Operation, PaymentRequestId, PendingId, Policy, Record,
+    ResultCode, ScheduleId, Table, TokenId,
 };
 use kanjo_zone_sim::fixtures::{GOVERNOR, RELAYER};
 
@@ -28,15 +29,18 @@ const MONEY: Amount = Amount(AMOUNT);
 /// Returns the paths of a row.
 pub fn of(movement: &str) -> Vec<Path> {
     match movement {
-        "Transfer" => vec![payment],
+        "Transfer" => vec![payment, split, paid_request],
         "Payment of a bundle" => vec![bundle],
         "Scheduled payment" => vec![scheduled, queued],
         "Payment by a contract" => vec![facade_payment, allowance],
         "Refund" => vec![refunded],
         "Interest" => vec![interest],
-        "Hold" => vec![|world| signed(world, "ann", hold(world))],
-        "Capture of a hold" => vec![capture],
-        "Release of a hold" => vec![release, expiry],
+        "Hold" => vec![|world| signed(world, "ann", hold(world)), increase],
+        "Increase of a hold within its tolerance" => {
+            vec![|world| excess(world, &["cat"]), |world| excess(world, &["cat", "ann"])]
+        }
+        "Capture of a hold" => vec![|world| capture(world, None), |world| capture(world, Some(1))],
+        "Release of a hold" => vec![release, decrease, expiry],
         "Issuance" => vec![issuance],
         "Redemption" => vec![redemption],
         "Redemption that completes an approved proposal" => vec![approved_redemption],
@@ -68,7 +72,8 @@ pub fn ann_to_bob(
 ) -> Movement {
     let [payer, payee] = ["ann", "bob"].map(|name| Some(world.party(Financial, name)));
     let (delegate, finish) = (None, Box::new(finish));
-    Movement { side: Financial, token: YEN, payer, payee, delegate, is_netted: false, finish }
+    let (is_netted, is_increase) = (false, false);
+    Movement { side: Financial, token: YEN, payer, payee, delegate, is_netted, is_increase, finish }
 }
 
 /// Like [`ann_to_bob`], for a last step that is one operation.
@@ -88,6 +93,25 @@ fn wallets(world: &World) -> (kanjo_types::WalletId, kanjo_types::WalletId) {
 fn payment(world: &mut World) -> Movement {
     let (from, to) = wallets(world);
     signed(world, "ann", transfer(YEN, from, to, AMOUNT))
+}
+
+fn split(world: &mut World) -> Movement {
+    let ((from, to), reference) = (wallets(world), String::new());
+    let parts = vec![SplitPart { to, portion: Portion::Remainder }];
+    signed(
+        world,
+        "ann",
+        Operation::Split { token: YEN, from, amount: Some(MONEY), parts, reference },
+    )
+}
+
+fn paid_request(world: &mut World) -> Movement {
+    let ((from, to), token, amount) = (wallets(world), YEN, MONEY);
+    let (expires_ms, reference) = (world.zones.fz.time_ms + HOUR_MS, String::new());
+    let request = Operation::RequestPayment { token, to, amount, expires_ms, reference };
+    let created = world.zones.ok(Financial, &["bob"], request).record.id;
+    let request = PaymentRequestId::derive(created, 0, 0);
+    signed(world, "ann", Operation::PayRequest { request, token, from, to, amount })
 }
 
 fn bundle(world: &mut World) -> Movement {
@@ -259,7 +283,7 @@ fn hold(world: &World) -> Operation {
         agent: Some(world.zones.fz.user("cat")),
         linked: false,
         reference: String::new(),
-        tolerance: Amount::ZERO,
+        tolerance: MONEY,
     }
 }
 
@@ -267,9 +291,27 @@ fn held(world: &mut World) -> PendingId {
     PendingId::derive(world.zones.ok(Financial, &["ann"], hold(world)).record.id, 0, 0)
 }
 
-fn capture(world: &mut World) -> Movement {
-    let capture = Operation::Post { pending: held(world), amount: None, keep_rest: false };
+fn increase(world: &mut World) -> Movement {
+    let increase = Operation::IncreaseHold { pending: held(world), token: YEN, amount: MONEY };
+    Movement { is_increase: true, ..signed(world, "ann", increase) }
+}
+
+fn excess(world: &mut World, signers: &'static [&'static str]) -> Movement {
+    let amount = Some(Amount(2 * AMOUNT));
+    let capture = Operation::Post { pending: held(world), amount, keep_rest: false };
+    let movement = ann_to_bob(world, move |zones| submit(zones, Financial, signers, capture));
+    Movement { delegate: Some(world.party(Financial, "cat")), is_increase: true, ..movement }
+}
+
+fn capture(world: &mut World, part: Option<u128>) -> Movement {
+    let (amount, keep_rest) = (part.map(Amount), part.is_some());
+    let capture = Operation::Post { pending: held(world), amount, keep_rest };
     Movement { delegate: Some(world.party(Financial, "cat")), ..signed(world, "cat", capture) }
+}
+
+fn decrease(world: &mut World) -> Movement {
+    let decrease = Operation::DecreaseHold { pending: held(world), amount: Amount(1) };
+    to_herself(signed(world, "cat", decrease))
 }
 
 fn release(world: &mut World) -> Movement {

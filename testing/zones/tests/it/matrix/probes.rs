@@ -1,6 +1,6 @@
 //! For each column of the table, the ways to put a movement's parties under its rule.
 
-use super::{Movement, Party, World, submit};
+use super::{AMOUNT, Movement, Party, World, submit};
 use crate::economy::{
     FEE, Financial, HOLDERS, action, freeze, reason, reversal, state, terms, transfer,
 };
@@ -143,14 +143,21 @@ fn add_class(charter: &mut Policy, limit: fn(&mut ClassLimits)) {
     limit(&mut charter.classes[1]);
 }
 
-fn fee() -> Probe {
-    let impose = |world: &mut World, it: &Movement| {
+fn tariff(chain: &Chain, flat: u128, basis_points: u128) -> Fee {
+    let (flat, basis_points) = (Amount(flat), basis_points.try_into().unwrap());
+    Fee { flat, basis_points, receiver: chain.wallet(GOVERNOR) }
+}
+
+/// Charges [`FEE`]: as a flat fee, or else as a rate, which is all that an increase pays.
+fn fee(is_flat: bool) -> Probe {
+    let impose = move |world: &mut World, it: &Movement| {
         let policy = Box::new(world.charter_of(it.side, it.token));
-        order(world, it, action(AdminAction::SetPolicy { token: it.token, policy }))
+        it.is_increase != is_flat
+            && order(world, it, action(AdminAction::SetPolicy { token: it.token, policy }))
     };
-    let charter = |charter: &mut Policy, chain: &Chain| {
-        let receiver = chain.wallet(GOVERNOR);
-        charter.fee = Some(Fee { flat: Amount(FEE), basis_points: 0, receiver });
+    let charter: fn(&mut Policy, &Chain) = match is_flat {
+        true => |it, chain| it.fee = Some(tariff(chain, FEE, 0)),
+        false => |it, chain| it.fee = Some(tariff(chain, 0, FEE * 10_000 / AMOUNT)),
     };
     Probe { charter, impose: Box::new(impose), ..probe(("fee", &["fee"]), PAYER, |_, _, _| false) }
 }
@@ -200,7 +207,7 @@ pub fn of(column: &str) -> Vec<Probe> {
             limit(&["payment_limit"], PAYER, |it, _| add_class(it, |it| it.max_payment = NOTHING)),
             limit(&["day_limit"], PAYER, |it, _| add_class(it, |it| it.max_day = NOTHING)),
         ],
-        "fee" => vec![fee()],
+        "fee" => vec![fee(true), fee(false)],
         "floor and credit" => vec![floor()],
         "balance limit" => {
             vec![limit(&["balance_limit"], PAYEE, |it, _| {
