@@ -10,8 +10,10 @@ use kanjo_types::money::{
     ActionRequest, AdminAction, Leg, OnInsufficientFunds, Reason, ReversalEvidence,
 };
 use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
+use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::{
-    Amount, BundleId, Operation, PendingId, TokenId, TransactionId, UserId, WalletId,
+    Amount, BundleId, Operation, PaymentRequestId, PendingId, TokenId, TransactionId, UserId,
+    WalletId,
 };
 
 const GBP: TokenId = TokenId(3);
@@ -347,4 +349,62 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
     ] {
         assert_eq!(lines(&sql, &query).await, [expected], "{query}");
     }
+}
+
+/// Captures a hold twice, splits a payment and pays a request.
+fn capture_split_and_request(history: &History) {
+    let ([bank, from, to], token, expires_ms) = (history.wallets, GBP, now_ms() + 600_000);
+    let (amount, reference) = (Amount(500), || "bill".to_owned());
+    let hold = Operation::Reserve {
+        token,
+        from,
+        to,
+        amount,
+        expires_ms,
+        agent: None,
+        linked: false,
+        reference: reference(),
+        tolerance: Amount(50),
+    };
+    let held = history.run(BOB, [hold, label(LabelTarget::Operation(0), "stay", "hotel")]);
+    let pending = PendingId::derive(held, 0, 0);
+    let capture = |part| Operation::Post { pending, amount: Some(Amount(part)), keep_rest: true };
+    history.run(CAROL, [capture(100)]);
+    history.run(CAROL, [capture(150)]);
+    let third = Portion::Share { numerator: 1, denominator: 3 };
+    let parts =
+        vec![SplitPart { to: bank, portion: third }, SplitPart { to, portion: Portion::Remainder }];
+    let split =
+        Operation::Split { token, from, amount: Some(amount), parts, reference: reference() };
+    history.run(BOB, [split, label(LabelTarget::Operation(0), "basket", "shop")]);
+    let request =
+        Operation::RequestPayment { token, to, amount, expires_ms, reference: reference() };
+    let request = PaymentRequestId::derive(history.run(CAROL, [request.clone(), request]), 0, 0);
+    history.run(BOB, [Operation::PayRequest { request, token, from, to, amount }]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn captures_parts_of_splits_and_paid_requests_are_payments() {
+    let history = History::start();
+    capture_split_and_request(&history);
+    let (sql, bob) = (history.node.connect("alice").await, history.wallets[BOB]);
+    let payments = "SELECT kind, status, amount, fee, external_id FROM payment_statuses
+        WHERE token = 3 AND from_wallet IS NOT NULL ORDER BY height, amount";
+    let expected = [
+        "capture|captured|100|1|stay",
+        "capture|captured|150|0|stay",
+        "split|paid|166|1|basket",
+        "split|paid|334|1|basket",
+        "payment|paid|500|1|",
+    ];
+    assert_eq!(lines(&sql, payments).await, expected);
+    let holds = "SELECT status, amount, captured, remaining, tolerance FROM pending_payments";
+    assert_eq!(lines(&sql, holds).await, ["open|500|250|250|50"]);
+    let requests = "SELECT r.status, r.from_wallet = p.from_wallet, p.item = r.id, p.reference
+        FROM payment_requests r LEFT JOIN payment_statuses p ON p.id = r.payment_id ORDER BY 1";
+    assert_eq!(lines(&sql, requests).await, ["open|||", "paid|t|t|bill"]);
+    let of_bob = format!("WHERE wallet = '{bob}' AND token = 3");
+    let booked = format!("SELECT sum(change) FROM journal {of_bob} AND is_booked");
+    assert_eq!(one(&sql, &booked).await, "8746");
+    assert_eq!(one(&sql, &format!("SELECT booked FROM balances {of_bob}")).await, "87.46");
 }
