@@ -27,8 +27,10 @@ const CANDIDATES_MAX: usize = 16;
 #[derive(Debug)]
 pub struct ClaimedAuthor {
     author: UserId,
-    valid_until_ms: u64,
-    id: TransactionId,
+    /// The end of the transaction's validity, in milliseconds since 1970-01-01 UTC.
+    pub valid_until_ms: u64,
+    /// The transaction's id.
+    pub id: TransactionId,
     first_signature: KeySignature,
 }
 
