@@ -105,15 +105,19 @@ fn examine_large(
     (client, caller): (&Principal, &kanjo_limits::Caller),
     raw: Bytes,
 ) -> Result<Option<usize>, ApiError> {
-    let _memory = caller.take_decoded(SignedTransaction::decoded_bytes_max(raw.len()))?;
+    let _memory;
     let decoded = match decode_or_authenticate(reader, vec![raw]).pop() {
         Some(Ok(decoded)) => Some(decoded),
-        Some(Err(Undecoded::Heavy(raw))) => decode(raw, reader.chain()).ok(),
+        Some(Err(Undecoded::Heavy(raw))) => {
+            _memory = caller.take_decoded(SignedTransaction::decoded_bytes_max(raw.len()))?;
+            decode(raw, reader.chain()).ok()
+        }
         Some(Err(Undecoded::Refused(refused))) => match refused.refusal {
-            Refusal::BadSignature | Refusal::UnknownAuthor | Refusal::Expired => {
+            Refusal::BadSignature | Refusal::UnknownAuthor => {
                 caller.note_signatures(0, 1, Instant::now());
                 return Err(refused.into());
             }
+            // Admission refuses it too. If it has expired, it may have an outcome to look up.
             _ => None,
         },
         None => None,

@@ -26,7 +26,8 @@ use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
 use kanjo_api::{SubmitOutcome, schema};
-use kanjo_ledger::FirstOutcome;
+use kanjo_ledger::admission::{ClaimedAuthor, UNAUTHENTICATED_BYTES_MAX};
+use kanjo_ledger::{FirstOutcome, Undecoded, decode_light};
 use kanjo_limits::FairSemaphore;
 use kanjo_types::idempotency::is_valid_key;
 use kanjo_types::outcome::Refusal;
@@ -83,6 +84,16 @@ pub(super) async fn resolve(api: &Api, raws: Vec<Bytes>, outcomes: &mut [SubmitO
 /// The transactions that the pipeline has refused as expired, with their bytes, by position.
 type Expirations = BTreeMap<usize, (SubmitOutcome, Bytes)>;
 
+/// Reads the head of a heavy transaction, which may be forged and must then not be decoded.
+fn claim_if_heavy(reader: &Reader, raw: &Bytes) -> Option<ClaimedAuthor> {
+    let is_heavy = raw.len() > UNAUTHENTICATED_BYTES_MAX
+        && matches!(
+            decode_light(vec![raw.clone()], reader.chain())[..],
+            [Err(Undecoded::Heavy(_))]
+        );
+    is_heavy.then(|| ClaimedAuthor::of(raw, reader.chain()).ok()).flatten()
+}
+
 /// Removes the transactions that may have been recorded in a gap of the index. For those `expired`,
 /// which tells the client that nothing was paid, could be false.
 fn outside_gap(reader: &Reader, mut expired: Expirations) -> Result<Expirations, ApiError> {
@@ -92,6 +103,9 @@ fn outside_gap(reader: &Reader, mut expired: Expirations) -> Result<Expirations,
         let gap_until_ms = reader.store.log.signed_header(first)?.header.time_ms;
         let valid_until_ms = gap_until_ms.saturating_add(reader.genesis.rules.replay_window_ms);
         expired.retain(|_, (_, raw)| {
+            if let Some(claim) = claim_if_heavy(reader, raw) {
+                return claim.valid_until_ms > valid_until_ms;
+            }
             decode_signed(raw).is_ok_and(|(signed, _)| {
                 signed.body.valid_until_ms > valid_until_ms || signed.body.ethereum().is_some()
             })
@@ -161,6 +175,9 @@ fn identify(
     reader: &Reader,
     raw: Bytes,
 ) -> Result<(TransactionId, Option<FirstOutcome>), ApiError> {
+    if let Some(claim) = claim_if_heavy(reader, &raw) {
+        return Ok((claim.id, None));
+    }
     // Admission has decoded these bytes before.
     let (signed, id) = decode_signed(&raw).map_err(|_| ApiError::stopped())?;
     let (author, tip) = (signed.body.author, reader.tip());

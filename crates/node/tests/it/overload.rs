@@ -1,14 +1,20 @@
 //! Overload tests. The attacker and the honest client are both anonymous on 127.0.0.1, so only
 //! their connections tell them apart.
 
+use crate::access::Bank;
 use crate::common::{
     self, TestLedger, client, framed, get, post_binary, request, submit_all, succeeded, wait_until,
 };
-use kanjo_api::SubmitOutcome;
+use kanjo_api::{SubmitOutcome, frames};
+use kanjo_auth::Scope;
 use kanjo_client::Client;
 use kanjo_node::{Limits, RunningNode};
+use kanjo_types::passkey::SoftwarePasskey;
 use kanjo_types::row::{RowChange, Value};
-use kanjo_types::{Hash, Operation, Refusal, RelationId};
+use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::{
+    Access, Hash, KeySignature, Operation, Refusal, RelationId, SignedTransaction, codec,
+};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -192,14 +198,16 @@ fn wrong_keys_are_throttled_without_locking_the_right_one_out() {
     node.stop().unwrap();
 }
 
+/// Returns an operation that takes 32 times its length once it is decoded.
+fn insert_nulls(count: usize) -> Operation {
+    let changes = vec![RowChange::Insert { values: vec![Value::Null; count] }];
+    Operation::Write { relation: RelationId(1), definition: Hash::ZERO, changes }
+}
+
 #[test]
 fn the_decoded_size_of_a_request_is_charged_to_its_client_and_freed() {
     let (ledger, node) = start(2, Limits { client_decoded_mib: 2, ..Limits::default() });
-    let nulls = |count| {
-        let changes = vec![RowChange::Insert { values: vec![Value::Null; count] }];
-        let (relation, definition) = (RelationId(1), Hash::ZERO);
-        ledger.sign(0, vec![Operation::Write { relation, definition, changes }])
-    };
+    let nulls = |count| ledger.sign(0, vec![insert_nulls(count)]);
     let outcomes = [50_000, 70_000].map(|count| submit_all(&client(&node), &[nulls(count)]));
     assert!(common::is_recorded(&outcomes[0][0]), "{outcomes:?}");
     let field = "client-decoded-mib".to_owned();
@@ -218,4 +226,74 @@ fn the_decoded_size_of_a_request_is_charged_to_its_client_and_freed() {
     wait_until("the memory is freed", || metric(&node, "kanjo_decoded_bytes") == 0);
     assert!(pays(&ledger, &node));
     node.stop().unwrap();
+}
+
+/// Starts a node with little decoded memory, and returns clients with `read-own` and `read-all`.
+fn start_with_readers() -> (Bank, [Client; 2]) {
+    let (ledger, node) = start(3, Limits { client_decoded_mib: 2, ..Limits::default() });
+    let bank = Bank { admin: common::admin(&ledger.data()), ledger, node };
+    let clients = [Scope::ReadOwn, Scope::ReadAll]
+        .map(|scope| bank.client(Some(&bank.key(scope.name(), &[Scope::Submit, scope], 0))));
+    (bank, clients)
+}
+
+#[test]
+fn a_heavy_forgery_is_refused_without_being_decoded_or_charged() {
+    let (bank, clients) = start_with_readers();
+    // Charging for it would give `too_large`, and decoding it would give `malformed`.
+    let forge = |change: fn(&mut SignedTransaction)| {
+        let (mut signed, mut framed) =
+            (bank.ledger.sign(0, vec![insert_nulls(70_000)]), Vec::new());
+        change(&mut signed);
+        let mut raw = codec::to_bytes(&signed);
+        raw[69_000] = u8::MAX;
+        frames::append(&raw, &mut framed);
+        framed
+    };
+    for (framed, expected) in [
+        (forge(|_| {}), Refusal::BadSignature),
+        (forge(|it| it.body.author.0[0] ^= 1), Refusal::UnknownAuthor),
+        (forge(|it| it.body.valid_until_ms = 1), Refusal::Expired),
+    ] {
+        for client in &clients {
+            match client.submit_frames(&framed).map(|it| it.outcomes).as_deref() {
+                Ok([SubmitOutcome::Refused { refusal, .. }]) => assert_eq!(*refusal, expected),
+                Ok(outcomes) => panic!("{outcomes:?}"),
+                Err(error) => assert_eq!(error.code(), Some(expected.code())),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_heavy_transaction_passes_with_any_signatures_and_is_recognised_after_a_key_rotation() {
+    let (bank, clients) = start_with_readers();
+    let (ledger, user) = (&bank.ledger, bank.ledger.users[0]);
+    let secret = SecretKey::from_seed(KeyKind::P256, [1; 32]).unwrap();
+    let phone = SoftwarePasskey::new(secret, "wallet.example").unwrap();
+    let parties = Operation::Parties { users: common::money::sorted(ledger, &[1, 2]) };
+    let draft = || ledger.draft(0).operations([parties.clone(), insert_nulls(10_000)]);
+    let sign = |by_author: &dyn Fn(Hash) -> KeySignature| {
+        let (body, mut signers) = (draft().body().unwrap(), [1, 2]);
+        signers.sort_by_key(|it| ledger.users[*it]);
+        let (id, mut signatures) = (body.id().0, vec![by_author(body.id().0)]);
+        let by_party =
+            |(at, it): (u8, usize)| KeySignature::new(at, common::key(it as u64).sign(&id));
+        signatures.extend((1..).zip(signers).map(by_party));
+        SignedTransaction { body, signatures }
+    };
+    let record = |client: &Client, signed: &SignedTransaction| {
+        let outcome = client.submit(signed).unwrap();
+        assert!(common::is_recorded(&outcome), "{outcome:?}");
+        outcome
+    };
+    let earlier = clients.each_ref().map(|client| {
+        let signed = sign(&|id| KeySignature::new(0, common::key(0).sign(&id)));
+        (record(client, &signed), signed)
+    });
+    bank.run(0, vec![Operation::RotateKeys { user, access: Access::Single(phone.public()) }]);
+    for (client, (outcome, signed)) in clients.iter().zip(&earlier) {
+        assert_eq!(record(client, signed), common::as_replayed(outcome));
+        record(client, &sign(&|id| phone.sign(0, phone.assertion(&id))));
+    }
 }
