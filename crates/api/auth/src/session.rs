@@ -32,13 +32,15 @@ const TOKEN_BYTES_MAX: usize = 2_048;
 
 /// What a session may read: its own rows, tokens and proofs. Streams are left out, because they
 /// would outlive the removal of a key.
-const READABLE: [&str; 9] = [
+const READABLE: [&str; 11] = [
     "genesis",
     "tokens",
     "users",
     "wallets",
     "transactions",
     "payments",
+    "holds",
+    "payment-requests",
     "records",
     "proofs",
     "sign-in",
@@ -47,7 +49,7 @@ const READABLE: [&str; 9] = [
 /// Returns whether a session may make this request.
 pub(crate) fn permits(method: &http::Method, path: &str) -> bool {
     if method == http::Method::POST {
-        return matches!(path, "/v1/transactions" | SIGN_UP_PATH);
+        return matches!(path, "/v1/transactions" | "/v1/dry-runs" | SIGN_UP_PATH);
     }
     path.split('/').nth(2).is_some_and(|resource| READABLE.contains(&resource))
 }

@@ -3,6 +3,7 @@
 use crate::common::cluster::Cluster;
 use crate::common::money::{action, assert_code};
 use crate::common::{HttpResponse, TestLedger, VSM, key, post_json, request, transfer, wait_until};
+use kanjo_api::dry_run::{DRY_RUN_PATH, DryRunRequest};
 use kanjo_auth::audit::reader::AuditReader;
 use kanjo_auth::session::{SESSION_LIFETIME_MAX_MS, Session};
 use kanjo_auth::{AddressHeader, ApiKey, AuthDir, Credential, Credentials, Scope, Scopes, now_ms};
@@ -204,6 +205,21 @@ fn assert_only_own_rows(alice: &Phone, bob: &Phone) {
     assert_code(&refused, 403, "bad_signature");
 }
 
+/// Checks that a session reaches the routes that a wallet uses around a payment.
+fn assert_checks_before_paying(alice: &Phone, bob: &Phone, too_much: Operation) {
+    let request = DryRunRequest { author: alice.user, operations: vec![too_much] };
+    let request = serde_json::to_vec(&request).unwrap();
+    let dry_run = |phone: &Phone| phone.send(&phone.session, "POST", DRY_RUN_PATH, &request);
+    assert_eq!(dry_run(alice).json()["result"], "insufficient_funds");
+    assert_code(&dry_run(bob), 403, "forbidden");
+    let wallet = WalletId::derive(alice.chain, alice.user, 0);
+    assert_ok(&alice.get(&format!("/v1/holds?wallet={wallet}")));
+    assert_ok(&bob.get(&format!("/v1/wallets/{wallet}/payee-name")));
+    let unknown = format!("/v1/payment-requests/{}", kanjo_types::PaymentRequestId([1; 16]));
+    assert_code(&alice.get(&unknown), 404, "unknown_payment_request");
+    assert_code(&alice.send(&alice.session, "POST", "/v1/payee-names", b"{}"), 403, "forbidden");
+}
+
 /// Checks that two users at one address are two clients, at a server that allows one request each.
 fn assert_own_limits(alice: &Phone, bob: &Phone) {
     let renewed =
@@ -397,6 +413,7 @@ fn phones_sign_up_pay_and_recover_through_the_gateway_of_a_secured_cluster() {
     assert_own_limits(&alice, &bob);
     let pay = |amount| transfer(WalletId::derive(chain, alice.user, 0), cluster.wallets[0], amount);
     assert_code(&alice.submit(pay(51)), 422, "insufficient_funds");
+    assert_checks_before_paying(&alice, &bob, pay(51));
     assert_ok(&alice.submit(pay(50)));
 
     let grant = Grant { role: Role::Guardian, holders: vec![bob.user], threshold: 1 };
