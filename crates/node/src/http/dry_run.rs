@@ -70,12 +70,18 @@ fn authorize(ledger: &Ledger, viewer: Viewer<'_>, body: &TransactionBody) -> Res
         ));
     }
     let rows = LedgerRows(ledger);
-    let asks_for_terms = |operation: &Operation| {
-        matches!(operation, Operation::Require { condition: Condition::Approved { wallet, .. } }
-            if !viewer.may_read_wallet(&rows, *wallet))
+    // Unlike a submission, a dry run leaves no record, and has no signer whose privileges count.
+    let asks_too_much = |operation: &Operation| match *operation {
+        Operation::Require { condition: Condition::Approved { wallet, .. } } => {
+            !viewer.may_read_wallet(&rows, wallet)
+        }
+        Operation::Require { condition: Condition::RowIs { relation, .. } } => {
+            !viewer.may_select(&rows, relation)
+        }
+        _ => false,
     };
     let index = viewer.forbidden_condition(&rows, body);
-    match index.or_else(|| body.operations.iter().position(asks_for_terms)) {
+    match index.or_else(|| body.operations.iter().position(asks_too_much)) {
         Some(index) => Err(forbidden(&format!(
             "Operation {index} has a condition on something that the client may not read."
         ))),

@@ -3,6 +3,7 @@
 
 use crate::common::{HttpResponse, TestLedger, VSM, admin, request};
 use kanjo_api::SubmitOutcome;
+use kanjo_api::dry_run::DryRunRequest;
 use kanjo_auth::audit::reader::AuditReader;
 use kanjo_auth::routes::{ROUTES, Right, right_of};
 use kanjo_auth::{ApiKey, AuthDir, ClientAuth, Credential, Credentials, Scope, Scopes};
@@ -287,6 +288,16 @@ fn conditions_cannot_probe_what_the_client_may_not_read() {
     assert_eq!(submit(None, 1, rich(2)), None);
     let key = bank.key("one", &[Scope::Submit, Scope::ReadOwn], 1);
     assert_eq!([submit(Some(&key), 1, rich(2)), submit(Some(&key), 1, rich(1))], [forbidden, None]);
+
+    // Nobody signs a dry run, so the privileges of its author give its client none.
+    let key = row_key(SALARIES, &[Value::Integer(1)]).unwrap();
+    let condition = Condition::RowIs { relation: SALARIES, key, hash: Hash::ZERO };
+    let (author, operations) = (ledger.users[0], vec![Operation::Require { condition }]);
+    let probe = DryRunRequest { author, operations };
+    let [staff, owner] = [("staff", 1), ("owner", 0)]
+        .map(|(name, user)| bank.client(Some(&bank.key(name, &[Scope::ReadAll], user))));
+    assert_eq!(staff.dry_run(&probe).unwrap_err().code(), Some("forbidden"));
+    assert_eq!(owner.dry_run(&probe).unwrap().failed_operation, Some(0));
     bank.node.stop().unwrap();
 }
 
