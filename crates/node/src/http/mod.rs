@@ -197,9 +197,9 @@ impl Drop for Server {
 pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Server> {
     let (gate, limiter, queries) =
         (api.gate.clone(), api.limiter.clone(), limits::query_runtime()?);
-    let api = Arc::new(api);
-    queries.spawn(payee_name::sweep(Arc::downgrade(&api)));
-    let router = router(api, queries.handle().clone());
+    let cluster = api.cluster.as_ref().map(Arc::downgrade).unwrap_or_default();
+    queries.spawn(payee_name::sweep(api.reader.payee_names.clone(), cluster));
+    let router = router(Arc::new(api), queries.handle().clone());
     let service =
         HttpService::start("kanjo-http", Some(HTTP_THREADS), listener, router, gate, limiter)?;
     Ok(Server { service: Some(service), queries: Some(queries) })

@@ -7,6 +7,7 @@ use super::error::ApiError;
 use super::extract::{JsonBody, Path};
 use super::lookup::{blocking, wait_final};
 use super::{Api, ApiResult};
+use crate::cluster::ClusterState;
 use crate::cluster::payee_names::exchange;
 use crate::query::payee_names::PayeeNames;
 use axum::Json;
@@ -21,8 +22,11 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// The pause between two of the 256 groups of a sweep, so that a round takes under an hour.
-const SWEEP_PAUSE: Duration = Duration::from_secs(10);
+/// A sweep pauses for each file that it has kept, and at most so long after each of its 256 groups.
+const FILE_PAUSE: Duration = Duration::from_millis(5);
+const GROUP_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The pause between two sweeps. With the other pauses, it stays below an hour.
+const SWEEP_PAUSE: Duration = Duration::from_secs(600);
 /// A node can be a few blocks behind the one that answered the sponsor, and then does not know the
 /// commitment yet. It gets this many attempts, with a pause between them.
 const ATTEMPTS: u32 = 5;
@@ -122,19 +126,23 @@ pub(super) async fn publish(
     })
 }
 
-/// Deletes the files of erased names, until the server stops.
-pub(super) async fn sweep(api: Weak<Api>) {
+/// Deletes the files of erased names, from the start of the server until it stops.
+pub(super) async fn sweep(names: Arc<PayeeNames>, cluster: Weak<ClusterState>) {
     // A node that restarts often must not always begin with the same groups.
-    let first = kanjo_auth::now_ms() / 1_000 % 256;
-    for group in (0..=u8::MAX).cycle().skip(usize::try_from(first).unwrap_or_default()) {
-        tokio::time::sleep(SWEEP_PAUSE).await;
-        let Some(api) = api.upgrade() else { return };
-        if api.recovery().is_none() {
-            let names = api.reader.payee_names.clone();
-            drop(api);
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || names.sweep(group)).await {
-                tracing::error!(%error, "cannot delete erased payee names");
+    let first = kanjo_auth::now_ms().to_le_bytes()[0];
+    loop {
+        for group in (0..=u8::MAX).map(|it| it.wrapping_add(first)) {
+            // A state that may be out of date can lack the commitment of a name.
+            if cluster.upgrade().is_some_and(|it| it.recovery.view(&it.membership()).is_some()) {
+                break;
+            }
+            let names = names.clone();
+            match tokio::task::spawn_blocking(move || names.sweep(group)).await {
+                Ok(Ok(0)) | Err(_) => {}
+                Ok(Ok(kept)) => tokio::time::sleep(GROUP_PAUSE_MAX.min(FILE_PAUSE * kept)).await,
+                Ok(Err(error)) => tracing::error!(%error, "cannot delete erased payee names"),
             }
         }
+        tokio::time::sleep(SWEEP_PAUSE).await;
     }
 }

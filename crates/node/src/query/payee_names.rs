@@ -81,20 +81,21 @@ impl PayeeNames {
     }
 
     /// Deletes the files that no longer open a commitment, among the users whose id starts with the
-    /// byte `group`.
-    pub(crate) fn sweep(&self, group: u8) -> io::Result<()> {
+    /// byte `group`. Returns the number of the other files.
+    pub(crate) fn sweep(&self, group: u8) -> io::Result<u32> {
         let files = match fs::read_dir(self.group(group)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
             files => files?,
         };
+        let mut kept = 0;
         for file in files {
             let (path, _writing) = (file?.path(), self.writing.lock());
-            if Self::read(&path)?.is_none_or(|it| self.is_attested(&it) == Some(false))
-                && path.exists()
-            {
+            if Self::read(&path)?.is_some_and(|it| self.is_attested(&it) != Some(false)) {
+                kept += 1;
+            } else if path.exists() {
                 fs::remove_file(&path)?;
             }
         }
-        Ok(())
+        Ok(kept)
     }
 }
