@@ -271,19 +271,21 @@ impl Statement {
     }
 
     /// Returns the first entry of each hold or order that set money aside in this statement and
-    /// still holds some of it, with that amount. Earlier holds count only in `closing_reserved`.
+    /// still holds some of it, with that amount. What was set aside earlier, also for a hold that
+    /// was increased since, counts only in `closing_reserved`.
     #[must_use]
     pub fn open_holds(&self) -> Vec<JournalEntry> {
         let is_held = |entry: &&JournalEntry| entry.account == AccountKind::Reserved;
-        let mut open = BTreeMap::<_, u128>::new();
-        for hold in self.hold_entries.iter().filter(is_held) {
-            let sum = open.entry(&hold.item).or_default();
-            *sum = sum.saturating_add(hold.amount.0);
-        }
-        let released = self.hold_entries.iter().filter(|entry| !is_held(entry));
         let paid = self.entries.iter().filter(is_held).filter(|it| it.direction == Side::Debit);
-        for entry in released.chain(paid) {
-            open.entry(&entry.item).and_modify(|sum| *sum = sum.saturating_sub(entry.amount.0));
+        let mut changes: Vec<_> = self.hold_entries.iter().chain(paid).collect();
+        changes.sort_by_key(|it| (it.height, it.position, it.posting));
+        let mut open = BTreeMap::<_, u128>::new();
+        for entry in changes {
+            let sum = open.entry(&entry.item).or_default();
+            *sum = match is_held(&entry) && !entry.is_booked {
+                true => sum.saturating_add(entry.amount.0),
+                false => sum.saturating_sub(entry.amount.0),
+            };
         }
         let rest = |hold: &JournalEntry| {
             let amount = Amount(open.remove(&hold.item).filter(|sum| *sum > 0)?);

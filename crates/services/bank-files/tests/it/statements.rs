@@ -10,30 +10,41 @@ use kanjo_types::{Amount, Hash, PendingId, SignedAmount, TokenId, TransactionId,
 /// 2026-03-02 00:30 in Tokyo, which is still 1 March in UTC.
 const TIME_MS: u64 = 1_772_379_000_000;
 
-/// Returns a statement of March, which opens with a hold of 100 on credit. That hold expires, 1,500
-/// arrive, 2,000 of a hold of 2,600 are captured, and 200 of a hold of 250 stay open.
+/// A posting's kind, accounts, amount and hold.
+type Step = (PostingKind, (Account, Account), u128, Option<u8>);
+
+const WALLET: WalletId = WalletId([7; 16]);
+const OWN: Account = Account::Balance(WALLET);
+const HELD: Account = Account::Reserved(WALLET);
+const OTHER: Account = Account::Balance(WalletId([8; 16]));
+
+/// Returns a statement in which the first hold expires, 1,500 arrive, 2,000 of a hold of 2,600 are
+/// captured, and 200 of a hold of 250 stay open.
 fn statement(symbol: &str, decimals: u8, reference: &str) -> Statement {
+    let postings = [
+        (PostingKind::Expiry, (HELD, OWN), 100, Some(1)),
+        (PostingKind::Payment, (OTHER, OWN), 1_500, None),
+        (PostingKind::Hold, (OWN, HELD), 2_600, Some(2)),
+        (PostingKind::Release, (HELD, OWN), 600, Some(2)),
+        (PostingKind::Capture, (HELD, OTHER), 2_000, Some(2)),
+        (PostingKind::Hold, (OWN, HELD), 250, Some(3)),
+        (PostingKind::Release, (HELD, OWN), 50, Some(3)),
+    ];
+    statement_of(symbol, decimals, reference, &postings)
+}
+
+/// Returns a statement of March, which opens with hold 1, of 100 on credit.
+fn statement_of(symbol: &str, decimals: u8, reference: &str, postings: &[Step]) -> Statement {
     let unit = TokenUnit { id: TokenId(1), symbol: symbol.to_owned(), decimals };
     let period = Period::parse(Some("2026-03-01"), Some("2026-03-31"), Some("Asia/Tokyo"));
-    let (period, wallet) = (period.expect("valid"), WalletId([7; 16]));
-    let (own, held) = (Account::Balance(wallet), Account::Reserved(wallet));
-    let other = Account::Balance(WalletId([8; 16]));
+    let period = period.expect("valid");
     let mut after = Balances { balance: SignedAmount::between(100, 0), reserved: Amount(100) };
-    let mut statement = Statement::new(wallet, &unit, &period, after);
-    let postings = [
-        (PostingKind::Expiry, (held, own), 100, Some(1)),
-        (PostingKind::Payment, (other, own), 1_500, None),
-        (PostingKind::Hold, (own, held), 2_600, Some(2)),
-        (PostingKind::Release, (held, own), 600, Some(2)),
-        (PostingKind::Capture, (held, other), 2_000, Some(2)),
-        (PostingKind::Hold, (own, held), 250, Some(3)),
-        (PostingKind::Release, (held, own), 50, Some(3)),
-    ];
-    for (number, (kind, accounts, amount, hold)) in (0..).zip(postings) {
+    let mut statement = Statement::new(WALLET, &unit, &period, after);
+    for (number, &(kind, accounts, amount, hold)) in (0..).zip(postings) {
         let posting = Posting::new(kind, unit.id, accounts, Amount(amount));
         let item = hold.map(|id| Item::Pending(PendingId([id; 16])));
         let posting = Posting { item, ..posting.with_reference(reference) };
-        for (side, account) in posting.sides().into_iter().filter(|(_, it)| *it != other) {
+        for (side, account) in posting.sides().into_iter().filter(|(_, it)| *it != OTHER) {
             after = after.apply(account, side, posting.amount).expect("small");
             let line = JournalLine {
                 transaction: TransactionId(Hash([1; 32])),
@@ -87,6 +98,33 @@ fn camt_messages_are_valid_and_book_a_capture_but_no_hold() {
             &schema,
         );
     }
+}
+
+#[test]
+fn each_capture_and_each_part_of_a_split_is_booked_and_an_increase_is_pending() {
+    let postings = [
+        (PostingKind::Split, (OTHER, OWN), 900, None),
+        (PostingKind::Capture, (HELD, OTHER), 60, Some(1)),
+        (PostingKind::Hold, (OWN, HELD), 20, Some(1)),
+        (PostingKind::Hold, (OWN, HELD), 300, Some(2)),
+        (PostingKind::Capture, (HELD, OTHER), 100, Some(2)),
+        (PostingKind::Hold, (OWN, HELD), 30, Some(2)),
+        (PostingKind::Capture, (HELD, OTHER), 230, Some(2)),
+    ];
+    let statement = statement_of("EUR", 2, "", &postings);
+    let text = camt::write(Report::Interim, HEADER, &statement, None, TIME_MS).expect("valid");
+    assert_eq!(
+        amounts(&text, "<Ntry>"),
+        ["BOOK CRDT 9.00", "BOOK DBIT 0.60", "BOOK DBIT 1.00", "BOOK DBIT 2.30", "PDNG DBIT 0.20"]
+    );
+    let balances = ["OPBD CRDT 0.00", "ITBD CRDT 5.10", "OPAV DBIT 1.00", "ITAV CRDT 4.50"];
+    assert_eq!(amounts(&text, "<Bal>"), balances);
+
+    let statement = statement_of("JPY", 0, "", &postings);
+    let bytes = zengin::statement::write(&statement, Default::default(), TIME_MS).expect("valid");
+    let entries = bytes.chunks(202).filter(|it| it[0] == b'2').map(|it| &it[21..36]);
+    let expected = ["111000000000900", "211000000000060", "211000000000100", "211000000000230"];
+    assert_eq!(Vec::from_iter(entries), expected.map(str::as_bytes));
 }
 
 #[test]
