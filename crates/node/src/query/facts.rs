@@ -61,10 +61,10 @@ impl Fact<'_> {
         self
     }
 
-    /// Takes the label from a posting.
+    /// Takes the label from a posting or, if the client reads no entry of it, from its item.
     fn follows(&mut self, number: u32, posting: &Posting) -> &mut Self {
         (self.labelled_posting, self.operation) = (Some(number), Some(posting.operation));
-        self.item = posting.item.filter(|item| matches!(item, Item::Schedule(_)));
+        self.item = posting.item;
         self
     }
 
