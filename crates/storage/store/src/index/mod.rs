@@ -53,7 +53,7 @@ const BUFFERED_ROWS_MAX: usize = 250_000;
 const PROGRESS_KEY: &[u8] = b"next_height";
 const FORMAT_KEY: &[u8] = b"format";
 /// The index's format version.
-const FORMAT: &[u8] = &[7];
+const FORMAT: &[u8] = &[8];
 
 /// An entity that rows are indexed under: a caller-defined kind byte and a 16-byte id.
 pub type Subject = [u8; 17];
