@@ -18,7 +18,9 @@ use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys;
 use crate::query::history::version_at;
 use crate::query::journal::token_unit;
-use crate::query::payment_list::{Bounds, Filter, IndexScan, Place, Source, hold_keys};
+use crate::query::payment_list::{
+    Bounds, Filter, IndexScan, Place, Source, VersionScan, hold_keys,
+};
 use crate::query::payments::{HoldDraft, PaymentDraft};
 use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
@@ -29,7 +31,7 @@ use kanjo_api::journal::{PaymentPage, PaymentView, TokenUnit};
 use kanjo_api::payments::History as _;
 use kanjo_api::payments::{
     HoldPage, HoldView, PAYMENTS_PAGE_MAX, PaymentQuery, PaymentRequestView, PaymentStatus,
-    item_label, labelled_item, row_of_item, row_versions,
+    item_label, labelled_item, row_of_item,
 };
 use kanjo_api::schema;
 use kanjo_ledger::state::table::Row as _;
@@ -37,6 +39,7 @@ use kanjo_proof::payment::PaymentEvidence;
 use kanjo_store::log::ReadError;
 use kanjo_types::journal::{Item, Posting, PostingIndex, PostingKind, StateJournal};
 use kanjo_types::label::{LabelKind, LabelSubject};
+use kanjo_types::money::HOLD_CHANGES_MAX;
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::PaymentRequestStatus;
 use kanjo_types::stored::Location;
@@ -48,6 +51,8 @@ use std::sync::Arc;
 
 /// Maximum number of tokens in a wallet whose payments are listed together.
 const TOKENS_MAX: usize = 64;
+/// The number of a row's last versions that can have paid: each change of a hold, and its end.
+const PAYING_VERSIONS_MAX: usize = HOLD_CHANGES_MAX as usize + 2;
 
 fn unknown_payment() -> ApiError {
     ApiError::not_found("unknown_payment", "No final block holds a payment with this id.", "id")
@@ -177,41 +182,53 @@ fn labelled_operation(
     }
 }
 
-/// Returns the payments of an operation, or of the hold, bundle or request that it created.
+/// Returns the payments of an operation, or of the hold, bundle, request or schedule that it
+/// created. Only those of a schedule come in pages, because nothing limits their number.
 async fn payments_of_operation(
     (api, caller): (&Arc<Api>, &Caller),
     (at, id, operation): (Location, TransactionId, u32),
-    filter: Filter,
-) -> Result<Vec<PaymentDraft>, ApiError> {
+    (filter, cursor, limit): (Filter, Option<Place>, usize),
+) -> Result<(Vec<PaymentDraft>, Option<Place>), ApiError> {
     wait_final(api, at.height).await?;
     let labelled = read((api, caller), move |history| Ok(history.read(at)?)).await?;
-    let created = labelled.body.operations.get(operation as usize);
-    let created = created.and_then(|it| labelled_item(id, operation, it));
-    let row = created.and_then(row_of_item);
+    let item = labelled.body.operations.get(operation as usize);
+    let item = item.and_then(|it| labelled_item(id, operation, it));
+    let (row, filter) = (item.and_then(row_of_item), Filter { item, ..filter });
     let newest = match row {
         Some((table, key)) => newest_locations(api, table, &[key]).await?.pop().flatten(),
         None => None,
     };
+    if row.is_some() && newest.is_none() {
+        super::coverage::require_full_history(api, "its payments")?;
+    }
+    let is_schedule = matches!(item, Some(Item::Schedule(_)));
+    if cursor.is_some() && !is_schedule {
+        return Err(unknown_cursor());
+    }
     read((api, caller), move |history| {
-        let paying = match row.zip(newest) {
-            Some((row, at)) => {
-                // A block that is not held must not pass for one without payments.
-                history.read(at)?;
-                row_versions(history, row, at)?.into_iter().map(|it| it.transaction).collect()
+        let mut paying = vec![labelled];
+        if let Some(row) = row.zip(newest) {
+            let mut scan = VersionScan::new(history, row, cursor)?.ok_or_else(unknown_cursor)?;
+            if is_schedule {
+                return Ok(history.payment_page(
+                    (Source::Versions(scan), &filter),
+                    cursor,
+                    limit,
+                )?);
             }
-            None => vec![labelled],
-        };
+            let versions = std::iter::from_fn(|| scan.next(history).transpose());
+            paying = versions.take(PAYING_VERSIONS_MAX).collect::<Result<_, _>>()?;
+        }
         let mut drafts = Vec::new();
-        for transaction in &paying {
+        for transaction in paying.iter().rev() {
             for payment @ (_, it) in transaction.payments() {
-                let is_own =
-                    created.map_or(it.operation == operation, |item| it.item == Some(item));
+                let is_own = item.is_some() || it.operation == operation;
                 if is_own && history.may_read_posting(transaction, it) {
                     drafts.extend(history.matching_draft(&filter, transaction, payment)?);
                 }
             }
         }
-        Ok(drafts)
+        Ok((drafts, None))
     })
     .await
 }
@@ -267,6 +284,7 @@ fn parse_query(
             ..=query.max_amount.map_or(u128::MAX, |it| it.0),
         author,
         external_id: query.external_id.clone().filter(|_| is_failed),
+        item: None,
     };
     let cursor = query.cursor.as_deref().map(parse_cursor).transpose()?;
     Ok((filter, cursor, page_limit(query.limit).min(PAYMENTS_PAGE_MAX)))
@@ -305,9 +323,9 @@ fn complete_from(reader: &Reader) -> Result<u64, ApiError> {
 /// `next_cursor`. A list that reaches pruned blocks ends with `dropped`.
 ///
 /// An external id finds the payments of its operation, or those that its hold, bundle or request
-/// made, in one page. A single one comes with its evidence. Failed payments and holds are listed
-/// only with the status `failed`. Refunded and reversed ones are in the order of their first refund
-/// or reversal.
+/// made, in one page and oldest first. Those of a schedule come like any other list. A single one
+/// comes with its evidence. Failed payments and holds are listed only with the status `failed`.
+/// Refunded and reversed ones are in the order of their first refund or reversal.
 #[utoipa::path(get, path = "/v1/payments", tag = "journal", operation_id = "find_payments",
     params(PaymentQuery),
     responses((status = 200, body = PaymentPage, description = "A page of payments."), (status = 404), (status = 410)))]
@@ -327,13 +345,14 @@ pub(super) async fn payments(
         else {
             return Ok(Json(PaymentPage::default()));
         };
-        let drafts = payments_of_operation((&api, &caller), labelled, filter).await?;
+        let page = (filter, cursor, limit);
+        let (drafts, next) = payments_of_operation((&api, &caller), labelled, page).await?;
         let is_single = drafts.len() == 1;
         let payments = payment_views((&api, &caller), drafts, is_single).await?;
         return Ok(Json(PaymentPage {
             transaction_id: Some(labelled.1),
             payments,
-            next_cursor: None,
+            next_cursor: next.map(cursor_text),
         }));
     }
     let states =

@@ -224,6 +224,12 @@ pub(crate) fn find_schedule_id(
     Ok(found.map(|(_, key)| RowKey(Hash(key))))
 }
 
+/// Returns the location of the first version of a schedule that the index has seen.
+pub(crate) fn find_schedule(index: &Index, id: ScheduleId) -> Result<Option<Location>, IndexError> {
+    let found = index.rows_of(&subject(SCHEDULE_ID, &id.0), Table::Schedules as u8, 1, None)?.pop();
+    Ok(found.map(|(at, _)| Location { height: at.height, position: at.position }))
+}
+
 fn reference(text: &str) -> Subject {
     subject(REFERENCE, &Sha256::digest(text))
 }
@@ -479,8 +485,12 @@ fn version_items(
     };
     let may_repeat = table.descriptor().subjects_can_change;
     if is_first || may_repeat {
-        let of_all = (table == Table::PendingPayments).then(all);
-        list(record.subjects().into_iter().map(encode).chain(of_all).collect(), may_repeat);
+        let extra = match record {
+            Record::Pending(_) => Some(all()),
+            Record::Schedule(it) => Some(subject(SCHEDULE_ID, &it.id.0)),
+            _ => None,
+        };
+        list(record.subjects().into_iter().map(encode).chain(extra).collect(), may_repeat);
     }
     // An action that was proposed enters its target's list with the version that executes it.
     let may_repeat = may_repeat || table == Table::Actions;

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | failed, refunded or reversed payments; holds | the index, which has only these |
 //! | the payments of a wallet | the version chains of its states |
+//! | the payments of a schedule | its versions |
 //! | all payments | the blocks |
 //!
 //! # Invariants
@@ -25,7 +26,7 @@ use kanjo_api::payments::{PaymentStatus, StoredTransaction};
 use kanjo_ledger::state::table::Row as _;
 use kanjo_store::index::{RowLocation, Subject};
 use kanjo_store::log::ReadError;
-use kanjo_types::journal::Posting;
+use kanjo_types::journal::{Item, Posting};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::stored::Location;
@@ -59,6 +60,8 @@ pub(crate) struct Filter {
     /// The author and the external id of a failed payment.
     pub author: Option<UserId>,
     pub external_id: Option<String>,
+    /// The hold, bundle, request or schedule that made it.
+    pub item: Option<Item>,
 }
 
 impl Filter {
@@ -76,13 +79,14 @@ impl Filter {
 
     /// Returns whether a hold can match. Its refunds and reversals are not known yet.
     fn admits(&self, hold: &PendingRecord) -> bool {
+        let is_unpaid = hold.captured == Amount::ZERO;
         let has_status = match (self.status, hold.status) {
             (None, _) => true,
             (Some(status), PendingStatus::Open) => status == PaymentStatus::Held,
             (Some(PaymentStatus::Held), _) => false,
-            (Some(PaymentStatus::Released), status) => status == PendingStatus::Voided,
-            (Some(PaymentStatus::Expired), status) => status == PendingStatus::Expired,
-            _ => true,
+            (Some(PaymentStatus::Released), status) => status == PendingStatus::Voided && is_unpaid,
+            (Some(PaymentStatus::Expired), status) => status == PendingStatus::Expired && is_unpaid,
+            _ => !is_unpaid,
         };
         let wallets = [hold.from, hold.to].map(Some);
         has_status && self.has_terms(wallets, (hold.token, hold.amount), hold.created_ms)
@@ -249,11 +253,57 @@ impl WalletScan {
     }
 }
 
+/// The transactions that wrote a row, newest first.
+pub(crate) struct VersionScan {
+    row: (Table, RowKey),
+    next: Option<Location>,
+}
+
+impl VersionScan {
+    /// Starts at the row's `newest` version, or resumes at `cursor`. Returns `None` if that names
+    /// no version of the row.
+    pub(crate) fn new(
+        history: &mut TransactionReader<'_>,
+        (row, newest): ((Table, RowKey), Location),
+        cursor: Option<Place>,
+    ) -> Result<Option<Self>, HistoryError> {
+        let Some(Place { item, posting }) = cursor else {
+            return Ok(Some(Self { row, next: Some(newest) }));
+        };
+        let at = Location { height: item.height, position: item.position };
+        if at > newest || at.position >= history.block(at.height)?.header.transactions {
+            return Ok(None);
+        }
+        let mut scan = Self { row, next: Some(at) };
+        match scan.next(history) {
+            Err(HistoryError::NoSuchVersion { .. }) => Ok(None),
+            // A transaction is read again if earlier postings of it remain.
+            read => {
+                read.map(|_| Some(if posting > 0 { Self { row, next: Some(at) } } else { scan }))
+            }
+        }
+    }
+
+    pub(crate) fn next(
+        &mut self,
+        history: &mut TransactionReader<'_>,
+    ) -> Result<Option<Arc<StoredTransaction>>, HistoryError> {
+        let Some(at) = self.next else { return Ok(None) };
+        let transaction = history.read(at)?;
+        let mut rows = transaction.entry.rows.iter();
+        let row = rows.find(|it| it.record.table_and_key() == Some(self.row));
+        let row = row.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
+        self.next = (row.record.version() > 1).then_some(row.previous_at);
+        Ok(Some(transaction))
+    }
+}
+
 /// The transactions among which a list's payments are.
 pub(crate) enum Source {
     Failures(IndexScan),
     Returns(IndexScan),
     Wallet(WalletScan),
+    Versions(VersionScan),
     Blocks(Bounds),
 }
 
@@ -309,6 +359,7 @@ impl Source {
                 }
             }
             Self::Wallet(scan) => Ok(scan.next(history)?.map(|it| (item_at(it.at()), Some(it)))),
+            Self::Versions(scan) => Ok(scan.next(history)?.map(|it| (item_at(it.at()), Some(it)))),
             Self::Blocks(Bounds { before, floor }) => {
                 let (height, end) = match before.position.saturating_add(before.row.min(1)) {
                     0 => (before.height.saturating_sub(1), u32::MAX),
@@ -336,9 +387,15 @@ impl TransactionReader<'_> {
     ) -> Result<Option<PaymentDraft>, HistoryError> {
         let (wallets, time_ms) =
             ([posting.from.wallet(), posting.to.wallet()], transaction.entry.record.time_ms);
+        // A run of a schedule has no author of its own.
+        let author = match transaction.entry.rows.first().map(|row| &row.record) {
+            Some(Record::Schedule(schedule)) => schedule.payer,
+            _ => transaction.body.author,
+        };
         if !filter.has_terms(wallets, (posting.token, posting.amount), time_ms)
             || transaction.failure.is_some() != (filter.status == Some(PaymentStatus::Failed))
-            || filter.author.is_some_and(|author| author != transaction.body.author)
+            || filter.author.is_some_and(|it| it != author)
+            || filter.item.is_some_and(|it| Some(it) != posting.item)
         {
             return Ok(None);
         }

@@ -5,13 +5,14 @@
 //! - One [`TransactionReader`] follows references for at most [`READ_BYTES_MAX`].
 
 use crate::persist::blocks::HistoryError;
+use crate::persist::index_keys::find_schedule;
 use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
 use kanjo_api::payments::{History, StoredTransaction};
 use kanjo_auth::policy::Viewer;
 use kanjo_store::log::ReadError;
 use kanjo_types::stored::{IndexedBlock, Location};
-use kanjo_types::{Operation, TransactionBody};
+use kanjo_types::{Operation, ScheduleId, TransactionBody};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -116,5 +117,11 @@ impl History for TransactionReader<'_> {
 
     fn may_read_label(&self, body: &TransactionBody, label: &Operation) -> bool {
         self.viewer.may_read_operation(&LedgerRows(&self.reader.ledger.read()), (body, true), label)
+    }
+
+    fn oldest_version(&self, schedule: ScheduleId, known: Location) -> Option<Location> {
+        // If the index cannot tell, the caller follows the versions, and reports if that fails.
+        let indexed = find_schedule(&self.reader.store.index, schedule).ok().flatten();
+        Some(indexed.unwrap_or(known))
     }
 }

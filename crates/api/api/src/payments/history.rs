@@ -6,7 +6,7 @@ use kanjo_types::journal::{Account, Item, Posting, PostingKind, Postings, all_po
 use kanjo_types::record::RowKey;
 use kanjo_types::split::apportion;
 use kanjo_types::stored::{Entry, Location, decode_signed};
-use kanjo_types::{Amount, Operation, Record, ResultCode, Table, TransactionBody};
+use kanjo_types::{Amount, Operation, Record, ResultCode, ScheduleId, Table, TransactionBody};
 use std::sync::Arc;
 
 /// Maximum number of versions of one row that are read.
@@ -25,6 +25,13 @@ pub trait History {
 
     /// Returns whether the client may read a `label` operation of `body`.
     fn may_read_label(&self, body: &TransactionBody, label: &Operation) -> bool;
+
+    /// Returns the location of the oldest known version of a schedule, which has one at `known`.
+    /// There is a version for every run, so without an index it is `None`, and the schedule's label
+    /// is unavailable.
+    fn oldest_version(&self, _schedule: ScheduleId, _known: Location) -> Option<Location> {
+        None
+    }
 }
 
 /// A recorded transaction with its postings.
@@ -62,10 +69,14 @@ pub fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
         }
         _ => return Vec::new(),
     };
+    let item = match request {
+        Operation::PayRequest { request, .. } => Some(Item::Request(*request)),
+        _ => None,
+    };
     let attempt = |(to, amount)| {
         let posting =
             Posting::new(kind, *token, (Account::Balance(*from), Account::Balance(to)), amount);
-        Posting { operation, ..posting.with_reference(reference) }
+        Posting { operation, item, ..posting.with_reference(reference) }
     };
     payees.into_iter().map(attempt).collect()
 }

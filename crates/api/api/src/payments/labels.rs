@@ -1,10 +1,10 @@
 //! Label inheritance: a posting has the label of its operation, completed by that of the hold,
-//! bundle, payment request or payment from which it stems.
+//! bundle, schedule, payment request or payment from which it stems.
 //!
 //! # Invariants
 //! - A client sees an inherited label only if it may read it in the transaction that gave it.
-//! - No index is needed: a row points to its previous version, and the evidence of a refund or
-//!   reversal has the location of the original.
+//! - Only schedules need an index: a row points to its previous version, and the evidence of a
+//!   refund or reversal has the location of the original.
 
 use super::history::{History, row_versions};
 use crate::journal::OperationLabel;
@@ -14,8 +14,10 @@ use kanjo_types::label::LabelTarget;
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Entry, Location};
+use kanjo_types::transaction::NewItem;
 use kanjo_types::{
-    BundleId, Operation, PaymentRequestId, PendingId, Table, TransactionBody, TransactionId, codec,
+    BundleId, Operation, PaymentRequestId, PendingId, ScheduleId, Table, TransactionBody,
+    TransactionId, codec,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -106,9 +108,7 @@ fn inherited<H: History>(
     posting: &Posting,
 ) -> Result<PostingLabel, H::Error> {
     match (posting.item, body.operations.get(posting.operation as usize)) {
-        (Some(item @ (Item::Pending(_) | Item::Bundle(_) | Item::Request(_))), _) => {
-            item_label(history, (entry, body), item)
-        }
+        (Some(item), _) if row_of_item(item).is_some() => item_label(history, (entry, body), item),
         (Some(Item::Payment(payment)), Some(Operation::Refund { evidence, .. })) => {
             let evidence = codec::from_bytes::<PaymentEvidence>(evidence);
             let Ok(journal) = evidence.map(|it| it.version.journal) else { return Ok(UNAVAILABLE) };
@@ -127,12 +127,11 @@ fn inherited<H: History>(
 /// operation's label.
 #[must_use]
 pub fn labelled_item(id: TransactionId, index: u32, operation: &Operation) -> Option<Item> {
-    match operation {
-        Operation::Reserve { .. } => Some(Item::Pending(PendingId::derive(id, index, 0))),
-        Operation::RequestPayment { .. } => {
-            Some(Item::Request(PaymentRequestId::derive(id, index, 0)))
-        }
-        Operation::ProposeBundle { .. } => Some(Item::Bundle(BundleId::derive(id, index, 0))),
+    match operation.creates()? {
+        NewItem::Pending => Some(Item::Pending(PendingId::derive(id, index, 0))),
+        NewItem::PaymentRequest => Some(Item::Request(PaymentRequestId::derive(id, index, 0))),
+        NewItem::Bundle => Some(Item::Bundle(BundleId::derive(id, index, 0))),
+        NewItem::Schedule => Some(Item::Schedule(ScheduleId::derive(id, index, 0))),
         _ => None,
     }
 }
@@ -144,6 +143,7 @@ pub fn row_of_item(item: Item) -> Option<(Table, RowKey)> {
         Item::Pending(id) => Some((Table::PendingPayments, RowKey::item(id.0))),
         Item::Request(id) => Some((Table::PaymentRequests, RowKey::item(id.0))),
         Item::Bundle(id) => Some((Table::Bundles, RowKey::item(id.0))),
+        Item::Schedule(id) => Some((Table::Schedules, RowKey::item(id.0))),
         _ => None,
     }
 }
@@ -162,7 +162,12 @@ pub fn item_label<H: History>(
     let first = match written.filter(|it| it.record.version() > 1) {
         None => None,
         Some(written) => {
-            match row_versions(history, row, written.previous_at)?.into_iter().next() {
+            let start = match item {
+                Item::Schedule(id) => history.oldest_version(id, written.previous_at),
+                _ => Some(written.previous_at),
+            };
+            let Some(start) = start else { return Ok(UNAVAILABLE) };
+            match row_versions(history, row, start)?.into_iter().next() {
                 Some(first) if first.record.version() <= 1 => Some(first.transaction),
                 _ => return Ok(UNAVAILABLE),
             }
