@@ -699,6 +699,7 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
         _ if path.contains("/wallets/") => ledger.wallets[0].to_string(),
         _ if path.contains("/users/") => ledger.users[0].to_string(),
         _ if path.contains("/holds/") => kanjo_types::PendingId([1; 16]).to_string(),
+        _ if path.contains("-requests/") => kanjo_types::PaymentRequestId([1; 16]).to_string(),
         _ if path.contains("/tokens/") => "1".to_owned(),
         _ if path.contains("/orders/") => kanjo_types::OrderId([1; 16]).to_string(),
         _ => payment.body.id().to_string(),
@@ -796,8 +797,13 @@ fn the_openapi_document_and_the_router_agree() {
             let path = example_path(path, &ledger, &payment);
             let expected = match path.as_str() {
                 kanjo_auth::routes::CREDENTIAL_CHANGES_PATH => 403,
-                // An order needs a second ledger, as in the tests of zones. No hold was placed.
-                path if path.contains("/orders/") || path.contains("/holds/") => 404,
+                // An order needs a second ledger. There is no hold or request.
+                path if ["/orders/", "/holds/", "-requests/"]
+                    .iter()
+                    .any(|it| path.contains(it)) =>
+                {
+                    404
+                }
                 _ => 200,
             };
             assert_eq!(status_of(address, key.expose(), &path), expected, "{path}");

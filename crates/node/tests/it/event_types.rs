@@ -1,116 +1,13 @@
 //! The types of events: what each says, whose streams it reaches, and what a customer learns.
 
-use crate::access::Bank;
-use crate::common::money::{
-    EUR, FUNDS, LATER, action, create_token, evidence, pay, policy, read, reserve, schedule, send,
-    signed, start,
-};
-use crate::common::{ManualClock, NOON, access, admin, wait_until};
-use crate::events::poll;
-use kanjo_api::events::{Event, EventId, EventPage};
-use kanjo_auth::Scope;
-use kanjo_client::Client;
+use crate::common::money::{EUR, FUNDS, LATER, action, read, reserve, schedule};
+use crate::common::{NOON, access};
+use crate::scene::{Scene, label};
+use kanjo_api::events::EventPage;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Reason};
-use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule};
-use kanjo_types::{
-    Amount, Operation, PaymentId, PendingId, ScheduleId, TransactionId, UserId, WalletId,
-};
-use std::sync::Arc;
-
-/// A ledger of four users with the token `EUR`. Wallet 0 receives its fees.
-struct Scene {
-    bank: Bank,
-    clock: Arc<ManualClock>,
-    /// The end of the events that the test has checked.
-    after: EventId,
-}
-
-impl Scene {
-    fn start(change: impl FnOnce(&mut Policy)) -> Self {
-        let (ledger, clock, node) = start(4);
-        let (admin, mut policy) = (admin(&ledger.data()), policy(&ledger));
-        change(&mut policy);
-        create_token(&ledger, &admin, policy, Vec::new());
-        let after = EventId::end_of_block(node.height());
-        Self { bank: Bank { ledger, node, admin }, clock, after }
-    }
-
-    fn send(&self, author: usize, operations: impl Into<Vec<Operation>>) -> TransactionId {
-        send(&self.bank.admin, &signed(&self.bank.ledger, author, operations.into())).1
-    }
-
-    fn pay(&self, from: usize, to: usize, amount: u128) -> Operation {
-        pay(&self.bank.ledger, EUR, from, to, amount)
-    }
-
-    fn customer(&self, user: usize) -> Client {
-        self.bank.client(Some(&self.bank.key(&format!("u{user}"), &[Scope::ReadOwn], user)))
-    }
-
-    /// Returns the type, a failure, the external id, the amount, and the numbers of the wallets.
-    fn describe(&self, event: &Event) -> String {
-        let amount = (event.movement.as_ref().map(|it| it.amount))
-            .or(event.hold.as_ref().map(|it| it.amount))
-            .or(event.schedule.as_ref().map(|it| it.amount))
-            .or(event.payment.as_ref().map(|it| it.amount));
-        let number =
-            |wallet: &WalletId| self.bank.ledger.wallets.iter().position(|it| it == wallet);
-        let words = [
-            Some(event.kind.to_string()),
-            (!event.result.is_ok()).then(|| event.result.code().to_owned()),
-            event.external_id.clone(),
-            amount.map(|it| it.to_string()),
-            event.payment.as_ref().and_then(|it| Some(format!("returned={}", it.returned?))),
-        ];
-        let wallets = event.wallets.iter().filter_map(|it| Some(format!("w{}", number(it)?)));
-        words.into_iter().flatten().chain(wallets).collect::<Vec<_>>().join(" ")
-    }
-
-    fn seen(&self, client: &Client, wallet: Option<usize>) -> Vec<String> {
-        let events = poll(client, self.after, wallet.map(|it| self.bank.ledger.wallets[it]), 2);
-        events.iter().map(|it| self.describe(it)).collect()
-    }
-
-    /// Checks the events since the last check, and that each is in the streams of its wallets.
-    #[track_caller]
-    fn check(&mut self, expected: &[&str]) -> Vec<Event> {
-        let admin = &self.bank.admin;
-        let events = poll(admin, self.after, None, 100);
-        assert_eq!(events.iter().map(|it| self.describe(it)).collect::<Vec<_>>(), expected);
-        for (wallet, user) in self.bank.ledger.wallets.iter().zip(&self.bank.ledger.users) {
-            let own =
-                events.iter().filter(|it| it.wallets.contains(wallet) || it.user == Some(*user));
-            let streamed = poll(admin, self.after, Some(*wallet), 100).into_iter().map(|it| it.id);
-            assert_eq!(streamed.collect::<Vec<_>>(), own.map(|it| it.id).collect::<Vec<_>>());
-        }
-        for events in events.chunk_by(|a, b| a.transaction_id == b.transaction_id) {
-            let entries: Vec<_> = events.iter().flat_map(|it| it.entries.clone()).collect();
-            assert_eq!(entries, admin.transaction(events[0].transaction_id).unwrap().entries);
-        }
-        self.after = events.last().unwrap().id;
-        events
-    }
-
-    /// Sets the clock, and waits for an event of this type.
-    fn advance(&self, now_ms: u64, kind: &str) {
-        self.clock.set(now_ms);
-        wait_until(kind, || {
-            self.seen(&self.bank.admin, None).iter().any(|it| it.starts_with(kind))
-        });
-    }
-
-    fn reverse(&self, order: AdminAction) {
-        let proofs = order.reversed_transactions().into_iter();
-        let proofs = proofs.map(|id| evidence(self.bank.node.address(), id)).collect();
-        self.send(0, [action(order, proofs)]);
-    }
-}
-
-fn label(target: LabelTarget, external_id: &str) -> Operation {
-    let external_id = Some(external_id.to_owned());
-    Operation::Label { target, external_id, category: None, metadata: [].into() }
-}
+use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
+use kanjo_types::{Amount, Operation, PaymentId, PendingId, ScheduleId, UserId, WalletId};
 
 #[test]
 fn a_payment_has_events_for_its_refund_and_each_of_its_reversals() {
@@ -120,11 +17,9 @@ fn a_payment_has_events_for_its_refund_and_each_of_its_reversals() {
     let payment = PaymentId { transaction, posting: 0 };
     let mut events = it.check(&["payment.succeeded 1000 w1 w2", "fee.charged 11 w1 w0"]);
 
-    let evidence = hex::decode(it.bank.admin.payment(payment).unwrap().evidence.unwrap()).unwrap();
     let (token, from, to) = (EUR, wallets[2], wallets[1]);
-    for amount in [Amount(1_001), Amount(100)] {
-        let (reference, evidence) = (String::new(), evidence.clone());
-        it.send(2, [Operation::Refund { payment, token, from, to, amount, reference, evidence }]);
+    for amount in [1_001, 100] {
+        it.send(2, [it.refund(payment, amount)]);
     }
     events.extend(it.check(&[
         "refund.declined refund_exceeds_payment 1001 w2",

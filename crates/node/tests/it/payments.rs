@@ -5,12 +5,12 @@ use crate::common::money::{self, EUR, LATER, action, assert_code, pay, reserve, 
 use crate::common::{
     ManualClock, NOON, TestLedger, VSM, admin, client, get, submit_all, wait_until,
 };
+use crate::scene::order;
 use kanjo_api::TokenRef;
 use kanjo_api::journal::PaymentView;
 use kanjo_api::payments::{PaymentQuery, PaymentStatus, PaymentStep};
 use kanjo_auth::Scope;
 use kanjo_client::Client;
-use kanjo_types::label::LabelTarget;
 use kanjo_types::money::AdminAction;
 use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule};
 use kanjo_types::{Amount, Operation, PaymentId, PendingId, ResultCode, TransactionId};
@@ -27,16 +27,6 @@ fn start(clawback: ClawbackPolicy) -> (Bank, Arc<ManualClock>) {
 
 fn run(bank: &Bank, author: usize, operations: Vec<Operation>) -> TransactionId {
     money::submit_ok(&bank.admin, &signed(&bank.ledger, author, operations))
-}
-
-fn label(operation: u32, external_id: &str) -> Operation {
-    let (target, external_id) = (LabelTarget::Operation(operation), Some(external_id.to_owned()));
-    Operation::Label {
-        target,
-        external_id,
-        category: None,
-        metadata: [("a".into(), "b".into())].into(),
-    }
 }
 
 fn refund(bank: &Bank, payee: usize, payment: PaymentId, amount: u128) -> PaymentId {
@@ -75,18 +65,18 @@ fn story(status: PaymentStatus, timeline: &[PaymentStep]) -> String {
     format!("{}: {}", status.name(), Vec::from_iter(steps).join(", "))
 }
 
-fn of_payment(client: &Client, id: PaymentId) -> String {
+pub fn of_payment(client: &Client, id: PaymentId) -> String {
     let view = client.payment(id).unwrap();
     story(view.status, &view.timeline)
 }
 
-fn of_hold(client: &Client, id: PendingId) -> String {
+pub fn of_hold(client: &Client, id: PendingId) -> String {
     let view = client.hold(id).unwrap();
     story(view.status, &view.timeline)
 }
 
 /// Returns the amounts in all pages of a list.
-fn amounts(client: &Client, query: &PaymentQuery) -> Vec<u128> {
+pub fn amounts(client: &Client, query: &PaymentQuery) -> Vec<u128> {
     let (mut query, mut all) = (query.clone(), Vec::new());
     loop {
         let page = client.payments(&query).unwrap();
@@ -97,7 +87,7 @@ fn amounts(client: &Client, query: &PaymentQuery) -> Vec<u128> {
     }
 }
 
-fn with_status(status: PaymentStatus) -> PaymentQuery {
+pub fn with_status(status: PaymentStatus) -> PaymentQuery {
     PaymentQuery { status: Some(status), limit: Some(1), ..PaymentQuery::default() }
 }
 
@@ -105,7 +95,7 @@ fn with_status(status: PaymentStatus) -> PaymentQuery {
 fn an_order_keeps_its_label_and_shows_every_step_to_those_who_may_read_them() {
     let (bank, _) = start(ClawbackPolicy::Claim);
     let (ledger, all) = (&bank.ledger, &bank.admin);
-    let placed = run(&bank, 1, vec![reserve(ledger, EUR, 1, 2, 500, LATER), label(0, "order")]);
+    let placed = run(&bank, 1, vec![reserve(ledger, EUR, 1, 2, 500, LATER), order(0, "order")]);
     let hold = PendingId::derive(placed, 0, 0);
     assert_eq!(of_hold(all, hold), "held: held 500");
     let captured = run(
@@ -167,7 +157,7 @@ fn a_reversal_reaches_each_line_of_a_payroll_and_the_payments_that_it_followed()
     let (bank, _) = start(ClawbackPolicy::Follow);
     let (ledger, all) = (&bank.ledger, &bank.admin);
     let lines = [pay(ledger, EUR, 1, 2, 5_000), pay(ledger, EUR, 1, 3, 70)];
-    let payroll = run(&bank, 1, [lines, [label(0, "two"), label(1, "three")]].concat());
+    let payroll = run(&bank, 1, [lines, [order(0, "two"), order(1, "three")]].concat());
     let second = PaymentId { transaction: payroll, posting: 2 };
     refund(&bank, 3, second, 70);
     // With the fee, this leaves 2,879 of the 5,000.
@@ -192,7 +182,7 @@ fn failures_have_their_reason_and_holds_their_end() {
     let (bank, clock) = start(ClawbackPolicy::Claim);
     let (ledger, all) = (&bank.ledger, &bank.admin);
     let fail = |author, operations| money::send(all, &signed(ledger, author, operations)).1;
-    let declined = fail(1, vec![pay(ledger, EUR, 1, 2, 20_000), label(0, "order")]);
+    let declined = fail(1, vec![pay(ledger, EUR, 1, 2, 20_000), order(0, "order")]);
     fail(1, vec![reserve(ledger, EUR, 1, 2, 30_000, LATER)]);
     let forged = fail(3, vec![pay(ledger, EUR, 1, 2, 5)]);
     let view = all.payment(declined).unwrap();
@@ -292,7 +282,7 @@ fn a_capture_of_a_pruned_hold_says_what_it_lacks() {
         money::submit_ok(&client(node), &draft.sign(&crate::common::key(author as u64)).unwrap())
     };
     let (node, until) = (ledger.start(), kanjo_client::now_ms() + 86_400_000);
-    let placed = submit(&node, 2, vec![reserve(&ledger, VSM, 2, 3, 5, until), label(0, "order")]);
+    let placed = submit(&node, 2, vec![reserve(&ledger, VSM, 2, 3, 5, until), order(0, "order")]);
     node.stop().unwrap();
     crate::archive::prune(&ledger);
     let (node, hold) = (ledger.start(), PendingId::derive(placed, 0, 0));

@@ -210,8 +210,8 @@ fn rows_of_every_table_can_be_read_traced_listed_and_proven() {
     tables.extend([Table::ZonePermits, Table::Bindings, Table::MirrorTokens, Table::Mirrors]);
     tables.extend([Table::EvmAccounts, Table::EvmCode, Table::EvmStorage, Table::EvmReceipts]);
     tables.extend([Table::Bridges, Table::BridgeTokens, Table::BridgeTransfers]);
-    // The guide to key recovery reads this one.
-    tables.push(Table::Revocations);
+    // The guide to key recovery reads the first of these, and `payment_requests` the second.
+    tables.extend([Table::Revocations, Table::PaymentRequests]);
     assert_eq!(tables, Table::ALL);
     for (table, text, key) in &sample_keys {
         let table_name = name(*table);

@@ -3,8 +3,8 @@
 
 use crate::access::Bank;
 use crate::common::money::{
-    EUR, LATER, action, assert_code, create_token, evidence, list, pay, policy, proven, record,
-    reserve, send, start, stop_and_audit,
+    EUR, LATER, action, assert_code, create_token, evidence, list, pay, pay_request, policy,
+    proven, record, request_payment, reserve, send, start, stop_and_audit,
 };
 use crate::common::{NOON, TestLedger, VSM, admin, client, get, key};
 use kanjo_auth::Scope;
@@ -13,7 +13,9 @@ use kanjo_proof::{Fact, ProofFile, TrustPolicy};
 use kanjo_types::money::AdminAction;
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::PendingStatus;
-use kanjo_types::{Amount, Operation, PendingId, Record, ResultCode, Table, TransactionId};
+use kanjo_types::{
+    Amount, Operation, PaymentRequestId, PendingId, Record, ResultCode, Table, TransactionId,
+};
 
 /// A time at which the rows that finished at [`NOON`] can be retired.
 const AFTERWARDS: u64 = NOON + 3 * 86_400_000;
@@ -128,4 +130,25 @@ fn a_reversal_stays_provable_and_final_while_other_actions_are_retired() {
     assert!(matches!(fact, Fact::Reversal { .. }));
     assert_eq!(try_run(on, (0, AFTERWARDS), vec![reverse]).0, ResultCode::AlreadyReversed);
     stop_and_audit(&ledger, node);
+}
+
+#[test]
+fn a_retired_payment_request_is_read_as_before_and_cannot_be_paid_again() {
+    let (ledger, clock, node) = start(4);
+    let bank = Bank { admin: admin(&ledger.data()), ledger, node };
+    let on = (&bank.ledger, &bank.admin);
+    create_token(on.0, on.1, policy(on.0), Vec::new());
+    let created = run(on, (2, NOON), vec![request_payment(on.0, 2, 7, LATER)]);
+    let request = PaymentRequestId::derive(created, 0, 0);
+    let pay = || vec![pay_request(on.0, request, (1, 2), 7)];
+    run(on, (1, NOON), pay());
+    let clients = [1, 2, 3]
+        .map(|user| bank.client(Some(&bank.key(&format!("u{user}"), &[Scope::ReadOwn], user))));
+    let views = || clients.each_ref().map(|it| it.payment_request(request).unwrap());
+    let before = views();
+    clock.set(AFTERWARDS);
+    run(on, (0, AFTERWARDS), vec![request_payment(on.0, 0, 1, AFTERWARDS + 9); MANY]);
+    assert_eq!(bank.admin.status().unwrap().rows.auxiliary["payment_requests"], MANY as u64);
+    assert_eq!(views(), before);
+    assert_eq!(try_run(on, (1, AFTERWARDS), pay()).0, ResultCode::UnknownPaymentRequest);
 }

@@ -13,8 +13,8 @@ use kanjo_types::money::{
 use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::record::RowKey;
 use kanjo_types::{
-    Amount, KeySignature, Operation, Record, ResultCode, SignedTransaction, TokenId, TransactionId,
-    UserId, WalletId,
+    Amount, KeySignature, Operation, PaymentRequestId, Record, ResultCode, SignedTransaction,
+    TokenId, TransactionId, UserId, WalletId,
 };
 use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
@@ -224,4 +224,19 @@ pub fn sorted(ledger: &TestLedger, users: &[usize]) -> Vec<UserId> {
     let mut users: Vec<UserId> = users.iter().map(|user| ledger.users[*user]).collect();
     users.sort_unstable();
     users
+}
+
+pub fn request_payment(ledger: &TestLedger, to: usize, amount: u128, expires_ms: u64) -> Operation {
+    let (to, amount, reference) = (ledger.wallets[to], Amount(amount), "tea".to_owned());
+    Operation::RequestPayment { token: EUR, to, amount, expires_ms, reference }
+}
+
+pub fn pay_request(
+    ledger: &TestLedger,
+    request: PaymentRequestId,
+    (from, to): (usize, usize),
+    amount: u128,
+) -> Operation {
+    let (from, to, amount) = (ledger.wallets[from], ledger.wallets[to], Amount(amount));
+    Operation::PayRequest { request, token: EUR, from, to, amount }
 }
