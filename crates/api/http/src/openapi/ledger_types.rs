@@ -11,7 +11,7 @@ const HASH_EXAMPLE: &str = "e21b6e4ddc8a24d9d823c68909899e329bd08294167108747c39
 const KEY_EXAMPLE: &str =
     "ed25519:8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c";
 /// An id for each prefix.
-const ID_EXAMPLES: [&str; 11] = [
+const ID_EXAMPLES: [&str; 12] = [
     "kjg1ftxlfrzp6zrmrr4vu7r39qu90ctsjc2s",
     "kju1symhvn3juc2favnre6xqyms6fyxqm8a6",
     "kjw1spsqd7rcj9qm4wfmjwpmcs7uzy7v42e4",
@@ -22,6 +22,7 @@ const ID_EXAMPLES: [&str; 11] = [
     "kjc1gy864slvhja7ccfjh6vkcu9mhyf2gap4",
     "kjn14msfz4a6j6xe8f9h0hee8afvgc7f4f0a",
     "kjo1vhqg3pjxxs40sdx2g2f8l9zp2ylzuxrc",
+    "kjr1tllzxl8wx4d4c79au4kmhvu2xy0a68d8",
     "kjz12qvlpx4pmfudzscedksvlzmjjcvrffzq",
 ];
 
