@@ -155,6 +155,15 @@ impl Client {
         self.transport.post_json(DRY_RUN_PATH, request)
     }
 
+    /// Works like [`Client::dry_run`], but skips the rules about the wallets of users who would not
+    /// sign, even if this client may read them.
+    ///
+    /// # Errors
+    /// See [`Client::dry_run`].
+    pub fn restricted_dry_run(&self, request: &DryRunRequest) -> Result<DryRun, ClientError> {
+        self.transport.post_json(&format!("{DRY_RUN_PATH}?restricted=true"), request)
+    }
+
     /// Fetches a payment request.
     ///
     /// # Errors

@@ -6,7 +6,7 @@
 
 use super::access::{Caller, forbidden};
 use super::error::ApiError;
-use super::extract::JsonBody;
+use super::extract::{JsonBody, Query};
 use super::limits::run_as_query;
 use super::lookup::wait_final;
 use super::{Api, ApiResult};
@@ -23,10 +23,17 @@ use kanjo_types::journal::PostingKind;
 use kanjo_types::money::Condition;
 use kanjo_types::transaction::BODY_VERSION;
 use kanjo_types::{Operation, ResultCode, TransactionBody};
+use serde::Deserialize;
 use std::sync::{Arc, LazyLock};
 
 /// A dry run holds the ledger's read lock, which delays the sequencer, so one runs at a time.
 static RUNNERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
+
+#[derive(Debug, Deserialize)]
+pub(super) struct DryRunQuery {
+    #[serde(default)]
+    restricted: bool,
+}
 
 /// Returns the outcome and the fees that a payment would have now, and records nothing. The status
 /// is 200 also if it would fail: see `result`.
@@ -34,12 +41,15 @@ static RUNNERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1)
 /// Without the scope `read-all`, the rules about other users' wallets are skipped, so that the
 /// answer says nothing about their balances, freezes or terms.
 #[utoipa::path(post, path = "/v1/dry-runs", tag = "transactions", operation_id = "dry_run",
+    params(("restricted" = Option<bool>, Query,
+        description = "Skips those rules also with `read-all`, for a service that passes the answer on.")),
     request_body = DryRunRequest,
     responses((status = 200, body = DryRun, description = "What the transaction would do."),
         (status = 422, description = "The transaction would be refused."), (status = 410)))]
 pub(super) async fn dry_run(
     State(api): State<Arc<Api>>,
     caller: Caller,
+    Query(DryRunQuery { restricted }): Query<DryRunQuery>,
     JsonBody(DryRunRequest { author, operations }): JsonBody<DryRunRequest>,
 ) -> ApiResult<DryRun> {
     if operations.len() > DRY_RUN_OPERATIONS_MAX {
@@ -56,7 +66,8 @@ pub(super) async fn dry_run(
         idempotency_key: None,
     };
     let reader = api.reader.clone();
-    let outcome = run_as_query(&RUNNERS, move || run(&reader, caller.0.viewer(), &body)).await?;
+    let outcome =
+        run_as_query(&RUNNERS, move || run(&reader, caller.0.viewer(), &body, restricted)).await?;
     wait_final(&api, outcome.height).await?;
     Ok(Json(outcome))
 }
@@ -89,7 +100,12 @@ fn authorize(ledger: &Ledger, viewer: Viewer<'_>, body: &TransactionBody) -> Res
     }
 }
 
-fn run(reader: &Reader, viewer: Viewer<'_>, body: &TransactionBody) -> Result<DryRun, ApiError> {
+fn run(
+    reader: &Reader,
+    viewer: Viewer<'_>,
+    body: &TransactionBody,
+    is_restricted: bool,
+) -> Result<DryRun, ApiError> {
     authorize(&reader.ledger.read(), viewer, body)?;
     let mut headers = Vec::new();
     for height in required_header_heights(&body.operations) {
@@ -104,7 +120,7 @@ fn run(reader: &Reader, viewer: Viewer<'_>, body: &TransactionBody) -> Result<Dr
     let height = ledger.executed_height().max(reader.tip().height);
     let block = BlockContext { height: height + 1, time_ms };
     let DryRunOutcome { failure, mut movements, has_skipped_rules } =
-        ledger.dry_run(block, (body, &headers), !viewer.reads_ledger())?;
+        ledger.dry_run(block, (body, &headers), is_restricted || !viewer.reads_ledger())?;
     movements.retain(|PlannedMovement { posting, .. }| {
         // What a capture above a hold sets aside first is part of that capture.
         let cause = body.operations.get(posting.operation as usize);
