@@ -31,6 +31,16 @@ RULES = [
     (".*", "amount"),
     # The limits of texts are in bytes, and they have no control characters.
     (".*", "external_id|category|metadata|reference"),
+    # A split has an amount or `all`, and parts of one kind each that fit it.
+    ("(create|dry_run)_split", "parts.*|portion.*|to"),
+    # An exchange has two wallets, two tokens, and amounts as above.
+    ("(create|dry_run)_exchange", "to|(pays|receives)[.](token|amount)"),
+    ("(create|dry_run)_hold", "tolerance"),
+    # The bounds of a period depend on its unit, and some fields need a period or exclude one.
+    ("create_schedule", "count|milliseconds|times|time_zone|first_ms|on_insufficient_funds"),
+    ("find_schedules", "customer"),
+    # A payee name has no invisible characters, and only one that is set can be erased.
+    ("create_customer|set_payee_name|erase_payee_name", "name|payee_name|customer"),
     # A key's name is new, its scopes exist and are its creator's, and it has not expired.
     ("create_api_key", "body|scopes|users|expires_ms"),
     # A key belongs to the request that used it first.

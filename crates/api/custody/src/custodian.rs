@@ -2,7 +2,7 @@
 
 use crate::key::SigningKey;
 use crate::pkcs11::Pkcs11Error;
-use crate::policy::{Limits, PolicyError, TokenLookup, kinds, paid};
+use crate::policy::{Assessment, Limits, PolicyError, TokenLookup};
 use crate::spending::{DailyTotals, Spending};
 use kanjo_auth::audit::reader::{AuditError, AuditReader};
 use kanjo_auth::audit::signing::{DAY_MS, SignedEntry};
@@ -113,27 +113,45 @@ impl Custodian {
         body: TransactionBody,
         token_of: TokenLookup<'_>,
     ) -> Result<(SignedTransaction, Charge), CustodyError> {
-        self.sign_with_party_keys(role, &[], body, token_of)
+        let assessment = Assessment::of(&body.operations);
+        self.sign_assessed(role, &[], (body, &assessment), token_of)
     }
 
-    /// Works like [`Custodian::sign`], but each party signs with the key at its position in
-    /// `party_keys`, if there is one. A key signs once, however many users it stands for.
+    /// Checks that the role with this name and these limits could have a transaction signed now.
+    /// Counts and logs nothing.
+    ///
+    /// # Errors
+    /// Returns the [`PolicyError`] that signing would.
+    pub fn check(
+        &self,
+        (name, limits): (&str, &Limits),
+        assessment: &Assessment,
+        token_of: TokenLookup<'_>,
+    ) -> Result<(), PolicyError> {
+        limits.check(assessment, token_of)?;
+        let totals = self.totals.lock().with(now_ms() / DAY_MS, name, &assessment.paid());
+        totals.into_iter().try_for_each(|total| limits.check_day(total, token_of))
+    }
+
+    /// Works like [`Custodian::sign`], but applies the limits to the caller's `assessment` of the
+    /// body. Each party signs with the key at its position in `party_keys`, if there is one. A key
+    /// signs once, however many users it stands for.
     ///
     /// # Errors
     /// See [`Custodian::sign`].
-    pub fn sign_with_party_keys(
+    pub fn sign_assessed(
         &self,
         role: Role<'_>,
         party_keys: &[&SigningKey],
-        body: TransactionBody,
+        (body, assessment): (TransactionBody, &Assessment),
         token_of: TokenLookup<'_>,
     ) -> Result<(SignedTransaction, Charge), CustodyError> {
-        role.limits.check(&body.operations, token_of)?;
+        role.limits.check(assessment, token_of)?;
         let spending = Spending {
             role: role.name.to_owned(),
             author: body.author,
             idempotency_key: body.idempotency_key.clone(),
-            paid: paid(&body.operations),
+            paid: assessment.paid(),
             time_ms: now_ms(),
         };
         self.totals.lock().add(&spending, |total| role.limits.check_day(total, token_of))?;
@@ -147,7 +165,7 @@ impl Custodian {
             parties: body.parties().to_vec(),
             transaction: id,
             idempotency_key: spending.idempotency_key.clone(),
-            kinds: kinds(&body.operations),
+            kinds: assessment.kinds.clone(),
             paid: spending.paid.clone(),
         };
         let event = AuditEvent::Signed(entry.clone());
@@ -252,6 +270,10 @@ mod tests {
         assert!(refusal(&limits(), &[pay(800), pay(800)]).contains("15 EUR in one day"));
         let unknown = Operation::Issue { token: TokenId(2), to: FROM, amount };
         assert!(refusal(&limits(), &[unknown]).contains("no token"));
+        let increase =
+            [Operation::IncreaseHold { pending: Default::default(), token, amount: Amount(1) }];
+        assert!(refusal(&limits(), &increase).contains("unbounded"));
+        assert_eq!(refusal(&Limits { payment_max: [].into(), ..limits() }, &increase), "");
         let other = [Operation::AgreeBundle { bundle: Default::default() }];
         assert!(refusal(&limits(), &other).contains("(other)"));
         assert_eq!(refusal(&Limits::default(), &other), "");

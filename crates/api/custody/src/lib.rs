@@ -21,4 +21,7 @@ pub use custodian::{Charge, Custodian, CustodyError, Role};
 pub use kanjo_auth::audit::signing::TokenAmount;
 pub use kanjo_types::transaction::signing::{Kind, UnknownKind};
 pub use key::{KeySource, SigningKey, SigningKeyError};
-pub use policy::{LimitSyntaxError, Limits, PolicyError, TokenLookup, kinds, paid, parse_limit};
+pub use policy::{
+    Assessment, LimitSyntaxError, Limits, Outlay, PolicyError, TokenLookup, kinds, paid,
+    parse_limit,
+};

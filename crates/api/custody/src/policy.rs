@@ -46,6 +46,9 @@ pub enum PolicyError {
         /// `payment` or `day`.
         per: &'static str,
     },
+    /// There is a limit per `payment` or `day`, and nothing bounds the amount that it applies to.
+    #[error("has a limit per {0}, so it may not sign for an unbounded amount")]
+    Unbounded(&'static str),
 }
 
 /// A limit is not of the form `TOKEN=AMOUNT`.
@@ -78,37 +81,90 @@ pub fn kinds(operations: &[Operation]) -> BTreeSet<Kind> {
     operations.iter().flat_map(Operation::signing_kinds).collect()
 }
 
-fn amount_of(operation: &Operation) -> Option<TokenAmount> {
-    operation.spends().map(|(token, amount)| TokenAmount { token, amount })
-}
-
 /// Returns the total that the operations move or reserve in each token.
 #[must_use]
 pub fn paid(operations: &[Operation]) -> Vec<TokenAmount> {
-    let mut sums: BTreeMap<TokenId, u128> = BTreeMap::new();
-    for TokenAmount { token, amount } in operations.iter().filter_map(amount_of) {
-        let sum = sums.entry(token).or_default();
-        *sum = sum.saturating_add(amount.0);
+    Assessment::of(operations).paid()
+}
+
+/// What one operation pays or reserves, as the limits count it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Outlay {
+    /// The token.
+    pub token: TokenId,
+    /// The amount that counts towards the daily total.
+    pub amount: Amount,
+    /// Whether the operation cannot pay more than `amount`.
+    pub is_bounded: bool,
+    /// The largest single payment to which it can lead, if that is known.
+    pub payment: Option<Amount>,
+}
+
+impl Outlay {
+    fn of(operation: &Operation) -> Option<Self> {
+        let (token, amount) = operation.spends()?;
+        // A hold is one payment however often it is increased, and an increase omits the total.
+        let is_whole = !matches!(operation, Operation::IncreaseHold { .. });
+        Some(Self { token, amount, is_bounded: true, payment: is_whole.then_some(amount) })
     }
-    sums.into_iter().map(|(token, sum)| TokenAmount { token, amount: Amount(sum) }).collect()
+}
+
+/// What the limits apply to in a transaction. A server that builds its operations itself may know
+/// more about them than they state, such as the total of a hold that one of them increases.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Assessment {
+    /// The kinds of its operations.
+    pub kinds: BTreeSet<Kind>,
+    /// All that they pay or reserve.
+    pub outlays: Vec<Outlay>,
+}
+
+impl Assessment {
+    /// Returns what the operations state themselves.
+    #[must_use]
+    pub fn of(operations: &[Operation]) -> Self {
+        let outlays = operations.iter().filter_map(Outlay::of).collect();
+        Self { kinds: kinds(operations), outlays }
+    }
+
+    /// Returns the amount that counts towards the daily total of each token.
+    #[must_use]
+    pub fn paid(&self) -> Vec<TokenAmount> {
+        let mut sums: BTreeMap<TokenId, u128> = BTreeMap::new();
+        for Outlay { token, amount, .. } in &self.outlays {
+            let sum = sums.entry(*token).or_default();
+            *sum = sum.saturating_add(amount.0);
+        }
+        sums.into_iter().map(|(token, sum)| TokenAmount { token, amount: Amount(sum) }).collect()
+    }
 }
 
 impl Limits {
     /// Checks the kinds of the operations and the amount of each.
     pub(crate) fn check(
         &self,
-        operations: &[Operation],
+        assessment: &Assessment,
         token_of: TokenLookup<'_>,
     ) -> Result<(), PolicyError> {
         let is_permitted = |kind: &Kind| match self.kinds.is_empty() {
             true => *kind != Kind::Other || *self == Self::default(),
             false => self.kinds.contains(kind),
         };
-        if let Some(kind) = kinds(operations).into_iter().find(|kind| !is_permitted(kind)) {
-            return Err(PolicyError::Kind(kind));
+        if let Some(kind) = assessment.kinds.iter().find(|kind| !is_permitted(kind)) {
+            return Err(PolicyError::Kind(*kind));
         }
-        let mut amounts = operations.iter().filter_map(amount_of);
-        amounts.try_for_each(|paid| check_amount(&self.payment_max, "payment", paid, token_of))
+        for &Outlay { token, is_bounded, payment, .. } in &assessment.outlays {
+            if let Some(amount) = payment {
+                let payment = TokenAmount { token, amount };
+                check_amount(&self.payment_max, "payment", payment, token_of)?;
+            } else if !self.payment_max.is_empty() {
+                return Err(PolicyError::Unbounded("payment"));
+            }
+            if !is_bounded && !self.daily_max.is_empty() {
+                return Err(PolicyError::Unbounded("day"));
+            }
+        }
+        Ok(())
     }
 
     /// Checks what would be the total of a day.

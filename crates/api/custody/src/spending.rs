@@ -68,6 +68,15 @@ impl DailyTotals {
         self.totals.entry((spending.day(), spending.role.clone(), token)).or_default()
     }
 
+    /// Returns the totals that would result from adding `paid` to those of `role` on `day`.
+    pub(crate) fn with(&self, day: u64, role: &str, paid: &[TokenAmount]) -> Vec<TokenAmount> {
+        let sum = |&TokenAmount { token, amount }| {
+            let total = self.totals.get(&(day, role.to_owned(), token)).copied().unwrap_or(0);
+            TokenAmount { token, amount: Amount(total.saturating_add(amount.0)) }
+        };
+        paid.iter().map(sum).collect()
+    }
+
     /// Counts a spending, if `check` accepts each total that results.
     pub(crate) fn add(
         &mut self,
@@ -78,10 +87,7 @@ impl DailyTotals {
         let mut repeats = id.and_then(|id| self.repeats.get(&id).copied()).unwrap_or_default();
         let age_ms = spending.time_ms.saturating_sub(repeats.charged_ms);
         if repeats.count == 0 || age_ms >= self.repeat_window_ms {
-            let mut totals = spending.paid.clone();
-            for TokenAmount { token, amount } in &mut totals {
-                *amount = Amount(self.total(spending, *token).saturating_add(amount.0));
-            }
+            let totals = self.with(spending.day(), &spending.role, &spending.paid);
             totals.iter().copied().try_for_each(check)?;
             totals.iter().for_each(|total| *self.total(spending, total.token) = total.amount.0);
             repeats.charged_ms = spending.time_ms;

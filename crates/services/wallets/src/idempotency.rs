@@ -14,13 +14,12 @@
 //! - A request that is not recorded does not use up its key.
 
 use crate::manager::Manager;
+use crate::plan::Plan;
 use crate::problem::{self, LEDGER_UNAVAILABLE, Result};
-use axum::http::StatusCode;
 use kanjo_api::{ErrorBody, SubmitOutcome};
-use kanjo_http::ApiError;
 use kanjo_types::hash::{self, Tag};
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Operation, Refusal, TransactionBody, TransactionId};
+use kanjo_types::{Refusal, TransactionBody, TransactionId};
 use std::time::Duration;
 
 const TAG_KEY: Tag = Tag(b"kanjo/wm-key/1\0\0");
@@ -35,7 +34,7 @@ const LOOKUP_PAUSE: Duration = Duration::from_millis(200);
 /// The identity of a request that changes the ledger.
 #[derive(Debug)]
 pub(crate) struct Intent {
-    client: String,
+    pub client: String,
     /// The ledger's idempotency key: a digest, because the ledger publishes it.
     key: Option<String>,
     fingerprint: u64,
@@ -94,10 +93,10 @@ impl Receipt {
 impl Manager {
     /// Executes the operations that were planned for a request, unless its key has been used. A
     /// failed `plan` is no error for a repeat: the first request may have changed the state.
-    pub(crate) fn execute(&self, intent: &Intent, plan: Result<Vec<Operation>>) -> Result<Receipt> {
-        let attempt = plan.and_then(|operations| {
+    pub(crate) fn execute(&self, intent: &Intent, plan: Result<Plan>) -> Result<Receipt> {
+        let attempt = plan.and_then(|Plan { operations, assessment }| {
             let mut body = self.body(operations, intent.key.clone(), intent.salt()?)?;
-            match self.submit(&intent.client, &mut body)? {
+            match self.submit(&intent.client, &mut body, &assessment)? {
                 SubmitOutcome::Recorded { id, .. } if id != body.id() => self.replay(intent, id),
                 outcome => Receipt::new(body, outcome, false),
             }
@@ -133,10 +132,7 @@ impl Manager {
             return Err(problem::outcome_unknown(first, cause));
         }
         if !intent.matches(body.salt) {
-            let detail = "This Idempotency-Key was used for another request; use a new key.";
-            let (status, code) =
-                (StatusCode::UNPROCESSABLE_ENTITY, Refusal::IdempotencyConflict.code());
-            return Err(ApiError::new(status, code, detail).field("Idempotency-Key"));
+            return Err(problem::idempotency_conflict());
         }
         Receipt::new(body, outcome, true)
     }

@@ -15,7 +15,7 @@
 //! - A new customer gets the key that signs for the manager's user in the same transaction. Once
 //!   a [`rotation`] has replaced that user's key, no customer can get the old one.
 //! - Whatever gives a signature its meaning is proven: a token's decimals, the customer behind an
-//!   external id, and the token of a hold.
+//!   external id, the token of a hold, and the terms of a payment request.
 //! - A status of 200 means that the transaction succeeded and is final. A request that may have had
 //!   an effect, but has no outcome, gets `outcome_unknown` and the transaction id.
 #![forbid(unsafe_code)]
@@ -26,6 +26,7 @@ mod idempotency;
 mod keyring;
 mod manager;
 mod parties;
+mod plan;
 mod problem;
 pub mod rotation;
 mod server;

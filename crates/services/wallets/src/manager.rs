@@ -3,13 +3,13 @@
 use crate::keyring::{Keyring, Snapshot};
 use crate::parties::assign_key;
 use crate::problem::{self, Result};
-use kanjo_api::{SubmitOutcome, TokenRef};
+use kanjo_api::{BalanceView, SubmitOutcome, TokenRef};
 use kanjo_auth::AuthError;
 use kanjo_auth::audit::writer::Durability;
 use kanjo_client::{
     Client, ClientError, ProveError, ProvenToken, Prover, TransactionBuilder, VALID_FOR_DEFAULT,
 };
-use kanjo_custody::{Custodian, Role, SigningKey};
+use kanjo_custody::{Assessment, Custodian, Role, SigningKey};
 use kanjo_proof::TrustPolicy;
 use kanjo_types::{
     ChainId, Genesis, Operation, PublicKey, Record, Refusal, TokenId, TransactionBody, UserId,
@@ -114,6 +114,25 @@ impl Manager {
         self.token(&TokenRef::Number(id))
     }
 
+    /// Returns the symbols and decimals of the tokens that a transaction pays in.
+    pub(crate) fn tokens_of(
+        &self,
+        assessment: &Assessment,
+    ) -> Result<impl Fn(TokenId) -> Option<(String, u8)> + use<>> {
+        let tokens = assessment.outlays.iter().map(|it| self.token_of(it.token));
+        let tokens = tokens.collect::<Result<Vec<_>>>()?;
+        Ok(move |id| {
+            tokens.iter().find(|token| token.id == id).map(|it| (it.symbol.clone(), it.decimals))
+        })
+    }
+
+    /// Returns a wallet's balance in a token, if it has one. Later reads are at least as recent.
+    pub(crate) fn balance(&self, wallet: WalletId, token: TokenId) -> Result<Option<BalanceView>> {
+        let view = self.client.wallet_page(wallet, token).map_err(problem::of_query)?;
+        self.client.require_height(view.height);
+        Ok(view.balances.into_iter().find(|it| it.token == token))
+    }
+
     /// Returns a valid transaction of the manager.
     pub(crate) fn body(
         &self,
@@ -132,11 +151,16 @@ impl Manager {
     ///
     /// If a rotation gets in between, the body is signed again. It keeps its id, so it cannot be
     /// executed twice; only the creation of a customer changes, because its id depends on the key.
-    pub(crate) fn submit(&self, client: &str, body: &mut TransactionBody) -> Result<SubmitOutcome> {
+    pub(crate) fn submit(
+        &self,
+        client: &str,
+        body: &mut TransactionBody,
+        assessment: &Assessment,
+    ) -> Result<SubmitOutcome> {
         let mut signings = 0;
         loop {
             let snapshot = self.snapshot()?;
-            let outcome = self.submit_once(&snapshot, client, body)?;
+            let outcome = self.submit_once(&snapshot, client, body, assessment)?;
             signings += 1;
             let is_stale =
                 matches!(outcome, SubmitOutcome::Refused { refusal: Refusal::BadSignature, .. })
@@ -154,20 +178,17 @@ impl Manager {
         snapshot: &Snapshot,
         client: &str,
         body: &mut TransactionBody,
+        assessment: &Assessment,
     ) -> Result<SubmitOutcome> {
         let (limits, key) =
             (snapshot.settings.limits_of(client), self.key_of(snapshot, self.user)?);
         assign_key(body, key.public());
         let party_keys = body.parties().iter().map(|party| self.key_of(snapshot, *party));
         let party_keys = party_keys.collect::<Result<Vec<_>>>()?;
-        let paid = kanjo_custody::paid(&body.operations);
-        let tokens = paid.iter().map(|it| self.token_of(it.token)).collect::<Result<Vec<_>>>()?;
-        let token_of = |id| {
-            tokens.iter().find(|token| token.id == id).map(|it| (it.symbol.clone(), it.decimals))
-        };
+        let token_of = self.tokens_of(assessment)?;
         let (own, role) = (body.id(), Role { name: client, limits: &limits, key });
         let signed =
-            self.custodian.sign_with_party_keys(role, &party_keys, body.clone(), &token_of);
+            self.custodian.sign_assessed(role, &party_keys, (body.clone(), assessment), &token_of);
         let (transaction, charge) = signed.map_err(problem::of_custody)?;
         let outcome = self.client.submit_for_outcome(&transaction);
         match &outcome {

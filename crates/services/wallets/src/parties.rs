@@ -10,8 +10,7 @@ use crate::keyring::Snapshot;
 use crate::manager::Manager;
 use crate::problem::{self, Result};
 use kanjo_api::{UserView, schema};
-use kanjo_client::{Client, ClientError, Page};
-use kanjo_http::ApiError;
+use kanjo_client::{AttributeOpening, Client, ClientError, Page};
 use kanjo_limits::RecentMap;
 use kanjo_types::label::{LabelKind, LabelSubject, LabelTarget};
 use kanjo_types::record::{Record, RowKey, Table, UserRecord};
@@ -51,6 +50,13 @@ pub(crate) struct Party {
     /// The external id of that customer, if it has one.
     #[schema(examples("alice"))]
     pub external_id: Option<String>,
+}
+
+impl Party {
+    /// Returns whether the manager does not hold the wallet.
+    pub(crate) fn is_external(&self) -> bool {
+        self.kind == PartyKind::External
+    }
 }
 
 /// A way to name a party.
@@ -227,31 +233,41 @@ pub(crate) fn had_own_key(
         .any(|it| matches!(&it.record, Record::User(it) if settings.is_own(&it.access))))
 }
 
-/// Returns the operations that register a customer, open its wallet and label it.
+/// Returns the operations that register a customer, open its wallet, label it and commit to its
+/// payee name.
 pub(crate) fn creation(
     chain: ChainId,
     key: PublicKey,
     number: u64,
     label: impl FnOnce(LabelTarget) -> Operation,
+    name: Option<&AttributeOpening>,
 ) -> Vec<Operation> {
     let access = Access::Single(key);
     let owner = UserId::derive(chain, &access, number);
-    vec![
+    let operations = [
         Operation::CreateUser { access, number },
         Operation::CreateWallet { owner, number: 0 },
         label(LabelTarget::User(owner)),
-    ]
+    ];
+    operations.into_iter().chain(name.map(|name| name.operation(owner))).collect()
 }
 
 /// Changes the key of the new customer, if `body` is a [`creation`].
 pub(crate) fn assign_key(body: &mut TransactionBody, key: PublicKey) {
-    use Operation::{CreateUser, CreateWallet, Label};
-    if let [CreateUser { access, number }, CreateWallet { owner, .. }, Label { target, .. }] =
-        body.operations.as_mut_slice()
+    use Operation::{CreateUser, CreateWallet, Label, SetAttribute};
+    if let [
+        CreateUser { access, number },
+        CreateWallet { owner, .. },
+        Label { target, .. },
+        rest @ ..,
+    ] = body.operations.as_mut_slice()
     {
         *access = Access::Single(key);
         *owner = UserId::derive(body.chain, access, *number);
         *target = LabelTarget::User(*owner);
+        if let [SetAttribute { user, .. }] = rest {
+            *user = *owner;
+        }
     }
 }
 
@@ -263,7 +279,5 @@ pub(crate) fn check_external_id(external_id: &str) -> Result<()> {
         return Ok(());
     }
     let detail = "An external id cannot be 'treasury', '.', '..', or the id of a user or wallet.";
-    let status = axum::http::StatusCode::UNPROCESSABLE_ENTITY;
-    Err(ApiError::new(status, kanjo_types::Refusal::InvalidLabel.code(), detail)
-        .field("external_id"))
+    Err(problem::invalid(kanjo_types::Refusal::InvalidLabel.code(), detail, "external_id"))
 }

@@ -6,7 +6,7 @@ use kanjo_custody::CustodyError;
 use kanjo_http::{ApiError, Code};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{TransactionId, UserId};
+use kanjo_types::{ResultCode, TransactionId, UserId};
 use std::fmt::Display;
 
 /// The result of a handler.
@@ -24,9 +24,12 @@ pub(crate) const CODES: &[Code] = &[
     Code(404, "unknown_token", "The token does not exist."),
     Code(404, "unknown_payment", "No such payment concerns this manager."),
     Code(404, "unknown_hold", "This manager has placed no such hold."),
+    Code(404, "unknown_schedule", "No such schedule concerns this manager."),
+    Code(404, "unknown_payment_request", "The payment request does not exist."),
     Code(404, "unknown_transaction", "No final block has such a transaction of this manager."),
     Code(410, "dropped", "The answer may be in blocks that the ledger has pruned."),
     Code(422, "invalid_amount", "The amount has more decimal places than the token, or is too large."),
+    Code(422, "name_not_attested", "The manager may not attest names: no operator has given it a quota of users."),
     Code(422, "idempotency_conflict", "The client has used this `Idempotency-Key` for another request."),
     Code(503, "outcome_unknown", "Money may have moved. Repeat with the same `Idempotency-Key`, or look up `transaction_id`."),
     Code(503, LEDGER_UNAVAILABLE, "No node gave a usable answer. This request had no effect, but an earlier one with its key may have."),
@@ -66,9 +69,25 @@ pub(crate) fn outcome_unknown(id: TransactionId, cause: impl Display) -> ApiErro
     unavailable("outcome_unknown", cause, &detail).body.with_transaction(id).into()
 }
 
+pub(crate) fn idempotency_conflict() -> ApiError {
+    let detail = "This Idempotency-Key was used for another request; use a new key.";
+    invalid(Refusal::IdempotencyConflict.code(), detail, "Idempotency-Key")
+}
+
+/// Returns the 422 for a `field` that is well-formed, but breaks the rule that `code` names.
+pub(crate) fn invalid(code: &str, detail: &str, field: &str) -> ApiError {
+    ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, code, detail).field(field)
+}
+
+/// Returns the problem for a request that would certainly fail with `result`.
+pub(crate) fn certain_failure(result: ResultCode, field: &str) -> ApiError {
+    invalid(result.code(), result.message(), field)
+}
+
 /// Returns the 404 for an `item`, such as `customer`, that `field` names.
 pub(crate) fn unknown(item: &str, field: &str) -> ApiError {
-    ApiError::not_found(&format!("unknown_{item}"), format!("There is no such {item}."), field)
+    let code = format!("unknown_{}", item.replace(' ', "_"));
+    ApiError::not_found(&code, format!("There is no such {item}."), field)
 }
 
 /// Translates the error of a query. The node's 400 is about a parameter that was passed through.

@@ -26,7 +26,7 @@ use kanjo_api::accounts::{ACCOUNTS_PAGE_MAX, AccountQuery, UserSummary};
 use kanjo_auth::AuthError;
 use kanjo_auth::audit::writer::Durability;
 use kanjo_client::{BuildError, Client, ClientError, ProveError, Prover, TransactionBuilder};
-use kanjo_custody::{Custodian, CustodyError, Limits, Role};
+use kanjo_custody::{Assessment, Custodian, CustodyError, Limits, Role};
 use kanjo_proof::TrustPolicy;
 use kanjo_types::money::PARTIES_MAX;
 use kanjo_types::record::{RowKey, Table, UserRecord};
@@ -451,8 +451,9 @@ impl Rotator<'_> {
         let body = builder.operations(operations).body()?;
         let (limits, key) = (Limits::default(), key(own.first().map_or(newest, |it| it.1))?);
         let role = Role { name: ROLE, limits: &limits, key };
+        let assessment = Assessment::of(&body.operations);
         let (signed, _) =
-            self.custodian.sign_with_party_keys(role, &party_keys, body, &|_| None)?;
+            self.custodian.sign_assessed(role, &party_keys, (body, &assessment), &|_| None)?;
         Ok(self.scanner.client.submit_for_outcome(&signed)?)
     }
 

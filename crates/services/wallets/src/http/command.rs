@@ -1,9 +1,12 @@
 //! Commands: the requests that change the ledger, from their headers to their response.
 
 use super::Api;
+use super::dry_runs::DryRun;
 use crate::directory::client_of;
 use crate::idempotency::{Intent, Receipt};
 use crate::manager::Manager;
+use crate::parties::{Party, PartyKind};
+use crate::plan::Plan;
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::{FromRequest, Request};
@@ -12,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use kanjo_auth::{Denial, Principal, Scope};
 use kanjo_http::ApiError;
 use kanjo_http::extract::{idempotency_key, parse_json, read_body};
-use kanjo_types::Operation;
+use kanjo_types::Refusal;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -25,18 +28,39 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 /// A request with the body `T`. An empty body counts as `{}`.
 pub(super) struct Command<T> {
     api: Arc<Api>,
-    rights: Rights,
+    may_fund: bool,
     intent: Intent,
-    body: T,
+    pub body: T,
 }
 
 /// What a client may do beyond calling the route.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rights {
     may_fund: bool,
+    pub has_payment_limit: bool,
+    pub has_daily_limit: bool,
 }
 
 impl Rights {
+    fn of(manager: &Manager, client: &str, may_fund: bool) -> Result<Self> {
+        let limits = manager.snapshot()?.settings.limits_of(client);
+        let (has_payment_limit, has_daily_limit) =
+            (!limits.payment_max.is_empty(), !limits.daily_max.is_empty());
+        Ok(Self { may_fund, has_payment_limit, has_daily_limit })
+    }
+
+    /// Checks that the client may move money between two parties, each with the field that names
+    /// it.
+    pub(super) fn require_route(self, from: (&Party, &str), to: (&Party, &str)) -> Result<()> {
+        if from.0.kind == PartyKind::Treasury {
+            self.require_fund(from.1)?;
+        }
+        if to.0.is_external() {
+            self.require_fund(to.1)?;
+        }
+        Ok(())
+    }
+
     /// Checks that the client may take money from the treasury, or out of the manager's wallets.
     pub(super) fn require_fund(self, field: &str) -> Result<()> {
         let denial = || ApiError::from(Denial::Scope(Scope::Fund)).field(field).withheld();
@@ -71,28 +95,49 @@ impl<T: Serialize + DeserializeOwned> FromRequest<Arc<Api>> for Command<T> {
         let canonical = canonical.map_err(|it| ApiError::bad_request(it.to_string(), "body"))?;
         let intent =
             Intent::new(client, idempotency_key(&parts.headers)?, parts.uri.path(), &canonical);
-        let rights = Rights { may_fund: principal.has(Scope::Fund) };
-        Ok(Self { api: api.clone(), rights, intent, body })
+        Ok(Self { api: api.clone(), may_fund: principal.has(Scope::Fund), intent, body })
     }
 }
 
 impl<T: Send + 'static> Command<T> {
+    /// Returns the name of the client.
+    pub(super) fn client(&self) -> String {
+        self.intent.client.clone()
+    }
+
+    /// Returns what [`Command::run`] would do now, without signing.
+    pub(super) async fn dry_run<P: Into<Plan>>(
+        self,
+        plan: impl FnOnce(&Manager, Rights, T) -> Result<P> + Send + 'static,
+    ) -> Result<Json<DryRun>> {
+        let Self { api, may_fund, intent: Intent { client, .. }, body } = self;
+        api.blocking(move |manager| {
+            let plan = plan(manager, Rights::of(manager, &client, may_fund)?, body)?;
+            manager.dry_run(&client, plan.into()).map(Json)
+        })
+        .await
+    }
+
     /// Executes the operations that `plan` returns. `render` describes the successful transaction,
     /// which for a repeat is the first one, and may use only facts that never change.
-    pub(super) async fn run<R: Serialize + 'static>(
+    pub(super) async fn run<P: Into<Plan>, R: Serialize>(
         self,
-        plan: impl FnOnce(&Manager, Rights, T) -> Result<Vec<Operation>> + Send + 'static,
-        render: fn(&Manager, &Receipt) -> Result<R>,
+        plan: impl FnOnce(&Manager, Rights, T) -> Result<P> + Send + 'static,
+        render: impl FnOnce(&Manager, &Receipt) -> Result<R> + Send + 'static,
     ) -> Result<Response> {
-        let Self { api, rights, intent, body } = self;
+        let Self { api, may_fund, intent, body } = self;
         let respond = move |manager: &Manager| {
-            let receipt = manager.execute(&intent, plan(manager, rights, body))?;
+            let rights = Rights::of(manager, &intent.client, may_fund);
+            let plan = rights.and_then(|rights| plan(manager, rights, body));
+            let receipt = manager.execute(&intent, plan.map(Into::into))?;
             let response = match receipt.failure.clone() {
                 Some(failure) => ApiError::from(failure).into_response(),
                 None => {
                     // Money has moved, so no error may say that nothing happened.
-                    let unknown =
-                        |it: ApiError| problem::outcome_unknown(receipt.id, it.body.detail);
+                    let unknown = |it: ApiError| match it.body.code.as_str() {
+                        code if code == Refusal::IdempotencyConflict.code() => it,
+                        _ => problem::outcome_unknown(receipt.id, it.body.detail),
+                    };
                     Json(render(manager, &receipt).map_err(unknown)?).into_response()
                 }
             };

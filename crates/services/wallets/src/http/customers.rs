@@ -2,16 +2,19 @@
 
 use super::command::Command;
 use super::fields::{Decimal, Label, NoFields, SignedDecimal, labelled_request};
+use super::payee_names::Name;
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
 use crate::parties::{Address, check_external_id, creation};
+use crate::plan::Plan;
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use kanjo_api::accounts::AccountQuery;
 use kanjo_api::{BalanceView, FreezeView, schema};
+use kanjo_custody::Kind;
 use kanjo_http::extract::{Path, Query};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::Direction;
@@ -36,7 +39,10 @@ pub(super) struct CustomerPath {
 labelled_request! {
     /// A new customer.
     #[schema(examples(json!({"external_id": "alice", "category": "retail", "metadata": {"plan": "basic"}})))]
-    struct NewCustomer {}
+    struct NewCustomer {
+        /// The name that payers see before they pay; none by default.
+        payee_name: Option<Name>,
+    }
 }
 
 /// The new category and metadata of a customer. What is left out is removed.
@@ -148,19 +154,29 @@ impl Manager {
 #[utoipa::path(post, path = "/v1/customers", tag = "customers", operation_id = "create_customer",
     request_body = NewCustomer, responses((status = 200, description = "The customer.", body = Customer)))]
 pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
-    let plan = |manager: &Manager, _, request: NewCustomer| {
+    let name = command.body.payee_name.as_ref().map(Name::opening).transpose()?;
+    let (client, committed) = (command.client(), name.clone());
+    let plan = move |manager: &Manager, _, request: NewCustomer| {
         request.external_id.as_deref().map_or(Ok(()), check_external_id)?;
+        if committed.is_some() {
+            manager.check_may_attest("payee_name")?;
+        }
         // A predictable number would let a stranger register the user first. The manager's is 0.
         let number = getrandom::u64().map_err(problem::signing_unavailable)?.max(1);
         let key = manager.snapshot()?.settings.newest_key();
-        Ok(creation(manager.chain, key, number, |target| request.label().on(target)))
+        let label = |target| request.label().on(target);
+        let operations = creation(manager.chain, key, number, label, committed.as_ref());
+        Ok(Plan::assessed(operations, Kind::Label, None))
     };
-    let render = |manager: &Manager, receipt: &Receipt| {
+    let render = move |manager: &Manager, receipt: &Receipt| {
         let Some(Operation::CreateWallet { owner, .. }) = receipt.body.operations.get(1) else {
             return Err(unexpected(receipt));
         };
         let label = Label::of(&receipt.body);
         let wallet = manager.created(*owner, label.external_id.clone())?.wallet;
+        if let Some(name) = name {
+            manager.publish_name(&client, receipt, *owner, name)?;
+        }
         Ok(Customer { id: *owner, wallet, label })
     };
     command.run(plan, render).await

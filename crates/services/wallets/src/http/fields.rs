@@ -1,14 +1,29 @@
-//! The fields that several requests and responses share: decimal amounts and labels.
+//! The fields that several requests and responses share: decimal amounts, labels and expiries.
 
-use crate::problem::Result;
-use axum::http::StatusCode;
-use kanjo_client::ProvenToken;
+use crate::problem::{self, Result};
+use kanjo_client::{ProvenToken, now_ms};
 use kanjo_http::ApiError;
 use kanjo_types::label::LabelTarget;
+use kanjo_types::money::Condition;
 use kanjo_types::{Amount, Operation, SignedAmount, TransactionBody, UserId};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;
+
+/// The default and the maximum lifetime of a hold or payment request, in seconds: a week and a
+/// year.
+const EXPIRES_IN_DEFAULT_S: u32 = 7 * 86_400;
+const EXPIRES_IN_MAX_S: u32 = 365 * 86_400;
+
+/// Returns the time that the field `expires_in_s` stands for.
+pub(super) fn expires_ms(expires_in_s: Option<u32>) -> Result<u64> {
+    let expires_in_s = expires_in_s.unwrap_or(EXPIRES_IN_DEFAULT_S);
+    if !(1..=EXPIRES_IN_MAX_S).contains(&expires_in_s) {
+        let detail = format!("It must expire in 1 to {EXPIRES_IN_MAX_S} seconds.");
+        return Err(ApiError::bad_request(detail, "expires_in_s"));
+    }
+    Ok(now_ms().saturating_add(u64::from(expires_in_s) * 1_000))
+}
 
 /// An amount in whole tokens, such as "12.50". It is a string, because JSON numbers lose precision.
 #[derive(Debug, Clone, Serialize, ToSchema)]
@@ -37,10 +52,8 @@ impl Decimal {
 
     /// Returns the amount in the smallest units of `token`, without rounding.
     pub(super) fn units(&self, token: &ProvenToken) -> Result<Amount> {
-        Amount::parse_decimal(&self.0, token.decimals).map_err(|error| {
-            let (status, detail) = (StatusCode::UNPROCESSABLE_ENTITY, format!("{error}."));
-            ApiError::new(status, "invalid_amount", detail).field("amount")
-        })
+        Amount::parse_decimal(&self.0, token.decimals)
+            .map_err(|error| problem::invalid("invalid_amount", &format!("{error}."), "amount"))
     }
 }
 
@@ -87,11 +100,22 @@ impl Label {
         operation: Operation,
         customers: impl IntoIterator<Item = UserId>,
     ) -> Vec<Operation> {
+        self.around_if(None, operation, customers)
+    }
+
+    /// Works like [`Label::around`], for an operation that may have a `condition`.
+    pub(super) fn around_if(
+        self,
+        condition: Option<Condition>,
+        operation: Operation,
+        customers: impl IntoIterator<Item = UserId>,
+    ) -> Vec<Operation> {
         let users = Vec::from_iter(BTreeSet::from_iter(customers));
         let parties = (!users.is_empty()).then_some(Operation::Parties { users });
-        let target = LabelTarget::Operation(parties.is_some().into());
-        let label = (self != Self::default()).then(|| self.on(target));
-        parties.into_iter().chain([operation]).chain(label).collect()
+        let require = condition.map(|condition| Operation::Require { condition });
+        let index = u32::from(parties.is_some()) + u32::from(require.is_some());
+        let label = (self != Self::default()).then(|| self.on(LabelTarget::Operation(index)));
+        parties.into_iter().chain(require).chain([operation]).chain(label).collect()
     }
 }
 
@@ -117,7 +141,7 @@ macro_rules! labelled_request {
         pub(super) struct $name {
             $($fields)*
             /// An id from your own system, of at most 128 bytes. It is permanent, and unique among
-            /// the customers, or among all payments and holds.
+            /// the customers, or among everything else.
             #[schema(min_length = 1, max_length = 128)]
             external_id: Option<String>,
             /// A category of at most 64 bytes.

@@ -1,37 +1,38 @@
-//! Holds: reserve money now, and capture or release it later. The manager is the agent of the holds
-//! that it places, so nobody else can settle them.
+//! Holds: reserve money now, and change, capture or release it later. The manager is the agent of
+//! the holds that it places, so nobody else can settle them.
 //!
 //! # Invariants
 //! - The manager shows, captures and releases the same holds: those of [`Manager::own_hold`].
+//! - Increasing or extending a hold needs the rights to place it. The limit per payment applies to
+//!   its total, with its tolerance.
 
 use super::command::{Command, Rights};
-use super::fields::{Decimal, Label, NoFields, labelled_request};
+use super::fields::{Decimal, Label, NoFields, expires_ms, labelled_request};
 use super::lists::{ListParameters, Step, timeline};
 use super::payments::Payment;
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
 use crate::parties::{Party, PartyKind};
+use crate::plan::Plan;
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use kanjo_api::payments::{HoldView, PaymentStatus};
 use kanjo_api::{TokenRef, schema};
-use kanjo_client::now_ms;
-use kanjo_http::ApiError;
+use kanjo_custody::{Kind, Outlay};
 use kanjo_http::extract::{Path, Query};
+use kanjo_types::money::Condition;
+use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{
-    Operation, PaymentId, PendingId, TokenId, TransactionBody, TransactionId, UserId, WalletId,
+    Amount, Operation, PaymentId, PendingId, ResultCode, TransactionBody, TransactionId, UserId,
+    WalletId,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::{IntoParams, ToSchema};
-
-/// The default and the maximum lifetime of a hold, in seconds: a week and a year.
-const EXPIRES_IN_DEFAULT_S: u32 = 7 * 86_400;
-const EXPIRES_IN_MAX_S: u32 = 365 * 86_400;
 
 labelled_request! {
     /// A hold to place.
@@ -44,8 +45,11 @@ labelled_request! {
         to: String,
         /// The token.
         token: TokenRef,
-        /// The most that can be captured.
+        /// The amount to set aside.
         amount: Decimal,
+        /// How much more can be captured, such as a tip; none by default. It is not set aside, so
+        /// that capture can be declined.
+        tolerance: Option<Decimal>,
         /// Seconds after which the ledger releases the money by itself; a week by default.
         #[schema(minimum = 1, maximum = 31_536_000, examples(3600))]
         expires_in_s: Option<u32>,
@@ -59,9 +63,29 @@ labelled_request! {
 labelled_request! {
     /// The capture of a hold. The payment has the hold's label, except for the fields given here.
     struct Capture {
-        /// The amount to pay; by default all of the hold. The rest returns to the payer.
+        /// The amount to pay; by default all that is on hold.
         amount: Option<Decimal>,
+        /// Keeps the rest on hold for further captures. By default it returns to the payer.
+        #[serde(default)]
+        keep_rest: bool,
     }
+}
+
+/// An increase or a decrease of a hold.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Adjustment {
+    /// The amount to add or to release.
+    amount: Decimal,
+}
+
+/// The new expiry of a hold.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Extension {
+    /// Seconds from now. That must be later than its present expiry.
+    #[schema(minimum = 1, maximum = 31_536_000, examples(1_209_600))]
+    expires_in_s: u32,
 }
 
 /// Money that is held for a payment.
@@ -70,14 +94,18 @@ pub(super) struct Hold {
     /// The hold's id.
     #[schema(value_type = schema::PendingId)]
     id: PendingId,
-    /// Its status. After a capture, it is that of the captured money.
+    /// Its status. Once a hold with captures has ended, it is that of the captured money.
     status: PaymentStatus,
     /// The token's symbol.
     #[schema(examples("JPY"))]
     token: String,
-    /// The most that can be captured.
+    /// Its amount after all increases and decreases, including what was captured.
     amount: Decimal,
-    /// The amount that was captured, if any.
+    /// The amount that is still on hold, without its fee; 0 once it has ended.
+    remaining: Decimal,
+    /// How much its last capture may exceed `remaining`.
+    tolerance: Decimal,
+    /// The sum of its captures, if it has any.
     captured: Option<Decimal>,
     /// The payer.
     from: Party,
@@ -134,7 +162,6 @@ pub(super) struct HoldPath {
 
 /// A hold that the manager may settle.
 struct OwnHold {
-    token: TokenId,
     from: Party,
     to: Party,
     /// The customer who is its agent, unless the manager is.
@@ -147,7 +174,7 @@ impl Manager {
     /// they are left out.
     fn own_hold(
         &self,
-        (token, from, to): (TokenId, WalletId, WalletId),
+        (from, to): (WalletId, WalletId),
         agent: Option<UserId>,
         is_linked: bool,
     ) -> Result<Option<OwnHold>> {
@@ -158,18 +185,33 @@ impl Manager {
             && (from.kind != PartyKind::External || payee.is_some())
             && !is_linked;
         let agent = (agent != self.user).then_some(agent);
-        Ok(is_own.then_some(OwnHold { token, from, to, agent }))
+        Ok(is_own.then_some(OwnHold { from, to, agent }))
     }
 
-    /// Returns one of the manager's holds from its proven record.
-    fn hold(&self, id: PendingId) -> Result<OwnHold> {
+    /// Returns one of the manager's holds with its proven record.
+    fn hold(&self, id: PendingId) -> Result<(OwnHold, Box<PendingRecord>)> {
         let unknown = || problem::unknown("hold", "id");
         let record = self.prover.record(Table::PendingPayments, RowKey::item(id.0));
         let Some(Record::Pending(it)) = record.map_err(problem::of_proof)? else {
             return Err(unknown());
         };
         let is_linked = it.chain != it.id || !it.members.is_empty();
-        self.own_hold((it.token, it.from, it.to), it.agent, is_linked)?.ok_or_else(unknown)
+        Ok((self.own_hold((it.from, it.to), it.agent, is_linked)?.ok_or_else(unknown)?, it))
+    }
+
+    /// Returns the record of a hold whose payer's money the client may bind further, and the
+    /// customer who signs for that.
+    fn hold_to_bind(
+        &self,
+        id: PendingId,
+        rights: Rights,
+    ) -> Result<(Box<PendingRecord>, Option<UserId>)> {
+        let (OwnHold { from, to, .. }, record) = self.hold(id)?;
+        if from.is_external() {
+            return Err(problem::certain_failure(ResultCode::NotWalletOwner, "id"));
+        }
+        rights.require_route((&from, "id"), (&to, "id"))?;
+        Ok((record, from.customer))
     }
 
     /// Returns the customer who pays a hold, if it may have to sign the capture too: replacing a
@@ -198,7 +240,9 @@ impl Manager {
         let reserve = (0..).zip(&body.operations).find(|(_, it)| it.can_be_labelled());
         let Some((
             index,
-            Operation::Reserve { token, from, to, amount, expires_ms, reference, .. },
+            Operation::Reserve {
+                token, from, to, amount, expires_ms, reference, tolerance, ..
+            },
         )) = reserve
         else {
             return Ok(None);
@@ -208,6 +252,8 @@ impl Manager {
             id: PendingId::derive(transaction_id, index, 0),
             status: PaymentStatus::Held,
             amount: Decimal::new(*amount, token.decimals),
+            remaining: Decimal::new(*amount, token.decimals),
+            tolerance: Decimal::new(*tolerance, token.decimals),
             token: token.symbol,
             captured: None,
             from: self.party_of(*from)?,
@@ -221,7 +267,7 @@ impl Manager {
 
     /// Describes a node's view of a hold, if it is one of the manager's.
     fn hold_details(&self, view: HoldView) -> Result<Option<HoldDetails>> {
-        let own = self.own_hold((view.token, view.from, view.to), view.agent, view.is_linked)?;
+        let own = self.own_hold((view.from, view.to), view.agent, view.is_linked)?;
         let Some(OwnHold { from, to, .. }) = own else { return Ok(None) };
         let decimal = |amount| Decimal::new(amount, view.decimals);
         let hold = Hold {
@@ -229,6 +275,8 @@ impl Manager {
             status: view.status,
             token: view.symbol,
             amount: decimal(view.amount),
+            remaining: decimal(view.remaining),
+            tolerance: decimal(view.tolerance),
             captured: (view.captured.0 > 0).then(|| decimal(view.captured)),
             from,
             to,
@@ -252,40 +300,123 @@ impl Manager {
     fn current(&self, id: PendingId) -> Result<Option<HoldDetails>> {
         problem::optional(self.client.hold(id))?.map_or(Ok(None), |view| self.hold_details(view))
     }
+
+    /// Describes the hold that a transaction changed, as that transaction left it.
+    fn changed(&self, receipt: &Receipt) -> Result<Hold> {
+        let is_hold = |row| if let Record::Pending(it) = row { Some(it) } else { None };
+        let record = self.row_written(receipt, is_hold)?;
+        let hold = self.current(record.id)?.ok_or_else(|| unexpected(receipt))?.hold;
+        let decimals = self.token_of(record.token)?.decimals;
+        let decimal = |amount| Decimal::new(amount, decimals);
+        let captured = (record.captured > Amount::ZERO).then(|| decimal(record.captured));
+        let status = match record.status {
+            PendingStatus::Open => PaymentStatus::Held,
+            _ if captured.is_some() => PaymentStatus::Captured,
+            _ => PaymentStatus::Released,
+        };
+        let (amount, remaining) = (decimal(record.amount), decimal(record.remaining()));
+        Ok(Hold { status, amount, remaining, captured, expires_ms: record.expires_ms, ..hold })
+    }
 }
 
 /// Holds money in the payer's wallet.
 #[utoipa::path(post, path = "/v1/holds", tag = "holds", operation_id = "create_hold",
     request_body = NewHold, responses((status = 200, description = "The hold.", body = Hold)))]
 pub(super) async fn place(command: Command<NewHold>) -> Result<Response> {
-    let plan = |manager: &Manager, rights, request: NewHold| {
-        let expires_in_s = request.expires_in_s.unwrap_or(EXPIRES_IN_DEFAULT_S);
-        if !(1..=EXPIRES_IN_MAX_S).contains(&expires_in_s) {
-            let detail = format!("A hold lasts from 1 to {EXPIRES_IN_MAX_S} seconds.");
-            return Err(ApiError::bad_request(detail, "expires_in_s"));
-        }
-        let (payer, payee) = manager.sides(rights, &request.from, &request.to)?;
-        let (token, label) = (manager.token(&request.token)?, request.label());
-        let reserve = Operation::Reserve {
-            token: token.id,
-            from: payer.wallet,
-            to: payee.wallet,
-            amount: request.amount.units(&token)?,
-            expires_ms: now_ms().saturating_add(u64::from(expires_in_s) * 1_000),
-            agent: Some(manager.user),
-            linked: false,
-            reference: request.reference,
-            tolerance: kanjo_types::Amount::ZERO,
-        };
-        Ok(label.around(reserve, payer.customer))
-    };
     let render = |manager: &Manager, receipt: &Receipt| {
         manager.placed(receipt.id, &receipt.body)?.ok_or_else(|| unexpected(receipt))
     };
-    command.run(plan, render).await
+    command.run(plan_hold, render).await
 }
 
-/// Pays all or part of a hold, and releases the rest. A hold can be captured once.
+pub(super) fn plan_hold(
+    manager: &Manager,
+    rights: Rights,
+    request: NewHold,
+) -> Result<Vec<Operation>> {
+    let expires_ms = expires_ms(request.expires_in_s)?;
+    let (payer, payee) = manager.sides(rights, &request.from, &request.to)?;
+    let (token, label) = (manager.token(&request.token)?, request.label());
+    let tolerance = request.tolerance.map_or(Ok(Amount::ZERO), |it| it.units(&token));
+    let reserve = Operation::Reserve {
+        token: token.id,
+        from: payer.wallet,
+        to: payee.wallet,
+        amount: request.amount.units(&token)?,
+        expires_ms,
+        agent: Some(manager.user),
+        linked: false,
+        reference: request.reference,
+        tolerance: tolerance.map_err(|it| it.field("tolerance"))?,
+    };
+    Ok(label.around(reserve, payer.customer))
+}
+
+/// Adds to a hold. For a client with a limit per payment, it fails with `state_changed` if the
+/// payer's balance changes at the same moment.
+#[utoipa::path(post, path = "/v1/holds/{id}/increase", tag = "holds", operation_id = "increase_hold",
+    params(HoldPath), request_body = Adjustment,
+    responses((status = 200, description = "The hold.", body = Hold)))]
+pub(super) async fn increase(
+    Path(path): Path<HoldPath>,
+    command: Command<Adjustment>,
+) -> Result<Response> {
+    let plan = move |manager: &Manager, rights: Rights, request: Adjustment| {
+        let (record, payer) = manager.hold_to_bind(path.id, rights)?;
+        let (wallet, token) = (record.from, record.token);
+        let amount = request.amount.units(&manager.token_of(token)?)?;
+        let (mut condition, mut payment) = (None, None);
+        if rights.has_payment_limit {
+            // Concurrent increases could each fit the limit, and exceed it together. Each changes
+            // the payer's state, so the total that is read after that state holds as long as it.
+            let state = manager.balance(wallet, token)?.map(|it| it.state).unwrap_or_default();
+            let (_, now) = manager.hold(path.id)?;
+            condition = Some(Condition::StateIs { wallet, token, state });
+            payment = [now.amount, now.tolerance].into_iter().try_fold(amount, Amount::checked_add);
+        }
+        let increase = Operation::IncreaseHold { pending: path.id, token, amount };
+        let operations = Label::default().around_if(condition, increase, payer);
+        let outlay = Outlay { token, amount, is_bounded: true, payment };
+        Ok(Plan::assessed(operations, Kind::Hold, Some(outlay)))
+    };
+    command.run(plan, Manager::changed).await
+}
+
+/// Returns a part of a hold to the payer. If nothing is left, the hold ends.
+#[utoipa::path(post, path = "/v1/holds/{id}/decrease", tag = "holds", operation_id = "decrease_hold",
+    params(HoldPath), request_body = Adjustment,
+    responses((status = 200, description = "The hold.", body = Hold)))]
+pub(super) async fn decrease(
+    Path(path): Path<HoldPath>,
+    command: Command<Adjustment>,
+) -> Result<Response> {
+    let plan = move |manager: &Manager, _, request: Adjustment| {
+        let (hold, record) = manager.hold(path.id)?;
+        let amount = request.amount.units(&manager.token_of(record.token)?)?;
+        Ok(Label::default()
+            .around(Operation::DecreaseHold { pending: path.id, amount }, hold.agent))
+    };
+    command.run(plan, Manager::changed).await
+}
+
+/// Postpones the expiry of a hold.
+#[utoipa::path(post, path = "/v1/holds/{id}/extend", tag = "holds", operation_id = "extend_hold",
+    params(HoldPath), request_body = Extension,
+    responses((status = 200, description = "The hold.", body = Hold)))]
+pub(super) async fn extend(
+    Path(path): Path<HoldPath>,
+    command: Command<Extension>,
+) -> Result<Response> {
+    let plan = move |manager: &Manager, rights, request: Extension| {
+        let expires_ms = expires_ms(Some(request.expires_in_s))?;
+        let (_, payer) = manager.hold_to_bind(path.id, rights)?;
+        Ok(Label::default().around(Operation::ExtendHold { pending: path.id, expires_ms }, payer))
+    };
+    command.run(plan, Manager::changed).await
+}
+
+/// Pays all or part of a hold, or more within its tolerance. Unless `keep_rest` is set, it releases
+/// the rest.
 #[utoipa::path(post, path = "/v1/holds/{id}/capture", tag = "holds", operation_id = "capture_hold",
     params(HoldPath), request_body = Option<Capture>,
     responses((status = 200, description = "The payment, which can be refunded.", body = Payment)))]
@@ -294,18 +425,17 @@ pub(super) async fn capture(
     command: Command<Capture>,
 ) -> Result<Response> {
     let plan = move |manager: &Manager, rights, request: Capture| {
-        let hold = manager.hold(path.id)?;
-        let token = manager.token_of(hold.token)?;
+        let (hold, record) = manager.hold(path.id)?;
+        let token = manager.token_of(record.token)?;
         let amount = request.amount.as_ref().map(|amount| amount.units(&token)).transpose()?;
         let signers = hold.agent.into_iter().chain(manager.disputing_payer(&hold, rights)?);
-        Ok(request
-            .label()
-            .around(Operation::Post { pending: path.id, amount, keep_rest: false }, signers))
+        let capture = Operation::Post { pending: path.id, amount, keep_rest: request.keep_rest };
+        Ok(request.label().around(capture, signers))
     };
     command.run(plan, Manager::payment_of).await
 }
 
-/// Returns all of a hold to the payer.
+/// Returns to the payer all that is still on hold.
 #[utoipa::path(post, path = "/v1/holds/{id}/release", tag = "holds", operation_id = "release_hold",
     params(HoldPath), responses((status = 200, description = "The hold.", body = Hold)))]
 pub(super) async fn release(
@@ -313,18 +443,10 @@ pub(super) async fn release(
     command: Command<NoFields>,
 ) -> Result<Response> {
     let plan = move |manager: &Manager, _, _| {
-        let agent = manager.hold(path.id)?.agent;
+        let agent = manager.hold(path.id)?.0.agent;
         Ok(Label::default().around(Operation::Void { pending: path.id }, agent))
     };
-    // A released hold never changes again.
-    let render = |manager: &Manager, receipt: &Receipt| match receipt.body.operations.last() {
-        Some(Operation::Void { pending }) => {
-            let hold = manager.current(*pending)?.ok_or_else(|| unexpected(receipt))?.hold;
-            Ok(Hold { status: PaymentStatus::Released, ..hold })
-        }
-        _ => Err(unexpected(receipt)),
-    };
-    command.run(plan, render).await
+    command.run(plan, Manager::changed).await
 }
 
 /// Returns a hold with its status and timeline.

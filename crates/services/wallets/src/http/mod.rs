@@ -2,11 +2,17 @@
 
 mod command;
 mod customers;
+mod dry_runs;
+mod exchanges;
 mod fields;
 mod holds;
 mod lists;
 mod monitoring;
+mod payee_names;
+mod payment_requests;
 mod payments;
+mod schedules;
+mod splits;
 mod statements;
 
 use crate::idempotency::Receipt;
@@ -21,6 +27,7 @@ use kanjo_http::ApiError;
 use kanjo_http::extract::{KEY_BYTES_MAX, KEY_HEADER};
 use kanjo_http::openapi::Document;
 use kanjo_limits::Limiter;
+use kanjo_types::Record;
 use std::sync::Arc;
 use utoipa::OpenApi;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
@@ -40,6 +47,8 @@ pub(crate) const ROUTES: Routes = &[
     ("POST", "/v1/customers", SUBMIT),
     ("POST", "/v1/customers/{customer}", SUBMIT),
     ("POST", "/v1/customers/{customer}/close", SUBMIT),
+    ("POST", "/v1/customers/{customer}/payee-name", SUBMIT),
+    ("POST", "/v1/customers/{customer}/payee-name/erase", SUBMIT),
     ("POST", "/v1/top-ups", FUND),
     ("POST", "/v1/withdrawals", FUND),
     ("POST", "/v1/payments", SUBMIT),
@@ -47,14 +56,34 @@ pub(crate) const ROUTES: Routes = &[
     ("POST", "/v1/holds", SUBMIT),
     ("POST", "/v1/holds/{id}/capture", SUBMIT),
     ("POST", "/v1/holds/{id}/release", SUBMIT),
+    ("POST", "/v1/holds/{id}/increase", SUBMIT),
+    ("POST", "/v1/holds/{id}/decrease", SUBMIT),
+    ("POST", "/v1/holds/{id}/extend", SUBMIT),
+    ("POST", "/v1/splits", SUBMIT),
+    ("POST", "/v1/exchanges", SUBMIT),
+    ("POST", "/v1/schedules", SUBMIT),
+    ("POST", "/v1/schedules/{id}/cancel", SUBMIT),
+    ("POST", "/v1/payment-requests", SUBMIT),
+    ("POST", "/v1/payment-requests/{id}/pay", SUBMIT),
+    ("POST", "/v1/payment-requests/{id}/cancel", SUBMIT),
+    // Repeated dry runs would find any balance.
+    ("POST", "/v1/dry-runs/payments", READ),
+    ("POST", "/v1/dry-runs/splits", READ),
+    ("POST", "/v1/dry-runs/holds", READ),
+    ("POST", "/v1/dry-runs/refunds", READ),
+    ("POST", "/v1/dry-runs/exchanges", READ),
     ("GET", "/v1/customers", READ),
     ("GET", "/v1/customers/{customer}", READ),
     ("GET", "/v1/customers/{customer}/balances", READ),
     ("GET", "/v1/customers/{customer}/statement", READ),
+    ("GET", "/v1/customers/{customer}/payee-name", READ),
     ("GET", "/v1/payments", READ),
     ("GET", "/v1/payments/{id}", READ),
     ("GET", "/v1/holds", READ),
     ("GET", "/v1/holds/{id}", READ),
+    ("GET", "/v1/schedules", READ),
+    ("GET", "/v1/schedules/{id}", READ),
+    ("GET", "/v1/payment-requests/{id}", READ),
     // Whoever got `outcome_unknown` must be able to resolve it.
     ("GET", "/v1/transactions/{id}", Right::Public),
 ];
@@ -87,6 +116,18 @@ fn unexpected(receipt: &Receipt) -> ApiError {
     problem::outcome_unknown(receipt.id, "the transaction has unexpected operations")
 }
 
+impl Manager {
+    /// Returns the row that `select` picks among those that a transaction wrote.
+    fn row_written<T>(
+        &self,
+        receipt: &Receipt,
+        select: impl FnMut(Record) -> Option<T>,
+    ) -> problem::Result<T> {
+        let rows = self.client.transaction(receipt.id).map_err(problem::of_query)?.rows;
+        rows.into_iter().find_map(select).ok_or_else(|| unexpected(receipt))
+    }
+}
+
 pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -> Router {
     let api = Arc::new(Api { manager, gate, limiter, monitor: Default::default() });
     let document = document();
@@ -99,6 +140,8 @@ pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -
         .route("/v1/customers/{customer}/close", post(customers::close))
         .route("/v1/customers/{customer}/balances", get(customers::balances))
         .route("/v1/customers/{customer}/statement", get(statements::statement))
+        .route("/v1/customers/{customer}/payee-name", post(payee_names::set).get(payee_names::get))
+        .route("/v1/customers/{customer}/payee-name/erase", post(payee_names::erase))
         .route("/v1/top-ups", post(payments::top_up))
         .route("/v1/withdrawals", post(payments::withdraw))
         .route("/v1/payments", post(payments::pay).get(payments::find))
@@ -108,6 +151,23 @@ pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -
         .route("/v1/holds/{id}", get(holds::get))
         .route("/v1/holds/{id}/capture", post(holds::capture))
         .route("/v1/holds/{id}/release", post(holds::release))
+        .route("/v1/holds/{id}/increase", post(holds::increase))
+        .route("/v1/holds/{id}/decrease", post(holds::decrease))
+        .route("/v1/holds/{id}/extend", post(holds::extend))
+        .route("/v1/splits", post(splits::create))
+        .route("/v1/exchanges", post(exchanges::create))
+        .route("/v1/schedules", post(schedules::create).get(schedules::find))
+        .route("/v1/schedules/{id}", get(schedules::get))
+        .route("/v1/schedules/{id}/cancel", post(schedules::cancel))
+        .route("/v1/payment-requests", post(payment_requests::create))
+        .route("/v1/payment-requests/{id}", get(payment_requests::get))
+        .route("/v1/payment-requests/{id}/pay", post(payment_requests::pay))
+        .route("/v1/payment-requests/{id}/cancel", post(payment_requests::cancel))
+        .route("/v1/dry-runs/payments", post(dry_runs::payment))
+        .route("/v1/dry-runs/splits", post(dry_runs::split))
+        .route("/v1/dry-runs/holds", post(dry_runs::hold))
+        .route("/v1/dry-runs/refunds", post(dry_runs::refund))
+        .route("/v1/dry-runs/exchanges", post(dry_runs::exchange))
         .route("/v1/transactions/{id}", get(statements::outcome))
         .merge(document.routes());
     kanjo_http::refuse_unknown_parameters(router, &document)
@@ -126,16 +186,26 @@ pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -
     ),
     tags(
         (name = "customers", description = "Customers, their balances and their statements."),
-        (name = "payments", description = "Top-ups, payments, refunds and withdrawals."),
+        (name = "payments", description = "Top-ups, payments, splits, exchanges, refunds and withdrawals."),
         (name = "holds", description = "Money that is held now and paid later."),
+        (name = "schedules", description = "One-off payments and standing orders that the ledger makes."),
+        (name = "payment requests", description = "Invoices that expire and can be paid once."),
+        (name = "dry runs", description = "The fee and the outcome that a request would have. A refusal \
+            is the same problem as for the request itself."),
         (name = "monitoring", description = "Health probes and metrics."),
     ),
     paths(
         customers::create, customers::list, customers::get, customers::update, customers::close,
         customers::balances, statements::statement,
+        payee_names::set, payee_names::erase, payee_names::get,
         payments::top_up, payments::withdraw, payments::pay, payments::refund, payments::get,
-        payments::find, statements::outcome,
+        payments::find, splits::create, exchanges::create, statements::outcome,
         holds::place, holds::capture, holds::release, holds::get, holds::find,
+        holds::increase, holds::decrease, holds::extend,
+        schedules::create, schedules::cancel, schedules::get, schedules::find,
+        payment_requests::create, payment_requests::pay, payment_requests::cancel,
+        payment_requests::get,
+        dry_runs::payment, dry_runs::split, dry_runs::hold, dry_runs::refund, dry_runs::exchange,
         monitoring::live, monitoring::ready, monitoring::metrics,
     ),
     components(schemas(kanjo_api::TokenRef))
@@ -151,7 +221,12 @@ fn document() -> Document {
                 add_statuses(operation, &[404]);
             }
         }
-        item.post.iter_mut().for_each(document_command);
+        if let Some(post) = &mut item.post {
+            add_statuses(post, &[408, 413, 415, 422]);
+            if !path.starts_with(dry_runs::PATH_PREFIX) {
+                document_idempotency(post);
+            }
+        }
     }
     Document::new(annotated, CODES, |method, path| right_in(ROUTES, method, path).ok())
 }
@@ -161,8 +236,8 @@ fn add_statuses(operation: &mut Operation, statuses: &[u16]) {
     operation.responses.responses.extend(responses);
 }
 
-/// Adds what every [`command::Command`] has: its headers and its errors.
-fn document_command(operation: &mut Operation) {
+/// Adds the headers of a request that changes the ledger.
+fn document_idempotency(operation: &mut Operation) {
     let text = || ObjectBuilder::new().schema_type(Type::String);
     let key = ParameterBuilder::new()
         .name(KEY_HEADER)
@@ -182,7 +257,6 @@ fn document_command(operation: &mut Operation) {
             ));
         success.headers.insert(REPLAYED_HEADER.to_owned(), replayed.build().into());
     }
-    add_statuses(operation, &[408, 413, 415, 422]);
 }
 
 #[cfg(test)]

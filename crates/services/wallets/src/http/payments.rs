@@ -15,12 +15,10 @@ use crate::parties::{Party, PartyKind};
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::Response;
 use kanjo_api::journal::{JournalEntry, PaymentView};
 use kanjo_api::payments::{PaymentStatus, PaymentStepKind};
 use kanjo_api::{TokenRef, TransactionView, schema};
-use kanjo_http::ApiError;
 use kanjo_http::extract::{Path, Query};
 use kanjo_types::journal::{PostingKind, Side};
 use kanjo_types::label::{LabelKind, LabelSubject};
@@ -80,14 +78,15 @@ labelled_request! {
     }
 }
 
-/// A movement of money that is final. Its label includes that of the hold or payment in `item`.
+/// A movement of money that is final. Its label includes that of the hold, payment request or
+/// payment in `item`.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Payment {
     /// The id, as statements and events have it.
     #[schema(value_type = schema::PaymentId)]
     id: PaymentId,
-    /// `payment`, `capture` or `refund`. A top-up is an `issue` and a withdrawal a `redeem` if the
-    /// manager issues the token.
+    /// `payment`, `capture`, `refund`, `split`, `schedule`, or `bundle` in an exchange. A top-up is
+    /// an `issue` and a withdrawal a `redeem` if the manager issues the token.
     #[schema(value_type = schema::PostingKind)]
     kind: PostingKind,
     /// The token's symbol.
@@ -101,7 +100,8 @@ pub(super) struct Payment {
     to: Option<Party>,
     /// The reference, or empty.
     reference: String,
-    /// The id of the hold that was captured, or of the payment that was refunded.
+    /// The id of the hold, payment request, schedule or bundle that made it, or of the payment that
+    /// it refunds.
     item: Option<String>,
     #[serde(flatten)]
     label: Label,
@@ -149,12 +149,7 @@ impl Manager {
     /// Returns the payer and the payee, if the client may move money between them.
     pub(super) fn sides(&self, rights: Rights, from: &str, to: &str) -> Result<(Party, Party)> {
         let (from, to) = (self.own_party(from, "from")?, self.party(to, "to")?);
-        if from.kind == PartyKind::Treasury {
-            rights.require_fund("from")?;
-        }
-        if to.kind == PartyKind::External {
-            rights.require_fund("to")?;
-        }
+        rights.require_route((&from, "from"), (&to, "to"))?;
         Ok((from, to))
     }
 
@@ -180,9 +175,9 @@ impl Manager {
             Some(Op::Redeem { token, from, amount }) => {
                 (Kind::Redeem, token, amount, [Some(from), None], none)
             }
-            Some(Op::Post { .. } | Op::Refund { .. }) => {
+            Some(Op::Post { .. } | Op::Refund { .. } | Op::PayRequest { .. }) => {
                 // Only the journal has the label that these inherit.
-                let found = self.payment_in(receipt.id, |_| true)?;
+                let found = self.payments_in(receipt.id, |_| true)?.pop();
                 return found.map(|(payment, _)| payment).ok_or_else(|| unexpected(receipt));
             }
             _ => return Err(unexpected(receipt)),
@@ -205,13 +200,13 @@ impl Manager {
         })
     }
 
-    /// Describes the first posting of a transaction that `is_wanted`, unless it concerns none of
-    /// the manager's wallets. Also returns its debit.
-    fn payment_in(
+    /// Describes the payments of a transaction that are wanted and concern one of the manager's
+    /// wallets, each with its debit.
+    pub(super) fn payments_in(
         &self,
         transaction: TransactionId,
         is_wanted: impl Fn(&JournalEntry) -> bool,
-    ) -> Result<Option<(Payment, JournalEntry)>> {
+    ) -> Result<Vec<(Payment, JournalEntry)>> {
         let view = problem::optional(self.client.transaction(transaction))?;
         let entries = view.map(|view: TransactionView| view.entries).unwrap_or_default();
         let side =
@@ -220,36 +215,38 @@ impl Manager {
             kind.is_payment()
                 || [PostingKind::Issue, PostingKind::Redeem, PostingKind::Refund].contains(&kind)
         };
-        let debit = entries
-            .iter()
-            .find(|it| it.direction == Side::Debit && is_payment(it.kind) && is_wanted(it));
-        let Some(debit) = debit else { return Ok(None) };
-        let wallets = [debit.wallet, side(debit.posting, Side::Credit).and_then(|it| it.wallet)];
-        let [from, to] = wallets.map(|wallet| wallet.map(|it| self.party_of(it)).transpose());
-        let (from, to) = (from?, to?);
-        if from.iter().chain(&to).all(|party| party.kind == PartyKind::External) {
-            return Ok(None);
+        let debits = entries.iter().filter(|it| it.direction == Side::Debit && is_payment(it.kind));
+        let mut payments = Vec::new();
+        for debit in debits.filter(|it| is_wanted(it)) {
+            let credit = side(debit.posting, Side::Credit);
+            let wallets = [debit.wallet, credit.and_then(|it| it.wallet)];
+            let [from, to] = wallets.map(|wallet| wallet.map(|it| self.party_of(it)).transpose());
+            let (from, to) = (from?, to?);
+            if from.iter().chain(&to).all(Party::is_external) {
+                continue;
+            }
+            let payment = Payment {
+                id: PaymentId { transaction, posting: debit.posting },
+                kind: debit.kind,
+                token: debit.symbol.clone(),
+                amount: Decimal::new(debit.amount, debit.decimals),
+                from,
+                to,
+                reference: debit.reference.clone(),
+                item: debit.item.clone(),
+                label: self.own_label(debit.label.clone()),
+                transaction_id: transaction,
+                height: debit.height,
+            };
+            payments.push((payment, debit.clone()));
         }
-        let payment = Payment {
-            id: PaymentId { transaction, posting: debit.posting },
-            kind: debit.kind,
-            token: debit.symbol.clone(),
-            amount: Decimal::new(debit.amount, debit.decimals),
-            from,
-            to,
-            reference: debit.reference.clone(),
-            item: debit.item.clone(),
-            label: self.own_label(debit.label.clone()),
-            transaction_id: transaction,
-            height: debit.height,
-        };
-        Ok(Some((payment, debit.clone())))
+        Ok(payments)
     }
 
     /// Describes a node's view of a payment, unless it concerns none of the manager's wallets.
-    fn details(&self, view: PaymentView) -> Result<Option<PaymentDetails>> {
+    pub(super) fn details(&self, view: PaymentView) -> Result<Option<PaymentDetails>> {
         let (from, to) = (self.party_of(view.from)?, self.party_of(view.to)?);
-        if [&from, &to].iter().all(|party| party.kind == PartyKind::External) {
+        if from.is_external() && to.is_external() {
             return Ok(None);
         }
         let decimal = |amount| Decimal::new(amount, view.decimals);
@@ -291,7 +288,7 @@ impl Manager {
             return self.details(view);
         }
         // What remains is an issue or a redemption, which is neither refunded nor reversed.
-        let found = self.payment_in(id.transaction, |entry| entry.posting == id.posting)?;
+        let found = self.payments_in(id.transaction, |entry| entry.posting == id.posting)?.pop();
         Ok(found.map(|(payment, JournalEntry { time_ms, decimals, transaction_id, .. })| {
             let (zero, amount) = (Decimal::new(Amount::ZERO, decimals), payment.amount.clone());
             PaymentDetails {
@@ -318,14 +315,19 @@ impl Manager {
 #[utoipa::path(post, path = "/v1/payments", tag = "payments", operation_id = "create_payment",
     request_body = NewPayment, responses((status = 200, description = "The payment.", body = Payment)))]
 pub(super) async fn pay(command: Command<NewPayment>) -> Result<Response> {
-    let plan = |manager: &Manager, rights, request: NewPayment| {
-        let (payer, payee) = manager.sides(rights, &request.from, &request.to)?;
-        let (token, label) = (manager.token(&request.token)?, request.label());
-        let (amount, reference) = (request.amount.units(&token)?, request.reference);
-        let (token, from, to) = (token.id, payer.wallet, payee.wallet);
-        Ok(label.around(Operation::Transfer { token, from, to, amount, reference }, payer.customer))
-    };
-    command.run(plan, Manager::payment_of).await
+    command.run(plan_payment, Manager::payment_of).await
+}
+
+pub(super) fn plan_payment(
+    manager: &Manager,
+    rights: Rights,
+    request: NewPayment,
+) -> Result<Vec<Operation>> {
+    let (payer, payee) = manager.sides(rights, &request.from, &request.to)?;
+    let (token, label) = (manager.token(&request.token)?, request.label());
+    let (amount, reference) = (request.amount.units(&token)?, request.reference);
+    let (token, from, to) = (token.id, payer.wallet, payee.wallet);
+    Ok(label.around(Operation::Transfer { token, from, to, amount, reference }, payer.customer))
 }
 
 /// Puts money into a customer's wallet. The manager issues it if it holds the token's issuer role,
@@ -373,43 +375,43 @@ pub(super) async fn withdraw(command: Command<Funding>) -> Result<Response> {
 #[utoipa::path(post, path = "/v1/refunds", tag = "payments", operation_id = "create_refund",
     request_body = NewRefund, responses((status = 200, description = "The refund.", body = Payment)))]
 pub(super) async fn refund(command: Command<NewRefund>) -> Result<Response> {
-    let plan = |manager: &Manager, rights: Rights, request: NewRefund| {
-        let (payment, unknown) = (request.payment, || problem::unknown("payment", "payment"));
-        // The ledger checks the token and both wallets against the evidence, so they need no proof.
-        let paid = problem::optional(manager.client.payment(payment))?;
-        let Some(paid) = paid.filter(|it| it.failure.is_none() && it.kind.is_payment()) else {
-            let other = manager.current_payment(payment)?;
-            return Err(other.map_or_else(unknown, |_| failure(ResultCode::NotRefundable)));
-        };
-        let payee = manager.party_of(paid.to)?;
-        match payee.kind {
-            PartyKind::Customer => {}
-            PartyKind::Treasury => rights.require_fund("payment")?,
-            PartyKind::External => return Err(failure(ResultCode::NotWalletOwner)),
-        }
-        let amount = match &request.amount {
-            Some(amount) => amount.units(&manager.token_of(paid.token)?)?,
-            None if paid.refundable != Amount::ZERO => paid.refundable,
-            None if paid.refunded < paid.amount => {
-                return Err(failure(ResultCode::AlreadyReversed));
-            }
-            None => return Err(failure(ResultCode::RefundExceedsPayment)),
-        };
-        let evidence = paid.evidence.and_then(|evidence| hex::decode(evidence).ok());
-        let evidence =
-            evidence.ok_or_else(|| problem::ledger_unavailable("no evidence of a payment"))?;
-        let (token, from, to, label) = (paid.token, paid.to, paid.from, request.label());
-        let reference = request.reference;
-        let refund = Operation::Refund { payment, token, from, to, amount, reference, evidence };
-        Ok(label.around(refund, payee.customer))
-    };
-    command.run(plan, Manager::payment_of).await
+    command.run(plan_refund, Manager::payment_of).await
 }
 
-/// Returns the problem for a refund that would certainly fail with `result`.
-fn failure(result: ResultCode) -> ApiError {
-    ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, result.code(), result.message())
-        .field("payment")
+pub(super) fn plan_refund(
+    manager: &Manager,
+    rights: Rights,
+    request: NewRefund,
+) -> Result<Vec<Operation>> {
+    let (payment, unknown) = (request.payment, || problem::unknown("payment", "payment"));
+    let failure = |result| problem::certain_failure(result, "payment");
+    // The ledger checks the token and both wallets against the evidence, so they need no proof.
+    let paid = problem::optional(manager.client.payment(payment))?;
+    let Some(paid) = paid.filter(|it| it.failure.is_none() && it.kind.is_payment()) else {
+        let other = manager.current_payment(payment)?;
+        return Err(other.map_or_else(unknown, |_| failure(ResultCode::NotRefundable)));
+    };
+    let payee = manager.party_of(paid.to)?;
+    match payee.kind {
+        PartyKind::Customer => {}
+        PartyKind::Treasury => rights.require_fund("payment")?,
+        PartyKind::External => return Err(failure(ResultCode::NotWalletOwner)),
+    }
+    let amount = match &request.amount {
+        Some(amount) => amount.units(&manager.token_of(paid.token)?)?,
+        None if paid.refundable != Amount::ZERO => paid.refundable,
+        None if paid.refunded < paid.amount => {
+            return Err(failure(ResultCode::AlreadyReversed));
+        }
+        None => return Err(failure(ResultCode::RefundExceedsPayment)),
+    };
+    let evidence = paid.evidence.and_then(|evidence| hex::decode(evidence).ok());
+    let evidence =
+        evidence.ok_or_else(|| problem::ledger_unavailable("no evidence of a payment"))?;
+    let (token, from, to, label) = (paid.token, paid.to, paid.from, request.label());
+    let reference = request.reference;
+    let refund = Operation::Refund { payment, token, from, to, amount, reference, evidence };
+    Ok(label.around(refund, payee.customer))
 }
 
 /// Returns a payment, capture, refund, top-up or withdrawal, with its status and timeline. The id
@@ -430,8 +432,8 @@ pub(super) async fn get(
 /// Lists payments and captures, newest first. A page may be short or empty; continue with its
 /// `next_cursor`. Payments and holds that failed are listed only with the status `failed`.
 ///
-/// The external id of a hold finds its capture. Without other filters, an external id also finds a
-/// refund, top-up or withdrawal.
+/// The external id of a hold, split, exchange or payment request finds its payments. Without other
+/// filters, an external id also finds a refund, top-up or withdrawal.
 #[utoipa::path(get, path = "/v1/payments", tag = "payments", operation_id = "find_payments",
     params(ListParameters), responses((status = 200, description = "A page of payments.", body = PaymentList), (status = 422)))]
 pub(super) async fn find(
@@ -449,7 +451,7 @@ pub(super) async fn find(
         if let Some(external_id) = external_id.filter(|_| payments.is_empty())
             && let Some((transaction, operation)) = manager.labelled_operation(&external_id)?
             && let Some((other, _)) =
-                manager.payment_in(transaction, |it| it.operation == operation)?
+                manager.payments_in(transaction, |it| it.operation == operation)?.pop()
         {
             payments.extend(manager.current_payment(other.id)?);
         }
@@ -459,8 +461,11 @@ pub(super) async fn find(
 }
 
 impl Manager {
-    /// Returns the transaction and the index of the payment or hold with an external id.
-    fn labelled_operation(&self, external_id: &str) -> Result<Option<(TransactionId, u32)>> {
+    /// Returns the transaction and the index of the operation with an external id.
+    pub(super) fn labelled_operation(
+        &self,
+        external_id: &str,
+    ) -> Result<Option<(TransactionId, u32)>> {
         let key = RowKey::external_id(LabelKind::Payment, external_id, self.user);
         let view = problem::optional(self.client.record(Table::ExternalIds, key))?;
         Ok(view.and_then(|view| match view.record {

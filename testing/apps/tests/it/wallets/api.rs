@@ -1,24 +1,8 @@
 //! The REST API of the manager that `kanjo dev` starts.
 
-use super::{App, funding, kanjo, with, yen};
-use kanjo_apps::{DevLedger, output};
+use super::{App, assert_includes, funding, kanjo, start, with, yen};
+use kanjo_apps::output;
 use serde_json::{Value, json};
-
-fn start() -> (DevLedger, App) {
-    let dev = DevLedger::start(&[]);
-    let app = App::of(&dev);
-    app.open_accounts();
-    (dev, app)
-}
-
-/// Asserts that `whole` has all the members of `part`.
-#[track_caller]
-fn assert_includes(whole: &Value, part: &Value) {
-    part.as_object()
-        .unwrap()
-        .iter()
-        .for_each(|(name, value)| assert_eq!(&whole[name], value, "{name} in {whole}"));
-}
 
 #[test]
 fn what_was_posted_can_be_read_back() {

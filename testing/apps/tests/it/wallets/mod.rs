@@ -1,6 +1,8 @@
 //! The Wallets Manager, as an application with nothing but an HTTP client sees it.
 
 mod api;
+mod limits;
+mod payments;
 mod processes;
 mod rotation;
 
@@ -113,10 +115,82 @@ impl App {
         self.post("top-ups", "", funding("1000")).ok();
     }
 
-    /// Returns a customer's balance in its first token.
-    fn balance(&self, customer: &str) -> Value {
-        self.get(&format!("customers/{customer}/balances")).ok()["balances"][0]["balance"].clone()
+    /// Gives the shop 10 VSM.
+    fn stock_shop(&self) {
+        self.post("top-ups", "", json!({ "customer": "shop", "token": "VSM", "amount": "10" }))
+            .ok();
     }
+
+    /// Returns a customer's balance in yen.
+    fn balance(&self, customer: &str) -> Value {
+        let all = self.get(&format!("customers/{customer}/balances")).ok()["balances"].take();
+        let yen = all.as_array().unwrap().iter().find(|it| it["token"] == "JPY");
+        yen.map_or(Value::Null, |it| it["balance"].clone())
+    }
+}
+
+/// Starts a development ledger, whose manager has alice with 1,000 JPY and a shop.
+fn start() -> (DevLedger, App) {
+    let dev = DevLedger::start(&[]);
+    let app = App::of(&dev);
+    app.open_accounts();
+    (dev, app)
+}
+
+/// Asserts that `whole` has all the members of `part`.
+#[track_caller]
+fn assert_includes(whole: &Value, part: &Value) {
+    part.as_object()
+        .unwrap()
+        .iter()
+        .for_each(|(name, value)| assert_eq!(&whole[name], value, "{name} in {whole}"));
+}
+
+/// Creates a user who holds its own key and 1,000 JPY, and returns its wallet.
+fn stranger(dev: &DevLedger, name: &str) -> Value {
+    kanjo(dev, &format!("key new {name} --no-passphrase"));
+    let wallet =
+        kanjo(dev, &format!("user create {name} --key {name} --with-wallet"))["wallet"].take();
+    kanjo(dev, &format!("token issue JPY {name} 1000"));
+    wallet
+}
+
+/// Returns one member of each item of an array.
+fn each(items: &Value, member: &str) -> Value {
+    items.as_array().unwrap().iter().map(|item| item[member].clone()).collect()
+}
+
+/// Returns the body of a split of alice's yen. Without an amount, it pays all.
+fn split(amount: Option<&str>, parts: Value) -> Value {
+    json!({ "from": "alice", "token": "JPY", "amount": amount, "all": amount.is_none(), "parts": parts })
+}
+
+/// Returns the body of a split that pays all of alice's yen to the shop.
+fn sweep() -> Value {
+    split(None, json!([{ "to": "shop", "remainder": true }]))
+}
+
+/// Returns the body of an exchange of alice's yen for the shop's VSM.
+fn exchange(yen: &str, vsm: &str) -> Value {
+    json!({
+        "from": "alice", "to": "shop",
+        "pays": { "token": "JPY", "amount": yen }, "receives": { "token": "VSM", "amount": vsm },
+    })
+}
+
+/// Returns the body of a payment request of the shop.
+fn invoice(amount: &str) -> Value {
+    json!({ "to": "shop", "token": "JPY", "amount": amount })
+}
+
+/// Returns the body of a monthly standing order from alice to the shop, which starts tomorrow.
+fn monthly(amount: &str) -> Value {
+    let order = with(yen(amount), "every", json!({ "count": 1, "unit": "months" }));
+    with(order, "first_ms", now_ms() + 86_400_000)
+}
+
+fn now_ms() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap()
 }
 
 /// Runs a command against the ledger as its operator, and returns its JSON output.

@@ -4,9 +4,9 @@ use super::{App, funding, kanjo, yen};
 use kanjo_apps::{DevLedger, output};
 use kanjo_harness::{RunningProcess, wait};
 use kanjo_testing::softhsm::SoftHsm;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -134,21 +134,23 @@ fn requests_that_a_crash_interrupts_are_executed_once_by_another_process() {
     assert_eq!(second.balance("shop"), REQUESTS.to_string());
 }
 
-/// Starts a proxy for the node at `url` that passes submissions on, but never their answers.
-fn lose_answers(url: &str) -> String {
+/// Starts a proxy for the node at `url` that never answers a request that starts with `prefix`,
+/// and passes it on only if `is_delivered`.
+fn lossy_proxy(url: &str, prefix: &'static str, is_delivered: bool) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (own, node) =
         (listener.local_addr().unwrap(), url.trim_start_matches("http://").to_owned());
-    let relay = |mut client: TcpStream, mut node: TcpStream| {
+    let relay = move |mut client: TcpStream, mut node: TcpStream| {
         let (mut from_node, mut to_client) = (node.try_clone()?, client.try_clone()?);
         thread::spawn(move || std::io::copy(&mut from_node, &mut to_client));
         let mut buffer = [0; 65_536];
         loop {
             let length = client.read(&mut buffer)?;
-            if buffer.starts_with(b"POST") {
-                client.shutdown(std::net::Shutdown::Write)?;
+            let is_lost = buffer.starts_with(prefix.as_bytes());
+            if is_lost {
+                client.shutdown(Shutdown::Write)?;
             }
-            if length == 0 {
+            if length == 0 || (is_lost && !is_delivered) {
                 return std::io::Result::Ok(());
             }
             node.write_all(&buffer[..length])?;
@@ -167,7 +169,8 @@ fn lose_answers(url: &str) -> String {
 fn a_lost_answer_is_an_unknown_outcome_with_the_transaction_id() {
     let bank = Bank::create(None);
     let api = &bank.dev.api;
-    let ((_a, direct), (_b, cut_off)) = (bank.serve("a", api), bank.serve("b", &lose_answers(api)));
+    let ((_a, direct), (_b, cut_off)) =
+        (bank.serve("a", api), bank.serve("b", &lossy_proxy(api, "POST", true)));
     direct.open_accounts();
     let lost = cut_off.post("payments", "lost", yen("7"));
     lost.is(503, "outcome_unknown");
@@ -175,4 +178,35 @@ fn a_lost_answer_is_an_unknown_outcome_with_the_transaction_id() {
     assert_eq!(direct.get(&format!("transactions/{id}")).ok()["result"], "ok");
     assert_eq!(direct.post("payments", "lost", yen("7")).ok()["transaction_id"], id);
     assert_eq!(direct.balance("shop"), "7");
+}
+
+#[test]
+fn a_repeat_at_another_process_publishes_a_name_whose_salt_was_lost() {
+    let bank = Bank::create(None);
+    let (api, cafe) =
+        (&bank.dev.api, json!({ "external_id": "cafe", "payee_name": "Cafe Sakura" }));
+    let (_a, direct) = bank.serve("a", api);
+    let (_b, cut_off) = bank.serve("b", &lossy_proxy(api, "POST /v1/payee-names", false));
+    direct.post("customers", "cafe", cafe.clone()).is(422, "name_not_attested");
+    kanjo(&bank.dev, "user quota manager --set users=unlimited");
+    let shown = || direct.get("customers/cafe/payee-name").ok();
+    // The first repeat loses its new salt too.
+    for _ in 0..2 {
+        cut_off.post("customers", "cafe", cafe.clone()).is(503, "outcome_unknown");
+        assert_eq!(shown()["status"], "unavailable");
+    }
+    let replies = thread::scope(|scope| {
+        let repeat = |()| scope.spawn(|| direct.post("customers", "cafe", cafe.clone()));
+        [(); 4].map(repeat).map(|it| it.join().unwrap().id())
+    });
+    assert_eq!(replies, [(); 4].map(|()| direct.get("customers/cafe").id()));
+    assert_eq!(shown()["name"], "Cafe Sakura");
+
+    // The repeat of an older request leaves the commitment of a newer one alone.
+    let rename = |app: &App| app.post("customers/cafe/payee-name", "ume", json!({ "name": "Ume" }));
+    rename(&cut_off).is(503, "outcome_unknown");
+    direct.post("customers", "cafe", cafe.clone()).ok();
+    assert_eq!(shown()["status"], "unavailable");
+    rename(&direct).ok();
+    assert_eq!(shown()["name"], "Ume");
 }

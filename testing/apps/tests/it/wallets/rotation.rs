@@ -1,7 +1,7 @@
 //! The rotation of a Wallets Manager's key.
 
 use super::processes::{Bank, refusal};
-use super::{App, funding, kanjo, with, yen};
+use super::{App, funding, invoice, kanjo, monthly, sweep, with, yen};
 use kanjo_apps::{get, output};
 use kanjo_harness::{RunningProcess, wait};
 use kanjo_testing::softhsm::SoftHsm;
@@ -45,20 +45,26 @@ fn text(app: &App, path: &str) -> String {
     app.send("GET", path, "", "").unwrap().text
 }
 
-/// Makes a new customer, who pays the shop 2 JPY in the end, by every kind of request.
+/// Makes a new customer, who pays the shop 5 JPY in the end, by every kind of request.
 fn trade(app: &App, other: &App, number: usize) {
     let name = format!("customer-{number}");
     let post = |path: &str, step: &str, body: Value| {
         let reply = app.post(path, &format!("{name}-{step}"), body.clone());
         assert_eq!(other.post(path, &format!("{name}-{step}"), body), reply.replayed());
-        reply.id()
+        reply.ok()["id"].as_str().unwrap_or_default().to_owned()
     };
-    post("customers", "create", json!({ "external_id": name }));
-    post("top-ups", "fund", with(funding("3"), "customer", name.as_str()));
+    post("customers", "create", json!({ "external_id": name, "payee_name": name }));
+    post("top-ups", "fund", with(funding("5"), "customer", name.as_str()));
     let payment = post("payments", "pay", with(yen("2"), "from", name.as_str()));
     let hold = post("holds", "hold", with(yen("1"), "from", name.as_str()));
+    post(&format!("holds/{hold}/increase"), "increase", json!({ "amount": "1" }));
     post(&format!("holds/{hold}/capture"), "capture", json!({}));
     post("refunds", "refund", json!({ "payment": payment, "amount": "1" }));
+    let request = post("payment-requests", "request", invoice("1"));
+    post(&format!("payment-requests/{request}/pay"), "settle", json!({ "from": name }));
+    let schedule = post("schedules", "schedule", with(monthly("1"), "from", name.as_str()));
+    post(&format!("schedules/{schedule}/cancel"), "cancel", json!({}));
+    post("splits", "sweep", with(sweep(), "from", name.as_str()));
 }
 
 /// Sets a flag when it is dropped, so that a failed test stops its threads.
@@ -78,6 +84,7 @@ fn two_processes_serve_while_a_key_in_a_token_is_rotated_across_crashes() {
     let bank = Bank::create(Some(&first));
     let api = &bank.dev.api;
     kanjo(&bank.dev, "token issue JPY manager 1000000");
+    kanjo(&bank.dev, "user quota manager --set users=unlimited");
     bank.shell("cp -a a stale");
     let ((process_a, a), (_b, b)) = (bank.serve("a", api), bank.serve("b", api));
     a.open_accounts();
@@ -151,7 +158,7 @@ fn two_processes_serve_while_a_key_in_a_token_is_rotated_across_crashes() {
     assert_eq!(c.get("customers/alice").ok(), alice);
     c.post(&format!("holds/{hold}/capture"), "", json!({})).ok();
     trade(&c, &a, trades);
-    assert_eq!(c.balance("shop"), (15 + 2 * (trades + 1)).to_string());
+    assert_eq!(c.balance("shop"), (15 + 5 * (trades + 1)).to_string());
 }
 
 #[test]
