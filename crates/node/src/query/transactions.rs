@@ -119,9 +119,13 @@ impl History for TransactionReader<'_> {
         self.viewer.may_read_operation(&LedgerRows(&self.reader.ledger.read()), (body, true), label)
     }
 
-    fn oldest_version(&self, schedule: ScheduleId, known: Location) -> Option<Location> {
+    fn oldest_version(
+        &mut self,
+        schedule: ScheduleId,
+        known: Location,
+    ) -> Result<Location, HistoryError> {
         // If the index cannot tell, the caller follows the versions, and reports if that fails.
         let indexed = find_schedule(&self.reader.store.index, schedule).ok().flatten();
-        Some(indexed.unwrap_or(known))
+        Ok(indexed.unwrap_or(known))
     }
 }

@@ -27,11 +27,15 @@ pub trait History {
     fn may_read_label(&self, body: &TransactionBody, label: &Operation) -> bool;
 
     /// Returns the location of the oldest known version of a schedule, which has one at `known`.
-    /// There is a version for every run, so without an index it is `None`, and the schedule's label
-    /// is unavailable.
-    fn oldest_version(&self, _schedule: ScheduleId, _known: Location) -> Option<Location> {
-        None
-    }
+    /// There is a version for every run, so they must not be followed for each payment.
+    ///
+    /// # Errors
+    /// Fails if a block is damaged.
+    fn oldest_version(
+        &mut self,
+        schedule: ScheduleId,
+        known: Location,
+    ) -> Result<Location, Self::Error>;
 }
 
 /// A recorded transaction with its postings.

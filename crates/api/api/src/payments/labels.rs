@@ -163,10 +163,9 @@ pub fn item_label<H: History>(
         None => None,
         Some(written) => {
             let start = match item {
-                Item::Schedule(id) => history.oldest_version(id, written.previous_at),
-                _ => Some(written.previous_at),
+                Item::Schedule(id) => history.oldest_version(id, written.previous_at)?,
+                _ => written.previous_at,
             };
-            let Some(start) = start else { return Ok(UNAVAILABLE) };
             match row_versions(history, row, start)?.into_iter().next() {
                 Some(first) if first.record.version() <= 1 => Some(first.transaction),
                 _ => return Ok(UNAVAILABLE),

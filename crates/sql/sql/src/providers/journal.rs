@@ -7,7 +7,7 @@
 use super::cursor::{KeyScan, batched};
 use super::keys::{self, Range};
 use super::names::LEDGER_SCHEMA;
-use super::payments::{LogHistory, stored};
+use super::payments::{LogHistory, ScheduleOrigins, stored};
 use super::read_log::{BlockScan, LOGGED_ROWS, find, heights};
 use super::read_rows::token_unit;
 use super::rows::{TokenCache, WALLET_AND_TOKEN};
@@ -206,6 +206,7 @@ struct RowReader {
     scope: Arc<Scope>,
     is_read: Vec<bool>,
     tokens: TokenCache,
+    origins: ScheduleOrigins,
     transaction: Option<Arc<StoredTransaction>>,
 }
 
@@ -225,7 +226,8 @@ impl RowReader {
             Some(it) => it,
             None => stored(block, line.position as usize)?,
         };
-        let (it, mut history) = (self.transaction.insert(it), LogHistory::new(&self.scope, env));
+        let (it, mut history) =
+            (self.transaction.insert(it), LogHistory::new(&self.scope, env, &mut self.origins));
         let mut labels =
             posting_labels(&mut history, (&it.entry, &it.body), &it.postings, &[line.number])?;
         Ok(labels.remove(&line.number).and_then(|it| it.label))
@@ -276,8 +278,13 @@ impl catalog::Table for JournalTable {
             }
         };
         let (is_read, tokens) = (request.columns.to_vec(), BTreeMap::new());
-        let mut reader =
-            RowReader { scope: Arc::clone(&scope), is_read, tokens, transaction: None };
+        let mut reader = RowReader {
+            scope: Arc::clone(&scope),
+            is_read,
+            tokens,
+            origins: ScheduleOrigins::new(),
+            transaction: None,
+        };
         let with_block = |(block, lines): Batch| lines.into_iter().zip(std::iter::repeat(block));
         Ok(batched(
             move |env| Ok(source.next(&scope, newest, env)?.map(with_block)),

@@ -20,8 +20,8 @@ use kanjo_sql_types::Environment;
 use kanjo_types::journal::Posting;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::{Block, Location};
-use kanjo_types::{Operation, PaymentId, TransactionBody, TransactionId};
-use std::collections::VecDeque;
+use kanjo_types::{Operation, PaymentId, ScheduleId, TransactionBody, TransactionId};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, LazyLock};
 
 /// The position of the index on `height`. That on the transaction id follows it.
@@ -37,17 +37,26 @@ pub(super) fn stored(block: &Block, position: usize) -> Result<Arc<StoredTransac
     StoredTransaction::new(entry.clone()).map(Arc::new).map_err(|_| damaged())
 }
 
+/// The locations of the first versions of the schedules that a scan has met.
+pub(super) type ScheduleOrigins = BTreeMap<ScheduleId, Location>;
+const SCHEDULE_ORIGINS_MAX: usize = 65_536;
+
 /// The block log as the source of inherited labels. A block that cannot be read is an error,
 /// because NULL would say that there is no label.
 pub(super) struct LogHistory<'a> {
     scope: &'a Scope,
     env: &'a dyn Environment,
     last: Option<Arc<StoredTransaction>>,
+    origins: &'a mut ScheduleOrigins,
 }
 
 impl<'a> LogHistory<'a> {
-    pub(super) fn new(scope: &'a Scope, env: &'a dyn Environment) -> Self {
-        Self { scope, env, last: None }
+    pub(super) fn new(
+        scope: &'a Scope,
+        env: &'a dyn Environment,
+        origins: &'a mut ScheduleOrigins,
+    ) -> Self {
+        Self { scope, env, last: None, origins }
     }
 }
 
@@ -65,6 +74,24 @@ impl History for LogHistory<'_> {
 
     fn may_read_label(&self, _: &TransactionBody, _: &Operation) -> bool {
         true
+    }
+
+    fn oldest_version(&mut self, schedule: ScheduleId, mut known: Location) -> Result<Location> {
+        if let Some(origin) = self.origins.get(&schedule) {
+            return Ok(*origin);
+        }
+        let key = Some((Table::Schedules, RowKey::item(schedule.0)));
+        while let Some(transaction) = self.transaction(known)?
+            && let Some(row) =
+                transaction.entry.rows.iter().find(|it| it.record.table_and_key() == key)
+            && row.record.version() > 1
+        {
+            known = row.previous_at;
+        }
+        if self.origins.len() >= SCHEDULE_ORIGINS_MAX {
+            self.origins.clear();
+        }
+        Ok(*self.origins.entry(schedule).or_insert(known))
     }
 }
 
@@ -151,6 +178,7 @@ struct RowReader {
     as_of: Option<u64>,
     is_read: Vec<bool>,
     tokens: TokenCache,
+    origins: ScheduleOrigins,
 }
 
 impl RowReader {
@@ -179,7 +207,7 @@ impl RowReader {
         let returns = ReturnRows::read(transaction, (number, posting), lookup)?.returns();
         let needs_label = self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read);
         let (wanted, mut history) =
-            (needs_label.then_some(number), LogHistory::new(&self.scope, env));
+            (needs_label.then_some(number), LogHistory::new(&self.scope, env, &mut self.origins));
         let labels = posting_labels(&mut history, (entry, body), postings, wanted.as_slice())?;
         let label = labels.get(&number).and_then(|it| it.label.as_deref());
         let unit = match token_unit(&mut self.tokens, &self.scope, posting.token) {
@@ -217,7 +245,13 @@ impl catalog::Table for PaymentTable {
             by_height.is_some_and(|scan| scan.is_reversed),
         );
         let (is_read, tokens) = (request.columns.to_vec(), TokenCache::new());
-        let mut reader = RowReader { scope: Arc::clone(&scope), as_of, is_read, tokens };
+        let mut reader = RowReader {
+            scope: Arc::clone(&scope),
+            as_of,
+            is_read,
+            tokens,
+            origins: ScheduleOrigins::new(),
+        };
         let fill = move |env: &dyn Environment| {
             let selection = match ids.as_mut().map(VecDeque::pop_front) {
                 Some(Some(id)) => find(&scope, id, newest, env)?,

@@ -140,7 +140,8 @@ impl History {
                 on_insufficient_funds,
                 reference,
             };
-            self.try_submit(BOB, self.draft(BOB).operation(operation))
+            let labelled = label(LabelTarget::Operation(0), "rent-1", "housing");
+            self.try_submit(BOB, self.draft(BOB).operation(operation).operation(labelled))
         };
         assert!([300, 3_000, 30_000].into_iter().any(|ahead_ms| schedule(ahead_ms).is_ok()));
         let is_paid =
@@ -209,6 +210,8 @@ async fn the_journal_reconciles_with_every_wallet_by_every_access_path() {
         kinds,
         "bundle capture fee hold interest issue payment redeem release reversal schedule"
     );
+    let scheduled = "SELECT external_id FROM payment_statuses WHERE kind = 'schedule'";
+    assert_eq!(one(&sql, scheduled).await, "rent-1");
     let states =
         "SELECT wallet, token, balance - overdraft, reserved FROM wallet_states ORDER BY 1, 2";
     let sums = "SELECT wallet, token, sum(change) FILTER (WHERE account = 'balance'),
