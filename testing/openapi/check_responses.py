@@ -84,6 +84,8 @@ for user in get("/v1/users")["users"]:
     get("/v1/payments", external_id="order-1", namespace=user["id"])
 for hold in get("/v1/holds")["holds"]:
     get("/v1/holds/{id}", id=hold["id"])
+for row in get("/v1/records/{table}", table="payment_requests", of="GBP")["records"]:
+    get("/v1/payment-requests/{id}", id=row["record"]["id"])
 for wallet, token in itertools.product(get("/v1/wallets")["wallets"], ["GBP", "JPY"]):
     get_each("/wallets/{id}", id=wallet["id"], token=token)
 get_each("/wallets/{id}/statement", id=wallet["id"], token="JPY", format="csv")

@@ -27,6 +27,10 @@ RULES = [
     ("find_payments|find_holds", "status|min_amount|max_amount"),
     # A generated transaction is not signed, and breaks one of the rules in spec/codes.md.
     ("submit", ".*"),
+    # A dry run takes only some operations, under the same rules, and its author must exist.
+    ("dry_run", "operations.*|body[.].*"),
+    # A published name must open a commitment on the ledger.
+    ("publish_payee_name", "name"),
     # An amount is above zero and has at most the decimal places of its token.
     (".*", "amount"),
     # The limits of texts are in bytes, and they have no control characters.

@@ -19,6 +19,7 @@ kanjo token issue GBP alice 500
 kanjo token role set GBP freezer=operator,bob:1
 kanjo terms set alice --token GBP --class 1 --credit 50
 kanjo hold create alice bob 20 --token GBP --reference "room 12" --idempotency-key booking/12
+kanjo request create bob 5 --token GBP --reference "invoice 7"
 kanjo bundle propose --leg "alice pays 1 GBP to bob" --leg "bob pays 2 GBP to alice" --as alice
 kanjo schedule new alice bob 3 --token GBP --first 1h --every 1month
 kanjo schedule limit alice 1000 --token GBP --to bob
