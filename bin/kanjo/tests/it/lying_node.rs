@@ -204,11 +204,11 @@ fn a_statement_is_never_shown_with_an_entry_or_a_period_that_a_proxy_changed() {
 fn the_pages_of_a_long_statement_join_up_into_one_proof() {
     let mut fixture = Fixture::with(&["alice"]);
     fixture.run_ok("pay operator alice 1000 --token VSM");
-    let receivers = ["alice"; 600].join(" ");
-    for _ in 0..3 {
-        fixture.run_ok(&format!(
-            "interest pay --token VSM --from operator --rate 1% --days 1 {receivers}"
-        ));
+    let legs = ["--leg \"operator pays 1 VSM to alice\""; 600].join(" ");
+    for file in 0..3 {
+        fixture.run_ok(&format!("bundle new {legs} --out {file}.json"));
+        fixture.run_ok(&format!("bundle sign {file}.json"));
+        fixture.run_ok(&format!("bundle send {file}.json"));
     }
     let statement = fixture.json("statement alice --token VSM --proof alice.proof");
     assert_eq!(statement["entries"].as_array().unwrap().len(), 1_801);
