@@ -53,9 +53,46 @@ impl AttributeStore {
         Ok(self.directory.join(format!("{user}.{name}.json")))
     }
 
+    /// Stores attributes whose commitments `send` submits. They are staged first, because a
+    /// commitment that nobody can open is worse than an orphaned file, and they stay staged if the
+    /// outcome is unknown.
+    pub fn commit<T>(
+        &self,
+        openings: &[(UserId, AttributeOpening)],
+        send: impl FnOnce() -> CliResult<T>,
+    ) -> CliResult<T> {
+        openings.iter().try_for_each(|(user, opening)| self.prepare(*user, opening))?;
+        let sent = send();
+        let is_unknown =
+            |code| matches!(code, "outcome_unknown" | "timeout" | "unreachable" | "bad_response");
+        if !sent.as_ref().is_err_and(|error| is_unknown(error.code.as_str())) {
+            openings
+                .iter()
+                .try_for_each(|(user, it)| self.finish(*user, &it.name, sent.is_ok()))?;
+        }
+        sent
+    }
+
+    /// Returns the users of whom an attribute with this name is stored, in order.
+    pub fn users_with(&self, name: &str) -> CliResult<Vec<UserId>> {
+        let failed = |error| CliError::file(&self.directory, error);
+        let files = match fs::read_dir(&self.directory) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            files => files.map_err(failed)?,
+        };
+        let (suffix, mut users) = (format!(".{name}.json"), Vec::new());
+        for file in files {
+            let file = file.map_err(failed)?.file_name();
+            let user = file.to_str().and_then(|it| it.strip_suffix(&suffix));
+            users.extend(user.and_then(|it| it.parse::<UserId>().ok()));
+        }
+        users.sort_unstable();
+        Ok(users)
+    }
+
     /// Stages an attribute in a separate file next to the current one. Call
     /// [`AttributeStore::finish`] once it is known whether the ledger recorded the commitment.
-    pub fn prepare(&self, user: UserId, opening: &AttributeOpening) -> CliResult {
+    fn prepare(&self, user: UserId, opening: &AttributeOpening) -> CliResult {
         let path = self.path(user, &opening.name)?;
         let failed = |error: std::io::Error| CliError::file(&path, error);
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory).map_err(failed)?;
@@ -71,7 +108,7 @@ impl AttributeStore {
 
     /// Replaces the current attribute with the staged one if the ledger `accepted` the commitment,
     /// and otherwise erases the staged one.
-    pub fn finish(&self, user: UserId, name: &str, accepted: bool) -> CliResult {
+    fn finish(&self, user: UserId, name: &str, accepted: bool) -> CliResult {
         let path = self.path(user, name)?;
         if !accepted {
             erase_file(&staged(&path))?;
@@ -161,6 +198,17 @@ mod tests {
         let directory = store.path(user, "legal_name").expect("path");
         let left = fs::read_dir(directory.parent().expect("directory")).expect("read").count();
         assert_eq!(left, 0, "no file is left");
+    }
+
+    #[test]
+    fn a_value_is_kept_while_its_commitment_may_be_on_the_ledger() {
+        let home = tempfile::tempdir().expect("temp dir");
+        let (store, user) = (AttributeStore::new(home.path(), ChainId::default()), UserId([7; 16]));
+        let openings = [(user, AttributeOpening::generate("name", "Alice").expect("random"))];
+        for (code, is_kept) in [("outcome_unknown", true), ("not_custodian", false)] {
+            store.commit::<()>(&openings, || Err(CliError::new(code, ""))).expect_err("fails");
+            assert_eq!(staged(&store.path(user, "name").expect("path")).exists(), is_kept);
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@
 #![forbid(unsafe_code)]
 
 pub mod accounts;
-mod attributes;
+pub mod attributes;
 pub mod contract;
 pub mod ethereum;
 pub mod governance;

@@ -1,9 +1,11 @@
 //! `kanjo attribute`: personal attributes. Values are stored locally; the ledger records only a
 //! commitment to each value and, later, its erasure.
 
+use super::payee_name;
 use crate::attributes::AttributeStore;
 use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
+use kanjo_api::payee_name::PAYEE_NAME;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, red, utc};
@@ -23,9 +25,21 @@ pub enum AttributeCommand {
     /// sponsor signs.
     #[command(after_help = "Example:\n  \
         kanjo attribute set alice legal_name \"Alice Example\" --as operator\n  \
-        kanjo attribute set alice passport - < passport.txt\n\n\
-        Only a salted hash is sent to the ledger. The signer becomes the attribute's custodian.")]
+        kanjo attribute set alice passport - < passport.txt\n  \
+        kanjo attribute set shop payee_name \"Example Shop Ltd\"\n\n\
+        Only a salted hash is sent to the ledger. The signer becomes the attribute's custodian.\n\
+        The sponsor signs a payee_name, which is also published: anyone who knows one of the\n\
+        user's wallets can read it until it is erased.")]
     Set(SetArgs),
+    /// Publish the locally stored payee names again, as is needed after a restore.
+    #[command(
+        after_help = "Example:\n  kanjo attribute publish\n  kanjo attribute publish shop\n\n\
+        Exits with 1 if the ledger does not attest one of them; the others are still published."
+    )]
+    Publish {
+        /// Only the name of this user: id or local name.
+        user: Option<String>,
+    },
     /// Show the locally stored value and salt, for disclosure, and the ledger's record.
     #[command(after_help = "Example:\n  kanjo attribute show alice legal_name")]
     Show {
@@ -101,6 +115,7 @@ const VALUE_BYTES_MAX: u64 = 64 << 10;
 pub fn attribute(ctx: &Context, command: AttributeCommand) -> CliResult {
     match command {
         AttributeCommand::Set(args) => set(ctx, &args),
+        AttributeCommand::Publish { user } => payee_name::publish_stored(ctx, user.as_ref()),
         AttributeCommand::Show { user, name } => show(ctx, &user, &name),
         AttributeCommand::Check(args) => check(ctx, &args),
         AttributeCommand::Erase(args) => erase(ctx, &args),
@@ -152,32 +167,36 @@ fn set(ctx: &Context, args: &SetArgs) -> CliResult {
             "an attribute must be signed on the machine that stores it; omit --draft",
         ));
     }
-    let candidates = [user, sponsor_of(&session, user)?];
+    let (sponsor, value) = (sponsor_of(&session, user)?, read_value(&args.value)?);
+    let is_payee_name = args.name == PAYEE_NAME;
+    let (opening, candidates) = if is_payee_name {
+        (payee_name::opening(&value)?, vec![sponsor])
+    } else {
+        (AttributeOpening::generate(&args.name, &value)?, vec![user, sponsor])
+    };
     let author = pick_signer(ctx, &session, &candidates, args.author.as_ref(), &args.sign)?;
-    let opening = AttributeOpening::generate(&args.name, &read_value(&args.value)?)?;
-    let store = store(ctx, &session);
-    // Persist the value before submitting: a commitment that nobody can open is worse than an
-    // orphaned file.
-    store.prepare(user, &opening)?;
-    let operations = vec![opening.operation(user)];
-    let sent = send_cosigned(ctx, &session, &[author], operations, &args.sign);
-    if let Err(fail) = &sent
-        && !matches!(fail.code.as_str(), "timeout" | "unreachable" | "bad_response")
-    {
-        store.finish(user, &args.name, false)?;
+    if is_payee_name {
+        payee_name::check_sponsor(&session, user, author)?;
     }
-    let sent = sent?;
-    store.finish(user, &args.name, true)?;
+    let store = store(ctx, &session);
+    let sent = store.commit(&[(user, opening.clone())], || {
+        send_cosigned(ctx, &session, &[author], vec![opening.operation(user)], &args.sign)
+    })?;
+    let published = is_payee_name.then(|| payee_name::publish(&session.client, user, &opening));
+    let published = published.transpose()?;
     let path = store.path(user, &args.name)?;
     let json = json!({
         "user": user, "name": args.name, "commitment": opening.commitment(), "custodian": author,
-        "file": path, "sent": sent,
+        "file": path, "published": published, "sent": sent,
     });
     ctx.output(&json, || {
         say!("Recorded a commitment to {} of {}.", bold(&args.name), session.user_label(user));
         say!("  commitment  {}", opening.commitment());
         say!("  custodian   {}", session.user_label(author));
         say!("  stored in   {}", path.display());
+        if published.is_some() {
+            say!("  published   to anyone who knows one of the user's wallets");
+        }
         say!("  {}", dim(&sent.summary()));
     })
 }

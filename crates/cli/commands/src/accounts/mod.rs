@@ -6,6 +6,7 @@ mod biometric;
 pub mod key;
 pub(crate) mod label;
 mod list;
+pub mod payee_name;
 pub mod quota;
 pub mod user;
 pub mod wallet;

@@ -10,6 +10,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signers, send_cosigned};
 use kanjo_types::money::Reason;
 use kanjo_types::quota::{QUOTA_MAX, Resource};
+use kanjo_types::record::{Record, RowKey};
 use kanjo_types::{Operation, UserId};
 use serde_json::json;
 
@@ -80,6 +81,16 @@ pub struct SuspensionArgs {
 pub fn operators(session: &Session) -> CliResult<Vec<UserId>> {
     let genesis = session.client.genesis()?;
     Ok(genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name)).collect())
+}
+
+/// Returns whether an operator has given `user` a quota of users.
+pub(super) fn may_register_users(session: &Session, user: UserId) -> CliResult<bool> {
+    match session.client.record(kanjo_types::Table::Quotas, RowKey::user(user)).map(|it| it.record)
+    {
+        Ok(Record::Quota(quota)) => Ok(quota.own_limit(Resource::Users).is_some()),
+        Err(error) if !error.is_not_found() => Err(error.into()),
+        _ => Ok(false),
+    }
 }
 
 fn send_as_operator(

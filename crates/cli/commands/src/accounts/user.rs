@@ -2,7 +2,9 @@
 
 use super::label::{LabelArgs, RelabelArgs, relabel};
 use super::list::{self, FilterArgs};
+use super::payee_name;
 use super::quota::{self, QuotaArgs, SuspensionArgs};
+use crate::attributes::AttributeStore;
 use clap::{Args, Subcommand};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::reason_text;
@@ -26,7 +28,8 @@ pub enum UserCommand {
     /// Register a user with a single key, or with several keys and a signature threshold.
     #[command(after_help = "Example:\n  kanjo user create alice --key alice --with-wallet\n  \
         kanjo user create board --shared \"2 of ann,ben,cleo\"\n  \
-        kanjo user create bob --key bob.pub --sponsor operator")]
+        kanjo user create bob --key bob.pub --sponsor operator\n  \
+        kanjo user create shop --key shop --with-wallet --payee-name \"Example Shop Ltd\"")]
     Create(CreateArgs),
     /// List users, or find one by its external id.
     #[command(after_help = "Example:\n  kanjo user list\n  kanjo user list --external-id C-1001")]
@@ -113,8 +116,12 @@ pub struct CreateArgs {
     /// Also open the user's first wallet, in the same transaction.
     #[arg(long)]
     with_wallet: bool,
-    /// The user who signs the registration. Default: the new user; with --external-id an operator,
-    /// among whose external ids it must then be unique.
+    /// The name that the sponsor attests, and that anyone sees who knows one of the user's wallets.
+    /// The ledger holds only a salted hash of it.
+    #[arg(long, value_name = "NAME")]
+    payee_name: Option<String>,
+    /// The user who signs the registration. Default: the new user; with --payee-name or
+    /// --external-id an operator, among whose external ids it must then be unique.
     #[arg(long, value_name = "USER")]
     sponsor: Option<String>,
     /// The sponsor's key, if it is not found automatically.
@@ -243,7 +250,10 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     }
     operations.extend(args.label.operation(LabelTarget::User(id))?);
     let sign = SignArgs { keys: args.sponsor_key.clone(), ..SignArgs::default() };
-    let (author, author_access) = if args.sponsor.is_some() || args.label.has_external_id() {
+    let opening = args.payee_name.as_deref().map(payee_name::opening).transpose()?;
+    operations.extend(opening.as_ref().map(|it| it.operation(id)));
+    let is_sponsored = args.sponsor.is_some() || args.label.has_external_id() || opening.is_some();
+    let (author, author_access) = if is_sponsored {
         let operators = quota::operators(&session)?;
         let sponsor = pick_signer(ctx, &session, &operators, args.sponsor.as_ref(), &sign)?;
         (sponsor, access_of(&session.client, sponsor)?)
@@ -251,19 +261,33 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         (id, access)
     };
     let authored = AuthoredOperations { author, access: author_access, operations };
-    let sent = send(ctx, &session, authored, &sign)
+    if opening.is_some() {
+        payee_name::check_sponsor(&session, id, author)?;
+    }
+    let openings = Vec::from_iter(opening.map(|it| (id, it)));
+    let sent = AttributeStore::new(ctx.home.directory(), session.status.chain)
+        .commit(&openings, || send(ctx, &session, authored, &sign))
         .map_err(|fail| explain_closed_registration(fail, args))?;
     session.book.users.insert(name.clone(), id);
     if args.with_wallet {
         session.book.wallets.insert(name.clone(), wallet);
     }
     ctx.home.save_book(&session.book)?;
+    for (user, opening) in &openings {
+        payee_name::publish(&session.client, *user, opening)?;
+    }
     let wallet = args.with_wallet.then_some(wallet);
-    ctx.output(&json!({ "user": id, "name": name, "wallet": wallet, "sent": sent }), || {
+    let json = json!({
+        "user": id, "name": name, "wallet": wallet, "payee_name": args.payee_name, "sent": sent,
+    });
+    ctx.output(&json, || {
         say!("User {} registered.", bold(&name));
         say!("  user    {id}");
         if let Some(wallet) = wallet {
             say!("  wallet  {wallet}");
+        }
+        if let Some(name) = &args.payee_name {
+            say!("  name    \"{name}\", attested by {}", session.user_label(author));
         }
         say!("  {}", dim(&sent.summary()));
         if wallet.is_none() {

@@ -1,11 +1,12 @@
 //! `kanjo wallet`: open, list, show, history, watch, label, close.
 
-use super::balance;
 use super::label::{LabelArgs, RelabelArgs, relabel};
 use super::list::{self, FilterArgs};
+use super::{balance, payee_name};
 use crate::lookup;
 use clap::{Args, Subcommand};
 use kanjo_api::journal::{JournalEntry, booked_balance};
+use kanjo_api::payee_name::PayeeNameStatus;
 use kanjo_api::{BalanceView, HistoryPage, RecordView, TermsView, TokenView, WalletView};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -44,6 +45,12 @@ pub enum WalletCommand {
     #[command(after_help = "Example:\n  kanjo wallet show alice")]
     Show {
         /// Wallet id, local name or external id.
+        wallet: String,
+    },
+    /// Show the registered name of a wallet's owner. It needs no right to read the wallet.
+    #[command(after_help = "Example:\n  kanjo wallet payee-name kjw1…")]
+    PayeeName {
+        /// Wallet id or local name.
         wallet: String,
     },
     /// List the versions of a wallet's balance, newest first.
@@ -128,6 +135,11 @@ pub fn wallet(ctx: &Context, command: WalletCommand) -> CliResult {
         WalletCommand::Create(args) => create(ctx, &args),
         WalletCommand::List { owner, filter } => list::wallets(ctx, owner.as_ref(), &filter),
         WalletCommand::Show { wallet } => show(ctx, &wallet),
+        WalletCommand::PayeeName { wallet } => {
+            let session = ctx.session()?;
+            let name = session.client.payee_name(session.book.wallet(&wallet)?)?;
+            ctx.output(&name, || say!("{}", payee_name::describe(&session, Some(&name))))
+        }
         WalletCommand::History(args) => history(ctx, &args),
         WalletCommand::Watch { wallet, count } => watch(ctx, &wallet, count),
         WalletCommand::Label { wallet, label } => {
@@ -230,10 +242,14 @@ fn show(ctx: &Context, wallet: &str) -> CliResult {
     let session = ctx.session()?;
     let id = lookup::wallet(&session, wallet)?;
     let view = find(&session, id)?;
-    ctx.output(&view, || {
+    let name = payee_name::fetch(&session, id);
+    ctx.output(&payee_name::Named { view: &view, payee_name: name.as_ref() }, || {
         say!("Wallet {}", bold(&session.wallet_label(id)));
         say!("  id     {id}");
         say!("  owner  {}", session.user_label(view.owner));
+        if name.as_ref().is_some_and(|it| it.status != PayeeNameStatus::Unregistered) {
+            say!("  name   {}", payee_name::describe(&session, name.as_ref()));
+        }
         if let Some(it) = &view.label {
             say!(
                 "  label  {}",

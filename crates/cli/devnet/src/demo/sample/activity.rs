@@ -82,14 +82,8 @@ impl Economy {
             }
             SubmitOutcome::Recorded { id, result, .. } if result.is_ok() && is_hold => {
                 let amount = Some(Amount(price.into()));
-                (
-                    shop,
-                    Operation::Post {
-                        pending: PendingId::derive(id, 0, 0),
-                        amount,
-                        keep_rest: false,
-                    },
-                )
+                let pending = PendingId::derive(id, 0, 0);
+                (shop, Operation::Post { pending, amount, keep_rest: false })
             }
             // Other failures are part of the picture: someone may have frozen this wallet.
             _ => return Ok(()),

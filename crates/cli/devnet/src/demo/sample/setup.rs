@@ -4,6 +4,8 @@
 use super::activity::{TOP_UP, hold, transfer};
 use super::{DOLLAR, EMONEY, Economy, Member, Tokens};
 use crate::demo::netting::Banks;
+use kanjo_cli_commands::accounts::payee_name;
+use kanjo_cli_commands::attributes::AttributeStore;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::now_ms;
@@ -36,7 +38,9 @@ impl Economy {
             groups.iter().flat_map(|(category, all)| all.iter().map(|it| (*category, it)));
         let mut book = ctx.home.book(self.chain)?;
         let mut operations = labels(&self.operator, "issuer").to_vec();
+        let mut names = vec![(self.operator.user, payee_name::opening(self.operator.title)?)];
         for (category, member) in members {
+            names.push((member.user, payee_name::opening(member.title)?));
             let access = Access::Single(member.key.public());
             operations.push(Operation::CreateUser { access, number: 0 });
             operations.push(Operation::CreateWallet { owner: member.user, number: 0 });
@@ -45,8 +49,13 @@ impl Economy {
             book.wallets.insert(member.name.to_owned(), member.wallet);
         }
         operations.extend(self.token_definitions());
-        self.run(&self.operator, operations)?;
+        operations.extend(names.iter().map(|(user, name)| name.operation(*user)));
+        AttributeStore::new(ctx.home.directory(), self.chain)
+            .commit(&names, || self.run(&self.operator, operations))?;
         ctx.home.save_book(&book)?;
+        for (user, name) in &names {
+            payee_name::publish(&self.client, *user, name)?;
+        }
         let tokens = self.tokens()?.ok_or_else(|| CliError::new("sample", "a token is missing"))?;
         self.fund(tokens)?;
         self.add_agreements(tokens.yen)?;
