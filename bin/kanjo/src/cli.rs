@@ -24,7 +24,9 @@ use kanjo_cli_commands::money::interest::InterestCommand;
 use kanjo_cli_commands::money::pay::PayArgs;
 use kanjo_cli_commands::money::payment::PaymentCommand;
 use kanjo_cli_commands::money::refund::RefundArgs;
+use kanjo_cli_commands::money::request::RequestCommand;
 use kanjo_cli_commands::money::schedule::ScheduleCommand;
+use kanjo_cli_commands::money::split::SplitArgs;
 use kanjo_cli_commands::money::terms::TermsCommand;
 use kanjo_cli_commands::money::token::TokenCommand;
 use kanjo_cli_commands::money::tx::TxCommand;
@@ -126,6 +128,11 @@ pub enum Command {
     Token(TokenCommand),
     /// Pay from one wallet to another.
     Pay(PayArgs),
+    /// Divide one payment among several payees, by amount, share and remainder.
+    Split(SplitArgs),
+    /// Payment requests: invoices that expire and can be paid once.
+    #[command(subcommand)]
+    Request(RequestCommand),
     /// Payments: show the status and timeline of one, or list them.
     #[command(subcommand)]
     Payment(PaymentCommand),
@@ -263,6 +270,9 @@ mod tests {
             &["kanjo", "block", "show", "last"],
             &["kanjo", "tx", "show", "abc"],
             &["kanjo", "frobnicate"],
+            &["kanjo", "pay", "a", "b", "1", "--token", "JPY", "--dry-run", "--draft", "f"],
+            &["kanjo", "wallet", "close", "a", "--dry-run"],
+            &["kanjo", "hold", "list", "a", "--agent", "b"],
         ] {
             let error = Cli::try_parse_from(bad).expect_err("must be rejected");
             assert_eq!(error.exit_code(), 2, "{bad:?}");

@@ -14,7 +14,13 @@ use std::fmt::Write as _;
 const TOPICS: &[(&str, &[&str])] = &[
     ("Getting started", &["demo", "dev"]),
     ("Accounts", &["key", "user", "wallet", "attribute", "recovery"]),
-    ("Money", &["pay", "refund", "token", "hold", "bundle", "schedule", "interest", "terms"]),
+    (
+        "Money",
+        &[
+            "pay", "split", "request", "refund", "token", "hold", "bundle", "schedule", "interest",
+            "terms",
+        ],
+    ),
     ("Accounting", &["balance", "payment", "statement", "trial-balance"]),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "seize", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),

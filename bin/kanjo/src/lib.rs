@@ -65,6 +65,8 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Wallet(command) => accounts::wallet::wallet(ctx, command),
         Command::Token(command) => money::token::token(ctx, command),
         Command::Pay(args) => money::pay::pay(ctx, &args),
+        Command::Split(args) => money::split::split(ctx, &args),
+        Command::Request(command) => money::request::request(ctx, command),
         Command::Balance(args) => accounts::balance::balance(ctx, &args),
         Command::Statement(args) => inspect::statement::statement(ctx, &args),
         Command::TrialBalance(args) => inspect::statement::trial_balance(ctx, &args),

@@ -121,7 +121,7 @@ fn with_euros() -> Fixture {
 
 /// Asserts that a command prints each of `parts`, apart from spacing, and returns its output.
 #[track_caller]
-fn assert_prints(fixture: &Fixture, command: &str, parts: &[&str]) -> String {
+pub fn assert_prints(fixture: &Fixture, command: &str, parts: &[&str]) -> String {
     let text = fixture.run_ok(command).split_whitespace().collect::<Vec<_>>().join(" ");
     parts.iter().for_each(|part| assert!(text.contains(part), "{part}\n{text}"));
     text

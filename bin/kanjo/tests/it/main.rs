@@ -28,6 +28,7 @@ mod lying_node;
 mod message_queue;
 mod money;
 mod monitoring;
+mod payments;
 mod provision;
 mod recovery;
 mod recovery_runbooks;

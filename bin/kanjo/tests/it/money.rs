@@ -119,7 +119,7 @@ impl Fixture {
     }
 
     /// Repeats a command until its output satisfies `done`, for at most twenty seconds.
-    fn wait_for(&self, line: &str, done: impl Fn(&Value) -> bool) -> Value {
+    pub fn wait_for(&self, line: &str, done: impl Fn(&Value) -> bool) -> Value {
         let start = Instant::now();
         loop {
             let answer = self.json(line);
@@ -256,8 +256,8 @@ fn funds_are_reserved_posted_and_released() {
     fixture.run_ok(&format!("hold capture {head}"));
     assert_eq!(fixture.balance("agent", "JPY"), "5");
     let listed = fixture.json("hold list alice");
-    assert_eq!(listed["records"].as_array().map(Vec::len), Some(3));
-    assert!(fixture.run_ok("hold list agent --user").contains("captured 5 JPY"));
+    assert_eq!(listed["holds"].as_array().map(Vec::len), Some(3));
+    assert_eq!(fixture.json("hold list --agent agent")["holds"][0]["captured"], "5");
 
     let short = fixture.json("hold create alice hotel 10 --token JPY --expires-in 1s");
     let line = format!("hold show {}", id(&short, "pending"));

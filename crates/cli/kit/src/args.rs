@@ -8,6 +8,7 @@ use crate::parse::{ArgError, millis, parse_amount};
 use kanjo_api::TokenView;
 use kanjo_client::Subject;
 use kanjo_types::money::{Condition, Grant, Leg, OnInsufficientFunds, Recurrence, Role};
+use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::{Amount, Hash, WalletId};
 
 /// An unresolved payment leg: `FROM pays AMOUNT SYMBOL to TO [for REFERENCE]`.
@@ -59,6 +60,56 @@ impl LegArg {
             amount: parse_amount(&self.amount, token.decimals)?,
             reference: self.reference.clone(),
         })
+    }
+}
+
+/// An unresolved part of a split: `WALLET=PORTION`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartArg {
+    to: String,
+    portion: PortionArg,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum PortionArg {
+    /// An amount in tokens, which needs the token's decimals.
+    Amount(String),
+    Relative(Portion),
+}
+
+/// Parses a part of a split: `shop=4.50`, `shop=2.5%`, `shop=1/3` or `shop=remainder`.
+pub fn parse_part(text: &str) -> Result<PartArg, ArgError> {
+    let (to, portion) = text.split_once('=').ok_or(ArgError::Part)?;
+    let (to, portion) = (to.trim().to_owned(), portion.trim());
+    let share = |numerator: Option<u32>, denominator: Option<u32>| {
+        let valid = numerator.zip(denominator).filter(|(part, whole)| (1..=*whole).contains(part));
+        let (numerator, denominator) = valid.ok_or(ArgError::Part)?;
+        Ok(PortionArg::Relative(Portion::Share { numerator, denominator }))
+    };
+    let portion = if portion == "remainder" {
+        PortionArg::Relative(Portion::Remainder)
+    } else if let Some((numerator, denominator)) = portion.split_once('/') {
+        share(numerator.parse().ok(), denominator.parse().ok())?
+    } else if let Ok(ppm) = parse_rate(portion) {
+        // Signers see the fraction, so 2.5% is 25/1000.
+        let unit = [10_000, 1_000, 100, 10].into_iter().find(|it| ppm % it == 0).unwrap_or(1);
+        share(Some(ppm / unit), Some(1_000_000 / unit))?
+    } else if portion.ends_with(|last: char| last.is_ascii_digit()) {
+        PortionArg::Amount(portion.to_owned())
+    } else {
+        return Err(ArgError::Part);
+    };
+    Ok(PartArg { to, portion })
+}
+
+impl PartArg {
+    /// Resolves the name to an id, and an amount to smallest units.
+    pub fn resolve(&self, session: &Session, decimals: u8) -> CliResult<SplitPart> {
+        let portion = match &self.portion {
+            PortionArg::Amount(text) => Portion::Amount(parse_amount(text, decimals)?),
+            PortionArg::Relative(portion) => *portion,
+        };
+        Ok(SplitPart { to: session.book.wallet(&self.to)?, portion })
     }
 }
 
@@ -340,6 +391,22 @@ mod tests {
             "a b c d e f",
         ] {
             assert!(parse_leg(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn parts_are_amounts_exact_shares_or_the_remainder() {
+        let portion = |text: &str| parse_part(&format!("shop={text}")).map(|part| part.portion);
+        for (text, numerator, denominator) in
+            [("10%", 10, 100), ("2.5%", 25, 1_000), ("0.0001%", 1, 1_000_000), ("1/3", 1, 3)]
+        {
+            let share = Portion::Share { numerator, denominator };
+            assert_eq!(portion(text), Ok(PortionArg::Relative(share)));
+        }
+        assert_eq!(portion("4.50"), Ok(PortionArg::Amount("4.50".to_owned())));
+        assert_eq!(portion("remainder"), Ok(PortionArg::Relative(Portion::Remainder)));
+        for bad in ["", "0%", "101%", "0.00001%", "4/3", "1/0", "0/3", "1.5/3", "half"] {
+            assert_eq!(portion(bad), Err(ArgError::Part), "{bad}");
         }
     }
 

@@ -20,6 +20,7 @@ use kanjo_types::money::{
     AdminAction, CalendarUnit, Condition, Direction, FreezeTarget, Grant, Leg, OnInsufficientFunds,
     Recurrence, ReversalEvidence,
 };
+use kanjo_types::record::auxiliary::PendingRecord;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{RelationChange, StagingStep};
 use kanjo_types::row::RowChange;
@@ -97,18 +98,26 @@ impl<'a> Labels<'a> {
         self.or_warn(self.proven.record(table, RowKey::item(id)), table.name()).flatten()
     }
 
+    /// Returns a hold, if it is proven.
+    pub fn hold(&self, id: PendingId) -> Option<PendingRecord> {
+        match self.item(Table::PendingPayments, id.0)? {
+            Record::Pending(hold) => Some(*hold),
+            _ => None,
+        }
+    }
+
     /// Describes a hold, and returns its token if it is proven.
     fn pending(&self, id: PendingId) -> (String, Option<TokenId>) {
-        let Some(Record::Pending(of)) = self.item(Table::PendingPayments, id.0) else {
-            return (format!("hold {id}"), None);
-        };
+        let Some(of) = self.hold(id) else { return (format!("hold {id}"), None) };
         let (from, to) = (self.wallet_short(of.from), self.wallet_short(of.to));
         let linked = match of.members.len() {
             0 => String::new(),
             count => format!(", with {count} linked to it"),
         };
-        let is_open = of.remaining() > Amount::ZERO;
-        let money = self.money(of.token, if is_open { of.remaining() } else { of.amount });
+        let mut money = self.money(of.token, of.amount);
+        if of.remaining() > Amount::ZERO && of.captured > Amount::ZERO {
+            money = format!("now {} left of {money}", self.money(of.token, of.remaining()));
+        }
         (format!("hold {id} ({money} from {from} to {to}{linked})"), Some(of.token))
     }
 
@@ -343,8 +352,10 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             format!("extend {} until {}", labels.pending(*pending).0, utc(*expires_ms))
         }
         Operation::Split { token, from, amount, parts, reference } => {
-            let total =
-                amount.map_or_else(|| "ALL that is there".into(), |it| labels.money(*token, it));
+            let total = amount.map_or_else(
+                || format!("ALL the {}", labels.symbol(*token)),
+                |it| labels.money(*token, it),
+            );
             let part = |part: &SplitPart| {
                 let portion = match part.portion {
                     Portion::Amount(amount) => labels.money(*token, amount),

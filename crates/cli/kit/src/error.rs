@@ -220,9 +220,12 @@ pub fn hint_for_code(code: &str) -> Option<&'static str> {
 /// actions.
 fn hint_for_policy_code(code: &str) -> Option<&'static str> {
     Some(match code {
-        "unknown_pending" | "already_settled" | "pending_expired" | "not_agent" => {
-            "check its status: kanjo hold show HOLD"
+        "unknown_pending" | "already_settled" | "pending_expired" | "not_agent"
+        | "exceeds_reserved" | "excess_declined" => "check its status: kanjo hold show HOLD",
+        "payment_request_paid" | "payment_request_mismatch" | "payment_request_cancelled" => {
+            "check its status: kanjo request show REQUEST"
         }
+        "invalid_split" => "give one payee what the others leave: --to WALLET=remainder",
         "unknown_bundle" | "bundle_closed" | "bundle_expired" | "not_party" => {
             "check its status: kanjo bundle show BUNDLE"
         }

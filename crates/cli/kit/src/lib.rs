@@ -12,7 +12,7 @@
 //! | `connect`, `home`, `proven`, `trust` | credentials, keys, names and verified records |
 //! | `progress`, `context` | the state of one invocation |
 //! | `args`, `policy`, `describe` | ledger objects from text and as text |
-//! | `draft`, `submit`, `approvals`, `governors` | signing and submitting transactions |
+//! | `draft`, `submit`, `dry_run`, `approvals`, `governors` | signing and submitting transactions |
 //! | `settings`, `server`, `sql` | options of servers, and the SQL server's supervisor |
 
 pub mod allocator;
@@ -22,6 +22,7 @@ pub mod connect;
 pub mod context;
 pub mod describe;
 pub mod draft;
+pub mod dry_run;
 pub mod error;
 pub mod external;
 pub mod files;

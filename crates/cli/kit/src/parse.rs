@@ -15,6 +15,12 @@ pub enum ArgError {
          \"for invoice 7\""
     )]
     Leg,
+    /// Not a part of a split.
+    #[error(
+        "expected WALLET=PORTION, where PORTION is an amount (4.50), a share (10%, 2.5% or 1/3) or \
+         'remainder'"
+    )]
+    Part,
     /// Not a condition.
     #[error(
         "expected a condition: [WALLET] balance>=AMOUNT [SYMBOL], balance<=…, [WALLET] approved \

@@ -3,37 +3,69 @@
 //! The proof holds the signed operations and the result, but no postings.
 //!
 //! # Invariant
-//! Money is reported as moved only if the transaction succeeded and the operation itself names the
-//! wallets and the amount. All other operations are reported as instructions.
+//! Money is reported as moved only if the transaction succeeded and the operation itself fixes the
+//! amount. The wallets are in the operation or in a proven hold, in which they never change. All
+//! other operations are reported as instructions.
 
 use kanjo_cli_kit::describe::{Labels, operation_text};
 use kanjo_cli_kit::output::text::{bold, dim, red};
 use kanjo_cli_kit::say;
-use kanjo_types::journal::{Account, Posting, PostingKind};
-use kanjo_types::{Operation, Receipt};
+use kanjo_types::journal::{Account, Item, Posting, PostingKind};
+use kanjo_types::split::apportion;
+use kanjo_types::{Amount, Operation, Receipt};
 use serde_json::{Value, json};
 
-/// Returns the movement that an operation certainly makes if it succeeds, without its fee.
-fn movement(operation: &Operation) -> Option<Posting> {
-    let Operation::Refund { token, from, to, amount, reference, .. } = operation else {
-        return Posting::implied_by(0, operation);
+/// Returns the movements that an operation certainly makes if it succeeds, without their fees.
+fn movements_of(operation: &Operation, labels: &Labels<'_>) -> Vec<Posting> {
+    let posting = |kind, token, (from, to), amount| {
+        Posting::new(kind, token, (Account::Balance(from), Account::Balance(to)), amount)
     };
-    let accounts = (Account::Balance(*from), Account::Balance(*to));
-    Some(Posting::new(PostingKind::Refund, *token, accounts, *amount).with_reference(reference))
+    if let &Operation::Split { token, from, amount: Some(total), ref parts, ref reference } =
+        operation
+    {
+        let paid = parts.iter().zip(apportion(total, parts).unwrap_or_default());
+        let paid = paid.filter(|(_, amount)| *amount > Amount::ZERO);
+        let paid = paid.map(|(part, it)| posting(PostingKind::Split, token, (from, part.to), it));
+        return paid.map(|it| it.with_reference(reference)).collect();
+    }
+    Vec::from_iter(match *operation {
+        Operation::Refund { token, from, to, amount, ref reference, .. } => {
+            Some(posting(PostingKind::Refund, token, (from, to), amount).with_reference(reference))
+        }
+        Operation::PayRequest { request, token, from, to, amount } => {
+            let payment = posting(PostingKind::Payment, token, (from, to), amount);
+            Some(payment.with_item(Item::Request(request)))
+        }
+        Operation::Post { pending, amount: Some(amount), .. } => labels.hold(pending).map(|hold| {
+            let capture = posting(PostingKind::Capture, hold.token, (hold.from, hold.to), amount);
+            capture.with_reference(&hold.reference).with_item(Item::Pending(pending))
+        }),
+        _ => Posting::implied_by(0, operation),
+    })
+}
+
+/// Returns the hold or request that a movement settles: its kind in words, and its id.
+fn item_of(posting: &Posting) -> Option<(&'static str, String)> {
+    match posting.item? {
+        Item::Pending(id) => Some(("of hold", id.to_string())),
+        Item::Request(id) => Some(("for request", id.to_string())),
+        _ => None,
+    }
 }
 
 /// Returns the proven movements as JSON. Symbol and decimals are null unless they are proven too.
 pub(super) fn movements(operations: &[Operation], receipt: &Receipt, labels: &Labels<'_>) -> Value {
-    let one = |(index, operation): (usize, &Operation)| {
-        let it = movement(operation).filter(|_| receipt.result.is_ok())?;
+    let one = |index: usize, it: Posting| {
         let (symbol, decimals) = labels.token(it.token).map(|it| (it.symbol, it.decimals)).unzip();
-        Some(json!({
+        json!({
             "operation": index, "kind": it.kind, "from": it.from.wallet(), "to": it.to.wallet(),
             "token": it.token, "symbol": symbol, "decimals": decimals, "amount": it.amount,
-            "reference": it.reference,
-        }))
+            "reference": it.reference, "item": item_of(&it).map(|(_, id)| id),
+        })
     };
-    operations.iter().enumerate().filter_map(one).collect()
+    let done = operations.iter().enumerate().filter(|_| receipt.result.is_ok());
+    done.flat_map(|(index, it)| movements_of(it, labels).into_iter().map(move |it| one(index, it)))
+        .collect()
 }
 
 fn movement_text(posting: &Posting, labels: &Labels<'_>) -> String {
@@ -41,13 +73,32 @@ fn movement_text(posting: &Posting, labels: &Labels<'_>) -> String {
         PostingKind::Issue => "issued",
         PostingKind::Redeem => "redeemed",
         PostingKind::Refund => "refunded",
+        PostingKind::Capture => "captured",
         _ => "paid",
     };
     let mut text = format!("{verb} {}", bold(&labels.money(posting.token, posting.amount)));
     for (way, account) in [("from", posting.from), ("to", posting.to)] {
         text.extend(account.wallet().map(|wallet| format!(" {way} {}", labels.wallet(wallet))));
     }
+    text.extend(item_of(posting).map(|(kind, id)| format!(" {kind} {id}")));
     if posting.reference.is_empty() { text } else { format!("{text}, {:?}", posting.reference) }
+}
+
+/// Describes an operation whose amounts could be taken for payments that the proof does not show.
+fn unquantified_text(operation: &Operation, labels: &Labels<'_>) -> Option<String> {
+    let signed = || instruction_text(operation, labels);
+    Some(match operation {
+        // The proof of a hold may be of any age, so its amounts say nothing about this capture.
+        Operation::Post { pending, amount: None, .. } => {
+            let wallets = labels.hold(*pending).map(|hold| {
+                format!(" from {} to {}", labels.wallet(hold.from), labels.wallet(hold.to))
+            });
+            format!("captured all that was left of hold {pending}{}", wallets.unwrap_or_default())
+        }
+        Operation::Split { .. } => format!("paid, but the total is not shown: {}", signed()),
+        Operation::RequestPayment { .. } => format!("requested, not paid: {}", signed()),
+        _ => return None,
+    })
 }
 
 /// Describes what was signed, in text that cannot move the cursor or turn the line around.
@@ -75,13 +126,21 @@ pub(super) fn print(operations: &[Operation], receipt: &Receipt, labels: &Labels
     }
     for operation in operations {
         let prefix = match operation {
-            Operation::Reserve { .. } => "set aside, not paid",
+            Operation::Reserve { .. } | Operation::IncreaseHold { .. } => "set aside, not paid",
             Operation::Schedule { .. } => "scheduled, not paid",
             _ => "instruction",
         };
-        match movement(operation) {
-            Some(posting) => say!("  {}", movement_text(&posting, labels)),
-            None => say!("  {prefix}: {}", instruction_text(operation, labels)),
+        let movements = movements_of(operation, labels);
+        movements.iter().for_each(|posting| say!("  {}", movement_text(posting, labels)));
+        if movements.is_empty() {
+            let text = unquantified_text(operation, labels);
+            say!(
+                "  {}",
+                text.unwrap_or_else(|| format!(
+                    "{prefix}: {}",
+                    instruction_text(operation, labels)
+                ))
+            );
         }
     }
     let rest =

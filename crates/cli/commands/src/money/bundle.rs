@@ -1,7 +1,7 @@
 //! `kanjo bundle`: atomic payments between several parties. The parties either all sign one file
 //! offline, or agree one by one on the ledger.
 
-use super::tx::{sign_file, submit_file};
+use super::tx::{SubmitArgs, sign_file, submit_file};
 use crate::accounts::wallet;
 use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
@@ -49,10 +49,7 @@ pub enum BundleCommand {
     },
     /// Submit a bundle file that all parties have signed.
     #[command(after_help = "Example:\n  kanjo bundle send swap.json")]
-    Send {
-        /// The bundle file.
-        file: PathBuf,
-    },
+    Send(SubmitArgs),
     /// Propose a bundle on the ledger. It executes when the last party agrees.
     #[command(after_help = "Example:\n  \
         kanjo bundle propose --leg \"alice pays 100 JPY to bob\" \
@@ -160,7 +157,7 @@ pub fn bundle(ctx: &Context, command: BundleCommand) -> CliResult {
         BundleCommand::Sign { file, keys } => {
             sign_file(ctx, &file, &keys, ["bundle sign", "bundle send"])
         }
-        BundleCommand::Send { file } => submit_file(ctx, &file),
+        BundleCommand::Send(args) => submit_file(ctx, &args),
         BundleCommand::Propose(args) => propose(ctx, &args),
         BundleCommand::Agree(args) => respond(ctx, &args, true),
         BundleCommand::Decline(args) => respond(ctx, &args, false),

@@ -1,25 +1,26 @@
 //! `kanjo hold`: two-phase payments. The types and the JSON call a hold `pending`.
 
-use super::payment::{SearchArgs, print_timeline, search_holds, status_words};
+use super::payment::{SearchArgs, external_id, print_list, print_timeline, status_words};
 use crate::accounts::label::LabelArgs;
 use crate::accounts::wallet;
-use crate::listing::{self, ListArgs};
+use crate::listing;
 use clap::{Args, Subcommand};
 use kanjo_api::RecordView;
-use kanjo_api::payments::HoldView;
-use kanjo_cli_kit::args::{LegArg, parse_leg};
+use kanjo_api::payments::{HoldPage, HoldView};
+use kanjo_cli_kit::args::{LegArg, parse_amount_or_zero, parse_leg};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::dry_run::DryRunArgs;
 use kanjo_cli_kit::error::CliResult;
-use kanjo_cli_kit::output::text::{Align, Table, bold, dim, parse_duration, utc};
+use kanjo_cli_kit::output::text::{bold, dim, parse_duration, utc};
 use kanjo_cli_kit::parse::{millis, parse_amount};
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs, operation_number, send_cosigned};
-use kanjo_client::now_ms;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, operation_number};
+use kanjo_client::{Subject, now_ms};
 use kanjo_types::money::Leg;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
-use kanjo_types::{Operation, PendingId, UserId};
+use kanjo_types::{Amount, Operation, PendingId, TokenId, UserId};
 use serde_json::json;
 use std::time::Duration;
 
@@ -29,33 +30,55 @@ pub enum HoldCommand {
     /// Hold funds for a payment that its agent later captures or releases.
     #[command(after_help = "Example:\n  \
         kanjo hold create alice hotel 200 --token JPY --expires-in 2d\n  \
+        kanjo hold create alice cafe 1000 --token JPY --tolerance 200\n  \
         kanjo hold create alice hotel 200 --token JPY --agent cardco \\\n    \
         --also \"alice pays 5 JPY to cardco\"\n\n\
         Payments linked with --also are captured or released together.")]
     #[command(alias = "reserve")]
     Create(CreateArgs),
+    /// Set more money aside for an open hold. The payer signs.
+    #[command(after_help = "Example:\n  kanjo hold increase kjp1… 50")]
+    Increase(AmountArgs),
+    /// Return a part of an open hold to the payer. Its agent signs.
+    #[command(after_help = "Example:\n  kanjo hold decrease kjp1… 20")]
+    Decrease(AmountArgs),
+    /// Postpone the expiry of an open hold. The payer signs.
+    #[command(after_help = "Example:\n  kanjo hold extend kjp1… --expires-in 14d")]
+    Extend(ExtendArgs),
     /// Capture a hold, which pays its receiver. Its agent signs, by default the receiver.
     #[command(after_help = "Example:\n  kanjo hold capture kjp1…\n  \
-        kanjo hold capture kjp1… --amount 180")]
+        kanjo hold capture kjp1… --amount 180\n  \
+        kanjo hold capture kjp1… --amount 60 --keep-rest")]
     #[command(alias = "post")]
     Capture(CaptureArgs),
     /// Release a hold, which returns the funds to the payer. Its agent signs.
     #[command(after_help = "Example:\n  kanjo hold release kjp1…")]
     #[command(alias = "void")]
-    Release(SettleArgs),
+    Release(ChangeArgs),
     /// Show a hold with its timeline.
     #[command(after_help = "Example:\n  kanjo hold show kjp1…")]
     Show {
         /// Hold id.
         hold: PendingId,
     },
-    /// List the holds of a wallet, an agent or a token, newest first.
-    #[command(after_help = "Example:\n  kanjo hold list alice")]
+    /// List holds by wallet, status, time, amount or external id, newest first.
+    #[command(after_help = "Example:\n  kanjo hold list alice --status held\n  \
+        kanjo hold list --external-id order-1042\n  \
+        kanjo hold list --agent cardco")]
+    #[command(alias = "search")]
     List(ListArgs),
-    /// Find holds by wallet, status, time, amount or external id, newest first.
-    #[command(after_help = "Example:\n  kanjo hold search alice --status held\n  \
-        kanjo hold search --external-id order-1042")]
-    Search(SearchArgs),
+}
+
+/// Options of `kanjo hold list`.
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    search: SearchArgs,
+    /// Instead of the other filters: the holds that name this user as their agent.
+    #[arg(long, value_name = "USER")]
+    #[arg(conflicts_with_all = ["wallet", "token", "status", "since", "until"])]
+    #[arg(conflicts_with_all = ["min_amount", "max_amount", "external_id", "namespace"])]
+    agent: Option<String>,
 }
 
 /// Options of `kanjo hold create`.
@@ -65,7 +88,7 @@ pub struct CreateArgs {
     from: String,
     /// Receiving wallet: id or local name.
     to: String,
-    /// Maximum amount that can be captured, in tokens.
+    /// Amount to set aside, in tokens.
     amount: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
@@ -73,6 +96,10 @@ pub struct CreateArgs {
     /// How long the hold can be captured. After that the funds are released automatically.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "7d")]
     expires_in: Duration,
+    /// How much more than is on hold the agent may capture, such as a tip, in tokens. It is not set
+    /// aside.
+    #[arg(long, value_name = "AMOUNT", conflicts_with = "also")]
+    tolerance: Option<String>,
     /// The user who captures or releases the hold. Default: the receiver.
     #[arg(long, value_name = "USER")]
     agent: Option<String>,
@@ -87,41 +114,92 @@ pub struct CreateArgs {
     label: LabelArgs,
     #[command(flatten)]
     sign: SignArgs,
+    #[command(flatten)]
+    mode: DryRunArgs,
 }
 
-/// Options of `kanjo hold release`.
+/// Options of every command that changes a hold.
 #[derive(Debug, Args)]
-pub struct SettleArgs {
+pub struct ChangeArgs {
     /// Hold id. For linked payments, the id of the first one.
     hold: PendingId,
-    /// The signer; repeat for users who sign together. Default: the hold's agent. If the payer has
-    /// revoked its standing authority since, the agent needs the payer or an operator to capture,
-    /// and the payer can release with an operator.
+    /// The signer; repeat for users who sign together. Default: the payer for an increase or an
+    /// extension, and otherwise the agent. If the payer has revoked its standing authority since,
+    /// the agent needs the payer or an operator to capture, and the payer can release with an
+    /// operator.
     #[arg(long = "as", value_name = "USER")]
     signers: Vec<String>,
     #[command(flatten)]
     sign: SignArgs,
+    #[command(flatten)]
+    mode: DryRunArgs,
+}
+
+/// Options of `kanjo hold increase` and `decrease`.
+#[derive(Debug, Args)]
+pub struct AmountArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+    /// The difference, in tokens.
+    amount: String,
+}
+
+/// Options of `kanjo hold extend`.
+#[derive(Debug, Args)]
+pub struct ExtendArgs {
+    /// How long from now the hold can be captured. It must then expire later than before.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    expires_in: Duration,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 /// Options of `kanjo hold capture`.
 #[derive(Debug, Args)]
 pub struct CaptureArgs {
-    #[command(flatten)]
-    settle: SettleArgs,
-    /// Amount to capture, in tokens (default: all). The remainder is released.
+    /// Amount to capture, in tokens, up to what is on hold plus the tolerance. Default: what is on
+    /// hold.
     #[arg(long, value_name = "AMOUNT")]
     amount: Option<String>,
+    /// Keep the rest on hold for further captures. By default it is released.
+    #[arg(long, requires = "amount")]
+    keep_rest: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+/// Who signs a change unless `--as` names others.
+#[derive(Clone, Copy)]
+enum Party {
+    Payer,
+    Agent,
 }
 
 /// Runs `kanjo hold`.
 pub fn hold(ctx: &Context, command: HoldCommand) -> CliResult {
     match command {
         HoldCommand::Create(args) => create(ctx, &args),
-        HoldCommand::Capture(args) => settle(ctx, &args.settle, Some(args.amount.as_deref())),
-        HoldCommand::Release(args) => settle(ctx, &args, None),
+        HoldCommand::Increase(args) => change(ctx, &args.change, Party::Payer, |hold, decimals| {
+            let amount = parse_amount(&args.amount, decimals)?;
+            Ok(Operation::IncreaseHold { pending: hold.id, token: hold.token, amount })
+        }),
+        HoldCommand::Decrease(args) => change(ctx, &args.change, Party::Agent, |hold, decimals| {
+            let amount = parse_amount(&args.amount, decimals)?;
+            Ok(Operation::DecreaseHold { pending: hold.id, amount })
+        }),
+        HoldCommand::Extend(args) => change(ctx, &args.change, Party::Payer, |hold, _| {
+            let expires_ms = now_ms().saturating_add(millis(args.expires_in));
+            Ok(Operation::ExtendHold { pending: hold.id, expires_ms })
+        }),
+        HoldCommand::Capture(args) => change(ctx, &args.change, Party::Agent, |hold, decimals| {
+            let amount = args.amount.as_ref().map(|it| parse_amount(it, decimals)).transpose()?;
+            Ok(Operation::Post { pending: hold.id, amount, keep_rest: args.keep_rest })
+        }),
+        HoldCommand::Release(args) => {
+            change(ctx, &args, Party::Agent, |hold, _| Ok(Operation::Void { pending: hold.id }))
+        }
         HoldCommand::Show { hold } => show(ctx, hold),
-        HoldCommand::List(list) => show_list(ctx, &list),
-        HoldCommand::Search(args) => search_holds(ctx, &args),
+        HoldCommand::List(args) => list(ctx, &args),
     }
 }
 
@@ -140,6 +218,8 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         legs.push(also.resolve(&session)?);
     }
     let agent = args.agent.as_ref().map(|agent| session.book.user(agent)).transpose()?;
+    let tolerance = args.tolerance.as_ref().map(|it| parse_amount_or_zero(it, token.decimals));
+    let tolerance = tolerance.transpose()?.unwrap_or_default();
     let expires_in = millis(args.expires_in);
     let expires_ms = now_ms().saturating_add(expires_in);
     let owners = legs.iter().map(|leg| Ok(wallet::find(&session, leg.from)?.owner));
@@ -153,10 +233,12 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         agent,
         linked: number > 0,
         reference: leg.reference.clone(),
-        tolerance: kanjo_types::Amount::ZERO,
+        tolerance,
     });
     let operations = args.label.after_payment(operations.collect(), 0, &signers)?;
-    let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
+    let Some(sent) = args.mode.send(ctx, &session, &signers, operations, &args.sign)? else {
+        return Ok(());
+    };
     let id = |number| PendingId::derive(sent.id(), operation_number(&signers, number), 0);
     let ids: Vec<PendingId> = (0u32..).zip(&legs).map(|(number, _)| id(number)).collect();
     let head = id(0);
@@ -174,6 +256,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
                 say!("Holding {money} from {from} for {to}.");
             }
             say!("  hold     {head}");
+            print_tolerance(&labels, token.id, tolerance);
             say!("  until    {}; then released automatically", utc(expires_ms));
         }
         say!("  {}", dim(&sent.summary()));
@@ -191,65 +274,90 @@ fn read(session: &Session, id: PendingId) -> CliResult<PendingRecord> {
     }
 }
 
-/// Returns the users who must sign for a chain of linked payments: the agent of each payment.
-fn agents(session: &Session, head: &PendingRecord) -> CliResult<Vec<UserId>> {
-    let mut agents = Vec::new();
+/// Returns the payer or the agent of each payment in a chain, without repeats.
+fn users_of(session: &Session, head: &PendingRecord, party: Party) -> CliResult<Vec<UserId>> {
+    let mut users = Vec::new();
     let members = head.members.iter().map(|id| read(session, *id));
     for one in std::iter::once(Ok(head.clone())).chain(members) {
         let one = one?;
-        let agent = match one.agent {
-            Some(agent) => agent,
-            None => wallet::find(session, one.to)?.owner,
+        let user = match (party, one.agent) {
+            (Party::Payer, _) => wallet::find(session, one.from)?.owner,
+            (Party::Agent, None) => wallet::find(session, one.to)?.owner,
+            (Party::Agent, Some(agent)) => agent,
         };
-        if !agents.contains(&agent) {
-            agents.push(agent);
+        if !users.contains(&user) {
+            users.push(user);
         }
     }
-    Ok(agents)
+    Ok(users)
 }
 
-/// Captures the hold if `capture` is `Some` (with the amount, if given), and otherwise releases it.
-fn settle(ctx: &Context, args: &SettleArgs, capture: Option<Option<&str>>) -> CliResult {
+/// Sends the operation that `build` returns for the hold and its token's decimals, and prints the
+/// hold's new state.
+fn change(
+    ctx: &Context,
+    args: &ChangeArgs,
+    party: Party,
+    build: impl FnOnce(&PendingRecord, u8) -> CliResult<Operation>,
+) -> CliResult {
     let session = ctx.session()?;
     let before = read(&session, args.hold)?;
     let signers = match args.signers.as_slice() {
-        [] => agents(&session, &before)?,
+        [] => users_of(&session, &before, party)?,
         named => named.iter().map(|user| session.book.user(user)).collect::<CliResult<_>>()?,
     };
-    let decimals = session.proven.denomination(before.token)?.decimals;
-    let operation = match capture {
-        Some(amount) => Operation::Post {
-            pending: args.hold,
-            amount: amount.map(|text| parse_amount(text, decimals)).transpose()?,
-            keep_rest: false,
-        },
-        None => Operation::Void { pending: args.hold },
+    let operation = build(&before, session.proven.denomination(before.token)?.decimals)?;
+    let is_capture = matches!(operation, Operation::Post { .. });
+    let Some(sent) = args.mode.send(ctx, &session, &signers, vec![operation], &args.sign)? else {
+        return Ok(());
     };
-    let sent = send_cosigned(ctx, &session, &signers, vec![operation], &args.sign)?;
     let after = match &sent {
         SendOutcome::Recorded { .. } => Some(read(&session, args.hold)?),
         SendOutcome::Drafted { .. } => None,
     };
-    let labels = Labels::of(&session);
-    let status = after.as_ref().map(|record| record.status);
-    ctx.output(&json!({ "pending": args.hold, "status": status, "sent": sent }), || {
-        if let Some(record) = &after {
-            say!("{}: {}.", bold("Done"), status_text(record, None, &labels));
+    let after = after.as_ref();
+    let captures = after.filter(|_| is_capture).map(|it| session.client.hold(it.id)).transpose()?;
+    let payment =
+        captures.and_then(|it| it.payments.into_iter().find(|it| it.transaction == sent.id()));
+    let json = json!({
+        "pending": args.hold, "status": after.map(|it| it.status), "payment": payment,
+        "remaining": after.map(PendingRecord::remaining), "captured": after.map(|it| it.captured),
+        "expires_ms": after.map(|it| it.expires_ms), "sent": sent,
+    });
+    ctx.output(&json, || {
+        if let Some(record) = after {
+            say!("{}: {}.", bold("Done"), status_text(record, &Labels::of(&session)));
             if !record.members.is_empty() {
                 say!("  with {} linked to it", record.members.len());
+            }
+            payment.iter().for_each(|payment| say!("  payment  {payment}"));
+            if record.status == PendingStatus::Open {
+                say!("  until    {}", utc(record.expires_ms));
             }
         }
         say!("  {}", dim(&sent.summary()));
     })
 }
 
-fn status_text(record: &PendingRecord, is_disputed: Option<bool>, labels: &Labels<'_>) -> String {
-    match record.status {
-        PendingStatus::Open if is_disputed == Some(true) => "open, disputed".to_owned(),
-        PendingStatus::Open => "open".to_owned(),
-        PendingStatus::Posted(amount) => format!("captured {}", labels.money(record.token, amount)),
-        PendingStatus::Voided => "released".to_owned(),
-        PendingStatus::Expired => "expired, funds released".to_owned(),
+/// Describes what is on hold and what all captures have paid.
+fn status_text(record: &PendingRecord, labels: &Labels<'_>) -> String {
+    let money = |amount| labels.money(record.token, amount);
+    let (captured, remaining) = (money(record.captured), money(record.remaining()));
+    match (record.status, record.captured > Amount::ZERO) {
+        (PendingStatus::Open, false) => format!("open, {remaining} on hold"),
+        (PendingStatus::Open, true) => format!("open, {remaining} on hold, {captured} captured"),
+        (PendingStatus::Posted(_), _) if record.changes == 0 => format!("captured {captured}"),
+        (PendingStatus::Posted(_), _) => format!("captured {captured} in total"),
+        (PendingStatus::Voided, false) => "released".to_owned(),
+        (PendingStatus::Voided, true) => format!("captured {captured}, the rest released"),
+        (PendingStatus::Expired, false) => "expired, funds released".to_owned(),
+        (PendingStatus::Expired, true) => format!("captured {captured}, the rest expired"),
+    }
+}
+
+fn print_tolerance(labels: &Labels<'_>, token: TokenId, tolerance: Amount) {
+    if tolerance > Amount::ZERO {
+        say!("  up to    {} more can be captured", labels.money(token, tolerance));
     }
 }
 
@@ -265,10 +373,13 @@ fn returned_text(hold: &HoldView) -> String {
 /// The JSON output of `kanjo hold show`.
 #[derive(serde::Serialize)]
 struct Shown<'a> {
+    /// The proven row. Its member `disputed` is replaced, because the row may predate the dispute.
     #[serde(flatten)]
     record: &'a PendingRecord,
     /// `null` if the credential may not read the payer's rows.
     disputed: Option<bool>,
+    /// What is on hold, without its fee.
+    remaining: Amount,
     /// The status and timeline, which are not proven.
     reported: &'a HoldView,
 }
@@ -279,6 +390,9 @@ fn is_disputed(session: &Session, hold: &RecordView) -> CliResult<Option<bool>> 
     let Record::Pending(record) = &hold.record else { return Err(listing::unexpected_record()) };
     if record.status != PendingStatus::Open {
         return Ok(Some(false));
+    }
+    if record.disputed {
+        return Ok(Some(true));
     }
     let payer = match session.client.wallet(record.from) {
         Err(error) if error.is_not_found() => return Ok(None),
@@ -292,74 +406,98 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
     let session = ctx.session()?;
     let record = read(&session, id)?;
     let labels = Labels::of(&session);
-    let agents = agents(&session, &record)?;
+    let agents = users_of(&session, &record, Party::Agent)?;
     let view = session.client.record(LedgerTable::PendingPayments, RowKey::item(id.0))?;
     let is_disputed = is_disputed(&session, &view)?;
     let reported = &session.client.hold(id)?;
-    ctx.output(&json!(Shown { record: &record, disputed: is_disputed, reported }), || {
-        say!("Hold {}", bold(&id.to_string()));
-        say!(
-            "  status   {}{}",
-            status_text(&record, is_disputed, &labels),
-            returned_text(reported)
-        );
-        say!("  from     {}", session.wallet_label(record.from));
-        say!("  to       {}", session.wallet_label(record.to));
-        say!("  amount   {}", labels.money(record.token, record.amount));
-        if record.fee.0 > 0 {
-            say!("  fee      {} held on top", labels.money(record.token, record.fee));
-        }
-        let names: Vec<String> = agents.iter().map(|agent| session.user_label(*agent)).collect();
-        say!("  agent    {}", names.join(" and "));
-        say!("  created  {}", utc(record.created_ms));
-        say!("  until    {}", utc(record.expires_ms));
-        if !record.reference.is_empty() {
-            say!("  for      {}", record.reference);
-        }
-        if record.chain != id {
-            say!("  part of  {}", record.chain);
-        }
-        for member in &record.members {
-            say!("  with     {member}");
-        }
-        let timeline = (reported.timeline.as_slice(), reported.is_complete);
-        print_timeline(&session, record.token, reported.label.as_ref(), timeline);
-    })
+    let remaining = record.remaining();
+    ctx.output(
+        &json!(Shown { record: &record, disputed: is_disputed, remaining, reported }),
+        || {
+            say!("Hold {}", bold(&id.to_string()));
+            let dispute = if is_disputed == Some(true) { ", disputed" } else { "" };
+            say!(
+                "  status   {}{dispute}{}",
+                status_text(&record, &labels),
+                returned_text(reported)
+            );
+            say!("  from     {}", session.wallet_label(record.from));
+            say!("  to       {}", session.wallet_label(record.to));
+            say!("  amount   {}", labels.money(record.token, record.amount));
+            let is_open = record.status == PendingStatus::Open;
+            let fee_held =
+                Amount(if is_open { record.fee.0.saturating_sub(record.fee_paid.0) } else { 0 });
+            let sums = [
+                ("fee", record.fee_paid, " paid"),
+                ("fee", fee_held, " held on top"),
+                ("refunded", reported.refunded, ""),
+                ("reversed", reported.reversed, ""),
+            ];
+            for (name, amount, note) in sums.into_iter().filter(|(_, it, _)| *it > Amount::ZERO) {
+                say!("  {name:8} {}{note}", labels.money(record.token, amount));
+            }
+            if is_open {
+                print_tolerance(&labels, record.token, record.tolerance);
+            }
+            let names: Vec<String> =
+                agents.iter().map(|agent| session.user_label(*agent)).collect();
+            say!("  agent    {}", names.join(" and "));
+            say!("  created  {}", utc(record.created_ms));
+            say!("  until    {}", utc(record.expires_ms));
+            if !record.reference.is_empty() {
+                say!("  for      {}", record.reference);
+            }
+            if record.chain != id {
+                say!("  part of  {}", record.chain);
+            }
+            for member in &record.members {
+                say!("  with     {member}");
+            }
+            reported.payments.iter().for_each(|payment| say!("  payment  {payment}"));
+            let timeline = (reported.timeline.as_slice(), reported.is_complete);
+            print_timeline(&session, record.token, reported.label.as_ref(), timeline);
+        },
+    )
 }
 
-fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
+fn list(ctx: &Context, args: &ListArgs) -> CliResult {
     let session = ctx.session()?;
-    let labels = Labels::of(&session);
-    let page = listing::page(&session, LedgerTable::PendingPayments, list)?;
-    let table = Table::new(&[
-        ("hold", Align::Left),
-        ("status", Align::Left),
-        ("from", Align::Left),
-        ("to", Align::Left),
-        ("amount", Align::Right),
-        ("until", Align::Left),
-    ]);
-    let mut disputed = std::collections::BTreeMap::new();
-    let mut returned = std::collections::BTreeMap::new();
-    for view in page.records.iter().filter(|_| !ctx.json) {
-        if let Record::Pending(hold) = &view.record
-            && hold.status != PendingStatus::Open
-        {
-            returned.insert(hold.id, returned_text(&session.client.hold(hold.id)?));
-        }
-        disputed.insert(view.record.table_and_key(), is_disputed(&session, view)?);
-    }
-    let is_disputed = |record: &Record| disputed.get(&record.table_and_key()).copied().flatten();
-    listing::print_page(ctx, &page, table, |record| match record {
-        Record::Pending(one) => Some(vec![
-            one.id.to_string(),
-            status_text(one, is_disputed(record), &labels)
-                + returned.get(&one.id).map_or("", String::as_str),
-            session.wallet_label(one.from),
-            session.wallet_label(one.to),
-            labels.money(one.token, one.amount),
-            utc(one.expires_ms),
-        ]),
-        _ => None,
+    let agent = args.agent.as_ref().map(|it| session.book.user(it)).transpose()?;
+    let (holds, next_cursor) = args.search.collect(&session, |query| {
+        let Some(agent) = agent else {
+            return Ok(session.client.holds(query).map(|page| (page.holds, page.next_cursor))?);
+        };
+        // Only the rows are indexed by agent, and a row does not know of refunds and reversals.
+        let (table, limit) = (LedgerTable::PendingPayments, query.limit.unwrap_or(1));
+        let page =
+            session.client.records(table, Subject::User(agent), limit, query.cursor.as_deref())?;
+        let holds = page.records.iter().map(|view| match &view.record {
+            Record::Pending(hold) => Ok(session.client.hold(hold.id)?),
+            _ => Err(listing::unexpected_record()),
+        });
+        Ok((holds.collect::<CliResult<_>>()?, page.next_cursor))
+    })?;
+    let page = HoldPage { holds, next_cursor };
+    ctx.output(&page, || {
+        let labels = Labels::of(&session);
+        let rows = page.holds.iter().map(|it| {
+            let [from, to] = [it.from, it.to].map(|wallet| session.wallet_label(wallet));
+            let [amount, held, captured] =
+                [it.amount, it.remaining, it.captured].map(|sum| labels.money(it.token, sum));
+            let (status, name) = (status_words(it.status), external_id(it.label.as_ref()));
+            [it.id.to_string(), status, from, to, amount, held, captured, utc(it.expires_ms), name]
+        });
+        let titles = [
+            "hold",
+            "status",
+            "from",
+            "to",
+            "amount",
+            "on hold",
+            "captured",
+            "until",
+            "external id",
+        ];
+        print_list(titles, rows.collect(), page.next_cursor.as_ref());
     })
 }

@@ -6,11 +6,12 @@ use clap::Args;
 use kanjo_api::TokenView;
 use kanjo_cli_kit::args::{ConditionArg, parse_amount_or_zero, parse_condition};
 use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::dry_run::DryRunArgs;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{TimeArg, bold, dim, group_digits, parse_when};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, send};
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs};
 use kanjo_client::now_ms;
 use kanjo_types::money::Condition;
 use kanjo_types::{Amount, Hash, Operation, WalletId};
@@ -20,6 +21,7 @@ use serde_json::json;
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  kanjo pay alice bob 12.50 --token VSM --reference \"invoice 7\"\n  \
+    kanjo pay alice bob 12.50 --token VSM --dry-run\n  \
     kanjo pay alice bob 12.50 --token VSM --max-fee 0.05\n  \
     kanjo pay alice bob 12.50 --token VSM --require \"balance>=500\" \\\n    \
     --require \"bob balance<=20\" --not-after 2026-12-01T00:00:00Z\n\n\
@@ -31,6 +33,8 @@ pub struct PayArgs {
     payment: PaymentArgs,
     #[command(flatten)]
     sign: SignArgs,
+    #[command(flatten)]
+    mode: DryRunArgs,
 }
 
 /// The details of a payment.
@@ -79,13 +83,14 @@ pub struct ConditionArgs {
 }
 
 impl ConditionArgs {
-    fn resolve(
+    /// Returns the operations that must precede a payment of `amount` from `wallet`.
+    pub(super) fn operations(
         &self,
         session: &Session,
         wallet: WalletId,
         token: &TokenView,
         amount: Amount,
-    ) -> CliResult<Vec<Condition>> {
+    ) -> CliResult<Vec<Operation>> {
         let mut conditions = Vec::new();
         for text in &self.require {
             conditions.push(text.resolve(session, Some((wallet, token)))?);
@@ -104,32 +109,34 @@ impl ConditionArgs {
             max_fee,
         }));
         conditions.extend(self.if_state.map(|state| Condition::StateIs { wallet, token, state }));
-        Ok(conditions)
+        Ok(conditions.into_iter().map(|condition| Operation::Require { condition }).collect())
     }
 }
 
 /// Runs `kanjo pay`.
 pub fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
-    pay_with(ctx, &args.payment, &args.sign)
+    pay_with(ctx, &args.payment, &args.sign, &args.mode)
 }
 
-/// Submits a payment, or writes it to a draft file.
-pub fn pay_with(ctx: &Context, args: &PaymentArgs, sign: &SignArgs) -> CliResult {
+/// Submits a payment, tries it, or writes it to a draft file.
+pub fn pay_with(
+    ctx: &Context,
+    args: &PaymentArgs,
+    sign: &SignArgs,
+    mode: &DryRunArgs,
+) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let from = session.book.wallet(&args.from)?;
     let to = session.book.wallet(&args.to)?;
     let amount = parse_amount(&args.amount, token.decimals)?;
     let author = wallet::find(&session, from)?.owner;
-    let access = access_of(&session.client, author)?;
     let reference = args.reference.clone();
-    let conditions = args.conditions.resolve(&session, from, &token, amount)?;
-    let transfer = Operation::Transfer { token: token.id, from, to, amount, reference };
-    let position = u32::try_from(conditions.len()).unwrap_or(u32::MAX);
-    let requirements = conditions.into_iter().map(|condition| Operation::Require { condition });
-    let operations = requirements.chain([transfer]).collect();
+    let mut operations = args.conditions.operations(&session, from, &token, amount)?;
+    let position = u32::try_from(operations.len()).unwrap_or(u32::MAX);
+    operations.push(Operation::Transfer { token: token.id, from, to, amount, reference });
     let operations = args.label.after_payment(operations, position, &[author])?;
-    let sent = send(ctx, &session, AuthoredOperations { author, access, operations }, sign)?;
+    let Some(sent) = mode.send(ctx, &session, &[author], operations, sign)? else { return Ok(()) };
     let fee = fee(&token, from, amount);
     let json = json!({
         "token": token.id, "symbol": token.symbol, "from": from, "to": to, "amount": amount,
@@ -150,7 +157,7 @@ pub fn pay_with(ctx: &Context, args: &PaymentArgs, sign: &SignArgs) -> CliResult
 }
 
 /// Returns the fee that the payer owes on top of `amount` under the token's current policy.
-fn fee(token: &TokenView, from: WalletId, amount: Amount) -> Option<Amount> {
+pub(super) fn fee(token: &TokenView, from: WalletId, amount: Amount) -> Option<Amount> {
     let fee = token.policy.fee.filter(|fee| fee.receiver != from)?;
     fee.for_amount(amount).filter(|fee| *fee != Amount::ZERO)
 }

@@ -4,7 +4,7 @@
 use clap::{Args, Subcommand};
 use kanjo_api::TokenRef;
 use kanjo_api::journal::{OperationLabel, PaymentPage, PaymentView};
-use kanjo_api::payments::{HoldPage, PaymentQuery, PaymentStatus, PaymentStep};
+use kanjo_api::payments::{PaymentQuery, PaymentStatus, PaymentStep};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::CliResult;
@@ -12,7 +12,7 @@ use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, dim, label_text, 
 use kanjo_cli_kit::parse::{millis, parse_amount};
 use kanjo_cli_kit::say;
 use kanjo_client::now_ms;
-use kanjo_types::{Amount, TokenId, WalletId};
+use kanjo_types::{Amount, TokenId};
 
 /// Number of pages after which a list stops and prints its cursor.
 const PAGES_MAX: usize = 100;
@@ -77,7 +77,7 @@ type Page<T> = (Vec<T>, Option<String>);
 
 impl SearchArgs {
     /// Fetches pages until the limit is reached, because a filtered page can be short or empty.
-    fn collect<T>(
+    pub(super) fn collect<T>(
         &self,
         session: &Session,
         fetch: impl Fn(&PaymentQuery) -> CliResult<Page<T>>,
@@ -188,39 +188,24 @@ fn show(ctx: &Context, id: &str) -> CliResult {
         if !payment.reference.is_empty() {
             say!("  for      {}", payment.reference);
         }
+        if let Some(item) = &payment.item {
+            say!("  made by  {item}");
+        }
         let timeline = (payment.timeline.as_slice(), payment.is_complete);
         print_timeline(&session, payment.token, payment.label.as_ref(), timeline);
     })
 }
 
-/// A line of a list.
-struct Line<'a> {
-    id: String,
-    time_ms: u64,
-    status: String,
-    wallets: [WalletId; 2],
-    money: (TokenId, Amount),
-    label: Option<&'a OperationLabel>,
-}
-
-fn print_list(session: &Session, lines: Vec<Line<'_>>, next_cursor: Option<&String>) {
-    let titles = ["time", "status", "from", "to", "amount", "external id", "id"];
-    let columns = titles.map(|it| (it, if it == "amount" { Align::Right } else { Align::Left }));
-    let (mut table, labels, is_empty) =
-        (Table::new(&columns), Labels::of(session), lines.is_empty());
-    for Line { id, time_ms, status, wallets, money, label } in lines {
-        let [from, to] = wallets.map(|wallet| session.wallet_label(wallet));
-        let external_id = label.and_then(|it| it.external_id.clone()).unwrap_or_default();
-        table.row([
-            utc(time_ms),
-            status,
-            from,
-            to,
-            labels.money(money.0, money.1),
-            external_id,
-            id,
-        ]);
-    }
+/// Prints the rows of a list, and how to continue it.
+pub(super) fn print_list<const N: usize>(
+    titles: [&'static str; N],
+    rows: Vec<[String; N]>,
+    next_cursor: Option<&String>,
+) {
+    let is_money = |title| matches!(title, "amount" | "on hold" | "captured");
+    let columns = titles.map(|it| (it, if is_money(it) { Align::Right } else { Align::Left }));
+    let (mut table, is_empty) = (Table::new(&columns), rows.is_empty());
+    rows.into_iter().for_each(|row| table.row(row));
     match (is_empty, next_cursor) {
         (true, None) => say!("None."),
         (true, Some(_)) => say!("None so far."),
@@ -231,6 +216,11 @@ fn print_list(session: &Session, lines: Vec<Line<'_>>, next_cursor: Option<&Stri
     }
 }
 
+/// Returns the external id of a label, or an empty cell.
+pub(super) fn external_id(label: Option<&OperationLabel>) -> String {
+    label.and_then(|it| it.external_id.clone()).unwrap_or_default()
+}
+
 fn list(ctx: &Context, args: &SearchArgs) -> CliResult {
     let session = ctx.session()?;
     let (payments, next_cursor) = args.collect(&session, |query| {
@@ -238,34 +228,13 @@ fn list(ctx: &Context, args: &SearchArgs) -> CliResult {
     })?;
     let page = PaymentPage { transaction_id: None, payments, next_cursor };
     ctx.output(&page, || {
-        let lines = page.payments.iter().map(|it| Line {
-            id: it.id.to_string(),
-            time_ms: it.time_ms,
-            status: status_text(it),
-            wallets: [it.from, it.to],
-            money: (it.token, it.amount),
-            label: it.label.as_ref(),
+        let labels = Labels::of(&session);
+        let rows = page.payments.iter().map(|it| {
+            let [from, to] = [it.from, it.to].map(|wallet| session.wallet_label(wallet));
+            let (money, name) = (labels.money(it.token, it.amount), external_id(it.label.as_ref()));
+            [utc(it.time_ms), status_text(it), from, to, money, name, it.id.to_string()]
         });
-        print_list(&session, lines.collect(), page.next_cursor.as_ref());
-    })
-}
-
-/// Runs `kanjo hold search`.
-pub(super) fn search_holds(ctx: &Context, args: &SearchArgs) -> CliResult {
-    let session = ctx.session()?;
-    let (holds, next_cursor) = args.collect(&session, |query| {
-        Ok(session.client.holds(query).map(|page| (page.holds, page.next_cursor))?)
-    })?;
-    let page = HoldPage { holds, next_cursor };
-    ctx.output(&page, || {
-        let lines = page.holds.iter().map(|it| Line {
-            id: it.id.to_string(),
-            time_ms: it.created_ms,
-            status: status_words(it.status),
-            wallets: [it.from, it.to],
-            money: (it.token, it.amount),
-            label: it.label.as_ref(),
-        });
-        print_list(&session, lines.collect(), page.next_cursor.as_ref());
+        let titles = ["time", "status", "from", "to", "amount", "external id", "id"];
+        print_list(titles, rows.collect(), page.next_cursor.as_ref());
     })
 }

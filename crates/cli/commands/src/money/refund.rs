@@ -7,11 +7,12 @@ use kanjo_api::SubmitOutcome;
 use kanjo_api::journal::PaymentView;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::dry_run::DryRunArgs;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs, send_cosigned};
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs};
 use kanjo_types::{Amount, Operation, UserId};
 use serde_json::json;
 
@@ -33,6 +34,8 @@ pub struct RefundArgs {
     label: LabelArgs,
     #[command(flatten)]
     sign: SignArgs,
+    #[command(flatten)]
+    mode: DryRunArgs,
 }
 
 /// Runs `kanjo refund`.
@@ -72,7 +75,9 @@ pub fn refund(ctx: &Context, args: &RefundArgs) -> CliResult {
         Operation::Refund { payment: paid.id, token, from, to, amount, reference, evidence };
     let signers = [author];
     let operations = args.label.after_payment(vec![refund], 0, &signers)?;
-    let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
+    let Some(sent) = args.mode.send(ctx, &session, &signers, operations, &args.sign)? else {
+        return Ok(());
+    };
     let is_new = matches!(sent, SendOutcome::Recorded { replayed: false, .. });
     let refunded = Amount(paid.refunded.0.saturating_add(if is_new { amount.0 } else { 0 }));
     let json = json!({

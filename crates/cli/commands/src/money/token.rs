@@ -7,7 +7,8 @@ use kanjo_cli_kit::approvals::{ProposalArgs, order};
 use kanjo_cli_kit::args::{GrantArg, parse_grant, resolve_grants};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::describe::Labels;
-use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::dry_run::DryRunArgs;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits, parse_duration};
 use kanjo_cli_kit::parse::{millis, parse_amount};
 use kanjo_cli_kit::policy::PolicyArgs;
@@ -95,6 +96,8 @@ pub struct SupplyArgs {
     amount: String,
     #[command(flatten)]
     order: ProposalArgs,
+    #[command(flatten)]
+    mode: DryRunArgs,
 }
 
 /// Runs `kanjo token`.
@@ -237,6 +240,11 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
     };
     let json = json!({ "token": token.id, "wallet": wallet, "amount": amount });
     if threshold > 1 || args.order.reason.is_some() {
+        if args.mode.dry_run {
+            return Err(CliError::usage(
+                "--dry-run cannot try a proposal, which --reason or several issuers make this",
+            ));
+        }
         let id = token.id;
         let action = if issue {
             AdminAction::Issue { token: id, to: wallet, amount }
@@ -255,8 +263,16 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
         Operation::Redeem { token: token.id, from: wallet, amount }
     };
     let named = args.order.signers.first();
-    let issuer = pick_signer(ctx, &session, &holders, named, &args.order.sign)?;
-    let sent = send_cosigned(ctx, &session, &[issuer], vec![operation], &args.order.sign)?;
+    let sign = &args.order.sign;
+    let issuer = match holders.first() {
+        Some(first) if args.mode.dry_run && named.is_none() => {
+            pick_signer(ctx, &session, &holders, None, sign).unwrap_or(*first)
+        }
+        _ => pick_signer(ctx, &session, &holders, named, sign)?,
+    };
+    let Some(sent) = args.mode.send(ctx, &session, &[issuer], vec![operation], sign)? else {
+        return Ok(());
+    };
     let mut json = json;
     if let Some(fields) = json.as_object_mut() {
         fields.insert("sent".to_owned(), json!(sent));

@@ -4,9 +4,11 @@ use super::pay::{PaymentArgs, pay_with};
 use super::payment::status_text;
 use clap::{Args, Subcommand};
 use kanjo_api::TransactionView;
+use kanjo_api::dry_run::DryRunRequest;
 use kanjo_api::journal::PaymentView;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::describe::{Labels, describe, operation_text};
+use kanjo_cli_kit::dry_run::{DryRunArgs, dry_run};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::home::AddressBook;
 use kanjo_cli_kit::output::print_json;
@@ -16,8 +18,9 @@ use kanjo_cli_kit::submit::{
     DRAFT_VALID_FOR, SignArgs, fit_validity, orders_of, sign_locally, submit_tracked,
 };
 use kanjo_cli_kit::{draft, say};
-use kanjo_client::Cosigning;
-use kanjo_types::TransactionId;
+use kanjo_client::{Cosigning, now_ms};
+use kanjo_types::outcome::Refusal;
+use kanjo_types::{TransactionBody, TransactionId};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -64,11 +67,20 @@ pub enum TxCommand {
         file: PathBuf,
     },
     /// Submit a fully signed draft.
-    #[command(after_help = "Example:\n  kanjo tx submit payment.json")]
-    Submit {
-        /// The draft file.
-        file: PathBuf,
-    },
+    #[command(after_help = "Example:\n  kanjo tx submit payment.json\n  \
+        kanjo tx submit payment.json --dry-run")]
+    Submit(SubmitArgs),
+}
+
+/// Options of `kanjo tx submit` and `kanjo bundle send`.
+#[derive(Debug, Args)]
+pub struct SubmitArgs {
+    /// The draft file.
+    file: PathBuf,
+    /// Show the outcome and the fees that its operations would have now, and exit with 1 if they
+    /// would fail. Its signatures are neither needed nor sent.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// Options of `kanjo tx draft`.
@@ -95,7 +107,7 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
                 given => given,
             };
             let sign = SignArgs { valid_for, draft: Some(out), ..SignArgs::default() };
-            pay_with(ctx, &payment, &sign)
+            pay_with(ctx, &payment, &sign, &DryRunArgs::default())
         }
         TxCommand::Review { file } => review(ctx, &file),
         TxCommand::Sign { file, keys } => sign_file(ctx, &file, &keys, ["tx sign", "tx submit"]),
@@ -103,13 +115,44 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
             print_json(&draft::read(&file)?.finish()?);
             Ok(())
         }
-        TxCommand::Submit { file } => submit_file(ctx, &file),
+        TxCommand::Submit(args) => submit_file(ctx, &args),
     }
 }
 
-/// Submits a fully signed draft file.
-pub fn submit_file(ctx: &Context, file: &Path) -> CliResult {
-    let signed = draft::read(file)?.finish()?;
+/// Tries the operations of a draft, unless submitting it would not execute them.
+fn try_draft(ctx: &Context, body: &TransactionBody) -> CliResult {
+    let session = ctx.session()?;
+    let refused = |refusal: Refusal| Err(CliError::new(refusal.code(), refusal.message()));
+    if body.chain != session.status.chain {
+        return refused(Refusal::WrongChain);
+    }
+    if body.valid_until_ms < now_ms() {
+        return refused(Refusal::Expired);
+    }
+    let earlier = match &body.idempotency_key {
+        Some(key) => session.client.outcome_by_key(body.author, key).map(drop),
+        None => session.client.transaction(body.id()).map(drop),
+    };
+    match earlier {
+        Ok(()) => Err(CliError::new(
+            "already_recorded",
+            "the ledger has already recorded this draft or its key",
+        )),
+        Err(error) if error.is_not_found() => {
+            let (author, operations) = (body.author, body.operations.clone());
+            dry_run(ctx, &session, &DryRunRequest { author, operations })
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Submits a fully signed draft file, or tries any draft.
+pub fn submit_file(ctx: &Context, args: &SubmitArgs) -> CliResult {
+    let draft = draft::read(&args.file)?;
+    if args.dry_run {
+        return try_draft(ctx, draft.body());
+    }
+    let signed = draft.finish()?;
     let sent = submit_tracked(ctx, &ctx.client()?, &signed).map_err(|error| {
         let mut named = ctx.home.connections().into_iter().flatten();
         match named.find(|(_, it)| it.chain == Some(signed.body.chain)) {
@@ -246,6 +289,9 @@ fn show(ctx: &Context, id: TransactionId) -> CliResult {
         describe(&view.transaction.body, &labels, OPERATIONS_SHOWN_MAX);
         for payment in &payments {
             say!("  payment   {}: {}", payment.id, status_text(payment));
+            let money = labels.money(payment.token, payment.amount);
+            let [from, to] = [payment.from, payment.to].map(|it| session.wallet_label(it));
+            say!("            {} of {money} from {from} to {to}", payment.kind.name());
         }
         if let more @ 1.. = ids.len() - payments.len() {
             say!("  payment   {more} more; 'kanjo payment show' has the status of each");

@@ -1,0 +1,200 @@
+//! End-to-end tests of changes to holds, splits, dry runs, payment requests and payee names.
+
+use crate::accounting::assert_prints;
+use crate::money::{Fixture, id};
+use serde_json::{Value, json};
+
+/// Starts a ledger on which alice has 500 EUR, a token with a fee of 1 %.
+fn with_fees(users: &[&str]) -> Fixture {
+    let fixture = Fixture::with(users);
+    fixture.run_ok(
+        "token create EUR --name Euro --decimals 2 --issuer operator --freezable --fee-bp 100 \
+         --fee-to operator",
+    );
+    fixture.run_ok("token issue EUR alice 500");
+    fixture
+}
+
+/// Asserts what the proof of a command's transaction says, given the further proofs `with`.
+#[track_caller]
+fn assert_proves(fixture: &Fixture, output: &Value, with: &str, parts: &[&str]) -> String {
+    fixture.run_ok(&format!("proof tx {} --out tx.proof", id(&output["sent"], "id")));
+    let check = format!("proof check tx.proof --genesis ledger/genesis.json {with}");
+    assert_prints(fixture, &check, parts)
+}
+
+fn column(rows: &Value, name: &str) -> Value {
+    rows.as_array().unwrap().iter().map(|row| row[name].clone()).collect()
+}
+
+#[test]
+fn a_hold_that_was_captured_in_parts_shows_what_is_left_and_what_was_paid() {
+    let fixture = with_fees(&["alice", "shop", "agent"]);
+    let create = "hold create alice shop 100 --token EUR --agent agent";
+    let hold = id(&fixture.json(&format!("{create} --tolerance 5")), "pending").to_owned();
+    let change = |verb: &str, rest: &str| format!("hold {verb} {hold} {rest}");
+    fixture.refused(&change("increase", "40 --as agent"), "not_wallet_owner");
+    fixture.refused(&change("decrease", "20 --as alice"), "not_agent");
+    fixture.refused(&change("extend", "--expires-in 1d"), "invalid_time");
+    fixture.usage(&change("capture", "--keep-rest"));
+    assert_eq!(fixture.json(&change("increase", "40 --as alice --as agent"))["remaining"], "14000");
+    let before = fixture.json(&change("decrease", "20"));
+    let extend = change("extend", "--expires-in 9d --idempotency-key later");
+    let [extended, again] = [0, 1].map(|_| fixture.json(&extend)["expires_ms"].as_u64());
+    assert!(extended > before["expires_ms"].as_u64() && extended == again);
+
+    let first = fixture.json(&change("capture", "--amount 70 --keep-rest"));
+    let open = ["open, 50.00 EUR on hold, 70.00 EUR captured", "0.70 EUR paid", "0.50 EUR held"];
+    assert_prints(&fixture, &change("show", ""), &open);
+    assert_prints(&fixture, "hold list alice", &["held alice shop 120.00 EUR 50.00 EUR 70.00 EUR"]);
+    assert_prints(&fixture, "statement alice --token EUR", &["Pending, not booked: 50.50 held"]);
+    fixture.refused(&change("capture", "--amount 55.01"), "exceeds_reserved");
+    assert_prints(&fixture, &change("capture", "--amount 55"), &["captured 125.00 EUR in total"]);
+    fixture.run_ok(&format!("refund {} 10", id(&first, "payment")));
+    assert_prints(&fixture, "hold list --agent agent", &["partly refunded"]);
+    fixture.run_ok(&format!("proof record pending_payments {hold} --out hold.proof"));
+    assert_proves(&fixture, &first, "--with hold.proof", &["captured 70.00 EUR from alice"]);
+
+    let hold = id(&fixture.json(create), "pending").to_owned();
+    fixture.run_ok(&format!("hold capture {hold} --amount 30 --keep-rest"));
+    let rest = fixture.json(&format!("hold capture {hold}"));
+    fixture.run_ok(&format!("proof record pending_payments {hold} --out hold.proof"));
+    let text = assert_proves(&fixture, &rest, "--with hold.proof", &["all that was left of hold"]);
+    assert!(!text.contains("100.00"), "{text}");
+
+    let hold = id(&fixture.json(create), "pending").to_owned();
+    fixture.run_ok(&format!("hold capture {hold} --amount 30 --keep-rest"));
+    let released = ["captured 30.00 EUR, the rest released"];
+    assert_prints(&fixture, &format!("hold release {hold}"), &released);
+}
+
+#[test]
+fn a_split_reports_each_part_with_its_fee_and_can_empty_a_wallet() {
+    let fixture = with_fees(&["alice", "shop", "courier"]);
+    let split =
+        "split alice 200 --token EUR --to courier=2.5% --to operator=10 --to shop=remainder";
+    let command = format!("{split} --external-id order-1 --idempotency-key k");
+    let [paid, again] = [0, 1].map(|_| fixture.json(&command));
+    assert_eq!(column(&paid["parts"], "amount"), json!(["500", "1000", "18500"]));
+    assert_eq!(column(&paid["parts"], "fee"), json!(["5", "10", "185"]));
+    assert_eq!(paid["parts"], again["parts"]);
+    let found = fixture.json("payment list --external-id order-1");
+    assert_eq!(found["payments"].as_array().unwrap().len(), 3);
+    let refund = fixture.json(&format!("refund {} 1", id(&paid["parts"][0], "payment")));
+    assert_eq!(refund["from"], paid["parts"][0]["to"]);
+    assert_proves(&fixture, &paid, "", &["paid 5.00 EUR from alice", "paid 185.00 EUR from alice"]);
+    let shown = format!("tx show {}", id(&paid["sent"], "id"));
+    assert_prints(&fixture, &shown, &["partly refunded split of 5.00 EUR from alice to courier"]);
+
+    fixture.refused("split alice 10 --token EUR --to shop=33% --to courier=2/3", "invalid_split");
+    let all = fixture.json("split alice all --token EUR --to shop=1/3 --to courier=2/3");
+    let units = |name| id(&all, name).parse::<u64>().unwrap();
+    assert_eq!((units("amount") + units("fee"), &*fixture.balance("alice", "EUR")), (29_900, "0"));
+    assert_proves(&fixture, &all, "", &["the total is not shown: pay ALL the EUR"]);
+}
+
+#[test]
+fn a_dry_run_needs_no_key_records_nothing_and_says_what_it_skipped() {
+    let fixture = with_fees(&["alice", "shop"]);
+    let paid = fixture.json("pay alice shop 20 --token EUR");
+    let hold = id(&fixture.json("hold create alice shop 20 --token EUR"), "pending").to_owned();
+    let request = fixture.json("request create shop 20 --token EUR");
+    fixture.run_ok("tx draft alice shop 20 --token EUR --out open.json");
+    fixture.run_ok("tx draft alice shop 20 --token EUR --out done.json");
+    fixture.run_ok("tx sign done.json --key alice");
+    fixture.run_ok("tx submit done.json");
+    fixture.run_ok("user create frozen --key shop --number 1 --with-wallet");
+    fixture.run_ok("freeze frozen --token EUR --reason FRAUD");
+    let height = fixture.json("status")["height"].clone();
+    std::fs::remove_dir_all(fixture.dir().join("ledger/home/keys")).unwrap();
+
+    for (command, movement) in [
+        ("pay alice shop 20 --token EUR".to_owned(), "payment alice shop 20.00 EUR 0.20 EUR"),
+        ("tx submit open.json".to_owned(), "payment alice shop 20.00 EUR 0.20 EUR"),
+        ("split alice 20 --token EUR --to shop=1/1".to_owned(), "split alice shop 20.00 EUR 0.20"),
+        (format!("request pay {} --from alice", id(&request, "request")), "20.00 EUR 0.20 EUR"),
+        (format!("refund {} 5", id(&paid["sent"], "id")), "refund shop alice 5.00 EUR"),
+        ("hold create alice shop 9 --token EUR".to_owned(), "hold alice shop 9.00 EUR 0.09 EUR"),
+        (format!("hold increase {hold} 10"), "hold alice shop 10.00 EUR 0.10 EUR"),
+        (format!("hold decrease {hold} 10"), "release alice alice 10.10 EUR"),
+        (format!("hold extend {hold} --expires-in 9d"), ""),
+        (format!("hold capture {hold}"), "capture alice shop 20.00 EUR 0.20 EUR"),
+        (format!("hold release {hold}"), "release alice alice 20.20 EUR"),
+        ("token issue EUR shop 7".to_owned(), "issue shop 7.00 EUR"),
+    ] {
+        let command = format!("{command} --dry-run");
+        let text = assert_prints(&fixture, &command, &["it would succeed", movement]);
+        assert!(!text.contains("skipped"), "{text}");
+    }
+    fixture.refused("pay alice shop 900 --token EUR --dry-run", "insufficient_funds");
+    fixture.refused("pay alice shop 20 --token EUR --max-fee 0.19 --dry-run", "fee_too_high");
+    fixture.refused("tx submit done.json --dry-run", "already_recorded");
+    fixture.usage("token issue EUR shop 7 --reason SUPPLY --dry-run");
+    fixture.usage("pay alice shop 1 --token EUR --idempotency-key k --dry-run");
+    let to_frozen = "pay alice frozen 1 --token EUR --dry-run";
+    fixture.refused(to_frozen, "target_frozen");
+    assert_eq!(fixture.json("status")["height"], height);
+
+    fixture.run_ok("api-key create app --data ledger --scope submit,read-own --user alice --out k");
+    let restricted = format!("{to_frozen} --api-key-file k");
+    assert_prints(&fixture, &restricted, &["it would succeed", "were skipped"]);
+}
+
+#[test]
+fn a_request_is_paid_once_on_its_own_terms_by_a_payer_who_reads_only_its_own_wallet() {
+    let fixture = with_fees(&["alice"]);
+    fixture.run_ok("key new shop --no-passphrase");
+    fixture.run_ok("user create shop --key shop --with-wallet --payee-name \"Shop Ltd\"");
+    let create = |more: &str| {
+        let created = fixture.json(&format!("request create shop 20 --token EUR {more}"));
+        id(&created, "request").to_owned()
+    };
+    let pay = |request: &str| format!("request pay {request} --from alice");
+    let (cancelled, expired) = (create(""), create("--expires-in 3s"));
+    let [request, again] = [0, 1].map(|_| create("--external-id invoice-7 --idempotency-key k"));
+    assert_eq!(request, again);
+    fixture.run_ok(&format!("request cancel {cancelled}"));
+    fixture.refused(&pay(&cancelled), "payment_request_cancelled");
+    let other_amount = format!("{} --amount 2 --token EUR", pay(&request));
+    fixture.refused(&other_amount, "payment_request_mismatch");
+    let paid = fixture.json(&format!("{} --max-fee 0.20 --external-id mine", pay(&request)));
+    assert_eq!([&paid["fee"], &paid["payee_name"]["name"]], ["20", "Shop Ltd"]);
+    fixture.refused(&pay(&request), "payment_request_paid");
+    assert_proves(&fixture, &paid, "", &["paid 20.00 EUR from alice", "for request kjr1"]);
+    fixture.run_ok(&format!("refund {}", id(&paid["sent"], "id")));
+    assert_prints(&fixture, &format!("request show {request}"), &["status paid", ": refunded"]);
+    fixture.wait_for(&format!("request show {expired}"), |it| it["status"] == "expired");
+    fixture.refused(&pay(&expired), "payment_request_expired");
+    assert_prints(&fixture, "request list shop", &["paid shop 20.00 EUR", "cancelled shop"]);
+
+    let last = create("");
+    fixture.run_ok("api-key create app --data ledger --scope submit,read-own --user alice --out k");
+    let paid = ["\"Shop Ltd\", attested by operator", "Paid 20.00 EUR from alice to shop"];
+    assert_prints(&fixture, &format!("{} --api-key-file k", pay(&last)), &paid);
+}
+
+#[test]
+fn only_a_valid_name_from_the_sponsor_is_recorded_and_lost_names_are_published_again() {
+    let fixture = Fixture::with(&["mallory"]);
+    let name = || fixture.json("wallet show shop")["payee_name"].clone();
+    fixture.run_ok("key new shop --no-passphrase");
+    let create = "user create shop --key shop --with-wallet --payee-name";
+    fixture.usage(&format!("{create} \"Shop\u{202e}\""));
+    fixture.refused(&format!("{create} Shop --sponsor mallory"), "name_not_attested");
+    fixture.run_ok(&format!("{create} Shop"));
+    fixture.usage("attribute set shop payee_name \" Shop\"");
+    fixture.refused("attribute set shop payee_name Bank --as shop", "name_not_attested");
+    fixture.refused("attribute set mallory payee_name Shop", "name_not_attested");
+    assert_eq!(name()["name"], "Shop");
+    fixture.run_ok("attribute set shop payee_name \"Shop Ltd\"");
+    assert_prints(&fixture, "wallet show shop", &["name \"Shop Ltd\", attested by operator"]);
+
+    fixture.run_ok("user quota mallory --set users=5");
+    fixture.run_ok("user create sub --key shop --number 1 --payee-name Sub --sponsor mallory");
+    std::fs::remove_dir_all(fixture.dir().join("ledger/payee-names")).unwrap();
+    assert_prints(&fixture, "wallet payee-name shop", &["not available"]);
+    assert_eq!(fixture.json("attribute publish")["published"], 2);
+    assert_eq!(name()["name"], "Shop Ltd");
+    fixture.run_ok("attribute erase shop payee_name");
+    assert_eq!(name()["status"], "unregistered");
+}
