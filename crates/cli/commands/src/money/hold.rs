@@ -138,10 +138,11 @@ pub struct ChangeArgs {
 /// Options of `kanjo hold increase` and `decrease`.
 #[derive(Debug, Args)]
 pub struct AmountArgs {
+    /// The difference, in tokens.
+    #[arg(index = 2)]
+    amount: String,
     #[command(flatten)]
     change: ChangeArgs,
-    /// The difference, in tokens.
-    amount: String,
 }
 
 /// Options of `kanjo hold extend`.
