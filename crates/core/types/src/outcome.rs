@@ -344,8 +344,8 @@ codes! {
         InvalidReversal = 20, "invalid_reversal", "A reversal must list 1 to 256 distinct transactions, with a proof for each; a \
             partial one also lists the wallets that the money passed through.";
         InvalidAttribute = 21, "invalid_attribute", "An attribute name must have 1 to 32 characters of a-z, 0-9 and _.";
-        InvalidInterest = 22, "invalid_interest", "An interest payment needs 1 to 1,000 wallets, a rate, a number of days, and a \
-            year of 360, 365 or 366 days.";
+        InvalidInterest = 22, "invalid_interest", "An interest payment needs 1 to 1,000 distinct wallets, a rate, a number of days, \
+            and a year of 360, 365 or 366 days.";
         InvalidMember = 23, "invalid_member", "Name, address and API URL must have 1 to 128 bytes without control characters, \
             and all keys must be valid.";
         InvalidNetting = 24, "invalid_netting", "The members, times, payments or proofs of the netting are invalid; see the field.";

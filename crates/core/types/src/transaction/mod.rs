@@ -313,7 +313,7 @@ pub enum Operation {
         token: TokenId,
         /// Paying wallet, which a signer must own.
         from: WalletId,
-        /// The 1 … 1,000 wallets that receive interest.
+        /// The 1 … 1,000 distinct wallets that receive interest.
         to: Vec<WalletId>,
         /// Annual rate, in parts per million.
         rate_ppm: u32,

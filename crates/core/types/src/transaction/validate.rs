@@ -294,8 +294,9 @@ pub(super) fn check_zone_evidence(evidence: &[u8]) -> FieldResult {
 }
 
 pub(super) fn check_interest(to: &[WalletId], rate_ppm: u32, days: u16, year: u16) -> FieldResult {
+    let are_distinct = || to.iter().collect::<BTreeSet<_>>().len() == to.len();
     let checks = [
-        ((1..=INTEREST_WALLETS_MAX).contains(&to.len()), "to"),
+        ((1..=INTEREST_WALLETS_MAX).contains(&to.len()) && are_distinct(), "to"),
         (rate_ppm > 0, "rate_ppm"),
         (days > 0, "days"),
         (matches!(year, 360 | 365 | 366), "year"),

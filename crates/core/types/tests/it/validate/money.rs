@@ -522,7 +522,8 @@ fn attributes() -> Vec<Scenario> {
 }
 
 fn interest(wallets: usize, rate_ppm: u32, days: u16, year: u16) -> Operation {
-    let to = vec![BOB; wallets];
+    let to =
+        (1..=wallets as u128).map(|number| kanjo_types::WalletId(number.to_le_bytes())).collect();
     Operation::PayInterest { token: TOKEN, from: ALICE, to, rate_ppm, days, year }
 }
 
