@@ -6,20 +6,23 @@ import { useKanjo } from "./connection";
 import { useSession } from "./session";
 
 const LIVE_MS = 3000;
+const STALE_MS = 1000;
 
 export const queryClient = new QueryClient({
   defaultOptions: {
     // The SDK retries. A node on loopback can be reached although the browser is "offline".
-    queries: { retry: false, networkMode: "always", refetchOnWindowFocus: false, staleTime: 1000 },
+    queries: { retry: false, networkMode: "always", refetchOnWindowFocus: false, staleTime: STALE_MS },
     mutations: { networkMode: "always" },
   },
 });
 
 export interface ReadOptions {
-  /** Whether to read again every few seconds, or the interval in milliseconds. */
-  live?: boolean | number;
+  /** Whether to read again every few seconds, or the interval in milliseconds. A function decides by the last error. */
+  live?: boolean | number | ((state: { error: unknown }) => boolean);
   /** Whether the result never changes. */
   immutable?: boolean;
+  /** For how long a result is used without reading again. */
+  staleMs?: number;
   enabled?: boolean;
 }
 
@@ -27,15 +30,16 @@ export interface ReadOptions {
 export function useLedger<T>(
   key: readonly unknown[],
   read: (kanjo: Kanjo, options: { signal: AbortSignal }) => Promise<T>,
-  { live = false, immutable = false, enabled = true }: ReadOptions = {},
+  { live = false, immutable = false, staleMs = immutable ? Infinity : STALE_MS, enabled = true }: ReadOptions = {},
 ): UseQueryResult<T> {
   const [kanjo, { apiKey }] = [useKanjo(), useSession()];
   return useQuery({
     queryKey: ["ledger", kanjo.chain, apiKey, ...key],
     queryFn: ({ signal }) => read(kanjo, { signal }),
-    refetchInterval: live === true ? LIVE_MS : live,
+    refetchInterval:
+      typeof live === "function" ? ({ state }) => live(state) && LIVE_MS : live === true ? LIVE_MS : live,
     enabled,
-    ...(immutable && { staleTime: Infinity }),
+    staleTime: staleMs,
   });
 }
 

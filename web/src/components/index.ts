@@ -1,6 +1,7 @@
 /** The shared components. */
 
 export { Columns, Facts, Page, Panel, Stat } from "./layout";
+export { PAYMENT_STATUSES, PaymentBadge, Timeline, useHoldAmounts } from "./payments";
 export { Empty, ErrorState, Loaded, Loading, useErrorText } from "./states";
 export { type Column, DataTable, PagedTable, Pager } from "./table";
 export { Account, Amount, Height, Id, nameOf, routeOf, SafeText, Time, useName } from "./values";

@@ -63,6 +63,7 @@ const ROUTES: Record<string, string> = {
   kju1: "users",
   kjw1: "wallets",
   kjp1: "records/pending_payments",
+  kjr1: "records/payment_requests",
   kjb1: "records/bundles",
   kjs1: "records/schedules",
   kja1: "records/actions",

@@ -39,7 +39,7 @@ const REQUESTS_PER_PAGE_MAX = 20;
 function Phase({ netting }: { netting: Netting }) {
   const { round, opened_ms, timeouts, message_counts: counts } = netting;
   const [t, nowMs] = [useT(), useStatus()?.clock.time_ms ?? Date.now()];
-  if (netting.wound_down_ms !== null) return <Badge color="orange">{t("netting.woundDown")}</Badge>;
+  if (netting.wound_down_ms !== null) return <Badge color="yellow">{t("netting.woundDown")}</Badge>;
   const isGathering = nowMs < opened_ms + timeouts.gathering_ms;
   const isFinished =
     counts.includes(FINISHED) && counts.every((count) => count === FINISHED || (count === 0 && !isGathering));

@@ -25,7 +25,7 @@ const names = (text: string) => new Set(text.split(/\s+/));
 
 const AMOUNTS = names(`amount balance balances claims credit fee flat floor given held issued max_amount max_balance
   max_day max_fee max_payment overdraft paid paid_today posted put_in redeemed refunded remaining reserved shortfall
-  available booked supply_cap taken taken_out`);
+  available booked supply_cap taken taken_out captured counted fee_paid tolerance`);
 const BRIDGE_AMOUNTS = names(`daily in_flight minimum unclaimed used`);
 const EVM_BYTES = names(`batch code data input output raw signatures`);
 const DURATIONS = names(`after_ms delay_ms gathering_ms milliseconds notice_ms proving_ms round_ms
@@ -33,7 +33,9 @@ const DURATIONS = names(`after_ms delay_ms gathering_ms milliseconds notice_ms p
 const FREE_TEXT =
   names(`category code comment denom external_id idempotency_key metadata name note reason reference schema
   symbol text values`);
-const TERMS = names(`clawback direction kind on_insufficient_funds resource role side status table target type`);
+const TERMS = names(
+  `clawback direction kind on_insufficient_funds portion resource role side status table target type`,
+);
 const TRANSACTIONS = names(`original originals trail transaction_id`);
 const ITEMS_SHOWN = 20;
 const DIGITS_SHOWN = 200;
@@ -130,6 +132,8 @@ export function Value({ name, value, token }: ValueProps): ReactNode {
   if (typeof value === "boolean") return t(value ? "yes" : "no");
   if (!value || typeof value !== "object") return null;
   if (Array.isArray(value)) return <Items items={value}>{(item) => <Value {...{ name, token }} value={item} />}</Items>;
+  if (name === "portion" && "amount" in value) return <Value name="amount" value={value.amount} token={token} />;
+  if (name === "portion" && "share" in value) return Object.values(value.share as object).join("/");
   if (name !== "metadata") return <Fields of={value} token={token} />;
   const pairs = Object.entries(value).map(
     ([key, text]) => [<SafeText>{key}</SafeText>, <SafeText>{text}</SafeText>] as const,
@@ -157,10 +161,14 @@ export function Fields({ of, omit = [], token }: { of: object; omit?: string[]; 
   );
 }
 
+/** Returns what is on hold. The `amount` of a hold includes what was captured. */
+export const remainingOf = ({ status, amount, captured }: ledger.PendingRecord) =>
+  status === "open" ? amount - captured : 0n;
+
 /** The result of a transfer over a bridge. */
 export function TransferStatus({ result, unclaimed }: Pick<ledger.BridgeTransferRecord, "result" | "unclaimed">) {
   const term = useTerm();
-  if (unclaimed) return <Badge color="orange">{term("unclaimed")}</Badge>;
+  if (unclaimed) return <Badge color="yellow">{term("unclaimed")}</Badge>;
   return result ? <Outcome result={result} /> : <Badge color="gray">{term("in_flight")}</Badge>;
 }
 

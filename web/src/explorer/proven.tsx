@@ -42,7 +42,9 @@ export function Forgery({ error }: { error: unknown }) {
 
 /** Returns whether a row that is absent from this table may have been finished and retired. */
 export const retiresItems = (table?: ledger.Table) =>
-  ["pending_payments", "bundles", "schedules", "actions", "claims", "evm_receipts"].some((it) => it === table);
+  ["pending_payments", "payment_requests", "bundles", "schedules", "actions", "claims", "evm_receipts"].some(
+    (it) => it === table,
+  );
 
 export function Absence({ table }: { table?: ledger.Table }) {
   return <Empty icon={SearchX} title={useT()(retiresItems(table) ? "proof.absentItem" : "proof.absent")} />;

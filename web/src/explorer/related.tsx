@@ -4,7 +4,7 @@ import { Account, Amount, type Column, Id, PagedTable, Time } from "@/components
 import { ledger, locate } from "@kanjo/sdk";
 import { NativeSelect } from "@mantine/core";
 import { useState } from "react";
-import { AddressLink, TransferStatus } from "./fields";
+import { AddressLink, remainingOf, TransferStatus } from "./fields";
 import { useT, useTerm } from "./i18n";
 import { Reported, type Row } from "./proven";
 
@@ -67,6 +67,15 @@ export function RelatedRows({ of, tables }: { of: string | number; tables: [ledg
   const detail = ({ record }: ledger.RecordView) => {
     if (record.table === "action") return term(record.action.type);
     if (record.table === "authority") return term(record.role);
+    if (record.table === "pending")
+      return (
+        <>
+          {term("reserved")} <Amount units={remainingOf(record)} token={record.token} />
+          <small className="dimmed sub-line">
+            {term("captured")} <Amount units={record.captured} token={record.token} />
+          </small>
+        </>
+      );
     return (
       "amount" in record && "token" in record && record.token && <Amount units={record.amount} token={record.token} />
     );

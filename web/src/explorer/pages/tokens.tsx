@@ -234,7 +234,15 @@ export function TokenPage() {
             </Reported>
             <RelatedRows
               of={token.id}
-              tables={["actions", "freezes", "pending_payments", "schedules", "reversals", "bridge_transfers"]}
+              tables={[
+                "actions",
+                "freezes",
+                "pending_payments",
+                "payment_requests",
+                "schedules",
+                "reversals",
+                "bridge_transfers",
+              ]}
             />
           </Columns>
           <LinkGraph root={token} />

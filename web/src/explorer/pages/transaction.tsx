@@ -16,7 +16,7 @@ import {
   SafeText,
   Time,
 } from "@/components";
-import { ApiError, type Kanjo, type ledger, type Verified } from "@kanjo/sdk";
+import { ApiError, idKey, type Kanjo, type ledger, type Verified } from "@kanjo/sdk";
 import { Badge, Group, Stack } from "@mantine/core";
 import { useParams } from "react-router";
 import { Calls } from "../calls";
@@ -55,8 +55,9 @@ async function prove(kanjo: Kanjo, id: string, options: { signal: AbortSignal })
   // A transfer implies its posting, so that much of the journal can be checked too.
   for (const entry of view.entries.filter((it) => it.kind === "payment")) {
     const operation = proof.fact.transaction.body.operations[entry.operation];
-    if (operation?.type !== "transfer") continue;
-    const { token, amount, from, to, reference } = operation;
+    if (operation?.type !== "transfer" && operation?.type !== "pay_request") continue;
+    const { token, amount, from, to } = operation;
+    const { reference } = operation.type === "transfer" ? operation : entry;
     const sides = entry.direction === "debit" ? [from, to] : [to, from];
     ensureSame(
       "a payment",
@@ -102,6 +103,24 @@ function Transfer({
 
 const isNested = (it: ledger.Operation) => it.type === "contract" || it.type === "bridge";
 
+/** An operation on a hold does not name the token of its amount, so that comes from the hold's proof. */
+function OperationFields({ operation }: { operation: ledger.Operation }) {
+  const [t, hold] = [useT(), "pending" in operation && "amount" in operation && operation.pending];
+  const { data } = useLedger(
+    ["token-of-hold", hold],
+    (kanjo, options) => kanjo.proveItem("pending_payments", idKey(`${hold}`), options),
+    { enabled: !!hold, immutable: true },
+  );
+  const record = data && data.fact.kind !== "absence" ? data.fact.record : null;
+  const fields = isNested(operation)
+    ? { ...operation.operation, type: operation.type }
+    : operation.type === "split"
+      ? { ...operation, amount: operation.amount ?? t("fields.everything") }
+      : operation;
+  const token = record?.table === "pending" ? record.token : undefined;
+  return <Fields of={fields} omit={["type", "evidence"]} token={token} />;
+}
+
 function Body({ signed, withheld = 0 }: { signed: Signed; withheld?: number }) {
   const [t, term, { body, signatures }] = [useT(), useTerm(), signed.transaction];
   const isEnvelope = body.operations.some((it) => it.type === "contract" && it.operation.type === "ethereum");
@@ -123,10 +142,7 @@ function Body({ signed, withheld = 0 }: { signed: Signed; withheld?: number }) {
               {operation.type === "transfer" ? (
                 <Transfer transfer={operation} hasFailed={signed.result !== "ok"} />
               ) : (
-                <Fields
-                  of={isNested(operation) ? { ...operation.operation, type: operation.type } : operation}
-                  omit={["type", "evidence"]}
-                />
+                <OperationFields operation={operation} />
               )}
             </div>
           )}

@@ -179,7 +179,15 @@ export function WalletPage() {
       {fact && (
         <RelatedRows
           of={fact.wallet.id}
-          tables={["pending_payments", "schedules", "freezes", "claims", "actions", "bridge_transfers"]}
+          tables={[
+            "pending_payments",
+            "payment_requests",
+            "schedules",
+            "freezes",
+            "claims",
+            "actions",
+            "bridge_transfers",
+          ]}
         />
       )}
     </Page>
