@@ -1,5 +1,6 @@
 /** The fields that paying and requesting share. */
 
+import { InvalidArgumentError, type Kanjo, type Money } from "@kanjo/sdk";
 import { Group, NativeSelect, TextInput } from "@mantine/core";
 import { useKanjo } from "@/app/connection";
 import { useLedger } from "@/app/queries";
@@ -28,6 +29,13 @@ export function useSymbols(): string[] {
 const normalise = (amount: string) => amount.normalize("NFKC").trim();
 
 export const isReference = (reference: string) => byteLength(reference) <= REFERENCE_BYTES_MAX;
+
+/** Throws `InvalidArgumentError` unless the ledger can move this amount. */
+export async function parseAmount(kanjo: Kanjo, terms: Terms): Promise<Money> {
+  const amount = (await kanjo.token(terms.token)).amount(terms.amount);
+  if (amount.units === 0n || amount.units >= 1n << 128n) throw new InvalidArgumentError("amount", "is out of range");
+  return amount;
+}
 
 interface Props {
   terms: Terms;

@@ -1,28 +1,19 @@
 /** Balances and the passbook. Every amount comes from a proof that this browser has verified. */
 
-import { bookedBalance, isBooked, type JournalLine, type ledger } from "@kanjo/sdk";
+import { bookedBalance, isBooked, type JournalLine, type ledger, type VerifiedStatement } from "@kanjo/sdk";
 import { ActionIcon, Alert, Button, Group } from "@mantine/core";
-import {
-  ArrowDownLeft,
-  ArrowUpRight,
-  ChevronLeft,
-  ChevronRight,
-  Clock,
-  ScanLine,
-  ShieldAlert,
-  Snowflake,
-} from "lucide-react";
+import { ArrowDownLeft, ChevronLeft, ChevronRight, Clock, ScanLine, ShieldAlert, Snowflake } from "lucide-react";
 import { useState } from "react";
 import { Link, useParams } from "react-router";
-import { shorten, timeZone } from "@/app/format";
+import { timeZone } from "@/app/format";
 import { useLanguage } from "@/app/i18n";
 import { useLedger } from "@/app/queries";
 import { isForged, ProofMark } from "@/components/ProofMark";
 import { Empty } from "@/components/states";
-import { Amount, SafeText, Time } from "@/components/values";
+import { Amount, Time } from "@/components/values";
 import { balanceOf, bookedOf, statesOf, useBalanceOrder, useBalances, useOwner, useRecoveries } from "./account";
+import { Line, useReturns } from "./Line";
 import { Problem, Proven, Screen, useT } from "./parts";
-import { Returned } from "./Returned";
 import { readPayment } from "./storage";
 
 const RECENT_LINES = 4;
@@ -42,91 +33,49 @@ function useMonth({ wallet, token, version }: ledger.WalletStateRecord, back: nu
   );
 }
 
-const walletOf = (account: ledger.Account) =>
-  typeof account === "string"
-    ? null
-    : "balance" in account
-      ? account.balance
-      : "reserved" in account
-        ? account.reserved
-        : null;
-
 /** The lines, newest first. Of the two lines of a hold or a release, one is enough. */
 const linesOf = (lines: JournalLine[]) =>
   lines.filter(({ side, posting }) => isBooked(posting) || side === "credit").reverse();
 
-function Line({ line, hasBalance }: { line: JournalLine; hasBalance: boolean }) {
-  const { posting, side, time_ms, after } = line;
-  const [t, { wallet }, isCredit] = [useT(), useOwner(), side === "credit"];
-  const [booked, Arrow] = [isBooked(posting), isCredit ? ArrowDownLeft : ArrowUpRight];
-  const other = walletOf(isCredit ? posting.from : posting.to);
-  const kind =
-    posting.kind === "payment"
-      ? t(isCredit ? "kinds.received" : "kinds.paid")
-      : t.or(`kinds.${posting.kind}`, posting.kind);
+interface LinesProps {
+  /** The version of the balance. */
+  version: number;
+  limit: number;
+  onMore?: () => void;
+}
+
+function Rows({ statement, version, limit, onMore }: LinesProps & { statement: VerifiedStatement }) {
+  const [t, lines, returns] = [useT(), linesOf(statement.lines), useReturns(statement, version)];
   return (
-    <li className="row">
-      <span className="badge" data-good={(booked && isCredit) || undefined}>
-        {booked ? <Arrow size={18} /> : <Clock size={18} />}
-      </span>
-      <span className="grow">
-        {/* A payer writes the reference, so it never stands in for the kind. */}
-        <strong>
-          {kind}{" "}
-          {other && other !== wallet && posting.kind !== "fee" && (
-            <span className="mono dimmed" title={other}>
-              {shorten(other)}
-            </span>
-          )}
-        </strong>
-        {posting.reference && <SafeText>{posting.reference}</SafeText>}
-        <Returned line={line} />
-        <small>
-          <Time ms={time_ms} />
-        </small>
-      </span>
-      {booked ? (
-        <span className="end">
-          <Amount units={isCredit ? posting.amount : -posting.amount} token={posting.token} signed />
-          {hasBalance && (
-            <small>
-              <Amount units={bookedBalance(after)} token={posting.token} />
-            </small>
-          )}
-        </span>
-      ) : (
-        <span className="end dimmed">
-          <Amount units={posting.amount} token={posting.token} />
-          <small>{t("passbook.notBooked")}</small>
-        </span>
+    <>
+      {returns.error && <Alert color="yellow" radius={0} title={t("passbook.unchecked")} />}
+      <ul className="rows">
+        {lines.slice(0, limit).map((line) => (
+          <Line
+            key={`${line.transaction}-${line.number}-${line.side}`}
+            {...{ line, version }}
+            returns={returns.data}
+            hasBalance={!!onMore}
+          />
+        ))}
+      </ul>
+      {onMore && lines.length > limit && (
+        <Button variant="subtle" fullWidth onClick={onMore}>
+          {t("passbook.more")}
+        </Button>
       )}
-    </li>
+    </>
   );
 }
 
-function Lines({ month, limit, onMore }: { month: ReturnType<typeof useMonth>; limit: number; onMore?: () => void }) {
+function Lines({ month, ...rows }: LinesProps & { month: ReturnType<typeof useMonth> }) {
   const t = useT();
   return (
     <div className="card">
       <Proven query={month}>
-        {({ fact }) => {
-          const lines = linesOf(fact.lines);
-          if (lines.length === 0) return <Empty title={t("passbook.empty")} />;
-          return (
-            <>
-              <ul className="rows">
-                {lines.slice(0, limit).map((line) => (
-                  <Line key={`${line.transaction}-${line.number}-${line.side}`} line={line} hasBalance={!!onMore} />
-                ))}
-              </ul>
-              {onMore && lines.length > limit && (
-                <Button variant="subtle" fullWidth onClick={onMore}>
-                  {t("passbook.more")}
-                </Button>
-              )}
-            </>
-          );
-        }}
+        {({ fact }) =>
+          fact.lines.length > 0 ? <Rows statement={fact} {...rows} /> : <Empty title={t("passbook.empty")} />
+        }
       </Proven>
     </div>
   );
@@ -143,7 +92,7 @@ function Recent({ state }: { state: ledger.WalletStateRecord }) {
           {t("passbook.title")}
         </Button>
       </Group>
-      <Lines month={month} limit={RECENT_LINES} />
+      <Lines month={month} version={state.version} limit={RECENT_LINES} />
     </>
   );
 }
@@ -314,7 +263,12 @@ function Months({ state }: { state: ledger.WalletStateRecord }) {
           )}
         </dl>
       )}
-      <Lines month={month} limit={limit} onMore={() => setView({ back, limit: limit + PAGE_LINES })} />
+      <Lines
+        month={month}
+        version={state.version}
+        limit={limit}
+        onMore={() => setView({ back, limit: limit + PAGE_LINES })}
+      />
     </Screen>
   );
 }

@@ -1,52 +1,77 @@
 /** Paying: read a request, complete it, and confirm exactly what the passkey will sign. */
 
-import { InvalidArgumentError, type Kanjo, KanjoError, type ledger, type Money } from "@kanjo/sdk";
-import { Alert, Button, Stack, Text } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
-import { useState } from "react";
+import { type Kanjo, KanjoError, type ledger, type Money } from "@kanjo/sdk";
+import { Alert, Button, Checkbox, Stack, Text } from "@mantine/core";
+import { useMutation, useQuery } from "@tanstack/react-query";
+import { ArrowUpRight, CopyCheck, TriangleAlert } from "lucide-react";
+import { useId, useState } from "react";
 import { Navigate, useLocation, useNavigate } from "react-router";
 import { useKanjo } from "@/app/connection";
-import { Amount, SafeText } from "@/components/values";
+import { useLedger } from "@/app/queries";
+import { PaymentBadge } from "@/components/payments";
+import { Loading } from "@/components/states";
+import { Amount, SafeText, Time } from "@/components/values";
 import { balanceOf, statesOf, transaction, useBalances, useOwner } from "./account";
-import { AmountFields, isReference, type Terms, useSymbols } from "./AmountFields";
+import { AmountFields, isReference, parseAmount, type Terms, useSymbols } from "./AmountFields";
+import {
+  DUPLICATE_DAYS,
+  findDuplicate,
+  type Invoice,
+  readInvoice,
+  readOpenRequest,
+  readRecentPayees,
+  readRegistration,
+  type Registration,
+} from "./checks";
 import { type Links, parseRequest } from "./links";
-import { FullId, PasskeyButton, Problem, Screen, useT } from "./parts";
+import { isMismatch, NamedWallet, NameWarning, ShortParty } from "./names";
+import { PasskeyButton, Problem, RowContent, Screen, useT } from "./parts";
 import { Scanner } from "./Scanner";
 import { begin } from "./settlement";
 import { readPayment, writePaidToken } from "./storage";
 
-type Request = Links["pay"];
+interface Payee {
+  invoice: Invoice;
+  registration: Registration;
+}
 
 interface Quote {
   amount: Money;
   fee: Money;
   reference: string;
+  duplicate: Awaited<ReturnType<typeof findDuplicate>>;
 }
 
-async function quote(kanjo: Kanjo, from: ledger.WalletId, to: ledger.WalletId, terms: Terms): Promise<Quote> {
+async function quote(kanjo: Kanjo, from: ledger.WalletId, { to, signed }: Invoice, terms: Terms): Promise<Quote> {
   if (from === to) throw new KanjoError("same_wallet", "This is your own wallet.");
-  const amount = (await kanjo.token(terms.token)).amount(terms.amount);
-  if (amount.units === 0n || amount.units >= 1n << 128n) throw new InvalidArgumentError("amount", "is out of range");
-  return { amount, fee: await kanjo.proveFee(from, amount), reference: terms.reference };
+  const [amount, { reference }] = [await parseAmount(kanjo, terms), terms];
+  const [fee, duplicate] = await Promise.all([
+    kanjo.proveFee(from, amount),
+    findDuplicate(kanjo, from, { to, amount, reference }),
+    signed && readOpenRequest(kanjo, signed.id),
+  ]);
+  return { amount, fee, reference, duplicate };
 }
 
-function Payee({ request: { to, name }, reference }: { request: Request; reference?: string }) {
+function PayeeTerms({ invoice: { to, signed }, registration, reference }: Payee & { reference?: string }) {
   const t = useT();
   return (
     <>
       <dt>{t("pay.to")}</dt>
       <dd>
-        <FullId value={to} />
+        <NamedWallet wallet={to} name={registration.status === "attested" ? registration.name : null} />
       </dd>
-      {name && (
-        <>
-          <dt>{t("pay.name")}</dt>
-          <dd>
-            <SafeText>{name}</SafeText>
-            <small>{t("pay.unverified")}</small>
-          </dd>
-        </>
-      )}
+      <dt>{t("pay.request")}</dt>
+      <dd>
+        {t(signed ? "pay.signed" : "pay.unsigned")}
+        {signed ? (
+          <div className="dimmed note">
+            {t("request.until")} <Time ms={signed.expires_ms} />
+          </div>
+        ) : (
+          <small>{t("pay.unsignedHint")}</small>
+        )}
+      </dd>
       {reference && (
         <>
           <dt>{t("pay.reference")}</dt>
@@ -56,6 +81,26 @@ function Payee({ request: { to, name }, reference }: { request: Request; referen
         </>
       )}
     </>
+  );
+}
+
+function DuplicateWarning({ duplicate }: Pick<Quote, "duplicate">) {
+  const t = useT();
+  if (duplicate === "unknown")
+    return (
+      <Alert color="yellow" icon={<TriangleAlert />} title={t("pay.unchecked")}>
+        {t("pay.uncheckedHint", { days: DUPLICATE_DAYS })}
+      </Alert>
+    );
+  return (
+    duplicate && (
+      <Alert color="red" icon={<CopyCheck />} title={t("pay.duplicate")}>
+        {t("pay.duplicateHint")}
+        <div>
+          <Time ms={duplicate.time_ms} style="dateTime" /> <PaymentBadge status={duplicate.status} />
+        </div>
+      </Alert>
+    )
   );
 }
 
@@ -74,31 +119,40 @@ function Shortfall({ token, total }: { token: ledger.TokenId; total: bigint }) {
   );
 }
 
-function Confirm({
-  request,
-  quote: { amount, fee, reference },
-  onBack,
-}: {
-  request: Request;
-  quote: Quote;
-  onBack: () => void;
-}) {
-  const [t, owner, navigate, { token }] = [useT(), useOwner(), useNavigate(), amount];
+function Confirm({ payee, quote, onBack }: { payee: Payee; quote: Quote; onBack: () => void }) {
+  const [t, kanjo, owner, navigate] = [useT(), useKanjo(), useOwner(), useNavigate()];
+  const [{ amount, fee, reference }, { to, signed, name }] = [quote, payee.invoice];
+  const [{ duplicate, isAccepted }, setWarning] = useState({ duplicate: quote.duplicate, isAccepted: false });
+  const [{ token }, names] = [amount, { registration: payee.registration, claimed: name }];
+  const earlier = duplicate === "unknown" ? null : duplicate;
+  const needsConsent = isMismatch(names) || !!earlier;
   const signing = useMutation({
     async mutationFn() {
+      // Someone may have paid while this screen was open.
+      if (signed) await readOpenRequest(kanjo, signed.id);
+      else if (duplicate !== "unknown") {
+        const latest = await findDuplicate(kanjo, owner.wallet, { to, amount, reference });
+        if (latest && (latest === "unknown" || latest.id !== earlier?.id))
+          return setWarning({ duplicate: latest, isAccepted: false });
+      }
       const capped = transaction(owner).capFee({ amount, token, maxFee: fee });
-      begin(await capped.pay({ to: request.to, amount, token, reference }).sign());
+      const payment = signed
+        ? capped.payRequest({ request: signed.id, to, amount, token })
+        : capped.pay({ to, amount, token, reference });
+      begin(await payment.sign());
       writePaidToken(owner.user, token.id);
       await navigate("/wallet/payment", { replace: true });
+      return true;
     },
   });
   return (
     <Screen title={t("pay.confirmTitle")}>
+      <NameWarning {...names} />
       <div className="figure">
         <Amount units={amount.units} token={token} />
       </div>
       <dl className="card terms">
-        <Payee request={request} reference={reference} />
+        <PayeeTerms {...payee} reference={reference} />
         <dt>{t("pay.fee")}</dt>
         <dd>
           <Amount units={fee.units} token={token} />
@@ -110,13 +164,26 @@ function Confirm({
           </strong>
         </dd>
       </dl>
+      <DuplicateWarning duplicate={duplicate} />
       <Shortfall token={token.id} total={amount.units + fee.units} />
       <Text size="sm" c="dimmed">
         {t("pay.final")}
       </Text>
       <Stack gap="sm" mt="auto">
         <Problem error={signing.error} />
-        <PasskeyButton loading={signing.isPending || signing.isSuccess} onClick={() => signing.mutate()}>
+        {needsConsent && (
+          <Checkbox
+            size="md"
+            label={t("pay.anyway")}
+            checked={isAccepted}
+            onChange={(event) => setWarning({ duplicate, isAccepted: event.target.checked })}
+          />
+        )}
+        <PasskeyButton
+          disabled={needsConsent && !isAccepted}
+          loading={signing.isPending || !!signing.data}
+          onClick={() => signing.mutate()}
+        >
           {t("pay.confirm")}
         </PasskeyButton>
         <Button size="md" variant="subtle" disabled={signing.isPending} onClick={onBack}>
@@ -128,26 +195,31 @@ function Confirm({
 }
 
 /** Even a complete request starts here, so that a link can never replace a confirmation under a finger. */
-function Details({ request }: { request: Request }) {
-  const [t, kanjo, { wallet }, symbols] = [useT(), useKanjo(), useOwner(), useSymbols()];
+function Details({ payee }: { payee: Payee }) {
+  const [t, kanjo, { wallet }, symbols, { invoice }] = [useT(), useKanjo(), useOwner(), useSymbols(), payee];
   const [entered, setEntered] = useState<Partial<Terms>>({});
   const terms = {
-    amount: request.amount ?? entered.amount ?? "",
-    token: request.token ?? entered.token ?? symbols[0] ?? "",
-    reference: request.reference || (entered.reference ?? ""),
+    amount: invoice.amount ?? entered.amount ?? "",
+    token: invoice.token ?? entered.token ?? symbols[0] ?? "",
+    reference: invoice.reference || (entered.reference ?? ""),
   };
-  const quoting = useMutation({ mutationFn: () => quote(kanjo, wallet, request.to, terms) });
-  if (quoting.data) return <Confirm request={request} quote={quoting.data} onBack={quoting.reset} />;
+  const quoting = useMutation({ mutationFn: () => quote(kanjo, wallet, invoice, terms) });
+  if (quoting.data) return <Confirm payee={payee} quote={quoting.data} onBack={quoting.reset} />;
   return (
     <Screen title={t("pay.title")} back="/wallet/pay">
+      <NameWarning registration={payee.registration} claimed={invoice.name} />
       <dl className="card terms">
-        <Payee request={request} reference={request.reference} />
-        {request.amount && (
+        <PayeeTerms {...payee} reference={invoice.reference} />
+        {invoice.amount && (
           <>
             <dt>{t("pay.amount")}</dt>
             <dd>
               <strong>
-                {request.amount} {request.token}
+                {invoice.signed ? (
+                  <Amount units={invoice.signed.amount} token={invoice.signed.token} />
+                ) : (
+                  `${invoice.amount} ${invoice.token}`
+                )}
               </strong>
             </dd>
           </>
@@ -160,12 +232,14 @@ function Details({ request }: { request: Request }) {
         }}
       >
         <Stack>
-          <AmountFields
-            terms={terms}
-            symbols={symbols}
-            fixed={request}
-            onChange={(change) => setEntered({ ...entered, ...change })}
-          />
+          {!invoice.signed && (
+            <AmountFields
+              terms={terms}
+              symbols={symbols}
+              fixed={invoice}
+              onChange={(change) => setEntered({ ...entered, ...change })}
+            />
+          )}
           <Problem error={quoting.error} />
           <Button
             size="lg"
@@ -181,10 +255,48 @@ function Details({ request }: { request: Request }) {
   );
 }
 
+/** Reads the request and the payee's name once, so that neither changes during the confirmation. */
+function Lookup({ link }: { link: Links["pay"] }) {
+  const [t, kanjo] = [useT(), useKanjo()];
+  const { data, error } = useQuery({
+    queryKey: ["phone", "payee", useId()],
+    async queryFn(): Promise<Payee> {
+      const invoice = await readInvoice(kanjo, link);
+      return { invoice, registration: await readRegistration(kanjo, invoice.to) };
+    },
+    staleTime: Infinity,
+    gcTime: 0,
+  });
+  if (data) return <Details payee={data} />;
+  return (
+    <Screen title={t("pay.title")} back="/wallet/pay">
+      {error ? <Problem error={error} /> : <Loading />}
+    </Screen>
+  );
+}
+
+function RecentPayees({ onChoose }: { onChoose: (to: ledger.WalletId) => void }) {
+  const [t, { wallet }] = [useT(), useOwner()];
+  const { data } = useLedger(["phone", "payees", wallet], (kanjo, options) => readRecentPayees(kanjo, wallet, options));
+  if (!data?.length) return null;
+  return (
+    <>
+      <h2>{t("pay.recent")}</h2>
+      <div className="card" role="group" aria-label={t("pay.recent")}>
+        {data.map((to) => (
+          <button key={to} type="button" className="row" onClick={() => onChoose(to)}>
+            <RowContent icon={ArrowUpRight} title={<ShortParty wallet={to} />} />
+          </button>
+        ))}
+      </div>
+    </>
+  );
+}
+
 export function Pay() {
   const [t, { chain }, { user }, { search }] = [useT(), useKanjo(), useOwner(), useLocation()];
   const [isInDoubt] = useState(() => readPayment(user) !== null);
-  const [{ request, error }, setRead] = useState<{ request?: Request; error?: unknown }>(() => {
+  const [{ request, error }, setRead] = useState<{ request?: Links["pay"]; error?: unknown }>(() => {
     try {
       return search ? { request: parseRequest(chain, location.href) } : {};
     } catch (error) {
@@ -192,12 +304,13 @@ export function Pay() {
     }
   });
   if (isInDoubt) return <Navigate to="/wallet/payment" replace />;
-  if (request) return <Details request={request} />;
+  if (request) return <Lookup link={request} />;
   return (
     <Screen title={t("pay.title")}>
       <Problem error={error} />
       <Text>{t("pay.scan")}</Text>
       <Scanner label={t("pay.paste")} onText={(text) => setRead({ request: parseRequest(chain, text) })} />
+      <RecentPayees onChoose={(to) => setRead({ request: { to } })} />
     </Screen>
   );
 }

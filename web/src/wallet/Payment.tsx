@@ -11,7 +11,8 @@ import { useLedger } from "@/app/queries";
 import { isForged, ProofMark } from "@/components/ProofMark";
 import { Amount, Id, SafeText } from "@/components/values";
 import { useOwner } from "./account";
-import { FullId, Problem, Screen, useT } from "./parts";
+import { Party } from "./names";
+import { Outcome, Problem, Screen, TermList, useT } from "./parts";
 import { settle } from "./settlement";
 import { readPayment } from "./storage";
 
@@ -46,39 +47,27 @@ function Progress({ payment }: { payment: SignedTransaction }) {
   );
   const claimed = !outcome ? "sending" : outcome.state === "unknown" ? "unknown" : error ? "failed" : "paid";
   const state = isForged(proof.error) ? "doubtful" : claimed === "paid" && proof.error ? "unproven" : claimed;
-  const transfer = body.operations.find((it) => it.type === "transfer");
+  const transfer = body.operations.find((it) => it.type === "transfer" || it.type === "pay_request");
   return (
     <Screen
       title={t("payment.title")}
       aside={outcome?.state === "recorded" && <ProofMark query={proof} covers={t("payment.covers")} />}
     >
-      <div className="outcome" data-state={state} role="status">
-        <span>{ICONS[state]}</span>
-        <h2>{t(`payment.${state}`)}</h2>
-      </div>
+      <Outcome state={state} icon={ICONS[state]} title={t(`payment.${state}`)} />
       {transfer && (
         <>
           <div className="figure">
             <Amount units={transfer.amount} token={transfer.token} />
           </div>
-          <dl className="card terms">
-            <dt>{t("pay.to")}</dt>
-            <dd>
-              <FullId value={transfer.to} />
-            </dd>
-            {transfer.reference && (
-              <>
-                <dt>{t("pay.reference")}</dt>
-                <dd>
-                  <SafeText>{transfer.reference}</SafeText>
-                </dd>
-              </>
-            )}
-            <dt>{t("payment.id")}</dt>
-            <dd>
-              <Id value={id} to={null} />
-            </dd>
-          </dl>
+          <TermList
+            items={[
+              [t("pay.to"), <Party wallet={transfer.to} />],
+              transfer.type === "pay_request"
+                ? [t("pay.request"), <Id value={transfer.request} to={null} />]
+                : transfer.reference && [t("pay.reference"), <SafeText>{transfer.reference}</SafeText>],
+              [t("payment.id"), <Id value={id} to={null} />],
+            ]}
+          />
         </>
       )}
       {state === "unknown" && <Text size="sm">{t("payment.unknownHint")}</Text>}
@@ -87,6 +76,11 @@ function Progress({ payment }: { payment: SignedTransaction }) {
         <Button component={Link} to="/wallet" replace size="lg" variant={state === "paid" ? "filled" : "default"}>
           {t(state === "paid" ? "payment.done" : "home.title")}
         </Button>
+        {state === "paid" && (
+          <Button component={Link} to={`/wallet/receipts/${id}`} replace size="md" variant="subtle">
+            {t("receipt.title")}
+          </Button>
+        )}
       </Stack>
     </Screen>
   );

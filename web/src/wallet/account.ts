@@ -8,13 +8,16 @@ import {
   KanjoError,
   keysOf,
   ledger,
+  ProofError,
   type Session,
+  stringify,
   type TransactionBuilder,
 } from "@kanjo/sdk";
 import { useMutation } from "@tanstack/react-query";
 import { createContext, use } from "react";
 import { useKanjo } from "@/app/connection";
 import { refresh, useLedger } from "@/app/queries";
+import { isOutage } from "@/components/states";
 import { readPaidToken, readSeen, type Seen, writeSeen } from "./storage";
 
 export interface Owner {
@@ -59,7 +62,7 @@ export function transaction({ session, user, access }: Owner): TransactionBuilde
   return session.kanjo.account(session.passkey, { user, access }).transaction();
 }
 
-/** Submits a change of keys or guardians. Unlike a payment, it does no harm if it is repeated. */
+/** Submits a change of keys or guardians, or cancels a request. Unlike a payment, it does no harm if it is repeated. */
 export function useChange(onDone?: () => void) {
   const owner = useOwner();
   return useMutation({
@@ -102,6 +105,42 @@ export const balanceOf = ({ balance, extra }: ledger.WalletStateRecord) => balan
 
 /** Includes the money on hold, so that it does not rise when a hold is released. */
 export const bookedOf = (state: ledger.WalletStateRecord) => balanceOf(state) + (state.extra?.reserved ?? 0n);
+
+/** Returns the wallet that has an account of the journal. */
+export const walletOf = (account: ledger.Account) =>
+  typeof account === "string"
+    ? null
+    : "balance" in account
+      ? account.balance
+      : "reserved" in account
+        ? account.reserved
+        : null;
+
+/**
+ * Proves a payment's posting from this wallet's statement of that day, because a payee may not read
+ * the payer's whole transaction. Throws `ProofError` if the node has reported anything else.
+ */
+export function usePaymentProof(payment: ledger.PaymentView, request?: ledger.PaymentRequestId) {
+  const [{ wallet }, { id, time_ms, token, from, to, amount, reference }] = [useOwner(), payment];
+  const reported = stringify([id, time_ms, token, from, to, amount, reference]);
+  async function read(kanjo: Kanjo, options: { signal: AbortSignal }) {
+    const day = new Date(time_ms).toISOString().slice(0, 10);
+    const proof = await kanjo.proveStatement(wallet, { token, from: day, to: day, timeZone: "UTC", ...options });
+    if (proof.at.height < payment.height) throw new KanjoError("behind", "The node's answer is out of date.");
+    const isProven = proof.fact.lines.some(({ transaction, number, time_ms, posting: it }) => {
+      const terms = [it.token, walletOf(it.from), walletOf(it.to), it.amount, it.reference];
+      const isForRequest = !request || (it.item && "request" in it.item && it.item.request === request);
+      return isForRequest && stringify([`${transaction}-${number}`, time_ms, ...terms]) === reported;
+    });
+    if (!isProven) throw new ProofError("value_mismatch", "The wallet's statement has no such payment.");
+    return proof;
+  }
+  return useLedger(["phone", "payment-proof", wallet, reported, request], read, {
+    immutable: true,
+    enabled: payment.failure === null,
+    live: ({ error }) => isOutage(error),
+  });
+}
 
 /** Returns a user's guardians, or `null` if it has none or they may not be read. */
 export function useGuardians(user: ledger.UserId) {

@@ -25,8 +25,10 @@ import { Home, Passbook } from "./Home";
 import { Problem, Screen, useT } from "./parts";
 import { Pay } from "./Pay";
 import { Payment } from "./Payment";
+import { Receipt } from "./Receipt";
 import { Request } from "./Request";
 import { Settings } from "./Settings";
+import { SignedRequest } from "./SignedRequest";
 import { Ward, Wards } from "./Wards";
 
 const POLL_MS = 3000;
@@ -92,6 +94,8 @@ function Account({ signedIn, onEnd }: { signedIn: SignedIn; onEnd: (reason: Kanj
               <Route path="pay" element={<Pay key={key} />} />
               <Route path="payment" element={<Payment />} />
               <Route path="request" element={<Request />} />
+              <Route path="request/:id" element={<SignedRequest key={key} />} />
+              <Route path="receipts/:id" element={<Receipt />} />
               <Route path="key" element={<StrayKey />} />
               <Route path="settings" element={<Settings />} />
               <Route path="settings/devices" element={<Devices />} />

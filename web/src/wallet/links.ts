@@ -8,12 +8,22 @@
 import { KanjoError, ledger } from "@kanjo/sdk";
 
 export const REFERENCE_BYTES_MAX = 64;
-export const NAME_CHARS_MAX = 40;
+const NAME_CHARS_MAX = 140;
 const LINK_CHARS_MAX = 2048;
 
 export interface Links {
-  /** A request for a payment. Nothing vouches for `name`. */
-  pay: { to: ledger.WalletId; token?: string; amount?: string; reference?: string; name?: string };
+  /**
+   * A request for a payment. It has `to`, or the id of a signed `request`, whose terms the others must
+   * repeat. Nothing vouches for `name`.
+   */
+  pay: {
+    request?: ledger.PaymentRequestId;
+    to?: ledger.WalletId;
+    token?: string;
+    amount?: string;
+    reference?: string;
+    name?: string;
+  };
   /** An invitation to create a passkey for a user. */
   join: { user: ledger.UserId };
   /** The answer to an invitation. */
@@ -45,11 +55,12 @@ export const parseUser = id(ledger.UserId);
 
 const FIELDS: Record<keyof Links, Record<string, Field>> = {
   pay: {
-    to: id(ledger.WalletId),
+    request: optional(id(ledger.PaymentRequestId)),
+    to: optional(id(ledger.WalletId)),
     token: optional(matching(/^[A-Z][A-Z\d]{0,11}$/)),
     amount: optional(matching(/^\d{1,39}(\.\d{1,30})?$/)),
     reference: optional((text) => (byteLength(text!) <= REFERENCE_BYTES_MAX ? text : refuse())),
-    name: optional((text) => (text!.length <= NAME_CHARS_MAX ? text : refuse())),
+    name: optional((text) => ([...text!].length <= NAME_CHARS_MAX ? text : refuse())),
   },
   join: { user: parseUser },
   key: { user: parseUser, key: matching(/^passkey:[\da-f]{64}$/) },
@@ -74,9 +85,12 @@ export function parseLink<Kind extends keyof Links>(kind: Kind, chain: ledger.Ch
   return Object.fromEntries(link) as Links[Kind];
 }
 
-/** Parses a request for a payment, or a bare wallet id. */
+/** Parses a request for a payment, or the bare id of a wallet or a signed request. */
 export function parseRequest(chain: ledger.ChainId, text: string): Links["pay"] {
-  return /^\s*kjw1/i.test(text) ? { to: id(ledger.WalletId)(text.trim()) } : parseLink("pay", chain, text);
+  if (/^\s*kjw1/i.test(text)) return { to: id(ledger.WalletId)(text.trim()) };
+  if (/^\s*kjr1/i.test(text)) return { request: id(ledger.PaymentRequestId)(text.trim()) };
+  const link = parseLink("pay", chain, text);
+  return link.to || link.request ? link : refuse();
 }
 
 /** Returns the 80 bits of a key that people compare between two screens. */

@@ -5,7 +5,7 @@ import { ActionIcon, Alert, Button, type ButtonProps, type ElementProps } from "
 import { useClipboard } from "@mantine/hooks";
 import { Check, ChevronLeft, ChevronRight, Copy, Fingerprint, type LucideIcon, TriangleAlert } from "lucide-react";
 import encodeQR from "qr";
-import { type ReactNode, useEffect, useMemo, useRef } from "react";
+import { Fragment, type ReactNode, useEffect, useMemo, useRef } from "react";
 import { Link } from "react-router";
 import { defineMessages, useCommon } from "@/app/i18n";
 import { Loaded, useErrorText } from "@/components/states";
@@ -42,6 +42,7 @@ export function Screen({ title, back, aside, children }: ScreenProps) {
             color="gray"
             size={40}
             ml={-10}
+            className="screen-only"
             aria-label={t("back")}
           >
             <ChevronLeft />
@@ -116,6 +117,33 @@ export function FullId({ value }: { value: string }) {
     </span>
   );
 }
+
+export type Term = readonly [string, ReactNode] | false | "" | null | undefined;
+
+/** A card of names and values. Items that are not pairs are left out. */
+export function TermList({ items }: { items: readonly Term[] }) {
+  return (
+    <dl className="card terms">
+      {items.map(
+        (item, index) =>
+          item && (
+            <Fragment key={index}>
+              <dt>{item[0]}</dt>
+              <dd>{item[1]}</dd>
+            </Fragment>
+          ),
+      )}
+    </dl>
+  );
+}
+
+/** How a payment or request has ended. `state` selects the colour. */
+export const Outcome = ({ state, icon, title }: { state: string; icon: ReactNode; title: string }) => (
+  <div className="outcome" data-state={state} role="status">
+    <span>{icon}</span>
+    <h2>{title}</h2>
+  </div>
+);
 
 interface RowProps {
   icon: LucideIcon;

@@ -1,7 +1,7 @@
 /** A node that replays true proofs or withholds them, and a payer who sends something else. */
 
 import type { Page } from "@playwright/test";
-import { expect } from "../support";
+import { expect, tamper } from "../support";
 import { test } from "./phone";
 
 /** Records the node's next answer at `url`. Returns a function after which the node gives only that. */
@@ -65,7 +65,10 @@ test("a fee that rises after it was shown is not paid", async ({ node, newPhone 
   await alice.see(/The fee has risen since you saw it/);
 });
 
-test("only what was requested is shown as a success", async ({ node, newPhone }) => {
+test("a code without an amount reports only a true rise, and in the token that it names", async ({
+  node,
+  newPhone,
+}) => {
   const shop = await (await newPhone()).signUp();
   const [alerts, url] = [shop.page.getByRole("alert"), /proofs\/wallets\/\w+$/];
   await node.operator.createToken({ symbol: "JPY0", name: "Yen", decimals: 0 });
@@ -74,16 +77,15 @@ test("only what was requested is shown as a success", async ({ node, newPhone })
   await shop.open("");
   await shop.expectBalance("7,600 JPY");
   await shop.open("/request");
-  await shop.page.getByLabel("Amount").fill("2400");
+  await shop.page.getByLabel("Currency").selectOption("VSM");
+  await shop.page.getByLabel("Currency").selectOption("JPY");
   await shop.page.waitForResponse(url);
   await replay();
   await shop.page.waitForResponse(url);
   await expect(alerts).toHaveCount(0);
 
   await shop.page.unrouteAll();
-  await node.operator.issue({ to: shop.wallet, amount: "24", token: "JPY" });
-  await expect(alerts).toHaveText(["This is not what you requested+24 JPY"]);
-  await node.operator.issue({ to: shop.wallet, amount: "2376", token: "JPY" });
+  await node.operator.issue({ to: shop.wallet, amount: "2400", token: "JPY" });
   await node.operator.issue({ to: shop.wallet, amount: "2400", token: "JPY0" });
   await expect(alerts).toHaveText(["Your balance has risen+2,400 JPY", "This is not what you requested+2,400 JPY0"]);
 });
@@ -98,7 +100,7 @@ test("a stranger's token does not come first, and a payment without a proof is n
   await alice.see("3 JPY0");
   await alice.expectBalance("10,000 JPY");
   await alice.prepare(node.operator.wallet, "10001");
-  await expect(alice.page.getByRole("alert")).toHaveText("This is more than your balanceBalance 10,000 JPY");
+  await expect(alice.page.getByRole("alert").last()).toHaveText("This is more than your balanceBalance 10,000 JPY");
 
   await alice.open("");
   await alice.page.route(/proofs\/transactions/, (route) => route.fulfill({ status: 404, json: {} }));
@@ -113,4 +115,18 @@ test("a server that drops the session says so at sign-up", async ({ newPhone }) 
   await phone.page.goto("/#/wallet");
   await phone.press("Create an account");
   await phone.see(/can start it with --passkeys/);
+});
+
+test("a node cannot pass off another payment as that of a request, or change a receipt", async ({ node, newPhone }) => {
+  const [shop, payer] = [await (await newPhone()).signUp(), await node.customer("Payer")];
+  await shop.request("700", "invoice 1");
+  const { id } = await payer.pay({ to: shop.wallet, amount: "700", token: "JPY", reference: "invoice 1" });
+  const payment = await node.kanjo.get({ parse: (json) => json }, `payments/${id}`);
+  await tamper(shop.page, /payment-requests/, (json) => Object.assign(json, { status: "paid", payment }));
+  await shop.expectOutcome(/your passbook has no such payment/);
+
+  await tamper(shop.page, /v1\/payments\//, (json) => (json.amount = "7000"));
+  await shop.open(`/receipts/${id}`);
+  await expect(shop.page.locator("[data-proof=failed]")).toBeVisible();
+  await expect(shop.page.getByText("7,000")).toHaveCount(0);
 });

@@ -36,25 +36,22 @@ test("a request travels by QR code, and the payer sees amount, fee and payee", a
   for (const { wallet } of [alice, bob]) await node.operator.issue({ to: wallet, amount: "50", token: "GBP" });
 
   await bob.open("/request");
-  await bob.page.getByLabel("Currency").selectOption("GBP");
-  await bob.page.getByLabel("Amount").fill("12.5");
-  await bob.page.getByLabel("Reference").fill("<b>Lunch</b>\u202e");
-  await bob.page.getByLabel("Your name").fill("Bob");
   await bob.inspect("request");
+  await bob.request("12.5", "<b>Lunch</b>\u202e", "GBP");
+  await bob.inspect("signed-request");
   await alice.open("/pay");
-  await alice.inspect("scan");
   await alice.scan(bob);
-  await alice.see("Given by the code, not verified");
+  await alice.see("This wallet has no registered name");
   await alice.inspect("details");
   await alice.press("Review");
   await expect(alice.page.locator(".figure")).toHaveText("12.50 GBP");
-  const terms = [bob.wallet, /^Bob/, "<b>Lunch</b>‹U+202E›", "0.22 GBP", "12.72 GBP"];
+  const terms = [bob.wallet, /^Signed by the payee/, "<b>Lunch</b>‹U+202E›", "0.22 GBP", "12.72 GBP"];
   await expect(alice.page.locator("dd")).toHaveText(terms);
   await alice.inspect("confirm");
   await alice.press("Pay with passkey");
   await alice.expectOutcome("Paid");
   await alice.inspect("paid");
-  await expect(bob.page.getByRole("alert")).toHaveText("Your balance has risen+12.50 GBP");
+  await bob.expectOutcome("This request is paid");
   await bob.inspect("arrived");
 
   await alice.open("");
@@ -144,6 +141,8 @@ test("hostile requests are refused", async ({ node, newPhone }) => {
   const malformed = [
     "javascript:alert(1)",
     link(`to=${to}`),
+    link(`chain=${chain}&token=JPY`),
+    link(`${good}&request=${to}`),
     link(`${good}&to=${alice.wallet}`),
     link(`${good}&amount=-5`),
     link(`${good}&amount=1e3`),

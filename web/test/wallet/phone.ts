@@ -123,6 +123,31 @@ export class Phone {
     await this.press("Review");
   }
 
+  /** Signs a request, and returns its link. */
+  async request(amount: string, reference: string, token = "JPY"): Promise<string> {
+    await this.open("/request");
+    await this.page.getByLabel("Currency").selectOption(token);
+    await this.page.getByLabel("Amount").fill(amount);
+    await this.page.getByLabel("Reference").fill(reference);
+    await this.press("Request with passkey");
+    await this.see("Cancel this request");
+    return this.code();
+  }
+
+  /** Pastes a link into a fresh Pay screen. */
+  async follow(link: string): Promise<void> {
+    await this.open("/settings");
+    await this.see("Appearance");
+    await this.open("/pay");
+    await this.paste(link);
+  }
+
+  /** Returns how many times the passkey has signed. */
+  async signatures(): Promise<number> {
+    const { authenticatorId } = this;
+    return (await this.devtools.send("WebAuthn.getCredentials", { authenticatorId })).credentials[0]!.signCount;
+  }
+
   async pay(to: string, amount: string): Promise<void> {
     await this.prepare(to, amount);
     await this.press("Pay with passkey");
