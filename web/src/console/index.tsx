@@ -9,6 +9,7 @@ import {
   ArrowLeftRight,
   Cable,
   GitMerge,
+  Headset,
   KeyRound,
   Network,
   Scale,
@@ -28,6 +29,9 @@ import { BridgesPage } from "./BridgesPage";
 import { ClusterPage } from "./cluster/ClusterPage";
 import { useT } from "./messages";
 import { NettingPage, NettingsPage } from "./NettingPage";
+import { CustomerPage } from "./support/CustomerPage";
+import { PaymentPage } from "./support/PaymentPage";
+import { SupportPage } from "./support/SearchPage";
 import { TrialBalancePage } from "./TrialBalancePage";
 import { ZonesPage } from "./ZonesPage";
 
@@ -38,6 +42,7 @@ export default function Console() {
   const t = useT();
   const navigation = [
     { to: "/console", label: t("cluster.title"), icon: Network },
+    { to: "/console/support", label: t("support.title"), icon: Headset },
     { to: "/console/approvals", label: t("inbox.title"), icon: Stamp },
     { to: "/console/zones", label: t("zones.title"), icon: ArrowLeftRight },
     { to: "/console/netting", label: t("netting.title"), icon: GitMerge },
@@ -59,6 +64,9 @@ export default function Console() {
           <Suspense fallback={<Loading />}>
             <Routes>
               <Route index element={<ClusterPage />} />
+              <Route path="support" element={<SupportPage />} />
+              <Route path="support/customers/:id" element={<CustomerPage />} />
+              <Route path="support/payments/:id" element={<PaymentPage />} />
               <Route path="approvals" element={<InboxPage />} />
               <Route path="approvals/new" element={<ProposalPage />} />
               <Route path="approvals/:id" element={<ActionPage />} />

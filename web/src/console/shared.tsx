@@ -108,3 +108,15 @@ export const wordsOf = (form: FormData, name: string) =>
     .filter(Boolean);
 
 export const DAY_MS = 86_400_000;
+
+export const REFERENCE_BYTES_MAX = 64;
+
+/** Returns the field `reference`, if the ledger accepts its length. */
+export function referenceOf(form: FormData): string {
+  const reference = textOf(form, "reference");
+  if (new TextEncoder().encode(reference).length <= REFERENCE_BYTES_MAX) return reference;
+  throw new KanjoError("long_reference", "The reference is too long.");
+}
+
+/** Gives a review the keyboard's focus, because the form that had it is gone. */
+export const focus = (element: HTMLElement | null) => element?.focus();

@@ -1,58 +1,9 @@
-import { Key } from "@kanjo/sdk";
 import type { Page } from "@playwright/test";
 import { createHash, ECDH, generateKeyPairSync } from "node:crypto";
-import { writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { passkeyOf } from "../../../sdk/typescript/src/assertion";
-import { type DevNode, expect, inspect, tamper, test } from "../support";
+import { expect, inspect, tamper, test } from "../support";
 import { button } from "./helpers";
-
-const PASSPHRASE = "correct horse";
-
-/** Creates a token whose freezes and reversals need both of two officers, and a payment in it. */
-async function setUp(node: DevNode, isEncrypted = false) {
-  const officer = async (name: string, passphrase?: string) => {
-    if (passphrase) writeFileSync(join(node.directory, "passphrase"), passphrase, { mode: 0o600 });
-    await node.cli("key", "new", name, ...(passphrase ? ["--passphrase-file", "passphrase"] : ["--no-passphrase"]));
-    const key = await Key.fromFile(node.read(`home/keys/${name}.json`), passphrase);
-    const account = await node.operator.createUser({ key, metadata: { name } });
-    return { account, key, passphrase, file: join(node.data, `home/keys/${name}.json`) };
-  };
-  const [maker, checker] = [await officer("Mika"), await officer("Chiro", isEncrypted ? PASSPHRASE : undefined)];
-  const grants = ["freezer", "reverser"].flatMap((role) => [
-    "--grant",
-    `${role}=${maker.account.user},${checker.account.user}:2`,
-  ]);
-  await node.cli(
-    "token",
-    "create",
-    "GBP",
-    "--name",
-    "Pound",
-    "--decimals",
-    "2",
-    "--issuer",
-    "operator",
-    "--freezable",
-    "--seizable",
-    "--reversible",
-    "7d",
-    ...grants,
-  );
-  const [alice, mallory] = [await node.customer("Alice", "0"), await node.customer("<b>Mallory</b>", "0")];
-  await node.operator.issue({ to: alice.wallet, amount: "1000", token: "GBP" });
-  const payment = await alice.pay({ to: mallory.wallet, amount: "300.25", token: "GBP", reference: "fake invoice" });
-  const payBack = () => mallory.pay({ to: alice.wallet, amount: "0.25", token: "GBP" });
-  return { maker, checker, alice, mallory, payment, payBack };
-}
-
-async function unlock(page: Page, { file, passphrase }: { file: string; passphrase?: string }) {
-  await button(page, "Unlock signing key").click();
-  await page.getByLabel("Key file").setInputFiles(file);
-  if (passphrase) await page.getByLabel("Passphrase", { exact: true }).fill(passphrase);
-  await button(page, "Use key file").click();
-  await expect(button(page, /^Lock key/)).toBeVisible({ timeout: 90_000 });
-}
+import { decide, propose, setUp, unlock } from "./officers";
 
 async function draft(page: Page, action: string, subject: string, fields: Record<string, string> = {}) {
   await page.goto(`/#/console/approvals/new?action=${action}&subject=${subject}`);
@@ -61,19 +12,6 @@ async function draft(page: Page, action: string, subject: string, fields: Record
   await page.getByLabel("Reason code").fill("fraud");
   await page.getByLabel("Case reference").fill("case 8");
   await button(page, "Review").click();
-}
-
-const state = (page: Page) => page.getByRole("region", { name: "Approvals" }).getByRole("status");
-
-async function propose(page: Page) {
-  await button(page, "Sign and propose").click();
-  await expect(state(page)).toHaveText("Proposed");
-}
-
-async function decide(page: Page, choice: string, outcome: string) {
-  await page.getByLabel("I have reviewed this action").check();
-  await button(page, choice).click();
-  await expect(state(page)).toHaveText(outcome);
 }
 
 test("one officer proposes a freeze and another approves it, and no secret leaves the page @smoke", async ({

@@ -7,15 +7,18 @@
 
 import { useKanjo } from "@/app/connection";
 import { shorten } from "@/app/format";
+import { refresh } from "@/app/queries";
 import { useSession } from "@/app/session";
 import { SafeText, useName } from "@/components";
 import {
+  FailedError,
   InvalidArgumentError,
   type Kanjo,
   KanjoError,
   Key,
   type ledger,
   Passkey,
+  type Receipt,
   type Signer,
   userId,
 } from "@kanjo/sdk";
@@ -23,7 +26,7 @@ import { Button, Divider, Input, PasswordInput, Stack, Text, TextInput } from "@
 import { useDisclosure } from "@mantine/hooks";
 import { useMutation } from "@tanstack/react-query";
 import { Fingerprint, KeyRound, LockKeyhole } from "lucide-react";
-import { createContext, type ReactNode, use, useEffect, useState } from "react";
+import { createContext, type ReactNode, use, useEffect, useRef, useState } from "react";
 import { useT } from "../messages";
 import { Dialog, Failure, submitting } from "../shared";
 import { proveUser } from "./proofs";
@@ -58,6 +61,19 @@ export const submitAs = (
   operation: ledger.Operation,
   idempotencyKey?: string,
 ) => kanjo.account(signer, account).transaction({ idempotencyKey }).add(operation).submit();
+
+/** Submits one operation. If the outcome is unknown, signing again does not make it take effect twice. */
+export function useSubmission(officer: Officer, operation: ledger.Operation, onDone: (receipt: Receipt) => void) {
+  const [kanjo, attempt] = [useKanjo(), useRef(crypto.randomUUID())];
+  return useMutation({
+    mutationFn: () => submitAs(kanjo, officer, operation, attempt.current),
+    onError: (error) => void (error instanceof FailedError && (attempt.current = crypto.randomUUID())),
+    onSuccess(receipt) {
+      void refresh();
+      onDone(receipt);
+    },
+  });
+}
 
 /** Returns the first candidate whose key, as the ledger proves, is enough to sign for its user. */
 async function identify(kanjo: Kanjo, candidates: { signer: Signer; user?: ledger.UserId }[]): Promise<Officer> {

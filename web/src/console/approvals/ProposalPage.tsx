@@ -1,9 +1,8 @@
 /** Proposes a freeze, an unfreeze, a reversal or a seizure: a form, and then a review of its proven subject. */
 
 import { useKanjo } from "@/app/connection";
-import { refresh } from "@/app/queries";
 import { Columns, Facts, Panel, ProofMark, Time } from "@/components";
-import { FailedError, InvalidArgumentError, KanjoError, ledger, type Token } from "@kanjo/sdk";
+import { ApiError, InvalidArgumentError, type Kanjo, ledger, type Token } from "@kanjo/sdk";
 import {
   Button,
   Group,
@@ -16,48 +15,70 @@ import {
   type TextInputProps,
 } from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
-import { useRef, useState } from "react";
+import { useState } from "react";
 import { useNavigate, useSearchParams } from "react-router";
 import { ScopedPage } from "../access";
 import { useT } from "../messages";
-import { DAY_MS, Failure, submitting, textOf, useTokenChoice, wordsOf } from "../shared";
-import { type Officer, OfficerButton, submitAs, useOfficer } from "./Officer";
-import { type Dossier, effectOf, proveDraft } from "./proofs";
+import {
+  DAY_MS,
+  Failure,
+  focus,
+  REFERENCE_BYTES_MAX,
+  referenceOf,
+  submitting,
+  textOf,
+  useTokenChoice,
+  wordsOf,
+} from "../shared";
+import { type Officer, OfficerButton, useOfficer, useSubmission } from "./Officer";
+import { type Dossier, effectOf, proveDraft, transactionOf } from "./proofs";
 import { Review } from "./Review";
 import { Signing } from "./status";
 
 const KINDS = ["freeze", "unfreeze", "reverse", "seize"] as const;
 const DIRECTIONS = ["both", "outgoing", "incoming"] as const;
-const REFERENCE_BYTES_MAX = 64;
-const TRANSACTION_IDS = "[\\s,]*([0-9a-f]{64}[\\s,]*)+";
+const TRANSACTION_IDS = "[\\s,]*([0-9a-f]{64}(-\\d+)?[\\s,]*)+";
 
 type Kind = (typeof KINDS)[number];
 
+/**
+ * Returns what is left of a payment whose transaction made others too, such as one part of a split.
+ * Reversing that transaction would undo them all.
+ */
+async function restOfPart(kanjo: Kanjo, payment: string): Promise<bigint | ""> {
+  const isOnly = await kanjo.payment(transactionOf(payment)).then(
+    () => true,
+    (error: unknown) => (error instanceof ApiError && error.status === 400 ? false : Promise.reject(error)),
+  );
+  return isOnly ? "" : (await kanjo.payment(payment)).refundable;
+}
+
 /** Throws `InvalidArgumentError` if an id or the amount is malformed. */
-function requestOf(type: Kind, token: Token, form: FormData): ledger.ActionRequest {
-  const [id, until, reference] = [textOf(form, "target"), textOf(form, "until"), textOf(form, "reference")];
-  if (new TextEncoder().encode(reference).length > REFERENCE_BYTES_MAX)
-    throw new KanjoError("long_reference", "The case reference is too long.");
+async function draftOf(kanjo: Kanjo, type: Kind, token: Token, form: FormData): Promise<Dossier> {
+  const [id, until, reference] = [textOf(form, "target"), textOf(form, "until"), referenceOf(form)];
   const target = textOf(form, "extent") === "token" ? "token" : id.startsWith("kju1") ? { user: id } : { wallet: id };
   const idsOf = (name: string) => [...new Set(wordsOf(form, name))];
   const [originals, trail] = [idsOf("originals"), idsOf("trail")];
-  const amount = textOf(form, "amount") && token.amount(textOf(form, "amount")).units;
+  const [named, entered] = [[...originals, ...trail], textOf(form, "amount")];
+  const isOnePayment = named.length === 1 && named[0]!.includes("-");
+  const amount = entered ? token.amount(entered).units : isOnePayment ? await restOfPart(kanjo, named[0]!) : "";
   const fields = {
     freeze: { target, direction: textOf(form, "direction"), until_ms: until ? new Date(until).getTime() : null },
     unfreeze: { target },
     // The draft's proofs yield the wallets of a partial reversal.
     reverse:
       amount === ""
-        ? { originals, trail }
-        : { type: "reverse_part", transactions: [...originals, ...trail], wallets: [], amount },
+        ? { originals: isOnePayment ? originals.map(transactionOf) : originals, trail }
+        : { type: "reverse_part", transactions: named.map(transactionOf), wallets: [], amount },
     seize: { from: id, to: textOf(form, "to"), amount },
   }[type];
   const reason = { code: textOf(form, "code").toUpperCase(), reference };
-  return ledger.ActionRequest.parse({
+  const request = ledger.ActionRequest.parse({
     action: { type, token: token.id, ...fields },
     reason,
     expires_ms: Date.now() + Number(form.get("days")) * DAY_MS,
   });
+  return proveDraft(kanjo, request, named);
 }
 
 const IdInput = (props: TextInputProps) => <TextInput required spellCheck={false} autoComplete="off" {...props} />;
@@ -94,8 +115,7 @@ function ProposalForm({ onReview, isHidden }: { onReview: (dossier: Dossier) => 
   ];
   const [kind, setKind] = useState<Kind>(KINDS.find((it) => it === search.get("action")) ?? "freeze");
   const draft = useMutation({
-    mutationFn: async (form: FormData) =>
-      onReview(await proveDraft(kanjo, requestOf(kind, await kanjo.token(token!), form))),
+    mutationFn: async (form: FormData) => onReview(await draftOf(kanjo, kind, await kanjo.token(token!), form)),
   });
   const malformed = draft.error instanceof InvalidArgumentError && draft.error;
   const subject = search.get("subject") ?? "";
@@ -187,22 +207,16 @@ function ProposalForm({ onReview, isHidden }: { onReview: (dossier: Dossier) => 
 }
 
 function Signature({ dossier, officer }: { dossier: Dossier; officer: Officer }) {
-  const [t, kanjo, navigate] = [useT(), useKanjo(), useNavigate()];
+  const [t, navigate] = [useT(), useNavigate()];
   const [{ action, reason, expires_ms, deciders }, { executes, missing, evidence }] = [
     dossier,
     effectOf(dossier, [officer.user]),
   ];
-  // If the outcome is unknown, signing again must not propose twice.
-  const attempt = useRef(crypto.randomUUID());
-  const propose = useMutation({
-    mutationFn: () =>
-      submitAs(kanjo, officer, { type: "action", request: { action, reason, expires_ms }, evidence }, attempt.current),
-    onError: (error) => void (error instanceof FailedError && (attempt.current = crypto.randomUUID())),
-    onSuccess({ created }) {
-      void refresh();
-      void navigate(`/console/approvals/${created[0]?.id ?? ""}`);
-    },
-  });
+  const propose = useSubmission(
+    officer,
+    { type: "action", request: { action, reason, expires_ms }, evidence },
+    ({ created }) => void navigate(`/console/approvals/${created[0]?.id ?? ""}`),
+  );
   const role = t(`roles.${deciders.role}`);
   if (!deciders.holders.includes(officer.user))
     return (
@@ -259,6 +273,3 @@ export function ProposalPage() {
   const [search] = useSearchParams();
   return <Proposal key={`${search.get("action")} ${search.get("subject")}`} />;
 }
-
-/** The form that had the keyboard's focus is hidden during the review. */
-const focus = (element: HTMLElement | null) => element?.focus();

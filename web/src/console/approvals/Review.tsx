@@ -10,6 +10,8 @@ import type { ReactNode } from "react";
 import { useT } from "../messages";
 import { type Dossier, proveName, type Reversed } from "./proofs";
 
+const OPERATIONS_SHOWN = 5;
+
 type Item = [string, ReactNode];
 
 /** A user or wallet with its proven name. Anyone can choose any name, so the id is what counts. */
@@ -111,6 +113,26 @@ function useTerms(action: ledger.AdminAction): Item[] {
   }
 }
 
+/** What a transaction did, with the holds and requests that it names. */
+function Operations({ operations }: { operations: ledger.Operation[] }) {
+  const t = useT();
+  const shown = operations.filter(({ type }) => !["require", "label", "parties"].includes(type));
+  const itemOf = (it: ledger.Operation) => ("pending" in it ? it.pending : "request" in it && it.request);
+  return (
+    <>
+      {shown.slice(0, OPERATIONS_SHOWN).map((it, index) => {
+        const item = itemOf(it);
+        return (
+          <div key={index}>
+            {t.or(`review.operations.${it.type}`, it.type)} {typeof item === "string" && <Id value={item} />}
+          </div>
+        );
+      })}
+      {shown.length > OPERATIONS_SHOWN && t("review.moreOperations", { number: shown.length - OPERATIONS_SHOWN })}
+    </>
+  );
+}
+
 function ReversedTransaction({ reversed: { proof, changes }, title }: { reversed: Reversed; title: string }) {
   const [t, language, { record, transaction }] = [useT(), useLanguage(), proof.fact];
   const references = transaction.body.operations.flatMap((it) => ("reference" in it && it.reference) || []);
@@ -120,6 +142,7 @@ function ReversedTransaction({ reversed: { proof, changes }, title }: { reversed
       <Facts
         items={[
           [t("review.transaction"), <Id value={record.id} transaction full />],
+          [t("review.content"), <Operations operations={transaction.body.operations} />],
           [
             t("time"),
             <>

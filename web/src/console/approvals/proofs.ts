@@ -4,6 +4,7 @@
  */
 
 import {
+  ApiError,
   balanceChanges,
   type BalanceChange,
   idKey,
@@ -11,6 +12,7 @@ import {
   KanjoError,
   ledger,
   locate,
+  ProofError,
   tokenKey,
   userId,
   type Verified,
@@ -34,6 +36,9 @@ function existing<T>(row: T | null, code: string): T {
 
 export const proveUser = async (kanjo: Kanjo, id: ledger.UserId, options: Options = {}) =>
   (await prove<"user">(kanjo, ["users", idKey(ledger.UserId.parse(id))], options)).row;
+
+export const proveOwner = async (kanjo: Kanjo, wallet: ledger.WalletId) =>
+  existing((await prove<"wallet">(kanjo, ["wallets", idKey(wallet)], {})).row, "unknown_wallet").owner;
 
 /** Returns the name of a user or wallet. A wallet without one has that of its owner. */
 export async function proveName(kanjo: Kanjo, id: string, options: Options): Promise<string | null> {
@@ -176,20 +181,41 @@ async function proveSubject(kanjo: Kanjo, { token, target }: { token: ledger.Tok
   return existing(row && proof, `unknown_${kind}`);
 }
 
-/** Returns the wallets through which a trail of single payments, oldest first, passed money. */
-function pathOf(trail: Reversed[]): ledger.WalletId[] {
-  const hops = trail.map(({ proof }) => {
-    const payments = proof.fact.transaction.body.operations.filter((it) => it.type === "transfer");
-    if (payments.length !== 1) throw new KanjoError("not_one_payment", "A transaction is not a single payment.");
-    return payments[0]!;
+/** Returns the transaction of a payment's id, or the id of a transaction as it is. */
+export const transactionOf = (id: string) => id.split("-")[0]!;
+
+/**
+ * Returns the payer and the payee of a payment. A capture's operation names neither, so the node says who
+ * they are. That must agree with the proven operation and changes, and the ledger checks it again.
+ */
+async function partiesOf(kanjo: Kanjo, { proof, changes }: Reversed, id: string) {
+  const { from, to, operation } = await kanjo.payment(id).catch((error: unknown) => {
+    if (!(error instanceof ApiError && [400, 404].includes(error.status))) throw error;
+    throw new KanjoError("not_one_payment", "A transaction is not a single payment.");
   });
+  const signed = { from, to, ...proof.fact.transaction.body.operations[operation] };
+  const hasChanged = (wallet: ledger.WalletId) => changes.some((it) => it.wallet === wallet);
+  if (signed.from === from && signed.to === to && hasChanged(from) && hasChanged(to)) return { from, to };
+  throw new ProofError("value_mismatch", "The node's payment differs from its proven transaction.");
+}
+
+/** Returns the wallets through which a trail of payments, oldest first, passed money. */
+async function pathOf(kanjo: Kanjo, trail: Reversed[], named: string[]): Promise<ledger.WalletId[]> {
+  const hops: { from: ledger.WalletId; to: ledger.WalletId }[] = [];
+  for (const it of trail) {
+    const { id } = it.proof.fact.receipt;
+    hops.push(await partiesOf(kanjo, it, named.find((payment) => transactionOf(payment) === id) ?? id));
+  }
   if (hops.slice(1).some(({ from }, index) => from !== hops[index]!.to))
     throw new KanjoError("broken_trail", "A payment does not start where the previous one ended.");
   return [hops[0]!.from, ...hops.map(({ to }) => to)];
 }
 
-/** Proves the subject of a request that is about to be signed, and orders a reversal as the ledger requires. */
-export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest): Promise<Dossier> {
+/**
+ * Proves the subject of a request that is about to be signed, and orders a reversal as the ledger requires.
+ * For a partial reversal, `named` says which payment is meant in a transaction that made several.
+ */
+export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest, named: string[]): Promise<Dossier> {
   const { action } = request;
   const deciders = await proveDeciders(kanjo, authorityOf(action), {});
   if ("target" in action) return { ...request, deciders, reversed: [], proof: await proveSubject(kanjo, action) };
@@ -212,7 +238,7 @@ export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest): P
   const ids = (list: Reversed[]) => list.map(({ proof }) => proof.fact.receipt.id);
   if (action.type === "reverse_part") {
     const reversed = all.sort(oldestFirst);
-    const ordered = { ...action, transactions: ids(reversed), wallets: pathOf(reversed) };
+    const ordered = { ...action, transactions: ids(reversed), wallets: await pathOf(kanjo, reversed, named) };
     return { ...request, action: ordered, deciders, reversed, proof: reversed[0]!.proof as Verified };
   }
   const [originals, trail] = [
