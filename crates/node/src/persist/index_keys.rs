@@ -5,21 +5,25 @@
 //! - A list that a customer can page through holds no row that was never readable to it. Filtering
 //!   a page afterwards would show such a row in the page's length and cursor.
 
-use kanjo_api::payments::StoredTransaction;
+use borsh::BorshDeserialize as _;
 use kanjo_api::zones::order_payload;
 use kanjo_auth::policy::{Reach, Rows, Viewer};
 use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation, Subject};
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::Scope;
 use kanjo_types::record::{IndexSubject, RowKey, Table, TransactionRecord, WalletStateRecord};
-use kanjo_types::stored::{Entry, Location, Row};
+use kanjo_types::stored::{Entry, Location, Row, author_of};
+use kanjo_types::transaction::LEDGER;
 use kanjo_types::{
-    Address, BridgeId, ClientId, Hash, OrderId, Record, ScheduleId, TokenId, UserId, WalletId,
-    codec,
+    Address, BridgeId, ChainId, ClientId, Hash, Operation, OrderId, Record, ScheduleId, TokenId,
+    UserId, WalletId, codec,
 };
 use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+
+/// The fields of a transaction body before its operations, and the number of those.
+pub(super) type BodyHead = (u8, ChainId, UserId, u64, u64, u32);
 
 const USER: u8 = 0;
 const WALLET: u8 = 1;
@@ -260,29 +264,41 @@ pub(crate) fn find_references(
     Ok(index.rows_of(&reference(text), 0, limit, after)?.into_iter().map(|(at, _)| at).collect())
 }
 
-/// Returns the subject of the transactions with failed payments: those that `payer` signed or
-/// scheduled, or all.
+/// Returns the subject of the transactions that failed: those that `payer` signed or scheduled, or
+/// all.
 pub(crate) fn failures(payer: Option<UserId>) -> Subject {
     subject(FAILURES, &Sha256::digest(codec::to_bytes(&payer)))
 }
 
-/// Appends the index entries of a transaction whose payments failed. They are not listed under the
-/// wallets that it names, because anyone can name any wallet.
+/// Returns the author and the parties of a transaction, without decoding its other operations.
+fn signers_of(raw: &[u8]) -> Vec<UserId> {
+    // A `parties` operation is the first, and ends within this many bytes.
+    let mut input = raw.get(..512).unwrap_or(raw);
+    let Ok((_, _, author, ..)) = BodyHead::deserialize(&mut input) else { return Vec::new() };
+    match Operation::deserialize_reader(&mut input) {
+        Ok(Operation::Parties { users }) => [vec![author], users].concat(),
+        _ => vec![author],
+    }
+}
+
+/// Appends the index entries of a transaction that failed, or whose scheduled payment did. They are
+/// not listed under the wallets that it names, because anyone can name any wallet.
+///
+/// The sealer runs this, and anyone can send a failing transaction that is slow to decode. Readers
+/// therefore find out whether it has payments.
 pub(crate) fn failure_items(entry: &Entry, index_items: &mut Vec<IndexEntry>) {
-    let scheduler = match entry.rows.first().map(|row| &row.record) {
-        Some(Record::Schedule(it)) if entry.stored_postings.is_empty() => Some(it.payer),
-        _ if entry.result.is_ok() => return,
-        _ => None,
+    let payers = match entry.rows.first().map(|row| &row.record) {
+        _ if !entry.result.is_ok() => signers_of(&entry.raw),
+        Some(Record::Schedule(it))
+            if author_of(&entry.raw) == Some(LEDGER)
+                && it.last_attempt.is_some_and(|attempt| !attempt.result.is_ok()) =>
+        {
+            vec![it.payer]
+        }
+        _ => return,
     };
-    let Ok(StoredTransaction { body, postings, failure: Some(_), .. }) =
-        StoredTransaction::new(entry.clone())
-    else {
-        return;
-    };
-    let payers =
-        std::iter::once(scheduler.unwrap_or(body.author)).chain(body.parties().iter().copied());
     let (table, key, position) = (0, entry.record.id.0.0, entry.record.position);
-    for payer in payers.map(Some).chain([None]).filter(|_| !postings.is_empty()) {
+    for payer in payers.into_iter().map(Some).chain([None]) {
         let (subject, row, may_repeat) = (failures(payer), 0, false);
         index_items.push(IndexEntry::RowOfSubject {
             subject,

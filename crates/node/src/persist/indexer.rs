@@ -18,9 +18,9 @@ use crossbeam_channel::{Receiver, RecvTimeoutError};
 use kanjo_replica::history::Absence;
 use kanjo_store::index::{Index, IndexEntry};
 use kanjo_store::log::ReadError;
+use kanjo_types::Operation;
 use kanjo_types::journal::PostingKind;
 use kanjo_types::stored::{Entry, Row};
-use kanjo_types::{ChainId, Operation, UserId};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -82,10 +82,8 @@ fn for_each_posting(entry: &Entry, mut visit: impl FnMut(u32, PostingKind, &str)
     if !entry.rows.iter().any(|row| row.state().is_some()) {
         return;
     }
-    // The fields of a body before its operations, and the number of those.
-    type Head = (u8, ChainId, UserId, u64, u64, u32);
     let mut input = entry.raw.as_ref();
-    for index in 0..Head::deserialize(&mut input).map_or(0, |head| head.5) {
+    for index in 0..index_keys::BodyHead::deserialize(&mut input).map_or(0, |head| head.5) {
         if let Ok(Operation::Transfer { reference, .. }) = BorshDeserialize::deserialize(&mut input)
         {
             visit(index, PostingKind::Payment, &reference);

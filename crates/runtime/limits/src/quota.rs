@@ -75,6 +75,12 @@ impl Quota {
 }
 
 impl Permit {
+    /// Returns how much it has taken.
+    #[must_use]
+    pub fn amount(&self) -> usize {
+        self.amount
+    }
+
     /// Takes `more`, for a request whose size becomes known as it arrives.
     pub(crate) fn grow(&mut self, more: usize) -> Result<(), QuotaError> {
         if more == 0 {

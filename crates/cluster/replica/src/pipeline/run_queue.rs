@@ -23,6 +23,8 @@ const TIME_SLICE_US: u64 = 2_000;
 pub(crate) const TRANSFER_US: u64 = 3;
 /// Cost from which a transaction is expensive, in microseconds.
 const EXPENSIVE_US: u64 = 1_000;
+/// The decoded size that takes about a microsecond to produce and to free, in bytes.
+const DECODED_BYTES_PER_US: u64 = 1 << 10;
 /// After an expensive turn, that queue pauses for this many times as long.
 const PAUSE_FACTOR: u32 = 3;
 /// Time after a cheap job for which more are expected.
@@ -40,6 +42,12 @@ pub fn estimate_us(transaction: &SignedTransaction) -> u64 {
         Cost::Expensive => EXPENSIVE_US,
     };
     transaction.body.operations.iter().map(of).sum()
+}
+
+/// Estimates the time in which a follower decodes a job, in microseconds. A dense transaction can
+/// fail at once, and still hold up every block behind it there.
+fn decoding_us(job: &CheckedJob) -> u64 {
+    job.memory.as_ref().map_or(0, |permit| permit.amount() as u64 / DECODED_BYTES_PER_US)
 }
 
 /// The jobs of a request that have arrived.
@@ -82,6 +90,7 @@ impl RunQueue {
                 continue;
             }
             let each_us = job.estimate_us.max(submission.caller.execution_us());
+            let each_us = each_us.max(decoding_us(&job) / job.items.len() as u64);
             let cost = (each_us * job.items.len() as u64).min(each_us.max(TIME_SLICE_US));
             let queue = if each_us < EXPENSIVE_US { &mut self.cheap } else { &mut self.expensive };
             return queue.push(submission.caller.client(), cost, job);
@@ -116,6 +125,8 @@ impl RunQueue {
     pub(crate) fn finish(&mut self, turn: Turn, took: Duration, now: Instant) {
         let Turn { job, is_expensive } = turn;
         if is_expensive && self.is_contended(now) {
+            let decoding_us = if job.items.as_slice().is_empty() { decoding_us(&job) } else { 0 };
+            let took = took.max(Duration::from_micros(decoding_us));
             self.paused_until = Some(now + took * PAUSE_FACTOR);
         }
         let waiting = self.requests.entry(job.submission.id).or_default();
@@ -194,6 +205,14 @@ mod tests {
         jobs(&honest, 150, 3).into_iter().for_each(|job| run_queue.add(job));
         let turns = (0..310).filter_map(|_| step(&mut run_queue, &mut now));
         assert_eq!(turns.filter(|(.., is_expensive)| *is_expensive).count(), 10);
+    }
+
+    #[test]
+    fn a_dense_transaction_is_expensive_although_it_fails_at_once() {
+        let (mut run_queue, [caller, _]) = (RunQueue::default(), callers());
+        let job = jobs(&caller, 1, 50).remove(0);
+        run_queue.add(CheckedJob { memory: Some(caller.take_decoded(8 << 20).unwrap()), ..job });
+        assert_eq!(step(&mut run_queue, &mut Instant::now()), Some((0, 0, true)));
     }
 
     #[test]
