@@ -14,27 +14,70 @@ pub(crate) fn is_open(schedule: &ScheduleRecord) -> bool {
     matches!(schedule.status, ScheduleStatus::Active | ScheduleStatus::Waiting)
 }
 
-/// Returns the ledger time, in milliseconds, at which the record's timer fires, or `None` if it has
-/// no timer.
-fn due_ms(record: &Record) -> Option<u64> {
+/// Returns the ledger time, in milliseconds, at which the record's timer fires, and the operation
+/// that then runs.
+fn timer_of(record: &Record) -> Option<(u64, Operation)> {
+    let version = record.version();
     match record {
         // The first payment of a linked chain carries the timer for the whole chain.
-        Record::Pending(pending)
-            if pending.status == PendingStatus::Open && pending.chain == pending.id =>
-        {
-            pending.expires_ms.checked_add(1)
+        Record::Pending(it) => {
+            let has_timer = it.status == PendingStatus::Open && it.chain == it.id;
+            let due_ms = it.expires_ms.checked_add(1).filter(|_| has_timer)?;
+            Some((due_ms, Operation::ExpirePending { pending: it.id }))
         }
-        Record::Schedule(schedule) if schedule.status == ScheduleStatus::Active => {
-            Some(schedule.next_ms)
+        Record::PaymentRequest(it) => {
+            let is_open = it.status == PaymentRequestStatus::Open;
+            let due_ms = it.expires_ms.checked_add(1).filter(|_| is_open)?;
+            Some((due_ms, Operation::ExpireRequest { request: it.id }))
         }
-        Record::PaymentRequest(request) if request.status == PaymentRequestStatus::Open => {
-            request.expires_ms.checked_add(1)
+        Record::Schedule(it) => (it.status == ScheduleStatus::Active)
+            .then_some((it.next_ms, Operation::RunSchedule { schedule: it.id, version })),
+        Record::Relation(it) => {
+            let due_ms = match it.open_lease() {
+                Some(lease) => lease.expires_ms?,
+                None => it.purge?.due_ms,
+            };
+            Some((due_ms, Operation::PurgeRelation { relation: it.number, version }))
         }
-        Record::Relation(relation) => match relation.open_lease() {
-            Some(lease) => lease.expires_ms,
-            None => relation.purge.map(|purge| purge.due_ms),
-        },
-        _ => None,
+        Record::Row(_)
+        | Record::Netting(_)
+        | Record::NettingAccount(_)
+        | Record::Reversal(_)
+        | Record::Bridge(_)
+        | Record::BridgeTransfer(_)
+        | Record::EvmReceipt(_)
+        | Record::EvmStorage(_)
+        | Record::Label(_)
+        | Record::Attribute(_)
+        | Record::Authority(_)
+        | Record::Revocation(_)
+        | Record::NettingLimit(_)
+        | Record::EvmAccount(_)
+        | Record::ZoneClient(_)
+        | Record::ZonePacket(_)
+        | Record::ZoneReceipt(_)
+        | Record::Binding(_)
+        | Record::Mirror(_)
+        | Record::User(_)
+        | Record::Wallet(_)
+        | Record::Token(_)
+        | Record::WalletState(_)
+        | Record::Transaction(_)
+        | Record::Bundle(_)
+        | Record::Action(_)
+        | Record::Membership(_)
+        | Record::Closure(_)
+        | Record::Terms(_)
+        | Record::Freeze(_)
+        | Record::Claim(_)
+        | Record::Quota(_)
+        | Record::Suspension(_)
+        | Record::ExternalId(_)
+        | Record::Refund(_)
+        | Record::ZonePermit(_)
+        | Record::MirrorToken(_)
+        | Record::EvmCode(_)
+        | Record::BridgeToken(_) => None,
     }
 }
 
@@ -70,7 +113,7 @@ impl TimerKeys {
             }
             _ => None,
         };
-        Self { due_ms: due_ms(record), payer, sync, hold }
+        Self { due_ms: timer_of(record).map(|(due_ms, _)| due_ms), payer, sync, hold }
     }
 }
 
@@ -150,18 +193,6 @@ impl State {
     }
 
     pub(crate) fn timer_operation(&self, table: Table, key: RowKey) -> Option<Operation> {
-        match &self.auxiliary(table).get(&key)?.record {
-            Record::Pending(pending) => Some(Operation::ExpirePending { pending: pending.id }),
-            Record::Schedule(schedule) => Some(Operation::RunSchedule {
-                schedule: schedule.id,
-                version: schedule.links.version,
-            }),
-            Record::PaymentRequest(it) => Some(Operation::ExpireRequest { request: it.id }),
-            Record::Relation(relation) => Some(Operation::PurgeRelation {
-                relation: relation.number,
-                version: relation.links.version,
-            }),
-            _ => None,
-        }
+        timer_of(&self.auxiliary(table).get(&key)?.record).map(|(_, operation)| operation)
     }
 }
