@@ -236,7 +236,7 @@ export const RefusalMessages = {
   invalid_terms: "The class must be 0 to 7, and a wallet may have a credit limit or a floor, but not both.",
   invalid_reversal: "A reversal must list 1 to 256 distinct transactions, with a proof for each; a partial one also lists the wallets that the money passed through.",
   invalid_attribute: "An attribute name must have 1 to 32 characters of a-z, 0-9 and _.",
-  invalid_interest: "An interest payment needs 1 to 1,000 wallets, a rate, a number of days, and a year of 360, 365 or 366 days.",
+  invalid_interest: "An interest payment needs 1 to 1,000 distinct wallets, a rate, a number of days, and a year of 360, 365 or 366 days.",
   invalid_member: "Name, address and API URL must have 1 to 128 bytes without control characters, and all keys must be valid.",
   invalid_netting: "The members, times, payments or proofs of the netting are invalid; see the field.",
   system_only: "This is a system operation, which the ledger runs when it is due; it cannot be submitted.",

@@ -2341,7 +2341,7 @@ class OperationPayInterest:
     "Pays each wallet `⌊balance × rate × days / (1,000,000 × year)⌋` in interest on its current balance. Signed by the issuer."
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet, which a signer must own.
-    to: List[WalletId]  # The 1 … 1,000 wallets that receive interest.
+    to: List[WalletId]  # The 1 … 1,000 distinct wallets that receive interest.
     rate_ppm: int  # Annual rate, in parts per million.
     days: int  # Length of the interest period, in days.
     year: int  # Days per year: 360, 365 or 366.
