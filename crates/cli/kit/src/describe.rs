@@ -839,8 +839,11 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
             };
             format!("reverse {} in {}{followed}", ids.join(", "), labels.symbol(*token))
         }
-        AdminAction::ReversePart { token, transactions, wallets, amount } => {
-            let ids: Vec<String> = transactions.iter().map(ToString::to_string).collect();
+        AdminAction::ReversePart { token, transactions, wallets, amount, posting } => {
+            let mut ids: Vec<String> = transactions.iter().map(ToString::to_string).collect();
+            if let (Some(first), Some(posting)) = (ids.first_mut(), posting) {
+                *first = format!("payment {first}-{posting}");
+            }
             let wallets: Vec<String> = wallets.iter().map(|id| labels.wallet_short(*id)).collect();
             let (money, path) = (labels.money(*token, *amount), wallets.join(" to "));
             format!("reverse {money} paid by {path} in {}", ids.join(", "))

@@ -518,6 +518,10 @@ pub enum AdminAction {
         wallets: Vec<WalletId>,
         /// The amount.
         amount: Amount,
+        /// The number of the payment in the first transaction, as in its id. If absent, the amount
+        /// is taken from that transaction's payments between the two wallets, in order.
+        #[serde(default)]
+        posting: Option<u32>,
     },
 }
 

@@ -27,7 +27,13 @@ fn a_payment_has_events_for_its_refund_and_each_of_its_reversals() {
     ]));
 
     let (transactions, path) = (vec![transaction], vec![to, from]);
-    it.reverse(AdminAction::ReversePart { token, transactions, wallets: path, amount: Amount(50) });
+    it.reverse(AdminAction::ReversePart {
+        token,
+        transactions,
+        wallets: path,
+        amount: Amount(50),
+        posting: None,
+    });
     events
         .extend(it.check(&["funds.reversed 50 w2 w1", "payment.reversed 1000 returned=150 w1 w2"]));
 

@@ -110,22 +110,25 @@ fn an_order_keeps_its_label_and_shows_every_step_to_those_who_may_read_them() {
     let (transactions, wallets) = (vec![captured], ledger.wallets[1..3].to_vec());
     act(
         &bank,
-        AdminAction::ReversePart { token: EUR, transactions, wallets, amount: Amount(50) },
+        AdminAction::ReversePart {
+            token: EUR,
+            transactions,
+            wallets,
+            amount: Amount(50),
+            posting: None,
+        },
         &[captured],
     );
     assert_eq!(all.payment(payment).unwrap().status, PaymentStatus::PartlyReversed);
-    reverse(&bank, captured, &[]);
-    let steps = "refunded 100, reversed 50, reversed 150";
-    assert_eq!(of_payment(all, payment), format!("reversed: held 500, captured 300, {steps}"));
-    assert_eq!(
-        of_hold(all, hold),
-        format!("reversed: held 500, captured 300, released 200, {steps}")
-    );
-
-    // The payee gets back what it had refunded, so a part of the payment stands again.
+    // The payee gets back what it had refunded, so that part of the payment stands again.
     reverse(&bank, refunded.transaction, &[]);
     assert_eq!(of_payment(all, refunded), "reversed: paid 100, reversed 100");
-    let expected = format!("partly_reversed: held 500, captured 300, {steps}, refund_reversed 100");
+    let steps = "refunded 100, reversed 50, refund_reversed 100";
+    assert_eq!(
+        of_hold(all, hold),
+        format!("partly_reversed: held 500, captured 300, released 200, {steps}")
+    );
+    let expected = format!("partly_reversed: held 500, captured 300, {steps}");
     let [payer, payee, stranger] = [1, 2, 3]
         .map(|user| bank.client(Some(&bank.key(&format!("user{user}"), &[Scope::ReadOwn], user))));
     for (client, wallet, sees_label) in [(all, 2, true), (&payer, 1, true), (&payee, 2, false)] {
@@ -134,7 +137,7 @@ fn an_order_keeps_its_label_and_shows_every_step_to_those_who_may_read_them() {
         let entries = client.journal(wallet, &TokenRef::Number(EUR), None, 50).unwrap().entries;
         let views = [client.payment(payment).unwrap().label, client.hold(hold).unwrap().label];
         let of_capture = client.transaction(captured).unwrap().entries;
-        assert!(entries.len() >= 6 && !of_capture.is_empty());
+        assert!(entries.len() >= 5 && !of_capture.is_empty());
         for found in entries.into_iter().skip(1).chain(of_capture).map(|it| it.label).chain(views) {
             let found = found.map(|it| (it.external_id.unwrap(), it.metadata.len()));
             assert_eq!(found, sees_label.then(|| ("order".to_owned(), 1)));
@@ -150,6 +153,9 @@ fn an_order_keeps_its_label_and_shows_every_step_to_those_who_may_read_them() {
         assert_eq!(stranger.payments(&query).unwrap_err().code(), Some(code));
         assert_eq!(stranger.holds(&query).unwrap_err().code(), Some(code));
     }
+    reverse(&bank, captured, &[]);
+    let expected = format!("reversed: held 500, captured 300, {steps}, reversed 250");
+    assert_eq!(of_payment(all, payment), expected);
 }
 
 #[test]

@@ -163,7 +163,7 @@ pub fn partial_reversal(
     let (token, transactions, amount) = (posting.token, vec![original.record.id], Amount(amount));
     with_evidence(
         chain,
-        AdminAction::ReversePart { token, transactions, wallets, amount },
+        AdminAction::ReversePart { token, transactions, wallets, amount, posting: None },
         original,
     )
 }

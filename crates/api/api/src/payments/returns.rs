@@ -157,10 +157,9 @@ impl ReturnRows {
     /// Returns what has gone back.
     #[must_use]
     pub fn returns(&self) -> Returns {
-        let (own, changed_at) = self.refund.unwrap_or_default();
-        let Some(Reversal { is_whole, at, .. }) = self.reversal else { return own };
-        // If a refund is reversed after the whole payment was, the payee keeps that much.
-        let more = match is_whole && changed_at <= at {
+        let (own, _) = self.refund.unwrap_or_default();
+        let Some(Reversal { is_whole, .. }) = self.reversal else { return own };
+        let more = match is_whole {
             true => u128::MAX,
             false => self.uncounted().saturating_sub(self.earlier_left),
         };

@@ -98,6 +98,7 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
             transactions: evidence.iter().map(|it| it.record.id).collect(),
             wallets: wallets.copied().collect(),
             amount,
+            posting: None,
         };
         let reversal = (token.id, action, evidence.to_vec());
         results.push(order_reversal(ctx, &session, reversal, args, &done)?);

@@ -141,9 +141,13 @@ pub(crate) fn execute_action(
         AdminAction::Reverse { token, originals, trail } => {
             reverse(tx, record.id, *token, (originals, trail), evidence)
         }
-        AdminAction::ReversePart { token, transactions, wallets, amount } => {
-            reverse_part(tx, record.id, (*token, *amount), (transactions, wallets), evidence)
-        }
+        AdminAction::ReversePart { token, transactions, wallets, amount, posting } => reverse_part(
+            tx,
+            record.id,
+            (*token, *amount),
+            (transactions, wallets, *posting),
+            evidence,
+        ),
         AdminAction::Seize { token, from, to, amount } => {
             release_to_cover(tx, *from, *token, *amount)?;
             let accounts = (Account::Balance(*from), Account::Balance(*to));

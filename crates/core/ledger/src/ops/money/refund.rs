@@ -105,14 +105,15 @@ fn followed_from(
     Ok(in_part.fold(taken, |rest, it| rest.saturating_sub(it.reversed.0)))
 }
 
-/// Counts `amount` as reversed among a transaction's postings from `payer` to `payee`, in order.
+/// Counts `amount` as reversed among a transaction's postings from `payer` to `payee`, in order,
+/// or only in the one with the number `only`.
 ///
 /// # Errors
 /// [`ResultCode::ReversalExceedsPayment`] if less than that is left of them.
 pub(crate) fn reverse_postings(
     tx: &mut Transaction<'_>,
     postings: &[(PaymentId, Posting)],
-    [payer, payee]: [WalletId; 2],
+    ([payer, payee], only): ([WalletId; 2], Option<u32>),
     amount: Amount,
 ) -> OperationResult {
     tx.charge_work(ROW_SCANNED * postings.len())?;
@@ -129,7 +130,7 @@ pub(crate) fn reverse_postings(
         let mut record = returns_of(tx, *id, (posting.token, payer, payee), posting.amount);
         let part = missing.min(left_of(&record).saturating_sub(followed));
         followed = followed.saturating_sub(left_of(&record));
-        if part > 0 {
+        if part > 0 && only.is_none_or(|only| only == id.posting) {
             (missing, record.reversed.0) = (missing - part, record.reversed.0 + part);
             tx.put(record);
             cancel_refund(tx, posting, part)?;
@@ -173,6 +174,11 @@ pub(crate) fn refunds_of_transaction<'t>(
 fn cancel_refund(tx: &mut Transaction<'_>, posting: &Posting, amount: u128) -> OperationResult {
     let Some(Item::Payment(payment)) = posting.item else { return Ok(()) };
     let mut record = refunds_of(tx, payment).ok_or(ResultCode::BadEvidence)?.clone();
+    // The payee would get money for a payment that can no longer be refunded or reversed.
+    let reversal = tx.get::<ReversalRecord>(RowKey::reversal(payment.transaction, record.token));
+    if reversal.is_some_and(|it| it.kind == ReversalKind::Reversed) {
+        return Err(ResultCode::AlreadyReversed);
+    }
     record.refunded = record.refunded.checked_sub(Amount(amount)).ok_or(ResultCode::BadEvidence)?;
     tx.put(record);
     Ok(())

@@ -194,9 +194,10 @@ impl ScenarioState {
         evidence_of(self.chain(), id).expect("it was recorded")
     }
 
-    /// Parses `reverses 5 JPY of t1 + t2 through alice + bob + carol`.
+    /// Parses `reverses 5 JPY of t1 + t2 through alice + bob + carol`, and `at 1` for a posting.
     fn partial_reversal(&mut self, words: &mut Words<'_>) -> (AdminAction, Vec<ReversalEvidence>) {
         let without = words.flag("without evidence");
+        let posting = words.names("at").map(|it| it[0].parse().expect("a posting"));
         let wallets = words.names("through").expect("through which wallets");
         let transactions = words.names("of").expect("of which transactions");
         let ["reverses", value, symbol] = words.0[..] else { panic!("{}", self.location) };
@@ -205,7 +206,7 @@ impl ScenarioState {
         let evidence = shown.map(|id| self.evidence(*id)).collect();
         let wallets = wallets.iter().map(|name| self.wallet(name)).collect();
         let (token, amount) = (self.token(symbol), amount(value));
-        (AdminAction::ReversePart { token, transactions, wallets, amount }, evidence)
+        (AdminAction::ReversePart { token, transactions, wallets, amount, posting }, evidence)
     }
 
     /// Parses `reverses t2 + t1 in JPY following t3`. Attaches each transaction's proof unless a

@@ -252,7 +252,10 @@ impl Run {
         let (transactions, amount) = (vec![payment.transaction], Amount(plan.amount / 2));
         let wallets = vec![paid.from.wallet()?, paid.to.wallet()?];
         let evidence = vec![evidence_of(&self.chain, payment.transaction)?];
-        Some((AdminAction::ReversePart { token, transactions, wallets, amount }, evidence))
+        Some((
+            AdminAction::ReversePart { token, transactions, wallets, amount, posting: None },
+            evidence,
+        ))
     }
 
     /// Reverses one to three recent transactions. If the token's policy follows the money, adds a

@@ -193,7 +193,8 @@ pub fn action() -> impl Strategy<Value = AdminAction> {
                 token,
                 transactions,
                 wallets,
-                amount
+                amount,
+                posting: None
             }
         ),
         (token(), policy())

@@ -146,6 +146,7 @@ pub fn actions() -> Vec<(&'static str, AdminAction)> {
                 transactions: vec![TransactionId(filled(0xc1))],
                 wallets: vec![wallet, OTHER_WALLET],
                 amount: Amount(700),
+                posting: Some(2),
             },
         ),
     ]

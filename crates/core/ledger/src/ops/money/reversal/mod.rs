@@ -84,12 +84,13 @@ pub(crate) fn reverse(
 }
 
 /// Reverses `amount` of each of `transactions` (oldest first), in which it passed from one of
-/// `wallets` to the next. Only the first and the last wallet's balances change.
+/// `wallets` to the next. Only the first and the last wallet's balances change. `posting` selects
+/// one payment of the first transaction.
 pub(crate) fn reverse_part(
     tx: &mut Transaction<'_>,
     action: ActionId,
     (token, amount): (TokenId, Amount),
-    (transactions, wallets): (&[TransactionId], &[WalletId]),
+    (transactions, wallets, mut posting): (&[TransactionId], &[WalletId], Option<u32>),
     evidence: &[ReversalEvidence],
 ) -> OperationResult {
     let policy = tx.policy(token, tx.time_ms());
@@ -102,7 +103,7 @@ pub(crate) fn reverse_part(
     for (payment, parties) in proven.into_iter().zip(wallets.array_windows()) {
         check_window(tx, rule, &payment)?;
         check_reversible(tx, token, &payment)?;
-        reverse_postings(tx, &payment.postings, *parties, amount)?;
+        reverse_postings(tx, &payment.postings, (*parties, posting.take()), amount)?;
         let [paid, received] =
             parties.map(|it| payment.changes.iter().find(|one| one.wallet == it));
         let (paid, received) = paid.zip(received).ok_or(ResultCode::BadEvidence)?;
