@@ -189,7 +189,7 @@ fn only_a_valid_name_from_the_sponsor_is_recorded_and_lost_names_are_published_a
     fixture.run_ok("attribute set shop payee_name \"Shop Ltd\"");
     assert_prints(&fixture, "wallet show shop", &["name \"Shop Ltd\", attested by operator"]);
 
-    fixture.run_ok("user quota mallory --set users=5");
+    fixture.run_ok("user quota mallory --set users=5000");
     fixture.run_ok("user create sub --key shop --number 1 --payee-name Sub --sponsor mallory");
     std::fs::remove_dir_all(fixture.dir().join("ledger/payee-names")).unwrap();
     assert_prints(&fixture, "wallet payee-name shop", &["not available"]);

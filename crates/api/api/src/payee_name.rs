@@ -48,8 +48,15 @@ pub fn is_valid_payee_name(name: &str) -> bool {
         c.is_control()
             || matches!(c, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
             || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
+            || matches!(
+                c,
+                '\u{34f}' | '\u{115f}' | '\u{1160}' | '\u{180e}' | '\u{2800}' | '\u{3164}'
+            )
+            || matches!(c, '\u{ffa0}' | '\u{e0000}'..='\u{e007f}')
     };
-    (1..=PAYEE_NAME_CHARS_MAX).contains(&name.chars().count())
+    // Joiners and variation selectors are part of some scripts, but are no name by themselves.
+    name.chars().any(char::is_alphanumeric)
+        && (1..=PAYEE_NAME_CHARS_MAX).contains(&name.chars().count())
         && name.trim() == name
         && !name.chars().any(is_invisible)
 }
@@ -89,4 +96,19 @@ pub struct PublishedName {
     pub copies: u32,
     /// The executors that have not. Each fetches it from another when it is asked for it.
     pub missing: Vec<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_must_be_visible() {
+        for name in ["Cafe Sakura", "葛\u{e0100}城", "می\u{200c}خانه"] {
+            assert!(is_valid_payee_name(name), "{name}");
+        }
+        for name in ["", " a", "\u{200d}", "\u{3164}", "a\u{2800}", "a\u{e0041}", "a\u{202e}b"] {
+            assert!(!is_valid_payee_name(name), "{name:?}");
+        }
+    }
 }

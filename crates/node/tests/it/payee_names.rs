@@ -68,7 +68,7 @@ fn a_name_is_shown_only_while_a_trusted_sponsor_attests_it() {
     assert_eq!(shop.name(&payer), UNREGISTERED);
 
     let (user, resource) = (ledger.users[1], Resource::Users);
-    bank.run(0, vec![Operation::SetQuota { user, resource, limit: Some(5) }]);
+    bank.run(0, vec![Operation::SetQuota { user, resource, limit: Some(5_000) }]);
     let wrong_salt = PayeeNameOpening { salt: Hash([8; 32]), ..shop.opening.clone() };
     assert_eq!(refusal(&bank, &wrong_salt), "name_not_attested");
     let disguised = PayeeNameOpening { name: "Cafe\u{202e}".to_owned(), ..shop.opening.clone() };

@@ -61,17 +61,20 @@ pub(crate) fn erase_attribute(
 impl State {
     /// Returns an attribute that is not erased, if the user's sponsor has committed to it.
     ///
-    /// That sponsor must be an operator, or have been allowed by one to register users. With open
-    /// registration, anyone could otherwise register a second user and vouch for it.
+    /// That sponsor must be an operator, or have been allowed by one to register users and not be
+    /// suspended. With open registration, anyone could otherwise register a second user and vouch
+    /// for it.
     #[must_use]
     pub fn attested_attribute(&self, user: UserId, name: &str) -> Option<&AttributeRecord> {
         let row = self.auxiliary(Table::Attributes).get(&RowKey::attribute(user, name))?;
         let Record::Attribute(record) = &row.record else { return None };
         let sponsor = record.custodian;
-        // A limit of zero is how an operator stops a sponsor.
         let users = self.committed().recorded_quota(sponsor).own_limit(Resource::Users);
-        let is_trusted =
-            self.is_operator(&sponsor) || (sponsor != user && users.is_some_and(|it| it > 0));
+        // Where anyone may register users, a limit below the default is a restriction.
+        let least = if self.open_registration() { self.settings.default_quotas.users } else { 0 };
+        let is_appointed = sponsor != user && users.is_some_and(|it| it >= least.max(1));
+        let is_trusted = self.is_operator(&sponsor)
+            || (is_appointed && !self.read(|tx| tx.is_suspended(sponsor)));
         (is_trusted && record.erased_ms.is_none()).then_some(record)
     }
 }
