@@ -122,7 +122,9 @@ pub(super) async fn payment(
     let draft = read((&api, &caller), move |history| {
         let transaction = history.read(at)?;
         let refunds = (0..).zip(&transaction.postings);
-        let refunds = refunds.filter(|(_, it)| number.is_some() && it.kind == PostingKind::Refund);
+        let takes_refunds = transaction.failure.is_none()
+            && (number.is_some() || transaction.payments().next().is_none());
+        let refunds = refunds.filter(|(_, it)| takes_refunds && it.kind == PostingKind::Refund);
         let is_wanted = |(found, posting): &(u32, &Posting)| {
             number.is_none_or(|it| it == *found) && history.may_read_posting(&transaction, posting)
         };
@@ -221,7 +223,10 @@ async fn payments_of_operation(
         }
         let mut drafts = Vec::new();
         for transaction in paying.iter().rev() {
-            for payment @ (_, it) in transaction.payments() {
+            let postings = (0..).zip(&transaction.postings);
+            for payment @ (_, it) in
+                postings.filter(|(_, it)| it.kind.is_payment() || it.kind == PostingKind::Refund)
+            {
                 let is_own = item.is_some() || it.operation == operation;
                 if is_own && history.may_read_posting(transaction, it) {
                     drafts.extend(history.matching_draft(&filter, transaction, payment)?);

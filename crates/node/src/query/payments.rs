@@ -90,7 +90,10 @@ impl TransactionReader<'_> {
         let mut signers = std::iter::once(&body.author).chain(body.parties());
         let is_party = || {
             let ledger = self.reader.ledger.read();
-            posting.states().any(|(wallet, _)| viewer.may_read_wallet(&LedgerRows(&ledger), wallet))
+            // Why a scheduled payment bounced is the payer's business.
+            let mut parties =
+                posting.states().take(if transaction.failure.is_some() { 1 } else { 2 });
+            parties.any(|(wallet, _)| viewer.may_read_wallet(&LedgerRows(&ledger), wallet))
         };
         // Anyone may net queued payments, which gives no right to read them. Only its signers know
         // of a transaction that failed.
@@ -102,7 +105,8 @@ impl TransactionReader<'_> {
         self.viewer.may_read(&LedgerRows(&self.reader.ledger.read()), record)
     }
 
-    /// Returns the draft of a posting between two wallets, unless its token does not exist.
+    /// Returns the draft of a posting between two wallets, unless its token does not exist or its
+    /// payer did not ask for it.
     pub(crate) fn payment_draft(
         &self,
         transaction: &Arc<StoredTransaction>,
@@ -110,6 +114,10 @@ impl TransactionReader<'_> {
     ) -> Option<PaymentDraft> {
         let (record, ledger) = (&transaction.entry.record, self.reader.ledger.read());
         let TokenUnit { id: token, symbol, decimals } = token_unit(&ledger, posting.token)?;
+        if !transaction.is_genuine(ledger.wallets().get(&posting.from.wallet()?).map(|it| it.owner))
+        {
+            return None;
+        }
         let Ok(rows) = ReturnRows::read(transaction, (number, posting), |table, key| {
             let row = ledger.auxiliary(table).get(&key);
             Ok::<_, Infallible>(row.map(|row| (&row.record, row.location())))

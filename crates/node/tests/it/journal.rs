@@ -100,7 +100,7 @@ fn a_hold_its_capture_and_a_refund_are_entries_with_running_balances() {
         (&found.evidence, found.label.as_ref().unwrap().category.as_deref()),
         (&payment.evidence, Some("food"))
     );
-    assert_code(&get(node.address(), &format!("/v1/payments/{refunded}")), 404, "unknown_payment");
+    assert_eq!(client.payment(refunded).unwrap().kind.name(), "refund");
 
     let path = format!("/v1/wallets/{}/statement?token=EUR", ledger.wallets[1]);
     let entries =

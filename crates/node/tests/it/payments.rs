@@ -212,7 +212,7 @@ fn failures_have_their_reason_and_holds_their_end() {
     });
     assert_eq!(amounts(&payer, &failed), [40_000, 30_000, 20_000]);
     assert!(payer.payment(forged).unwrap_err().is_not_found());
-    assert_eq!(amounts(all, &with_status(PaymentStatus::Failed)), [40_000, 5, 30_000, 20_000]);
+    assert_eq!(amounts(all, &with_status(PaymentStatus::Failed)), [40_000, 30_000, 20_000]);
     let by_order = PaymentQuery { external_id: Some("order".to_owned()), ..failed };
     assert_eq!(amounts(&payer, &by_order), [20_000]);
     assert_eq!(all.find_payment(ledger.users[1], "order").unwrap().payments, []);

@@ -6,7 +6,10 @@ use kanjo_types::journal::{Account, Item, Posting, PostingKind, Postings, all_po
 use kanjo_types::record::RowKey;
 use kanjo_types::split::apportion;
 use kanjo_types::stored::{Entry, Location, decode_signed};
-use kanjo_types::{Amount, Operation, Record, ResultCode, ScheduleId, Table, TransactionBody};
+use kanjo_types::{
+    Amount, Operation, Record, ResultCode, ScheduleId, Table, TokenId, TransactionBody, UserId,
+    WalletId,
+};
 use std::sync::Arc;
 
 /// Maximum number of versions of one row that are read.
@@ -51,38 +54,54 @@ pub struct StoredTransaction {
     pub failure: Option<ResultCode>,
 }
 
-/// Returns the payments or the hold that an operation asks for. If a split of all that is there
-/// fails, the amounts that depend on its total are unknown, and are given as zero.
+/// Returns the payments, the refund or the hold that an operation asks for. If a split of all that
+/// is there fails, the amounts that depend on its total are unknown, and are given as zero.
 #[must_use]
 pub fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
-    let (kind, token, from, payees, reference) = match request {
+    let attempt =
+        |kind, token: &TokenId, (from, to): (&WalletId, &WalletId), amount, reference: &str| {
+            let accounts = (Account::Balance(*from), Account::Balance(*to));
+            Posting {
+                operation,
+                ..Posting::new(kind, *token, accounts, amount).with_reference(reference)
+            }
+        };
+    match request {
         Operation::Transfer { token, from, to, amount, reference } => {
-            (PostingKind::Payment, token, from, vec![(*to, *amount)], reference.as_str())
+            vec![attempt(PostingKind::Payment, token, (from, to), *amount, reference)]
         }
         Operation::Reserve { token, from, to, amount, reference, .. } => {
-            (PostingKind::Hold, token, from, vec![(*to, *amount)], reference.as_str())
+            vec![attempt(PostingKind::Hold, token, (from, to), *amount, reference)]
         }
-        Operation::PayRequest { token, from, to, amount, .. } => {
-            (PostingKind::Payment, token, from, vec![(*to, *amount)], "")
+        Operation::Refund { token, from, to, amount, reference, .. } => {
+            vec![attempt(PostingKind::Refund, token, (from, to), *amount, reference)]
+        }
+        Operation::PayRequest { request, token, from, to, amount } => {
+            let payment = attempt(PostingKind::Payment, token, (from, to), *amount, "");
+            vec![payment.with_item(Item::Request(*request))]
         }
         Operation::Split { token, from, amount, parts, reference } => {
             let fixed = || parts.iter().map(|part| part.fixed().unwrap_or_default()).collect();
             let amounts = amount.and_then(|total| apportion(total, parts)).unwrap_or_else(fixed);
-            let payees = parts.iter().map(|part| part.to).zip(amounts).collect();
-            (PostingKind::Split, token, from, payees, reference.as_str())
+            (parts.iter().zip(amounts))
+                .map(|(part, it)| {
+                    attempt(PostingKind::Split, token, (from, &part.to), it, reference)
+                })
+                .collect()
         }
-        _ => return Vec::new(),
-    };
-    let item = match request {
-        Operation::PayRequest { request, .. } => Some(Item::Request(*request)),
-        _ => None,
-    };
-    let attempt = |(to, amount)| {
-        let posting =
-            Posting::new(kind, *token, (Account::Balance(*from), Account::Balance(to)), amount);
-        Posting { operation, item, ..posting.with_reference(reference) }
-    };
-    payees.into_iter().map(attempt).collect()
+        Operation::ProposeBundle { legs, .. } => (legs.iter())
+            .map(|it| {
+                attempt(
+                    PostingKind::Bundle,
+                    &it.token,
+                    (&it.from, &it.to),
+                    it.amount,
+                    &it.reference,
+                )
+            })
+            .collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Returns the scheduled payment that a transaction could not make, and the reason.
@@ -122,6 +141,14 @@ impl StoredTransaction {
     /// Returns the payments, made or failed, with their numbers.
     pub fn payments(&self) -> impl Iterator<Item = (u32, &Posting)> {
         (0..).zip(&self.postings).filter(|(_, it)| self.failure.is_some() || it.kind.is_payment())
+    }
+
+    /// Returns whether a posting from a wallet of `owner` was made, or was attempted with that
+    /// user's authority. Anyone can name any wallet in a transaction that fails.
+    #[must_use]
+    pub fn is_genuine(&self, owner: Option<UserId>) -> bool {
+        self.entry.result.is_ok()
+            || owner.is_some_and(|it| it == self.body.author || self.body.parties().contains(&it))
     }
 
     /// Returns the fee of the posting with this number.

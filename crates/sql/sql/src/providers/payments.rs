@@ -7,13 +7,14 @@ use super::names::LEDGER_SCHEMA;
 use super::read_log::{BlockScan, LOGGED_ROWS, find, heights};
 use super::read_rows::token_unit;
 use super::rows::TokenCache;
-use super::scope::{Scope, scope_of};
+use super::scope::{Scope, SnapshotRows, scope_of};
 use super::values::{Kind, Value, check_read_only, index, read_columns, table_schema};
 use crate::error::{Result, SqlError, code};
 use kanjo_api::journal::OperationLabel;
 use kanjo_api::payments::{
     History, PaymentStatus, ReturnRows, Returns, StoredTransaction, posting_labels,
 };
+use kanjo_auth::policy::Rows as _;
 use kanjo_mvcc::Content;
 use kanjo_sql_engine::catalog::{self, Cursor, Index, Privilege, ScanRequest, TableSchema};
 use kanjo_sql_types::Environment;
@@ -203,6 +204,10 @@ impl RowReader {
     ) -> Result<Option<catalog::Row>> {
         let StoredTransaction { entry, body, postings, failure } = transaction;
         let Some(posting) = postings.get(number as usize) else { return Ok(None) };
+        let owner = |wallet| SnapshotRows(&self.scope.snapshot).owner(wallet);
+        if failure.is_some() && !transaction.is_genuine(posting.from.wallet().and_then(owner)) {
+            return Ok(None);
+        }
         let lookup = |table, key| self.record((table, key), env);
         let returns = ReturnRows::read(transaction, (number, posting), lookup)?.returns();
         let needs_label = self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read);
