@@ -15,7 +15,7 @@ use crate::query::rows::LedgerRows;
 use crate::query::transactions::TransactionReader;
 use kanjo_api::events::{Event, EventId, EventPage, EventType};
 use kanjo_api::journal::JournalEntry;
-use kanjo_api::payments::item_label;
+use kanjo_api::payments::{earlier_labels, item_label};
 use kanjo_auth::policy::{Rows as _, Viewer};
 use kanjo_store::index::IndexError;
 use kanjo_types::journal::Item;
@@ -251,7 +251,7 @@ impl EventScan<'_> {
             return Err(EventScanError::NotIndexed(height));
         }
         let mut history = TransactionReader::new(self.reader, self.viewer);
-        for Fact { event, labelled_posting, operation, item, .. } in facts {
+        for Fact { event, labelled_posting, operation, original, item, .. } in facts {
             let of_entries = labelled_posting.and_then(|number| {
                 let entry = entries.get(entries.partition_point(|it| it.posting < number))?;
                 let label = entry.label.as_ref().filter(|_| entry.posting == number)?;
@@ -266,6 +266,10 @@ impl EventScan<'_> {
                 found = self.id_of_account(source, LabelSubject::Wallet(wallet.id));
             } else if let Some(user) = event.user.filter(|_| event.hold_change.is_none()) {
                 found = self.id_of_account(source, LabelSubject::User(user));
+            } else if let Some((at, number)) = *original {
+                let label =
+                    earlier_labels(&mut history, at, &[number])?.pop().and_then(|it| it.label);
+                found = label.and_then(|label| Some((label.external_id.clone()?, label.namespace)));
             } else if let Some(item) = item.filter(|_| found.is_none()) {
                 found = match item {
                     Item::Schedule(id) => self.id_of_schedule(id)?,

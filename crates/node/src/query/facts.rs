@@ -44,6 +44,8 @@ pub(crate) struct Fact<'a> {
     pub labelled_posting: Option<u32>,
     /// The operation whose label applies otherwise.
     pub operation: Option<u32>,
+    /// The posting of an earlier transaction whose label applies otherwise.
+    pub original: Option<(Location, u32)>,
     /// The item whose external id applies otherwise.
     pub item: Option<Item>,
     /// The row that a client must be able to read. Without one, it must read one of the wallets,
@@ -138,7 +140,15 @@ impl<'a> Source<'a> {
             continued: false,
         };
         let operation = *failed_operation;
-        Fact { event, postings: 0..0, labelled_posting: None, operation, item: None, row: None }
+        Fact {
+            event,
+            postings: 0..0,
+            labelled_posting: None,
+            operation,
+            original: None,
+            item: None,
+            row: None,
+        }
     }
 
     /// Returns whether a row that has only one version was written by this transaction or before.
@@ -220,6 +230,19 @@ fn hold(record: &PendingRecord) -> Box<EventHold> {
         reference,
         agent,
         expires_ms,
+    })
+}
+
+fn refunded_payment(record: &RefundRecord) -> Box<EventPayment> {
+    Box::new(EventPayment {
+        id: Some(record.payment),
+        token: record.token,
+        from: record.payer,
+        to: record.payee,
+        amount: record.paid,
+        reference: None,
+        item: None,
+        returned: Some(returned(record)),
     })
 }
 
@@ -312,7 +335,7 @@ impl<'a> FactList<'a> {
             }
         }
         self.add_postings(&postings);
-        self.add_reversals(&postings);
+        self.add_reversals();
         self.add_extensions();
         self.add_payment_requests(&postings);
         self.add_schedules();
@@ -370,18 +393,7 @@ impl<'a> FactList<'a> {
             _ => {
                 let fact = self.add(kind, None);
                 fact.event.movement = Some(movement(posting));
-                fact.event.payment = refunds.map(|record| {
-                    Box::new(EventPayment {
-                        id: Some(record.payment),
-                        token: record.token,
-                        from: record.payer,
-                        to: record.payee,
-                        amount: record.paid,
-                        reference: None,
-                        item: None,
-                        returned: Some(returned(record)),
-                    })
-                });
+                fact.event.payment = refunds.map(refunded_payment);
                 fact
             }
         };
@@ -440,31 +452,40 @@ impl<'a> FactList<'a> {
         }
     }
 
-    /// Adds a fact for each payment that a reversal has undone, also if no money could be taken.
-    fn add_reversals(&mut self, postings: &[Posting]) {
+    /// Adds a fact for each refund and payment that a reversal has undone, also if no money could
+    /// be taken.
+    fn add_reversals(&mut self) {
         let proofs: BTreeMap<_, _> = self.source.evidence().map(|it| (it.record.id, it)).collect();
-        let mut payments = Vec::new();
         for row in self.source.rows() {
-            if let Record::Reversal(record) = row
-                && let Some(evidence) = proofs.get(&record.original)
-            {
-                payments.extend(self.reversed_payments(record, &evidence.postings));
+            let Record::Reversal(record) = row else { continue };
+            let Some(evidence) = proofs.get(&record.original) else { continue };
+            let at =
+                Location { height: evidence.record.height, position: evidence.record.position };
+            for (number, posting) in (0..).zip(&evidence.postings) {
+                if let Some(Item::Payment(id)) = posting.item
+                    && posting.token == record.token
+                    && let Some(refunds) = self.refunds_of(id)
+                {
+                    let fact = self.add(EventType::PaymentRefundReversed, None);
+                    fact.concerns([refunds.payer, refunds.payee]).original = Some((at, number));
+                    fact.event.payment = Some(refunded_payment(refunds));
+                }
+            }
+            for payment in self.reversed_payments(record, &evidence.postings) {
+                let fact = self.add(EventType::PaymentReversed, None);
+                fact.concerns([payment.from, payment.to]).original =
+                    payment.id.map(|id| (at, id.posting));
+                fact.event.payment = Some(Box::new(payment));
             }
         }
-        if payments.is_empty() {
-            return;
-        }
-        let debits: BTreeMap<_, _> = (0..)
-            .zip(postings)
-            .filter(|(_, it)| it.kind == PostingKind::Reversal)
-            .filter_map(|(number, it)| Some(((it.from.wallet()?, it.token), number)))
-            .collect();
-        for payment in payments {
-            let fact = self.add(EventType::PaymentReversed, None);
-            fact.labelled_posting = debits.get(&(payment.to, payment.token)).copied();
-            fact.concerns([payment.from, payment.to]);
-            fact.event.payment = Some(Box::new(payment));
-        }
+    }
+
+    /// Returns whether all of a payment had gone back before its transaction was reversed as a
+    /// whole. Its row of refunds cannot change after that, so the current one tells.
+    fn was_returned(&self, id: PaymentId) -> bool {
+        let ledger = self.source.ledger.read();
+        let row = ledger.auxiliary(Table::Refunds).get(&RowKey::refund(id));
+        row.is_some_and(|row| matches!(&row.record, Record::Refund(it) if returned(it) >= it.paid))
     }
 
     /// Returns the payments among a transaction's `postings` that a reversal has changed.
@@ -479,6 +500,7 @@ impl<'a> FactList<'a> {
             let id = PaymentId { transaction: record.original, posting: number };
             let payment = *payment(Some(id), posting)?;
             let returned = match record.kind {
+                ReversalKind::Reversed if self.was_returned(id) => return None,
                 ReversalKind::Reversed => posting.amount,
                 ReversalKind::Partial => {
                     self.refunds_of(id).filter(|it| it.reversed > Amount::ZERO).map(returned)?
@@ -629,7 +651,16 @@ impl<'a> FactList<'a> {
     }
 
     fn add_claim(&mut self, row: &'a Record, claim: &ClaimRecord) -> &mut Fact<'a> {
+        // The claim has the label of the debtor's reversed payment, if there is only one.
+        let is_debtors = |it: &&Fact<'_>| {
+            it.event.kind == EventType::PaymentReversed
+                && it.event.payment.as_ref().is_some_and(|it| it.to == claim.debtor)
+        };
+        let mut reversed = self.facts.iter().filter(is_debtors);
+        let original =
+            reversed.next().filter(|_| reversed.next().is_none()).and_then(|it| it.original);
         let fact = self.add(EventType::ClaimCreated, Some(row));
+        fact.original = original;
         fact.event.movement = Some(Box::new(EventMovement {
             kind: PostingKind::Claim,
             token: claim.token,

@@ -119,6 +119,10 @@ impl History for TransactionReader<'_> {
         self.viewer.may_read_operation(&LedgerRows(&self.reader.ledger.read()), (body, true), label)
     }
 
+    fn reads_for(&self, user: kanjo_types::UserId) -> bool {
+        self.viewer.users.contains(&user)
+    }
+
     fn oldest_version(
         &mut self,
         schedule: ScheduleId,

@@ -1,13 +1,18 @@
 //! The types of events: what each says, whose streams it reaches, and what a customer learns.
 
-use crate::common::money::{EUR, FUNDS, LATER, action, read, reserve, schedule};
+use crate::common::money::{
+    EUR, FUNDS, LATER, action, pay_request, read, request_payment, reserve, schedule,
+};
 use crate::common::{NOON, access};
 use crate::scene::{Scene, label};
-use kanjo_api::events::EventPage;
+use kanjo_api::events::{EventId, EventPage};
+use kanjo_api::payments::{PaymentQuery, PaymentStatus};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Reason};
 use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
-use kanjo_types::{Amount, Operation, PaymentId, PendingId, ScheduleId, UserId, WalletId};
+use kanjo_types::{
+    Amount, Operation, PaymentId, PaymentRequestId, PendingId, ScheduleId, UserId, WalletId,
+};
 
 #[test]
 fn a_payment_has_events_for_its_refund_and_each_of_its_reversals() {
@@ -49,6 +54,58 @@ fn a_payment_has_events_for_its_refund_and_each_of_its_reversals() {
     ]));
     let ids: Vec<_> = events.iter().filter_map(|it| it.payment.as_ref()?.id).collect();
     assert_eq!(ids, [payment; 4]);
+}
+
+#[test]
+fn each_reversed_payment_has_its_own_order_number_and_only_real_changes_are_events() {
+    let mut it = Scene::start(|policy| (policy.seizable, policy.fee) = (true, None));
+    let order = |index, id| label(LabelTarget::Operation(index), id);
+    let transaction =
+        it.send(1, [it.pay(1, 2, 40), it.pay(1, 2, 60), order(0, "a"), order(1, "b")]);
+    let [first, second] = [0, 1].map(|posting| PaymentId { transaction, posting });
+    it.send(2, [it.refund(first, 40)]);
+    let refund = it.send(2, [it.refund(second, 10), order(0, "r")]);
+    it.after = EventId::end_of_block(it.bank.node.height());
+    let found = it.bank.admin.find_payment(it.bank.ledger.users[2], "r").unwrap().payments;
+    assert_eq!(found[0].id, it.bank.admin.payment(refund).unwrap().id);
+
+    let whole = |id| AdminAction::Reverse { token: EUR, originals: vec![id], trail: Vec::new() };
+    it.reverse(whole(refund));
+    it.check(&["funds.reversed r 10 w1 w2", "payment.refund_reversed r 60 returned=0 w1 w2"]);
+
+    // No money can be taken, so no posting has a label.
+    let (from, to) = (it.bank.ledger.wallets[2], it.bank.ledger.wallets[3]);
+    let seizure = AdminAction::Seize { token: EUR, from, to, amount: Amount(FUNDS + 60) };
+    it.send(0, [action(seizure, Vec::new())]);
+    it.reverse(whole(transaction));
+    it.check(&[
+        "funds.seized 10060 w2 w3",
+        "payment.reversed b 60 returned=60 w1 w2",
+        "claim.created b 60 w2 w1",
+    ]);
+}
+
+#[test]
+fn a_stranger_can_neither_forge_a_failure_nor_hide_the_order_number_of_an_invoice() {
+    let it = Scene::start(|_| {});
+    let (ledger, all) = (&it.bank.ledger, &it.bank.admin);
+    let failed = PaymentQuery { status: Some(PaymentStatus::Failed), ..PaymentQuery::default() };
+    let forged = it.send(3, [it.pay(1, 2, 5)]);
+    it.send(3, [it.pay(3, 2, 2 * FUNDS)]);
+    let amounts: Vec<_> =
+        all.payments(&failed).unwrap().payments.iter().map(|it| it.amount).collect();
+    assert_eq!(amounts, [Amount(2 * FUNDS)]);
+    assert!(all.payment(forged).unwrap_err().is_not_found());
+
+    let order = |id| label(LabelTarget::Operation(0), id);
+    let created = it.send(2, [request_payment(ledger, 2, 30, LATER), order("invoice")]);
+    let request = PaymentRequestId::derive(created, 0, 0);
+    let paid = it.send(3, [pay_request(ledger, request, (3, 2), 30), order("mine")]);
+    for (client, expected) in
+        [(all, "invoice"), (&it.customer(2), "invoice"), (&it.customer(3), "mine")]
+    {
+        assert_eq!(client.payment(paid).unwrap().label.unwrap().external_id.unwrap(), expected);
+    }
 }
 
 #[test]

@@ -81,7 +81,7 @@ fn every_end_of_a_request_has_the_external_id_of_its_payee() {
         "payment_request.created a 5 w2",
         "payment_request.created b 5 w2",
         "payment_request.created c 5 w2",
-        "payment.succeeded payers 5 w1 w2",
+        "payment.succeeded a 5 w1 w2",
         "payment_request.paid a 5 w2 w1",
         "payment_request.cancelled b 5 w2",
         "payment_request.expired c 5 w2",

@@ -35,6 +35,9 @@ pub enum EventType {
     /// A reversal undid all or part of a payment.
     #[serde(rename = "payment.reversed")]
     PaymentReversed,
+    /// A reversal undid all or part of a refund, so that much of the payment stands again.
+    #[serde(rename = "payment.refund_reversed")]
+    PaymentRefundReversed,
     /// A refund was not made.
     #[serde(rename = "refund.declined")]
     RefundDeclined,
@@ -239,7 +242,7 @@ pub struct EventPayment {
     /// `payment.refunded`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub item: Option<String>,
-    /// In `payment.refunded` and `payment.reversed`: how much of it has been refunded and reversed
+    /// In the events of refunds and reversals: how much of it has been refunded and reversed
     /// so far. If a reversal followed money through it, only what reversals took.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::Amount>)]

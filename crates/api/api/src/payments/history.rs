@@ -29,6 +29,11 @@ pub trait History {
     /// Returns whether the client may read a `label` operation of `body`.
     fn may_read_label(&self, body: &TransactionBody, label: &Operation) -> bool;
 
+    /// Returns whether `user` is one of the client's own users.
+    fn reads_for(&self, _user: UserId) -> bool {
+        false
+    }
+
     /// Returns the location of the oldest known version of a schedule, which has one at `known`.
     /// There is a version for every run, so they must not be followed for each payment.
     ///

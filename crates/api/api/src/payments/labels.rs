@@ -91,7 +91,15 @@ pub fn posting_labels<H: History>(
             Some((_, label)) => label,
             None => {
                 let own = own_label(history, body, posting.operation);
-                inherited(history, (entry, body), posting)?.under(own)
+                let inherited = inherited(history, (entry, body), posting)?;
+                // Whoever pays a request is a stranger, and must not hide the payee's order number.
+                let yields = |own: &Arc<OperationLabel>| {
+                    matches!(posting.item, Some(Item::Request(_)))
+                        && inherited.label.as_ref().is_some_and(|it| it.namespace != own.namespace)
+                        && !history.reads_for(own.namespace)
+                };
+                let own = own.filter(|own| !yields(own));
+                inherited.under(own)
             }
         };
         if label != PostingLabel::default() {
@@ -113,7 +121,7 @@ fn inherited<H: History>(
             let evidence = codec::from_bytes::<PaymentEvidence>(evidence);
             let Ok(journal) = evidence.map(|it| it.version.journal) else { return Ok(UNAVAILABLE) };
             let at = Location { height: journal.height, position: journal.position };
-            Ok(of_postings(history, at, &[payment.posting])?.pop().unwrap_or_default())
+            Ok(earlier_labels(history, at, &[payment.posting])?.pop().unwrap_or_default())
         }
         (
             _,
@@ -185,7 +193,10 @@ pub fn item_label<H: History>(
 }
 
 /// Returns the label of each of these postings of an earlier transaction.
-fn of_postings<H: History>(
+///
+/// # Errors
+/// Fails if `history` does.
+pub fn earlier_labels<H: History>(
     history: &mut H,
     at: Location,
     numbers: &[u32],
@@ -216,7 +227,7 @@ fn of_reversed<H: History>(
         let numbers: Vec<u32> = undone.map(|(number, _)| number).collect();
         if !numbers.is_empty() {
             let at = Location { height: record.height, position: record.position };
-            labels.extend(of_postings(history, at, &numbers)?);
+            labels.extend(earlier_labels(history, at, &numbers)?);
             labels.dedup();
         }
     }

@@ -9,7 +9,8 @@ mod returns;
 
 pub use history::{History, RowVersion, StoredTransaction, attempts, row_versions};
 pub use labels::{
-    PostingLabel, PostingLabels, item_label, labelled_item, posting_labels, row_of_item,
+    PostingLabel, PostingLabels, earlier_labels, item_label, labelled_item, posting_labels,
+    row_of_item,
 };
 pub use returns::{ReturnRows, Returns};
 
