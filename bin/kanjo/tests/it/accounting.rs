@@ -223,3 +223,21 @@ fn commands_that_sign_nothing_find_a_customer_by_its_external_id() {
     fixture.run_ok("wallet label mallory --external-id carol");
     fixture.refused("balance carol", "ambiguous_name");
 }
+
+#[test]
+fn a_command_with_a_time_from_now_can_be_repeated_with_its_idempotency_key() {
+    let fixture = with_euros();
+    let rent = |rest: &str| format!("schedule new alice {rest} --token EUR --idempotency-key rent");
+    let [first, again] = [0, 1].map(|_| fixture.json(&rent("shop 9 --first 24h")));
+    assert_eq!([&first["schedule"], &first["first_ms"]], [&again["schedule"], &again["first_ms"]]);
+    for changed in ["shop 8 --first 24h", "operator 9 --first 24h"] {
+        fixture.refused(&rent(changed), "idempotency_conflict");
+    }
+    for command in [
+        "pay alice shop 1 --token EUR --not-after 1h --idempotency-key pay",
+        "freeze shop --token EUR --reason FRAUD --until 1d --idempotency-key freeze",
+    ] {
+        let [first, again] = [0, 1].map(|_| fixture.json(command));
+        assert!(first["sent"]["id"].is_string() && first["sent"]["id"] == again["sent"]["id"]);
+    }
+}

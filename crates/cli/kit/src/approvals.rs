@@ -7,7 +7,9 @@ use crate::error::{CliError, CliResult};
 use crate::output::text::say;
 use crate::output::text::{bold, dim, parse_duration, utc};
 use crate::parse::millis;
-use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signers, send_cosigned};
+use crate::submit::{
+    SendOutcome, SignArgs, earlier_operations, operation_number, pick_signers, send_cosigned,
+};
 use clap::Args;
 use kanjo_client::now_ms;
 use kanjo_types::money::{ActionRequest, AdminAction, Reason, ReversalEvidence, Scope};
@@ -94,6 +96,26 @@ pub fn holders_of(session: &Session, action: &AdminAction) -> CliResult<(Vec<Use
 pub fn meets_threshold(holders: &[UserId], threshold: u8, users: &[UserId]) -> bool {
     let count = holders.iter().filter(|holder| users.contains(holder)).count();
     count >= usize::from(threshold)
+}
+
+/// Returns the action that was already ordered with the idempotency key of `args`, by the user who
+/// would order `action`. See [`earlier_operations`].
+pub fn earlier_action(
+    ctx: &Context,
+    session: &Session,
+    action: &AdminAction,
+    args: &ProposalArgs,
+) -> CliResult<Option<AdminAction>> {
+    if args.sign.idempotency_key.is_none() {
+        return Ok(None);
+    }
+    let (holders, _) = holders_of(session, action)?;
+    let signers = pick_signers(ctx, session, (holders, 1), &args.signers, &args.sign)?;
+    let Some(&author) = signers.first() else { return Ok(None) };
+    Ok(earlier_operations(session, author, &args.sign)?.into_iter().find_map(|it| match it {
+        Operation::Action { request, .. } => Some(request.action),
+        _ => None,
+    }))
 }
 
 /// Proposes an action, which executes at once if the signers reach the threshold. Without a

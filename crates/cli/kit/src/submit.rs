@@ -5,10 +5,12 @@ use crate::draft;
 use crate::error::{CliError, CliResult, hint_for_code};
 use crate::output::text::say;
 use crate::output::text::{bold, dim, parse_duration};
+use crate::proven::untrusted;
 use clap::Args;
 use kanjo_api::SubmitOutcome;
 use kanjo_api::submit::{ItemKind, created};
 use kanjo_client::{Client, Cosigning, Signer, TransactionBuilder, VALID_FOR_DEFAULT};
+use kanjo_proof::{Fact, ProofFile, Subject};
 use kanjo_types::record::Record;
 use kanjo_types::transaction::SignedTransaction;
 use kanjo_types::{Access, Operation, PublicKey, TransactionBody, TransactionId, UserId};
@@ -119,6 +121,31 @@ pub fn access_of(client: &Client, user: UserId) -> CliResult<Access> {
         Record::User(record) => Ok(record.access),
         _ => Err(CliError::new("bad_response", "the node's response is not a user record")),
     }
+}
+
+/// Returns the operations that `author` has already sent with the idempotency key of `sign`, if
+/// any. A repeat must take from them what has changed since, such as a time from now. They are
+/// proven, because they are signed again.
+pub fn earlier_operations(
+    session: &Session,
+    author: UserId,
+    sign: &SignArgs,
+) -> CliResult<Vec<Operation>> {
+    let Some(key) = &sign.idempotency_key else { return Ok(Vec::new()) };
+    let id = match session.client.outcome_by_key(author, key) {
+        Ok(SubmitOutcome::Recorded { id, .. }) => id,
+        Err(error) if !error.is_not_found() => return Err(error.into()),
+        _ => return Ok(Vec::new()),
+    };
+    let proof =
+        ProofFile::from_json(&session.client.proof_of_transaction(id)?).map_err(untrusted)?;
+    let body = match session.proven.check(&proof, Some(Subject::Transaction { id }))?.fact {
+        Fact::Transaction { transaction, .. } => Some(transaction.body),
+        _ => None,
+    };
+    let body = body.filter(|it| it.author == author && it.idempotency_key.as_ref() == Some(key));
+    body.map(|it| it.operations)
+        .ok_or_else(|| untrusted(format!("transaction {id} does not have this idempotency key")))
 }
 
 /// Signs with the author's keys and submits, or writes a draft if `--draft` was given.

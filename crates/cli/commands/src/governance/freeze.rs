@@ -2,7 +2,7 @@
 
 use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
-use kanjo_cli_kit::approvals::{ProposalArgs, order};
+use kanjo_cli_kit::approvals::{ProposalArgs, earlier_action, order};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::{Labels, direction_text, target_text};
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -115,9 +115,15 @@ fn start(ctx: &Context, args: &NewFreeze) -> CliResult {
         (_, true) => Direction::Outgoing,
         _ => Direction::Both,
     };
-    let until_ms = args.until.map(|until| until.ms(now_ms()));
-    let action = AdminAction::Freeze { token: token.id, target, direction, until_ms };
-    let outcome = order(ctx, &session, action, Vec::new(), &args.order, None)?;
+    let mut until_ms = args.until.map(|until| until.ms(now_ms()));
+    let action = |until_ms| AdminAction::Freeze { token: token.id, target, direction, until_ms };
+    if args.until.is_some_and(TimeArg::is_relative)
+        && let Some(AdminAction::Freeze { until_ms: Some(earlier), .. }) =
+            earlier_action(ctx, &session, &action(until_ms), &args.order)?
+    {
+        until_ms = Some(earlier);
+    }
+    let outcome = order(ctx, &session, action(until_ms), Vec::new(), &args.order, None)?;
     if ctx.json {
         let extra = json!({ "target": target, "direction": direction, "until_ms": until_ms });
         return ctx.output(&outcome.json(extra), || {});

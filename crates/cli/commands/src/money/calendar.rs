@@ -44,6 +44,11 @@ fn parse_first(text: &str) -> Result<FirstDate, ArgError> {
 }
 
 impl CalendarArgs {
+    /// Returns whether the first due date is a duration from now.
+    pub fn is_relative(&self) -> bool {
+        matches!(self.first, FirstDate::Utc(TimeArg::In(_)))
+    }
+
     /// Returns the first due date, as ledger time, and the recurrence.
     pub fn resolve(&self, now_ms: u64) -> CliResult<(u64, Option<Recurrence>)> {
         let named = self.time_zone.as_deref().map(kanjo_api::time_zone::rule).transpose();

@@ -11,10 +11,10 @@ use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{TimeArg, bold, dim, group_digits, parse_when};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs};
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, earlier_operations};
 use kanjo_client::now_ms;
 use kanjo_types::money::Condition;
-use kanjo_types::{Amount, Hash, Operation, WalletId};
+use kanjo_types::{Amount, Hash, Operation, UserId, WalletId};
 use serde_json::json;
 
 /// Options of `kanjo pay`.
@@ -90,15 +90,34 @@ impl ConditionArgs {
         wallet: WalletId,
         token: &TokenView,
         amount: Amount,
+        (author, sign): (UserId, &SignArgs),
     ) -> CliResult<Vec<Operation>> {
         let mut conditions = Vec::new();
         for text in &self.require {
             conditions.push(text.resolve(session, Some((wallet, token)))?);
         }
+        let (mut earlier_start, mut earlier_end) = (None, None);
+        if [self.not_before, self.not_after].into_iter().flatten().any(TimeArg::is_relative) {
+            for operation in earlier_operations(session, author, sign)? {
+                match operation {
+                    Operation::Require { condition: Condition::NotBefore { time_ms } } => {
+                        earlier_start = Some(time_ms);
+                    }
+                    Operation::Require { condition: Condition::NotAfter { time_ms } } => {
+                        earlier_end = Some(time_ms);
+                    }
+                    _ => {}
+                }
+            }
+        }
         let now = now_ms();
-        let moment = |when: Option<TimeArg>| when.map(|when| when.ms(now));
-        conditions.extend(moment(self.not_before).map(|time_ms| Condition::NotBefore { time_ms }));
-        conditions.extend(moment(self.not_after).map(|time_ms| Condition::NotAfter { time_ms }));
+        let moment = |when: Option<TimeArg>, earlier: Option<u64>| {
+            when.map(|when| earlier.filter(|_| when.is_relative()).unwrap_or(when.ms(now)))
+        };
+        let (start, end) =
+            (moment(self.not_before, earlier_start), moment(self.not_after, earlier_end));
+        conditions.extend(start.map(|time_ms| Condition::NotBefore { time_ms }));
+        conditions.extend(end.map(|time_ms| Condition::NotAfter { time_ms }));
         let parse = |text: &String| parse_amount_or_zero(text, token.decimals);
         let max_fee = self.max_fee.as_ref().map(parse).transpose()?;
         let token = token.id;
@@ -132,7 +151,8 @@ pub fn pay_with(
     let amount = parse_amount(&args.amount, token.decimals)?;
     let author = wallet::find(&session, from)?.owner;
     let reference = args.reference.clone();
-    let mut operations = args.conditions.operations(&session, from, &token, amount)?;
+    let mut operations =
+        args.conditions.operations(&session, from, &token, amount, (author, sign))?;
     let position = u32::try_from(operations.len()).unwrap_or(u32::MAX);
     operations.push(Operation::Transfer { token: token.id, from, to, amount, reference });
     let operations = args.label.after_payment(operations, position, &[author])?;

@@ -166,8 +166,9 @@ fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
         // The payer sees this before it enters its passphrase.
         print_terms(&session, &asked, name.as_ref());
     }
-    let signers = [wallet::find(&session, from)?.owner];
-    let mut operations = args.conditions.operations(&session, from, &view, amount)?;
+    let author = wallet::find(&session, from)?.owner;
+    let (signers, signing) = ([author], (author, &args.sign));
+    let mut operations = args.conditions.operations(&session, from, &view, amount, signing)?;
     let position = u32::try_from(operations.len()).unwrap_or(u32::MAX);
     operations.push(Operation::PayRequest { request, token, from, to, amount });
     let operations = args.label.after_payment(operations, position, &signers)?;

@@ -13,7 +13,9 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, utc};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
+use kanjo_cli_kit::submit::{
+    SendOutcome, SignArgs, earlier_operations, operation_number, pick_signer, send_cosigned,
+};
 use kanjo_client::{Subject, now_ms};
 use kanjo_types::money::{CANCELLED_SCHEDULES_MAX, OnInsufficientFunds};
 use kanjo_types::netting::NETTED_MAX;
@@ -172,7 +174,15 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     let to = session.book.wallet(&args.to)?;
     let amount = parse_amount(&args.amount, token.decimals)?;
     let owner = wallet::find(&session, from)?.owner;
-    let (first_ms, every) = args.calendar.resolve(now_ms())?;
+    let (mut first_ms, every) = args.calendar.resolve(now_ms())?;
+    if args.calendar.is_relative() {
+        let earlier = earlier_operations(&session, owner, &args.sign)?;
+        let earlier = earlier.iter().find_map(|operation| match operation {
+            Operation::Schedule { first_ms, .. } => Some(*first_ms),
+            _ => None,
+        });
+        first_ms = earlier.unwrap_or(first_ms);
+    }
     let frequency = every.as_ref().map_or_else(|| "once".to_owned(), recurrence_text);
     let operation = Operation::Schedule {
         token: token.id,

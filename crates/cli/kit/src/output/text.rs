@@ -172,6 +172,11 @@ pub enum TimeArg {
 }
 
 impl TimeArg {
+    /// Returns whether the time depends on when the command runs.
+    pub fn is_relative(self) -> bool {
+        matches!(self, Self::In(_))
+    }
+
     /// Resolves the time to milliseconds since the Unix epoch, given the current time `now_ms`.
     pub fn ms(self, now_ms: u64) -> u64 {
         match self {
