@@ -113,7 +113,8 @@ fn a_payment_is_refunded_in_parts_and_the_emptied_wallet_is_closed() {
 fn with_euros() -> Fixture {
     let fixture = Fixture::with(&["alice", "shop"]);
     fixture.run_ok(
-        "token create EUR --name Euro --decimals 2 --issuer operator --freezable --reversible 7d",
+        "token create EUR --name Euro --decimals 2 --issuer operator --freezable --reversible 7d \
+         --clawback claim",
     );
     fixture.run_ok("token issue EUR alice 500");
     fixture
@@ -240,4 +241,26 @@ fn a_command_with_a_time_from_now_can_be_repeated_with_its_idempotency_key() {
         let [first, again] = [0, 1].map(|_| fixture.json(command));
         assert!(first["sent"]["id"].is_string() && first["sent"]["id"] == again["sent"]["id"]);
     }
+}
+
+#[test]
+fn a_reversal_takes_the_payment_that_it_names_and_reports_only_money_that_moved() {
+    let fixture = with_euros();
+    let split = fixture.json("split alice 100 --token EUR --to shop=40 --to shop=remainder");
+    let [first, second] = [0, 1].map(|part| id(&split["parts"][part], "payment"));
+    let reverse = |what: &str| format!("reverse {what} --token EUR --reason FRAUD");
+    let transaction = id(&split["sent"], "id");
+    fixture.refused(&reverse(&format!("{transaction} --amount 10")), "ambiguous_payment");
+    fixture.refused(&reverse(&format!("{transaction}-9")), "unknown_payment");
+    fixture.run_ok(&format!("refund {second} 5"));
+    let rest = reverse(&format!("{second} --idempotency-key rest"));
+    assert_prints(&fixture, &rest, &["55.00 EUR recovered from shop"]);
+    assert_prints(&fixture, &rest, &["Reversed: 55.00 EUR"]);
+    let status = |payment| fixture.json(&format!("payment show {payment}"))["status"].clone();
+    assert_eq!([first, second].map(status), ["paid", "reversed"]);
+
+    fixture.run_ok("pay shop operator 30 --token EUR");
+    let moved = ["10.00 EUR recovered from shop", "10.00 EUR returned to alice"];
+    let text = assert_prints(&fixture, &reverse(first), &moved);
+    assert!(text.contains("not recovered: shop owes alice 30.00 EUR"), "{text}");
 }

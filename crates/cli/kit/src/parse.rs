@@ -21,6 +21,9 @@ pub enum ArgError {
          'remainder'"
     )]
     Part,
+    /// Neither a transaction id nor a payment id.
+    #[error("expected a transaction id (64 hexadecimal digits) or a payment id (TX-N)")]
+    Original,
     /// Not a condition.
     #[error(
         "expected a condition: [WALLET] balance>=AMOUNT [SYMBOL], balance<=…, [WALLET] approved \

@@ -1,19 +1,19 @@
 //! `kanjo reverse`: reverses payments, wholly or in part, if the token's policy permits it.
 
 use clap::Args;
-use kanjo_cli_kit::approvals::{ProposalArgs, order};
+use kanjo_cli_kit::approvals::{ProposalArgs, earlier_action, order};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::bold;
-use kanjo_cli_kit::parse::parse_amount;
+use kanjo_cli_kit::parse::{ArgError, parse_amount};
 use kanjo_cli_kit::say;
 use kanjo_client::{ReversalParts, Subject};
-use kanjo_types::journal::Balances;
+use kanjo_types::journal::{Balances, PostingKind};
 use kanjo_types::money::{AdminAction, ORIGINALS_MAX, ReversalEvidence};
 use kanjo_types::record::auxiliary::{ActionStatus, ClaimRecord, ReversalRecord};
 use kanjo_types::record::{Record, RowKey, Table, WalletStateRecord};
-use kanjo_types::{ActionId, Amount, SignedAmount, TokenId, TransactionId, WalletId};
+use kanjo_types::{ActionId, Amount, PaymentId, SignedAmount, TokenId, TransactionId, WalletId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -22,14 +22,16 @@ use std::collections::BTreeMap;
 #[command(
     after_help = "Example:\n  kanjo reverse 9f3c… --token GBP --reason COURT_ORDER --reference \"case 7\"\n  \
     kanjo reverse 9f3c… --token GBP --reason FRAUD --follow 81d0…\n  \
-    kanjo reverse 9f3c… --token GBP --reason OVERCHARGE --amount 20\n\n\
+    kanjo reverse 9f3c… --token GBP --reason OVERCHARGE --amount 20\n  \
+    kanjo reverse 9f3c…-2 --token GBP --reason NOT_DELIVERED\n\n\
     The original payments stay in the ledger; their effects in this token are undone. List the\n\
     transactions in any order. To prove the reversal: kanjo proof reversal TX --token SYMBOL"
 )]
 pub struct ReverseArgs {
-    /// Ids of the transactions to reverse, 64 hexadecimal digits each.
-    #[arg(value_name = "TX", required = true)]
-    transactions: Vec<TransactionId>,
+    /// Ids of the transactions to reverse, or the id of one payment (TX-N). Of a payment, what is
+    /// left after refunds and reversals is reversed, but not its fee.
+    #[arg(value_name = "TX", required = true, value_parser = parse_original)]
+    originals: Vec<Original>,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
@@ -51,27 +53,55 @@ pub struct ReverseArgs {
     order: ProposalArgs,
 }
 
+impl ReverseArgs {
+    fn names_payment(&self) -> bool {
+        self.originals.iter().any(|it| it.payment.is_some())
+    }
+}
+
+/// A transaction to reverse, or one of its payments.
+#[derive(Debug, Clone, Copy)]
+struct Original {
+    transaction: TransactionId,
+    payment: Option<PaymentId>,
+}
+
+fn parse_original(text: &str) -> Result<Original, ArgError> {
+    let payment = text.parse::<PaymentId>().ok();
+    let transaction = payment.map(|it| it.transaction).or_else(|| text.parse().ok());
+    transaction.map(|transaction| Original { transaction, payment }).ok_or(ArgError::Original)
+}
+
+/// The id of a payment, with its payer and its payee.
+type Payment = (PaymentId, [WalletId; 2]);
+
 /// Number of a token's most recent claims that are searched for those of a reversal.
 const CLAIMS_SEARCHED_MAX: usize = 300;
 
 /// Runs `kanjo reverse`.
 pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
+    if args.originals.len() > 1 && (args.amount.is_some() || args.names_payment()) {
+        return Err(CliError::usage(
+            "--amount or a payment id reverses one payment; name later ones with --follow",
+        ));
+    }
     let session = ctx.session()?;
+    let transactions: Vec<_> = args.originals.iter().map(|it| it.transaction).collect();
     let token = session.token(&args.token)?;
-    let parts =
-        session.client.reversal_parts(&args.transactions, &args.follow).map_err(|error| {
-            if error.is_not_found() {
-                CliError::new(
-                    "unknown_transaction",
-                    "one of the transactions is not in any final block",
-                )
-                .hint("check the ids: kanjo tx show TX")
-            } else {
-                error.into()
-            }
-        })?;
+    let parts = session.client.reversal_parts(&transactions, &args.follow).map_err(|error| {
+        if error.is_not_found() {
+            CliError::new(
+                "unknown_transaction",
+                "one of the transactions is not in any final block",
+            )
+            .hint("check the ids: kanjo tx show TX")
+        } else {
+            error.into()
+        }
+    })?;
     let ReversalParts { originals, trail, evidence } = parts;
-    let Some(amount) = &args.amount else {
+    let payment = args.originals.iter().find_map(|it| it.payment);
+    if payment.is_none() && args.amount.is_none() {
         let count = originals.len();
         let plural = if count == 1 { "" } else { "s" };
         let what = bold(&format!("Reversed: {count} transaction{plural}"));
@@ -79,15 +109,28 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
         let action = AdminAction::Reverse { token: token.id, originals, trail };
         let json = order_reversal(ctx, &session, (token.id, action, evidence), args, &done)?;
         return ctx.output(&json, || {});
-    };
-    if originals.len() > 1 {
-        return Err(CliError::usage(
-            "--amount reverses one payment; name later ones with --follow",
-        ));
     }
-    let amount = parse_amount(amount, token.decimals)?;
+    let mut payments = evidence.first().map(|it| payments_of(it, token.id)).unwrap_or_default();
+    if let Some(id) = payment {
+        payments.retain(|(other, _)| *other == id);
+        if payments.is_empty() {
+            let message = format!("{id} is not a payment that was made in {}", token.symbol);
+            return Err(CliError::new("unknown_payment", message)
+                .hint(format!("list the payments: kanjo tx show {}", id.transaction)));
+        }
+    }
+    let amount = match (&args.amount, payment) {
+        (Some(amount), _) => parse_amount(amount, token.decimals)?,
+        (None, Some(id)) => rest_of(ctx, &session, args, (token.id, id))?,
+        (None, None) => return Err(CliError::usage("pass --amount or a payment id")),
+    };
     let fee_receiver = token.policy.fee.map(|fee| fee.receiver);
-    let wallets = path_of(&session, args, &evidence, (token.id, amount), fee_receiver)?;
+    let proven = (evidence.as_slice(), payments.as_slice());
+    let wallets = path_of(&session, args, proven, (token.id, amount), fee_receiver)?;
+    payments.retain(|(_, it)| wallets.starts_with(it));
+    if payments.len() > 1 {
+        return Err(ambiguous(&payments));
+    }
     let done = bold(&format!("Reversed: {}.", Labels::of(&session).money(token.id, amount)));
     // The newest part of a long trail goes first, and brings the money to where the next one ends.
     let mut results = Vec::new();
@@ -98,7 +141,7 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
             transactions: evidence.iter().map(|it| it.record.id).collect(),
             wallets: wallets.copied().collect(),
             amount,
-            posting: None,
+            posting: payment.filter(|_| number == 0).map(|it| it.posting),
         };
         let reversal = (token.id, action, evidence.to_vec());
         results.push(order_reversal(ctx, &session, reversal, args, &done)?);
@@ -110,11 +153,53 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
     ctx.output(&json, || {})
 }
 
+/// Returns the payments and refunds that a transaction made in `token`.
+fn payments_of(evidence: &ReversalEvidence, token: TokenId) -> Vec<Payment> {
+    let transaction = evidence.record.id;
+    (0..)
+        .zip(&evidence.postings)
+        .filter(|(_, it)| {
+            it.token == token && (it.kind.is_payment() || it.kind == PostingKind::Refund)
+        })
+        .filter_map(|(posting, it)| {
+            Some((PaymentId { transaction, posting }, [it.from.wallet()?, it.to.wallet()?]))
+        })
+        .collect()
+}
+
+fn ambiguous(payments: &[Payment]) -> CliError {
+    let ids: Vec<String> = payments.iter().map(|(id, _)| id.to_string()).collect();
+    CliError::new("ambiguous_payment", format!("several payments can be meant: {}", ids.join(", ")))
+        .hint("pass the id of one instead of the transaction's; see them: kanjo tx show TX")
+}
+
+/// Returns what is left of a payment. A retry must repeat the amount of the first attempt, which
+/// has changed that.
+fn rest_of(
+    ctx: &Context,
+    session: &Session,
+    args: &ReverseArgs,
+    (token, id): (TokenId, PaymentId),
+) -> CliResult<Amount> {
+    // The same users order a whole reversal and a partial one.
+    let alike = AdminAction::Reverse { token, originals: vec![id.transaction], trail: Vec::new() };
+    if let Some(AdminAction::ReversePart { amount, .. }) =
+        earlier_action(ctx, session, &alike, &args.order)?
+    {
+        return Ok(amount);
+    }
+    let paid = session.client.payment(id)?;
+    let left = paid.amount.0.saturating_sub(paid.refunded.0).saturating_sub(paid.reversed.0);
+    // If nothing is left, the ledger's failure says why.
+    Ok(if left == 0 { paid.amount } else { Amount(left) })
+}
+
 /// Returns the wallets through which `amount` passed in these transactions, the first payer first.
+/// `payments` are those of the first transaction that can be meant.
 fn path_of(
     session: &Session,
     args: &ReverseArgs,
-    evidence: &[ReversalEvidence],
+    (evidence, payments): (&[ReversalEvidence], &[Payment]),
     (token, amount): (TokenId, Amount),
     fee_receiver: Option<WalletId>,
 ) -> CliResult<Vec<WalletId>> {
@@ -140,6 +225,11 @@ fn path_of(
         if wallets.len() > 1 {
             wallets.retain(|id| Some(*id) != fee_receiver);
         }
+        if args.names_payment()
+            && let Some(wallet) = payments.first().and_then(|(_, sides)| sides.get(step))
+        {
+            wallets = vec![*wallet];
+        }
         path.push(match (named, wallets.as_slice()) {
             (Some(name), _) => session.book.wallet(name)?,
             (None, [only]) => *only,
@@ -149,6 +239,7 @@ fn path_of(
                 return Err(CliError::new("reversal_exceeds_payment", what)
                     .hint("each payee must be the next payer; check them: kanjo tx show TX"));
             }
+            (None, _) if step <= 1 && payments.len() > 1 => return Err(ambiguous(payments)),
             (None, _) => {
                 return Err(CliError::usage(format!(
                     "several wallets moved this amount; use {option}"
@@ -195,7 +286,10 @@ fn order_reversal(
     } else {
         (Vec::new(), Vec::new())
     };
-    let originals: Vec<_> = reversed.iter().filter(|id| args.transactions.contains(id)).collect();
+    let originals: Vec<_> = reversed
+        .iter()
+        .filter(|id| args.originals.iter().any(|it| it.transaction == **id))
+        .collect();
     let json =
         outcome.json(json!({ "originals": originals, "reversals": reversals, "claims": claims }));
     if ctx.json {
@@ -205,19 +299,26 @@ fn order_reversal(
     let (labels, before) = (Labels::of(session), totals_by_wallet(&earlier));
     for (wallet, total) in totals_by_wallet(&reversals) {
         let change = total.checked_sub(before.get(&wallet).copied().unwrap_or_default());
-        let (change, wallet) = (change.unwrap_or_default(), session.wallet_label(wallet));
-        if change.loss() > 0 {
-            say!("  {} recovered from {wallet}", labels.money(token, Amount(change.loss())));
+        // The records include what is only claimed, which has not moved.
+        let moved = |due: u128, party: fn(&ClaimRecord) -> WalletId| {
+            let own = claims.iter().filter(|claim| party(claim) == wallet);
+            own.fold(due, |rest, claim| rest.saturating_sub(claim.amount.0))
+        };
+        let (change, name) = (change.unwrap_or_default(), session.wallet_label(wallet));
+        let recovered = moved(change.loss(), |claim| claim.debtor);
+        if recovered > 0 {
+            say!("  {} recovered from {name}", labels.money(token, Amount(recovered)));
         }
-        if change.gain() > 0 {
-            say!("  {} returned to {wallet}", labels.money(token, Amount(change.gain())));
+        let returned = moved(change.gain(), |claim| claim.creditor);
+        if returned > 0 {
+            say!("  {} returned to {name}", labels.money(token, Amount(returned)));
         }
     }
     for claim in &claims {
         let (debtor, creditor) =
             (session.wallet_label(claim.debtor), session.wallet_label(claim.creditor));
         let amount = labels.money(token, claim.amount);
-        say!("  of that, {debtor} still owes {creditor} {amount}: claim {}", claim.id);
+        say!("  not recovered: {debtor} owes {creditor} {amount}, claim {}", claim.id);
     }
     if is_done && let Some(first) = originals.first() {
         ctx.suggest(&format!("proof reversal {first} --token {}", labels.symbol(token)));
