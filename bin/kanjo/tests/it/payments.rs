@@ -56,11 +56,19 @@ fn a_hold_that_was_captured_in_parts_shows_what_is_left_and_what_was_paid() {
     assert_proves(&fixture, &first, "--with hold.proof", &["captured 70.00 EUR from alice"]);
 
     let hold = id(&fixture.json(create), "pending").to_owned();
-    fixture.run_ok(&format!("hold capture {hold} --amount 30 --keep-rest"));
+    let part = fixture.json(&format!("hold capture {hold} --amount 30 --keep-rest"));
     let rest = fixture.json(&format!("hold capture {hold}"));
-    fixture.run_ok(&format!("proof record pending_payments {hold} --out hold.proof"));
-    let text = assert_proves(&fixture, &rest, "--with hold.proof", &["all that was left of hold"]);
+    let text = assert_proves(&fixture, &rest, "", &["captured 70.00 EUR from alice", "to shop"]);
     assert!(!text.contains("100.00"), "{text}");
+    // The versions of a hold say nothing about a transaction that did not write them.
+    let path = fixture.dir().join("tx.proof");
+    let read = || serde_json::from_slice::<Value>(&std::fs::read(&path).unwrap()).unwrap();
+    let mut forged = read();
+    fixture.run_ok(&format!("proof tx {} --out tx.proof", id(&part["sent"], "id")));
+    forged["related"] = read()["related"].take();
+    std::fs::write(&path, forged.to_string()).unwrap();
+    let check = "proof check tx.proof --genesis ledger/genesis.json";
+    assert_prints(&fixture, check, &["captured all that was left of hold"]);
 
     let hold = id(&fixture.json(create), "pending").to_owned();
     fixture.run_ok(&format!("hold capture {hold} --amount 30 --keep-rest"));

@@ -102,6 +102,19 @@ impl Client {
         self.proof(&format!("records/{}/{}", table.name(), key.0))
     }
 
+    /// Fetches a proof of one version of a row in any table.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn proof_of_record_version(
+        &self,
+        table: Table,
+        key: RowKey,
+        version: u64,
+    ) -> Result<String, ClientError> {
+        self.proof(&format!("records/{}/{}?version={version}", table.name(), key.0))
+    }
+
     /// Like [`Client::proof_of_record`], but fetches the proof of a retired item's last version
     /// instead of failing. Returns the proof with the subject that it must have.
     ///
@@ -115,8 +128,8 @@ impl Client {
         match self.proof_of_record(table, key) {
             Err(error) if error.code() == Some("retired") => {
                 let version = self.record(table, key)?.record.version();
-                let path = format!("records/{}/{}?version={version}", table.name(), key.0);
-                Ok((self.proof(&path)?, kanjo_proof::Subject::Version { table, key, version }))
+                let proof = self.proof_of_record_version(table, key, version)?;
+                Ok((proof, kanjo_proof::Subject::Version { table, key, version }))
             }
             proof => Ok((proof?, kanjo_proof::Subject::Row { table, key })),
         }

@@ -4,16 +4,69 @@
 //!
 //! # Invariant
 //! Money is reported as moved only if the transaction succeeded and the operation itself fixes the
-//! amount. The wallets are in the operation or in a proven hold, in which they never change. All
-//! other operations are reported as instructions.
+//! amount, or the proven versions of a hold before and after it do. The wallets are in the
+//! operation or in a proven hold, in which they never change. All other operations are reported as
+//! instructions.
 
 use kanjo_cli_kit::describe::{Labels, operation_text};
 use kanjo_cli_kit::output::text::{bold, dim, red};
 use kanjo_cli_kit::say;
+use kanjo_proof::Fact;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::split::apportion;
-use kanjo_types::{Amount, Operation, Receipt};
+use kanjo_types::{Amount, Operation, Receipt, Record};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Returns the captures of all that was left, as far as `facts` prove the version of a hold that
+/// the transaction wrote and the one before it.
+pub(super) fn captures(
+    operations: &[Operation],
+    receipt: &Receipt,
+    facts: &[Fact],
+) -> Vec<Posting> {
+    let mut versions = BTreeMap::new();
+    for fact in facts {
+        if let Fact::Version { record, receipt: written, .. } = fact
+            && let Record::Pending(hold) = record
+        {
+            versions.insert((hold.id.0, record.version()), (hold, written == receipt));
+        }
+    }
+    let mut found = Vec::new();
+    for (&(id, version), &(hold, is_own)) in &versions {
+        let before = match version {
+            0 | 1 => Some(Amount::ZERO),
+            _ => versions.get(&(id, version - 1)).map(|(earlier, _)| earlier.captured),
+        };
+        let amount = before.and_then(|before| hold.captured.checked_sub(before));
+        let Some(amount) = amount.filter(|it| is_own && *it > Amount::ZERO) else { continue };
+        let mut posts = (0u32..).zip(operations).filter(|(_, it)| {
+            matches!(it, Operation::Post { pending, .. } if [hold.id, hold.chain].contains(pending))
+        });
+        // The versions show only the sum of several captures in one transaction.
+        if let (Some((operation, Operation::Post { amount: None, .. })), None) =
+            (posts.next(), posts.next())
+        {
+            let accounts = (Account::Balance(hold.from), Account::Balance(hold.to));
+            let capture = Posting::new(PostingKind::Capture, hold.token, accounts, amount);
+            let capture = capture.with_reference(&hold.reference).with_item(Item::Pending(hold.id));
+            found.push(Posting { operation, ..capture });
+        }
+    }
+    found
+}
+
+/// Returns the movements of the operation with this index, including its `captures`.
+fn movements_at(
+    (index, operation): (usize, &Operation),
+    captures: &[Posting],
+    labels: &Labels<'_>,
+) -> Vec<Posting> {
+    let mut movements = movements_of(operation, labels);
+    movements.extend(captures.iter().filter(|it| it.operation as usize == index).cloned());
+    movements
+}
 
 /// Returns the movements that an operation certainly makes if it succeeds, without their fees.
 fn movements_of(operation: &Operation, labels: &Labels<'_>) -> Vec<Posting> {
@@ -54,7 +107,12 @@ fn item_of(posting: &Posting) -> Option<(&'static str, String)> {
 }
 
 /// Returns the proven movements as JSON. Symbol and decimals are null unless they are proven too.
-pub(super) fn movements(operations: &[Operation], receipt: &Receipt, labels: &Labels<'_>) -> Value {
+pub(super) fn movements(
+    operations: &[Operation],
+    receipt: &Receipt,
+    captures: &[Posting],
+    labels: &Labels<'_>,
+) -> Value {
     let one = |index: usize, it: Posting| {
         let (symbol, decimals) = labels.token(it.token).map(|it| (it.symbol, it.decimals)).unzip();
         json!({
@@ -64,8 +122,10 @@ pub(super) fn movements(operations: &[Operation], receipt: &Receipt, labels: &La
         })
     };
     let done = operations.iter().enumerate().filter(|_| receipt.result.is_ok());
-    done.flat_map(|(index, it)| movements_of(it, labels).into_iter().map(move |it| one(index, it)))
-        .collect()
+    done.flat_map(|(index, it)| {
+        movements_at((index, it), captures, labels).into_iter().map(move |it| one(index, it))
+    })
+    .collect()
 }
 
 fn movement_text(posting: &Posting, labels: &Labels<'_>) -> String {
@@ -118,19 +178,24 @@ fn instruction_text(operation: &Operation, labels: &Labels<'_>) -> String {
 }
 
 /// Prints what each operation did, or that none had any effect.
-pub(super) fn print(operations: &[Operation], receipt: &Receipt, labels: &Labels<'_>) {
+pub(super) fn print(
+    operations: &[Operation],
+    receipt: &Receipt,
+    captures: &[Posting],
+    labels: &Labels<'_>,
+) {
     if !receipt.result.is_ok() {
         say!("  {} with {}: no money moved", red("FAILED"), receipt.result.code());
         operations.iter().for_each(|it| say!("  not done: {}", instruction_text(it, labels)));
         return say!();
     }
-    for operation in operations {
+    for (index, operation) in operations.iter().enumerate() {
         let prefix = match operation {
             Operation::Reserve { .. } | Operation::IncreaseHold { .. } => "set aside, not paid",
             Operation::Schedule { .. } => "scheduled, not paid",
             _ => "instruction",
         };
-        let movements = movements_of(operation, labels);
+        let movements = movements_at((index, operation), captures, labels);
         movements.iter().for_each(|posting| say!("  {}", movement_text(posting, labels)));
         if movements.is_empty() {
             let text = unquantified_text(operation, labels);
@@ -142,6 +207,9 @@ pub(super) fn print(operations: &[Operation], receipt: &Receipt, labels: &Labels
                 ))
             );
         }
+    }
+    if operations.iter().any(|it| matches!(it, Operation::Split { amount: None, .. })) {
+        say!("  To prove the amounts: kanjo statement WALLET --token SYMBOL --proof FILE");
     }
     let rest =
         "A statement proves fees, what an instruction moved, and later refunds or reversals.";

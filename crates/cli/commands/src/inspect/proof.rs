@@ -10,17 +10,21 @@ use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{DOCUMENT_BYTES_MAX, read_genesis, read_text};
-use kanjo_cli_kit::output::text::{bold, dim, green, group_digits};
+use kanjo_cli_kit::output::text::{bold, dim, green, group_digits, note};
 use kanjo_cli_kit::proven::ProvenRecords;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::trust::{TrustArgs, link_to, parse_trusted_header, proof_error};
+use kanjo_client::Client;
 use kanjo_proof::statement::{Fact, Statement};
 use kanjo_proof::{ProofFile, Subject, TrustPolicy, TrustedHeader};
-use kanjo_types::journal::Balances;
+use kanjo_types::journal::{Balances, Posting};
 use kanjo_types::money::Leg;
 use kanjo_types::record::{RowKey, WalletStateRecord};
 use kanjo_types::zone::order::Payee;
-use kanjo_types::{Amount, Genesis, Record, SignedAmount, Table, TokenId, TransactionId};
+use kanjo_types::{
+    Amount, Genesis, Operation, Record, SignedAmount, Table, TokenId, TransactionId,
+};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -76,6 +80,8 @@ pub enum ProofCommand {
         out: OutputArgs,
     },
     /// Prove that a transaction is in a final block, with its result.
+    ///
+    /// The file for a capture also proves the hold, and so the payer, the payee and the amount.
     #[command(after_help = "Example:\n  kanjo proof tx 9f3c… --out receipt.proof")]
     Tx {
         /// Transaction id.
@@ -196,30 +202,136 @@ pub struct OutputArgs {
     trust: TrustArgs,
 }
 
+/// A proof file with the member `related`, which other verifiers ignore: the proofs of rows that
+/// show what its transaction moved.
+#[derive(Serialize)]
+struct Document {
+    #[serde(flatten)]
+    proof: ProofFile,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    related: Vec<ProofFile>,
+}
+
+impl Document {
+    /// Reads a file, without verifying it.
+    fn read(file: &Path) -> CliResult<Self> {
+        #[derive(Deserialize)]
+        struct Rest {
+            #[serde(default)]
+            related: Vec<ProofFile>,
+        }
+        let text = read_text(file, DOCUMENT_BYTES_MAX)?;
+        let malformed = |error: String| bad_proof(format!("{}: {error}", file.display()));
+        // This comes first, because it limits the memory for parsing the text.
+        let proof = ProofFile::from_json(&text).map_err(|error| malformed(error.to_string()))?;
+        let rest = serde_json::from_str::<Rest>(&text);
+        Ok(Self { proof, related: rest.map_err(|error| malformed(error.to_string()))?.related })
+    }
+
+    fn link(&mut self, client: &Client, trusted: TrustedHeader) -> CliResult {
+        link_to(client, &mut self.proof, trusted)?;
+        self.related.iter_mut().try_for_each(|proof| link_to(client, proof, trusted))
+    }
+
+    fn to_json(&self) -> CliResult<String> {
+        if self.related.is_empty() {
+            return self.proof.to_json().map_err(bad_proof);
+        }
+        serde_json::to_string_pretty(self).map_err(bad_proof)
+    }
+}
+
+/// What the proofs that accompany another one show.
+struct Related {
+    records: ProvenRecords,
+    /// The captures whose amounts the signed operations do not state.
+    captures: Vec<Posting>,
+}
+
+impl Related {
+    /// Verifies the proofs of rows that `statement` refers to. They may be of any age.
+    fn verify(
+        ctx: &Context,
+        (statement, genesis): (&Statement, &Genesis),
+        proofs: Vec<ProofFile>,
+        trust: &TrustArgs,
+    ) -> CliResult<Self> {
+        let policy = TrustPolicy { max_age: None, ..trust.policy() };
+        let (mut rows, mut facts) = (Vec::new(), Vec::new());
+        for proof in proofs {
+            let checked = proof.check_with_policy(genesis, &policy);
+            let fact = checked.map_err(|error| proof_error(&error))?.fact;
+            let (Fact::State { record } | Fact::Version { record, .. }) = &fact else {
+                return Err(bad_proof("an accompanying proof does not prove a row"));
+            };
+            rows.push((record.clone(), proof));
+            facts.push(fact);
+        }
+        let captures = match &statement.fact {
+            Fact::Transaction { transaction, receipt, .. } => {
+                effects::captures(&transaction.body.operations, receipt, &facts)
+            }
+            _ => Vec::new(),
+        };
+        Ok(Self { records: ProvenRecords::of_rows(&ctx.home, genesis, rows)?, captures })
+    }
+}
+
+/// Fetches the proofs of the holds that a transaction captured, before and after it.
+fn captured_holds(client: &Client, id: TransactionId) -> CliResult<Vec<ProofFile>> {
+    let (view, mut proofs) = (client.transaction(id)?, Vec::new());
+    if !view.transaction.body.operations.iter().any(|it| matches!(it, Operation::Post { .. })) {
+        return Ok(proofs);
+    }
+    for row in &view.rows {
+        let Record::Pending(hold) = row else { continue };
+        let (table, key) = (Table::PendingPayments, RowKey::item(hold.id.0));
+        for version in row.version().saturating_sub(1).max(1)..=row.version() {
+            let text = client.proof_of_record_version(table, key, version)?;
+            proofs.push(ProofFile::from_json(&text).map_err(bad_proof)?);
+        }
+    }
+    Ok(proofs)
+}
+
 /// Runs `kanjo proof`.
 pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
     match command {
         ProofCommand::Check(args) => return check(ctx, args),
         ProofCommand::Link { file, trusted_header } => {
-            let mut proof = read_proof(file)?;
-            link_to(&ctx.client()?, &mut proof, *trusted_header)?;
-            return write_proof(ctx, file, &proof.to_json().map_err(bad_proof)?, None);
+            let mut document = Document::read(file)?;
+            document.link(&ctx.client()?, *trusted_header)?;
+            return write_proof(ctx, file, &document.to_json()?, None);
         }
         _ => {}
     }
     let session = ctx.session()?;
     let (mut text, subject, args) = fetch(&session, command)?;
-    if let Some(trusted) = args.trust.trusted_header() {
-        let mut proof = ProofFile::from_json(&text).map_err(bad_proof)?;
-        link_to(&session.client, &mut proof, trusted)?;
-        text = proof.to_json().map_err(bad_proof)?;
+    let mut related = Vec::new();
+    if let ProofCommand::Tx { id, .. } = command {
+        match captured_holds(&session.client, *id) {
+            Ok(proofs) => related = proofs,
+            Err(error) => note(&format!("warning: no captured hold is proven: {}", error.message)),
+        }
     }
-    let verified = args.genesis.as_deref().map(|path| {
+    let trusted = args.trust.trusted_header();
+    if trusted.is_some() || !related.is_empty() {
+        let proof = ProofFile::from_json(&text).map_err(bad_proof)?;
+        let mut document = Document { proof, related };
+        if let Some(trusted) = trusted {
+            document.link(&session.client, trusted)?;
+        }
+        text = document.to_json()?;
+        related = document.related;
+    }
+    let verified = args.genesis.as_deref().map(|path| -> CliResult<_> {
         let (genesis, proof) =
             (read_genesis(path)?, ProofFile::from_json(&text).map_err(bad_proof)?);
         let policy = TrustPolicy { subject: Some(subject), ..args.trust.policy() };
         let statement = proof.check_with_policy(&genesis, &policy);
-        statement.map(|statement| (statement, genesis)).map_err(|error| proof_error(&error))
+        let statement = statement.map_err(|error| proof_error(&error))?;
+        let related = Related::verify(ctx, (&statement, &genesis), related, &args.trust)?;
+        Ok((statement, genesis, related))
     });
     let verified = verified.transpose()?;
     let Some(path) = &args.out else {
@@ -235,28 +347,25 @@ fn bad_proof(error: impl std::fmt::Display) -> CliError {
 
 /// Reads a proof file, without verifying it.
 pub fn read_proof(file: &Path) -> CliResult<ProofFile> {
-    let text = read_text(file, DOCUMENT_BYTES_MAX)?;
-    ProofFile::from_json(&text).map_err(|error| bad_proof(format!("{}: {error}", file.display())))
+    Ok(Document::read(file)?.proof)
 }
 
 fn write_proof(
     ctx: &Context,
     path: &Path,
     text: &str,
-    verified: Option<(Statement, Genesis)>,
+    verified: Option<(Statement, Genesis, Related)>,
 ) -> CliResult {
     std::fs::write(path, text).map_err(|error| CliError::file(path, error))?;
-    let (statement, genesis) = verified.unzip();
-    let known = genesis.as_ref().map(|genesis| -> CliResult<_> {
-        let records = ProvenRecords::of_rows(&ctx.home, genesis, Vec::new())?;
-        Ok((genesis, ctx.home.book(genesis.chain_id())?, records))
-    });
-    let known = known.transpose()?;
+    let statement = verified.as_ref().map(|(statement, ..)| statement);
+    let book = verified.as_ref().map(|(_, genesis, _)| ctx.home.book(genesis.chain_id()));
+    let book = book.transpose()?;
     ctx.output(&json!({ "file": path, "bytes": text.len(), "statement": statement }), || {
         say!("Proof written to {}, {} bytes.", bold(&path.display().to_string()), text.len());
-        match statement.as_ref().zip(known.as_ref()) {
-            Some((statement, (genesis, book, records))) => {
-                print_statement(statement, genesis, &Labels::new(book, records).quiet());
+        match verified.as_ref().zip(book.as_ref()) {
+            Some(((statement, genesis, related), book)) => {
+                let labels = Labels::new(book, &related.records).quiet();
+                print_statement(statement, genesis, &related.captures, &labels);
             }
             None => ctx.suggest(&format!("proof check {} --genesis GENESIS_FILE", path.display())),
         }
@@ -317,7 +426,7 @@ fn fetch<'a>(
 }
 
 fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
-    let proof = read_proof(&args.file)?;
+    let Document { proof, mut related } = Document::read(&args.file)?;
     let genesis = read_genesis(&args.genesis)?;
     let book = ctx.home.book(genesis.chain_id())?;
     let subject = match (&args.expect, &args.wallet) {
@@ -335,25 +444,20 @@ fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
     if let (Some(fields), Some(order)) = (json.as_object_mut(), proven_order(&statement)) {
         fields.insert("order".to_owned(), json!(order));
     }
-    let rows = args.with.iter().map(|file| proven_row(file, &genesis, &args.trust));
-    let records = ProvenRecords::of_rows(&ctx.home, &genesis, rows.collect::<CliResult<_>>()?)?;
+    for file in &args.with {
+        related.push(read_proof(file)?);
+    }
+    let Related { records, captures } =
+        Related::verify(ctx, (&statement, &genesis), related, &args.trust)?;
     let labels = Labels::new(&book, &records).quiet();
     if let (Some(fields), Fact::Transaction { transaction, receipt, .. }) =
         (json.as_object_mut(), &statement.fact)
     {
-        let movements = effects::movements(&transaction.body.operations, receipt, &labels);
+        let movements =
+            effects::movements(&transaction.body.operations, receipt, &captures, &labels);
         fields.insert("movements".to_owned(), movements);
     }
-    ctx.output(&json, || print_statement(&statement, &genesis, &labels))
-}
-
-/// Verifies the proof of a row that another proof refers to. It may be of any age.
-fn proven_row(file: &Path, genesis: &Genesis, trust: &TrustArgs) -> CliResult<(Record, ProofFile)> {
-    let (proof, policy) = (read_proof(file)?, TrustPolicy { max_age: None, ..trust.policy() });
-    match proof.check_with_policy(genesis, &policy).map_err(|error| proof_error(&error))?.fact {
-        Fact::State { record } | Fact::Version { record, .. } => Ok((record, proof)),
-        _ => Err(bad_proof(format!("{} does not prove a row", file.display()))),
-    }
+    ctx.output(&json, || print_statement(&statement, &genesis, &captures, &labels))
 }
 
 /// Returns the order in a proven packet or receipt, if it holds one.
@@ -377,12 +481,17 @@ fn print_order(order: &Order) {
     }
 }
 
-fn print_statement(statement: &Statement, genesis: &Genesis, labels: &Labels<'_>) {
+fn print_statement(
+    statement: &Statement,
+    genesis: &Genesis,
+    captures: &[Posting],
+    labels: &Labels<'_>,
+) {
     say!("{} Verified against the genesis of {}:", green("✓"), bold(&genesis.name));
     say!();
     proven_order(statement).iter().for_each(print_order);
     if let Fact::Transaction { transaction, receipt, .. } = &statement.fact {
-        effects::print(&transaction.body.operations, receipt, labels);
+        effects::print(&transaction.body.operations, receipt, captures, labels);
     }
     statement.to_string().lines().for_each(|line| say!("  {line}"));
     for line in whole_tokens(statement, labels) {
