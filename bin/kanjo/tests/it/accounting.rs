@@ -219,6 +219,14 @@ fn commands_that_sign_nothing_find_a_customer_by_its_external_id() {
     let wallet = &fixture.json("wallet show alice")["id"];
     assert_eq!(&fixture.json("balance carol")["wallet"], wallet);
     assert_eq!(&fixture.json("wallet list --external-id carol")["wallets"][0]["id"], wallet);
+    for command in ["payment list", "hold list", "request list", "wallet payee-name"] {
+        assert_eq!(
+            fixture.json(&format!("{command} carol")),
+            fixture.json(&format!("{command} alice"))
+        );
+    }
+    let csv = fixture.command_at(&fixture.api, "statement carol --token JPY --csv", false).output();
+    assert!(String::from_utf8_lossy(&csv.unwrap().stderr).contains("external_id, are empty"));
     fixture.refused("pay operator carol 1 --token JPY", "unknown_wallet_name");
     fixture.refused("balance nobody", "unknown_wallet_name");
     fixture.run_ok("wallet label mallory --external-id carol");

@@ -88,6 +88,9 @@ fn a_split_reports_each_part_with_its_fee_and_can_empty_a_wallet() {
     assert_eq!(paid["parts"], again["parts"]);
     let found = fixture.json("payment list --external-id order-1");
     assert_eq!(found["payments"].as_array().unwrap().len(), 3);
+    let limited = "payment list --external-id order-1 --limit 1";
+    let limited = fixture.command_at(&fixture.api, limited, false).output().unwrap();
+    assert!(String::from_utf8_lossy(&limited.stderr).contains("--limit does not apply"));
     let refund = fixture.json(&format!("refund {} 1", id(&paid["parts"][0], "payment")));
     assert_eq!(refund["from"], paid["parts"][0]["to"]);
     assert_proves(&fixture, &paid, "", &["paid 5.00 EUR from alice", "paid 185.00 EUR from alice"]);
@@ -173,7 +176,7 @@ fn a_request_is_paid_once_on_its_own_terms_by_a_payer_who_reads_only_its_own_wal
     assert_prints(&fixture, &format!("request show {request}"), &["status paid", ": refunded"]);
     fixture.wait_for(&format!("request show {expired}"), |it| it["status"] == "expired");
     fixture.refused(&pay(&expired), "payment_request_expired");
-    assert_prints(&fixture, "request list shop", &["paid shop 20.00 EUR", "cancelled shop"]);
+    assert_prints(&fixture, "request list shop", &["refunded shop 20.00 EUR", "cancelled shop"]);
 
     let last = create("");
     fixture.run_ok("api-key create app --data ledger --scope submit,read-own --user alice --out k");

@@ -4,7 +4,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `attributes`, `ethereum`, `listing`, `lookup` | personal data, JSON-RPC, lists, external ids |
+//! | `attributes`, `ethereum`, `lookup`, `listing` | personal data, JSON-RPC, external ids, lists |
 //! | `inspect` | status, blocks, proofs and statements |
 //! | `accounts` | keys, users and wallets |
 //! | `money` | tokens, payments and transactions |

@@ -1,5 +1,6 @@
 //! Shared helpers for paginated listings of the rows that concern a wallet, a user or a token.
 
+use crate::lookup;
 use clap::Args;
 use kanjo_api::{RecordPage, RecordView};
 use kanjo_cli_kit::args::resolve_subject;
@@ -13,7 +14,7 @@ use kanjo_types::record::{Record, RowKey, SubjectKind, Table};
 /// The subject and page of a listing.
 #[derive(Debug, Args)]
 pub struct ListArgs {
-    /// The wallet, user or token to list for, by name, symbol or id.
+    /// The wallet, user or token to list for, by name, symbol, id or external id.
     #[arg(value_name = "WALLET|USER|TOKEN")]
     pub subject: String,
     /// Treat the name as a user even if a wallet has the same name.
@@ -31,7 +32,15 @@ pub struct ListArgs {
 pub fn page(session: &Session, table: Table, args: &ListArgs) -> CliResult<RecordPage> {
     // If a table is indexed only by user, a wallet with the same name is irrelevant.
     let user_first = args.user || table.descriptor().subject_kinds == [SubjectKind::User];
-    let subject = resolve_subject(session, &args.subject, user_first)?;
+    let subject = resolve_subject(session, &args.subject, user_first).or_else(|unknown| {
+        let is_by_wallet = table.descriptor().subject_kinds.contains(&SubjectKind::Wallet);
+        let found = if is_by_wallet && !user_first {
+            lookup::wallet(session, &args.subject).map(Subject::Wallet)
+        } else {
+            lookup::user(session, &args.subject).map(Subject::User)
+        };
+        found.map_err(|error| if error.code == "ambiguous_name" { error } else { unknown })
+    })?;
     check_kind(table, subject)?;
     let limit = usize::from(args.limit);
     Ok(session.client.records(table, subject, limit, args.cursor.as_deref())?)

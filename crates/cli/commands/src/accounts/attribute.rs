@@ -203,7 +203,7 @@ fn set(ctx: &Context, args: &SetArgs) -> CliResult {
 
 fn show(ctx: &Context, user: &str, name: &str) -> CliResult {
     let session = ctx.session()?;
-    let user = session.book.user(user)?;
+    let user = crate::lookup::user(&session, user)?;
     let stored = store(ctx, &session).load(user, name)?;
     let record = fetch_record(&session, user, name)?;
     if stored.is_none() && record.is_none() {

@@ -41,7 +41,7 @@ impl FilterArgs {
         parent: Option<&String>,
         fetch: impl Fn(&AccountQuery) -> CliResult<Page<T>>,
     ) -> CliResult<Page<T>> {
-        let user = |name: Option<&String>| name.map(|name| session.book.user(name)).transpose();
+        let user = |name: Option<&String>| name.map(|name| lookup::user(session, name)).transpose();
         let mut query = AccountQuery {
             external_id: self.external_id.clone(),
             namespace: user(self.namespace.as_ref())?,

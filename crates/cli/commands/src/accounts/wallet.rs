@@ -50,7 +50,7 @@ pub enum WalletCommand {
     /// Show the registered name of a wallet's owner. It needs no right to read the wallet.
     #[command(after_help = "Example:\n  kanjo wallet payee-name kjw1…")]
     PayeeName {
-        /// Wallet id or local name.
+        /// Wallet id, local name or external id.
         wallet: String,
     },
     /// List the versions of a wallet's balance, newest first.
@@ -137,7 +137,7 @@ pub fn wallet(ctx: &Context, command: WalletCommand) -> CliResult {
         WalletCommand::Show { wallet } => show(ctx, &wallet),
         WalletCommand::PayeeName { wallet } => {
             let session = ctx.session()?;
-            let name = session.client.payee_name(session.book.wallet(&wallet)?)?;
+            let name = session.client.payee_name(lookup::wallet(&session, &wallet)?)?;
             ctx.output(&name, || say!("{}", payee_name::describe(&session, Some(&name))))
         }
         WalletCommand::History(args) => history(ctx, &args),

@@ -64,7 +64,7 @@ pub enum ProofCommand {
     /// Prove a user's existence and keys, or the user's absence.
     #[command(after_help = "Example:\n  kanjo proof user alice --out alice-keys.proof")]
     User {
-        /// User id or local name.
+        /// User id, local name or external id.
         user: String,
         /// Where the proof is written.
         #[command(flatten)]
@@ -392,7 +392,7 @@ fn fetch<'a>(
             (client.proof_of_state(wallet, token, *version), past.unwrap_or(row(table, key)), out)
         }
         ProofCommand::User { user, out } => {
-            let user = book.user(user)?;
+            let user = lookup::user(session, user)?;
             (client.proof_of_user(user), row(Table::Users, RowKey::user(user)), out)
         }
         ProofCommand::Token { token: text, out } => {

@@ -45,7 +45,8 @@ pub struct StatementArgs {
     /// The IANA time zone of the dates.
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     time_zone: String,
-    /// Print CSV instead of a table.
+    /// Print CSV instead of a table. The columns of labels, such as `external_id`, are empty,
+    /// because proofs do not cover labels.
     #[arg(long, conflicts_with = "json")]
     csv: bool,
     /// Write a bank file instead of a table.
@@ -177,6 +178,10 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     }
     if args.csv {
         line(String::from_utf8_lossy(&statement.to_csv(&period.zone)).trim_end_matches('\n'));
+        note(
+            "The columns of labels, such as external_id, are empty, because proofs do not cover \
+             labels. 'kanjo payment list' shows external ids.",
+        );
         note(&format!("Verified against the genesis: {coverage}"));
         return Ok(());
     }

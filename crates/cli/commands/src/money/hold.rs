@@ -4,6 +4,7 @@ use super::payment::{SearchArgs, external_id, print_list, print_timeline, status
 use crate::accounts::label::LabelArgs;
 use crate::accounts::wallet;
 use crate::listing;
+use crate::lookup;
 use clap::{Args, Subcommand};
 use kanjo_api::RecordView;
 use kanjo_api::payments::{HoldPage, HoldView};
@@ -463,7 +464,7 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
 
 fn list(ctx: &Context, args: &ListArgs) -> CliResult {
     let session = ctx.session()?;
-    let agent = args.agent.as_ref().map(|it| session.book.user(it)).transpose()?;
+    let agent = args.agent.as_ref().map(|it| lookup::user(&session, it)).transpose()?;
     let (holds, next_cursor) = args.search.collect(&session, |query| {
         let Some(agent) = agent else {
             return Ok(session.client.holds(query).map(|page| (page.holds, page.next_cursor))?);

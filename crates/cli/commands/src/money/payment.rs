@@ -1,6 +1,7 @@
 //! `kanjo payment`: the status and timeline of a payment, and lists of payments and holds. These
 //! are as the node reports them.
 
+use crate::lookup;
 use clap::{Args, Subcommand};
 use kanjo_api::TokenRef;
 use kanjo_api::journal::{OperationLabel, PaymentPage, PaymentView};
@@ -8,7 +9,9 @@ use kanjo_api::payments::{PaymentQuery, PaymentStatus, PaymentStep};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::CliResult;
-use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, dim, label_text, parse_when, utc};
+use kanjo_cli_kit::output::text::{
+    Align, Table, TimeArg, bold, dim, label_text, note, parse_when, utc,
+};
 use kanjo_cli_kit::parse::{millis, parse_amount};
 use kanjo_cli_kit::say;
 use kanjo_client::now_ms;
@@ -37,7 +40,7 @@ pub enum PaymentCommand {
 /// Options that select payments or holds.
 #[derive(Debug, Args)]
 pub struct SearchArgs {
-    /// The wallet that pays or is paid: id or local name. Default: all.
+    /// The wallet that pays or is paid: id, local name or external id. Default: all.
     wallet: Option<String>,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
@@ -64,7 +67,8 @@ pub struct SearchArgs {
     /// The user who gave the external id, if several have used it.
     #[arg(long, value_name = "USER")]
     namespace: Option<String>,
-    /// Maximum number to list.
+    /// Maximum number to list. The payments of one external id are all listed, except those of a
+    /// schedule.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
     limit: u16,
     /// Continue an earlier listing.
@@ -91,7 +95,7 @@ impl SearchArgs {
             TimeArg::At(ms) => ms,
         };
         let mut query = PaymentQuery {
-            wallet: self.wallet.as_ref().map(|it| session.book.wallet(it)).transpose()?,
+            wallet: self.wallet.as_ref().map(|it| lookup::wallet(session, it)).transpose()?,
             token: token.as_ref().map(|it| TokenRef::Number(it.id)),
             status: self.status,
             from_ms: self.since.map(past_ms),
@@ -99,7 +103,7 @@ impl SearchArgs {
             min_amount: amount(self.min_amount.as_ref())?,
             max_amount: amount(self.max_amount.as_ref())?,
             external_id: self.external_id.clone(),
-            namespace: self.namespace.as_ref().map(|it| session.book.user(it)).transpose()?,
+            namespace: self.namespace.as_ref().map(|it| lookup::user(session, it)).transpose()?,
             cursor: self.cursor.clone(),
             limit: None,
         };
@@ -116,6 +120,9 @@ impl SearchArgs {
             if query.cursor.is_none() || items.len() >= usize::from(self.limit) {
                 break;
             }
+        }
+        if items.len() > usize::from(self.limit) {
+            note("--limit does not apply: the payments of this external id come in one page.");
         }
         Ok((items, query.cursor))
     }

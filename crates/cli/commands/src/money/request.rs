@@ -4,7 +4,7 @@
 //! repeats them, and the ledger fails it unless they are those of the request.
 
 use super::pay::{ConditionArgs, fee};
-use super::payment::status_text;
+use super::payment::{status_text, status_words};
 use crate::accounts::label::LabelArgs;
 use crate::accounts::{payee_name, wallet};
 use crate::listing::{self, ListArgs};
@@ -24,6 +24,7 @@ use kanjo_types::record::auxiliary::PaymentRequestStatus;
 use kanjo_types::record::{Record, Table as LedgerTable};
 use kanjo_types::{Operation, PaymentRequestId};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Payment requests.
@@ -53,7 +54,8 @@ pub enum RequestCommand {
         /// Request id.
         request: PaymentRequestId,
     },
-    /// List the requests of a receiving wallet or a token, newest first.
+    /// List the requests of a receiving wallet or a token, newest first. A paid one has the present
+    /// status of its payment.
     #[command(after_help = "Example:\n  kanjo request list shop")]
     List(ListArgs),
 }
@@ -230,12 +232,34 @@ fn list(ctx: &Context, args: &ListArgs) -> CliResult {
     let session = ctx.session()?;
     let labels = Labels::of(&session);
     let page = listing::page(&session, LedgerTable::PaymentRequests, args)?;
+    let mut statuses = BTreeMap::new();
+    for view in &page.records {
+        if let Record::PaymentRequest(it) = &view.record
+            && it.status == PaymentRequestStatus::Paid
+        {
+            let payment = match session.client.payment_request(it.id) {
+                Err(error) if error.code() == Some("dropped") => None,
+                request => request?.payment,
+            };
+            statuses.insert(it.id.to_string(), payment.map(|payment| payment.status));
+        }
+    }
+    if ctx.json {
+        let json = json!({
+            "records": page.records, "next_cursor": page.next_cursor, "payment_statuses": statuses,
+        });
+        return ctx.output(&json, || {});
+    }
     let titles = ["request", "status", "to", "amount", "until", "for"];
     let columns = titles.map(|it| (it, if it == "amount" { Align::Right } else { Align::Left }));
     listing::print_page(ctx, &page, Table::new(&columns), |record| match record {
         Record::PaymentRequest(it) => Some(vec![
             it.id.to_string(),
-            status_name(it.status).to_owned(),
+            match statuses.get(&it.id.to_string()) {
+                Some(Some(status)) => status_words(*status),
+                Some(None) => "paid, present status unknown".to_owned(),
+                None => status_name(it.status).to_owned(),
+            },
             session.wallet_label(it.to),
             labels.money(it.token, it.amount),
             utc(it.expires_ms),

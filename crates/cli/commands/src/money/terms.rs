@@ -146,7 +146,7 @@ fn describe_terms(
 fn show(ctx: &Context, wallet: &str, token: &str) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(token)?;
-    let wallet = session.book.wallet(wallet)?;
+    let wallet = crate::lookup::wallet(&session, wallet)?;
     crate::accounts::wallet::find(&session, wallet)?;
     let terms = current_terms(&session, wallet, token.id)?;
     let labels = Labels::of(&session);
