@@ -41,6 +41,11 @@ pub(super) struct ListParameters {
 }
 
 impl ListParameters {
+    /// Returns whether the list is limited to an external id.
+    pub(super) fn has_external_id(&self) -> bool {
+        self.external_id.is_some()
+    }
+
     /// Returns the external id, if no other filter is given.
     pub(super) fn only_external_id(&self) -> Option<String> {
         let has_others = self.customer.is_some()
@@ -91,8 +96,9 @@ impl Manager {
                 Err(ApiError::bad_request("A filter on the amount needs a token.", "token"))
             }
         };
-        // Anyone can record a failed payment that names a customer's wallet.
-        let is_by_author = external_id.is_some() || status == Some(PaymentStatus::Failed);
+        // The author of a scheduled payment that failed is its payer, so the caller must select the
+        // manager's own among all failures.
+        let is_by_author = external_id.is_some() && status != Some(PaymentStatus::Failed);
         Ok(PaymentQuery {
             wallet: party.map(|party| party.wallet),
             token: parameters.token,

@@ -276,16 +276,28 @@ impl Manager {
         }))
     }
 
+    /// Returns whether a payment failed that the manager did not ask for. Anyone can record such a
+    /// payment that names a customer's wallet.
+    fn is_foreign_failure(&self, view: &PaymentView) -> Result<bool> {
+        if view.failure.is_none() {
+            return Ok(false);
+        }
+        let is_foreign_payer = self.party_of(view.from)?.is_external();
+        // The ledger runs a schedule, which only the owner of the paying wallet can have made.
+        if view.kind == PostingKind::Schedule {
+            return Ok(is_foreign_payer);
+        }
+        if is_foreign_payer && self.party_of(view.to)?.is_external() {
+            return Ok(true);
+        }
+        let recorded = self.client.transaction(view.transaction_id).map_err(problem::of_query)?;
+        Ok(recorded.transaction.body.author != self.user)
+    }
+
     /// Describes the payment, refund, top-up or withdrawal with this id as it is now.
     fn current_payment(&self, id: PaymentId) -> Result<Option<PaymentDetails>> {
         if let Some(view) = problem::optional(self.client.payment(id))? {
-            let author =
-                || self.client.transaction(id.transaction).map(|it| it.transaction.body.author);
-            // Anyone can record a failed payment that names a customer's wallet.
-            if view.failure.is_some() && author().map_err(problem::of_query)? != self.user {
-                return Ok(None);
-            }
-            return self.details(view);
+            return if self.is_foreign_failure(&view)? { Ok(None) } else { self.details(view) };
         }
         // What remains is an issue or a redemption, which is neither refunded nor reversed.
         let found = self.payments_in(id.transaction, |entry| entry.posting == id.posting)?.pop();
@@ -441,12 +453,18 @@ pub(super) async fn find(
     Query(parameters): Query<ListParameters>,
 ) -> Result<Json<PaymentList>> {
     api.blocking(move |manager| {
-        let external_id = parameters.only_external_id();
+        let (external_id, is_search) =
+            (parameters.only_external_id(), parameters.has_external_id());
         let page =
             manager.client.payments(&manager.list_query(parameters)?).map_err(problem::of_query)?;
         let mut payments = Vec::new();
         for view in page.payments {
-            payments.extend(manager.details(view)?);
+            let is_foreign_label = is_search
+                && view.failure.is_some()
+                && view.label.as_ref().is_none_or(|it| it.namespace != manager.user);
+            if !is_foreign_label && !manager.is_foreign_failure(&view)? {
+                payments.extend(manager.details(view)?);
+            }
         }
         if let Some(external_id) = external_id.filter(|_| payments.is_empty())
             && let Some((transaction, operation)) = manager.labelled_operation(&external_id)?

@@ -154,7 +154,8 @@ fn a_schedule_shows_its_last_attempt_and_a_request_is_paid_once() {
         format!("schedules/{}", create_soon(&app, "schedules", starting))
     };
     let paying = soon(with(with(monthly("100"), "time_zone", "Asia/Tokyo"), "external_id", "gym"));
-    let bouncing = soon(with(yen("5000"), "on_insufficient_funds", "stop"));
+    let loan = with(yen("5000"), "external_id", "loan");
+    let bouncing = soon(with(loan, "on_insufficient_funds", "stop"));
     let rent = client.post("schedules", with(monthly("7"), "times", 12)).id();
     wait("both have run", || {
         [&paying, &bouncing].iter().all(|it| !app.get(it).ok()["last_attempt"].is_null())
@@ -166,6 +167,15 @@ fn a_schedule_shows_its_last_attempt_and_a_request_is_paid_once() {
     let bounced = app.get(&bouncing).ok();
     assert_includes(&bounced, &json!({ "status": "stopped", "paid": 0, "next_ms": null }));
     assert_eq!(bounced["last_attempt"]["result"], "insufficient_funds");
+    for filter in ["customer=alice", "external_id=loan"] {
+        let failed = app.get(&format!("payments?status=failed&{filter}")).ok()["payments"].take();
+        assert_eq!(each(&failed, "item"), json!([bounced["id"]]), "{filter}");
+        let path = format!("payments/{}", failed[0]["id"].as_str().unwrap());
+        assert_includes(
+            &app.get(&path).ok(),
+            &json!({ "status": "failed", "external_id": "loan" }),
+        );
+    }
     let cancel = format!("schedules/{rent}/cancel");
     assert_eq!(client.post(&cancel, json!({})).ok()["status"], "cancelled");
     client.post(&cancel, json!({})).is(422, "schedule_ended");
