@@ -421,7 +421,7 @@ export type AdminAction =
   | { type: "recover"; user: UserId; access: Access }
   | { type: "audit"; token: TokenId; height: number; header: Hash }
   | { type: "seize"; token: TokenId; from: WalletId; to: WalletId; amount: Amount }
-  | { type: "reverse_part"; token: TokenId; transactions: TransactionId[]; wallets: WalletId[]; amount: Amount };
+  | { type: "reverse_part"; token: TokenId; transactions: TransactionId[]; wallets: WalletId[]; amount: Amount; posting?: number | null };
 export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
   ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
   ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
@@ -434,7 +434,7 @@ export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
   ["recover", c.strict({ user: UserId, access: Access })],
   ["audit", c.strict({ token: TokenId, height: c.u64, header: Hash })],
   ["seize", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount })],
-  ["reverse_part", c.strict({ token: TokenId, transactions: c.list(TransactionId), wallets: c.list(WalletId), amount: Amount })]);
+  ["reverse_part", c.strict({ token: TokenId, transactions: c.list(TransactionId), wallets: c.list(WalletId), amount: Amount, posting: c.option(c.u32) })]);
 
 /** The justification of an administrative action. */
 export type Reason = { code: string; reference?: string };

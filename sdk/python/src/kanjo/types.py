@@ -298,6 +298,7 @@ class AdminActionReversePart:
     transactions: List[TransactionId]  # The transactions, oldest first.
     wallets: List[WalletId]  # The payer in the first transaction, and then the payee in each. Each payee but the last is the payer in the next transaction.
     amount: Amount  # The amount.
+    posting: int | None = None  # The number of the payment in the first transaction, as in its id. If absent, the amount is taken from that transaction's payments between the two wallets, in order.
 
 AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit | AdminActionSeize | AdminActionReversePart  # An administrative action, which requires a role.
 
