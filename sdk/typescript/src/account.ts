@@ -5,7 +5,7 @@ import type * as args from "./arguments.js";
 import { parseAccess, TransactionBuilder } from "./builder.js";
 import type { Kanjo } from "./client.js";
 import { encode, parseField, string, u64 } from "./codec.js";
-import { InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
+import { ApiError, InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
 import { digest, userId, walletId } from "./ids.js";
 import type { Signer } from "./key.js";
 import { type Access, type ChainId, type PendingId, PublicKey, type ScheduleId, UserId, WalletId } from "./ledger.js";
@@ -25,7 +25,8 @@ type Submit<Arguments> = Arguments & args.SubmitOptions;
 
 const PAYEE_NAME = "payee_name";
 /** The names that a node accepts. Committing to another would withdraw the user's present name. */
-const VALID_NAME = /^(?!\s)[^\p{Cc}\xad\u061c\u200b\u200e\u200f\ufeff\u2028-\u202e\u2060-\u206f]{1,140}(?<!\s)$/u;
+const VALID_NAME =
+  /^(?=.*[\p{Alphabetic}\p{N}])(?!\s)[^\p{Cc}\p{Cs}\xad\u034f\u061c\u115f\u1160\u180e\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\u2800\u3164\ufeff\uffa0\u{e0000}-\u{e007f}]{1,140}(?<!\s)$/u;
 
 /**
  * A user for whom this process can sign. Each method submits one transaction and resolves once it
@@ -147,11 +148,31 @@ export class Account {
   async attestPayeeName({ user, name, signal, ...rest }: args.AttestPayeeName): Promise<PublishedName> {
     refuseUnknown(rest);
     if (!VALID_NAME.test(parseField("name", string, name)))
-      throw new InvalidArgumentError("name", "expected 1 to 140 visible characters, without a space at either end");
+      throw new InvalidArgumentError(
+        "name",
+        "expected 1 to 140 visible characters, with a letter or digit and no space at either end",
+      );
+    if (!(await this.#mayAttest(parseField("user", UserId, user), { signal })))
+      throw new InvalidArgumentError("user", "only its sponsor attests a user's name, and only an operator its own");
     const salt = bytesToHex(randomBytes(32));
     const commitment = digest("kanjo/attrib/1", salt, encode(u64, PAYEE_NAME.length), utf8ToBytes(PAYEE_NAME + name));
     await this.transaction({ signal }).add({ type: "set_attribute", user, name: PAYEE_NAME, commitment }).submit();
     return this.#kanjo.publishPayeeName({ user, name, salt }, { signal });
+  }
+
+  /** The ledger lets a user overwrite its sponsor's commitment, which would withdraw the name. */
+  async #mayAttest(user: UserId, options: args.Cancellable): Promise<boolean> {
+    const { chain, genesis } = this.#kanjo;
+    if (user === this.user)
+      return genesis.users.some((it) => genesis.rules.operators.includes(it.name) && userId(chain, it.access) === user);
+    try {
+      const { record } = (await this.#kanjo.user(user, options)).current;
+      return record.table === "user" && record.sponsor === this.user;
+    } catch (error) {
+      // If the API key cannot read the user, the ledger still refuses all but its sponsor.
+      if (error instanceof ApiError && [403, 404].includes(error.status)) return true;
+      throw error;
+    }
   }
 
   /** Reserves funds, which the receiver can capture or release until they expire. */

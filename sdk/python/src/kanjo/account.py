@@ -13,7 +13,7 @@ from typing_extensions import Unpack
 
 from . import codec, ids
 from . import types as t
-from .errors import InvalidArgumentError
+from .errors import ApiError, InvalidArgumentError
 from .keys import Signer
 from .operations import Amount, LabelOptions, Operations, TokenRef, sorted_users
 from .transaction import Receipt, Transaction
@@ -26,7 +26,7 @@ _PAYEE_NAME = "payee_name"
 # The names that a node accepts. Committing to another would withdraw the user's present name.
 _VALID_NAME = re.compile(
     r"(?!\s)[^\x00-\x1f\x7f-\x9f\xad\u061c\u200b\u200e\u200f\ufeff\u2028-\u202e\u2060-\u206f"
-    r"\ud800-\udfff]{1,140}(?<!\s)"
+    r"\u034f\u115f\u1160\u180e\u2800\u3164\uffa0\U000e0000-\U000e007f\ud800-\udfff]{1,140}(?<!\s)"
 )
 
 
@@ -90,15 +90,37 @@ class Account(Operations[Receipt]):
         It commits to the name on the ledger, and then gives it to the nodes. Repeat the call if it
         fails, and after a restore.
         """
-        if not isinstance(name, str) or not _VALID_NAME.fullmatch(name):
+        if not (
+            isinstance(name, str) and _VALID_NAME.fullmatch(name) and any(map(str.isalnum, name))
+        ):
             raise InvalidArgumentError(
-                "a name has 1 to 140 visible characters, without a space at either end"
+                "a name has 1 to 140 visible characters, with a letter or digit and no space at "
+                "either end"
+            )
+        if not self._may_attest(user):
+            raise InvalidArgumentError(
+                "only its sponsor attests a user's name, and only an operator its own"
             )
         salt = secrets.token_bytes(32)
         commitment = ids.attribute_commitment(salt, _PAYEE_NAME, name)
         self.add(t.OperationSetAttribute(user=user, name=_PAYEE_NAME, commitment=commitment))
         opening = json.dumps({"user": user, "name": name, "salt": salt.hex()})
         return self.kanjo._transport.read(t.PublishedName, "/v1/payee-names", body=opening)
+
+    def _may_attest(self, user: t.UserId) -> bool:
+        # The ledger lets a user overwrite its sponsor's commitment, which would withdraw the name.
+        if user == self.user:
+            genesis = self.kanjo.genesis
+            operators = (it for it in genesis.users if it.name in genesis.rules.operators)
+            return any(ids.user_id(self.kanjo.chain, it.access) == user for it in operators)
+        try:
+            record = self.kanjo.user(user).current.record
+        except ApiError as error:
+            # If the API key cannot read the user, the ledger still refuses all but its sponsor.
+            if error.status in (403, 404):
+                return True
+            raise
+        return isinstance(record, t.UserRecord) and record.sponsor == self.user
 
 
 class TransactionBuilder(Operations["TransactionBuilder"]):

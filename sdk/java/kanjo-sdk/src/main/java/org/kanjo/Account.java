@@ -18,7 +18,8 @@ public final class Account {
   private static final String PAYEE_NAME = "payee_name";
   /** The names that a node accepts. Committing to another would withdraw the present name. */
   private static final Pattern VALID_NAME =
-      Pattern.compile("(?U)(?!\\s)[^\\p{Cc}\\p{Cs}\\xad\\u061c\\u200b\\u200e\\u200f\\ufeff\\u2028-\\u202e\\u2060-\\u206f]{1,140}(?<!\\s)");
+      Pattern.compile("(?U)(?=.*[\\p{IsAlphabetic}\\p{N}])(?!\\s)[^\\p{Cc}\\p{Cs}\\xad\\u034f\\u061c\\u115f\\u1160\\u180e\\u200b\\u200e\\u200f"
+          + "\\u2028-\\u202e\\u2060-\\u206f\\u2800\\u3164\\ufeff\\uffa0\\x{e0000}-\\x{e007f}]{1,140}(?<!\\s)");
 
   private final Kanjo kanjo;
   private final UserId user;
@@ -88,7 +89,8 @@ public final class Account {
    */
   public PublishedName attestPayeeName(UserId customer, String name) {
     InvalidArgumentException.check(VALID_NAME.matcher(name).matches(),
-        "a name has 1 to 140 visible characters, without a space at either end");
+        "a name has 1 to 140 visible characters, with a letter or digit and no space at either end");
+    InvalidArgumentException.check(mayAttest(customer), "only its sponsor attests a user's name, and only an operator its own");
     byte[] random = new byte[32];
     new SecureRandom().nextBytes(random);
     var salt = new Hash(random);
@@ -96,6 +98,22 @@ public final class Account {
     transaction().add(new Operation.SetAttribute(customer, PAYEE_NAME, commitment)).submit();
     var opening = JsonNodeFactory.instance.objectNode().put("user", customer.toString()).put("name", name).put("salt", salt.toString());
     return kanjo.transport().ask("/v1/payee-names", opening, PublishedName.CODEC);
+  }
+
+  /** The ledger lets a user overwrite its sponsor's commitment, which would withdraw the name. */
+  private boolean mayAttest(UserId customer) {
+    if (customer.equals(user)) {
+      return kanjo.isOperator(user);
+    }
+    try {
+      return kanjo.user(customer).current().record() instanceof UserRecord it && it.sponsor().equals(user);
+    } catch (ApiException error) {
+      // If the API key cannot read the user, the ledger still refuses all but its sponsor.
+      if (error.status() == 403 || error.status() == 404) {
+        return true;
+      }
+      throw error;
+    }
   }
 
   Hash chain() {

@@ -43,6 +43,7 @@ public final class Kanjo implements AutoCloseable {
   public static final String DEFAULT_NODE = "http://127.0.0.1:8480";
 
   private final Transport transport;
+  private final Genesis genesis;
   private final Hash chain;
   private final long validForMs;
   private final Integer pageSize;
@@ -53,7 +54,7 @@ public final class Kanjo implements AutoCloseable {
 
   Kanjo(KanjoBuilder settings) {
     transport = new Transport(settings.nodes, settings.apiKey, settings.tls, settings.timeout);
-    Genesis genesis = settings.genesis != null ? settings.genesis : transport.get("/v1/genesis", Genesis.CODEC);
+    genesis = settings.genesis != null ? settings.genesis : transport.get("/v1/genesis", Genesis.CODEC);
     chain = Ids.chain(genesis);
     validForMs = Math.min(settings.validFor.toMillis(), genesis.rules().replayWindowMs() / 2);
     pageSize = settings.pageSize;
@@ -349,6 +350,11 @@ public final class Kanjo implements AutoCloseable {
 
   Transport transport() {
     return transport;
+  }
+
+  boolean isOperator(UserId user) {
+    return genesis.users().stream()
+        .anyMatch(it -> genesis.rules().operators().contains(it.name()) && Ids.user(chain, it.access(), 0).equals(user));
   }
 
   long validUntilMs() {
