@@ -28,7 +28,7 @@ import { isMismatch, NamedWallet, NameWarning, ShortParty } from "./names";
 import { PasskeyButton, Problem, RowContent, Screen, useT } from "./parts";
 import { Scanner } from "./Scanner";
 import { begin } from "./settlement";
-import { readPayment, writePaidToken } from "./storage";
+import { readPayees, readPayment, RECENT_PAYEES_MAX, writePaidToken } from "./storage";
 
 interface Payee {
   invoice: Invoice;
@@ -276,14 +276,18 @@ function Lookup({ link }: { link: Links["pay"] }) {
 }
 
 function RecentPayees({ onChoose }: { onChoose: (to: ledger.WalletId) => void }) {
-  const [t, { wallet }] = [useT(), useOwner()];
-  const { data } = useLedger(["phone", "payees", wallet], (kanjo, options) => readRecentPayees(kanjo, wallet, options));
-  if (!data?.length) return null;
+  const [t, { user, wallet }] = [useT(), useOwner()];
+  const { data = [], isPending } = useLedger(["phone", "payees", wallet], (kanjo, options) =>
+    readRecentPayees(kanjo, wallet, options),
+  );
+  // Anyone can push the user's own payments out of the node's newest page, by sending it small ones.
+  const payees = [...new Set([...data, ...readPayees(user)])].slice(0, RECENT_PAYEES_MAX);
+  if (isPending || payees.length === 0) return null;
   return (
     <>
       <h2>{t("pay.recent")}</h2>
       <div className="card" role="group" aria-label={t("pay.recent")}>
-        {data.map((to) => (
+        {payees.map((to) => (
           <button key={to} type="button" className="row" onClick={() => onChoose(to)}>
             <RowContent icon={ArrowUpRight} title={<ShortParty wallet={to} />} />
           </button>

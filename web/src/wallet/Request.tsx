@@ -8,7 +8,7 @@ import { useEffect, useState } from "react";
 import { useNavigate } from "react-router";
 import { useKanjo } from "@/app/connection";
 import { formatDuration } from "@/app/format";
-import { useLanguage } from "@/app/i18n";
+import { useCommon, useLanguage } from "@/app/i18n";
 import { useLedger } from "@/app/queries";
 import { Amount, SafeText } from "@/components/values";
 import { bookedOf, statesOf, transaction, useBalances, useOwner } from "./account";
@@ -48,6 +48,20 @@ function Arrivals({ token: wanted }: { token?: ledger.TokenId }) {
   });
 }
 
+/** The status of a paid request's payment, which may since have been refunded or reversed. */
+function PaidStatus({ id }: { id: ledger.PaymentRequestId }) {
+  const [t, common] = [useT(), useCommon()];
+  const { data, error, isPending } = useLedger(
+    ["phone", "request-payment", id],
+    (kanjo, options) => kanjo.paymentRequest(id, options),
+    { live: true },
+  );
+  if (isPending) return <span aria-busy>…</span>;
+  const status = error ? undefined : data?.payment?.status;
+  if (!status) return t("request.statuses.unknown");
+  return status === "paid" ? t("request.statuses.paid") : common(`payment.statuses.${status}`);
+}
+
 /** The newest requests: those that are open, and a few that have ended. */
 function Requests() {
   const [t, { wallet }] = [useT(), useOwner()];
@@ -71,7 +85,7 @@ function Requests() {
             icon={ArrowDownLeft}
             title={<Amount units={amount} token={token} />}
           >
-            {t(`request.statuses.${status}`)}
+            {status === "paid" ? <PaidStatus id={id} /> : t(`request.statuses.${status}`)}
             {reference && " · "}
             <SafeText>{reference}</SafeText>
           </LinkRow>

@@ -2,6 +2,7 @@
 
 import { ApiError, type Kanjo, KanjoError, type ledger, type Money, type Token } from "@kanjo/sdk";
 import type { Links } from "./links";
+import { RECENT_PAYEES_MAX } from "./storage";
 
 /** How far back the wallet looks for the same payment. */
 export const DUPLICATE_DAYS = 90;
@@ -83,7 +84,6 @@ export async function findDuplicate(
   }
 }
 
-const RECENT_PAYEES_MAX = 5;
 const RECENT_PAYMENTS_READ = 100;
 
 /** Returns the wallets that this one has last chosen to pay. Nobody gets among them by sending money. */

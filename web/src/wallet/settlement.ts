@@ -6,7 +6,7 @@
  */
 
 import { FailedError, type Kanjo, KanjoError, type ledger, RefusedError, SignedTransaction } from "@kanjo/sdk";
-import { readPayment, writePayment } from "./storage";
+import { addPayee, readPayment, writePayment } from "./storage";
 
 export type Outcome =
   /** The ledger has recorded it. `error` is absent if it succeeded. */
@@ -52,7 +52,9 @@ export async function settle(kanjo: Kanjo, payment: SignedTransaction): Promise<
   const outcome = await attempt(kanjo, payment).catch((error): Outcome =>
     error instanceof FailedError ? { state: "recorded", error } : { state: "unknown" },
   );
-  const { author } = payment.body;
+  const { author, operations } = payment.body;
   if (outcome.state !== "unknown" && readPayment(author)?.id === payment.id) writePayment(author, null);
+  const paid = operations.find((it) => it.type === "transfer" || it.type === "pay_request");
+  if (paid && outcome.state === "recorded" && !outcome.error) addPayee(author, paid.to);
   return outcome;
 }

@@ -58,3 +58,12 @@ export const readPaidToken = (user: ledger.UserId) =>
 
 export const writePaidToken = (user: ledger.UserId, token: ledger.TokenId) =>
   write(`kanjo.wallet.token.${user}`, { token });
+
+export const RECENT_PAYEES_MAX = 5;
+
+/** Returns the wallets that the user has last paid from this browser, newest first. */
+export const readPayees = (user: ledger.UserId): ledger.WalletId[] =>
+  read(`kanjo.wallet.payees.${user}`, (all: unknown[]) => all.map((it) => ledger.WalletId.parse(it))) ?? [];
+
+export const addPayee = (user: ledger.UserId, payee: ledger.WalletId) =>
+  write(`kanjo.wallet.payees.${user}`, [...new Set([payee, ...readPayees(user)])].slice(0, RECENT_PAYEES_MAX));

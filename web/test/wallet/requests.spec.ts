@@ -266,3 +266,31 @@ test("the passbook, the receipts and the explorer show splits, partial captures 
     await inspect(page, `explorer-${name}`);
   }
 });
+
+test("a refunded request is not listed as paid, and a stranger's payments hide no recent payee", async ({
+  node,
+  newPhone,
+}) => {
+  const [alice, shop, stranger] = [
+    await (await newPhone()).signUp(),
+    await shopOf(node, "Cafe Ume"),
+    await node.customer("Stranger"),
+  ];
+  await alice.follow(linkOf(node, { to: shop.wallet, token: "JPY", amount: "480" }));
+  await alice.press("Review");
+  await alice.press("Pay with passkey");
+  await alice.expectOutcome("Paid");
+  await Promise.all(Array.from({ length: 130 }, () => stranger.pay({ to: alice.wallet, amount: "1", token: "JPY" })));
+  await alice.open("");
+  await alice.open("/pay/");
+  await expect(alice.page.getByRole("group", { name: "Recent payees" }).getByRole("button")).toHaveText([/Cafe Ume/]);
+
+  const account = await alice.account(node.kanjo);
+  const { requestId } = await account.requestPayment({ amount: "70", token: "JPY", expiresAt: Date.now() + 3_600_000 });
+  const { id } = await stranger.payRequest({ request: requestId });
+  await alice.open("/request");
+  const requests = alice.page.getByRole("group", { name: "Your requests" }).getByRole("link");
+  await expect(requests).toHaveText([/70 JPY.*Paid/]);
+  await account.refund({ payment: id });
+  await expect(requests).toHaveText([/70 JPY.*Refunded/]);
+});
