@@ -207,3 +207,50 @@ test("support reverses one part of a split, a capture and the payment of a reque
   await switchToJapanese(page);
   await inspect(page, "support-refund-ja");
 });
+
+test("support reverses the second of two payments to one wallet", async ({ page, node }) => {
+  const officers = await setUp(node);
+  const to = (await node.customer("Seller", "0")).wallet;
+  const { id } = await officers.alice.split({
+    amount: "15",
+    token,
+    parts: [
+      { to, amount: "10" },
+      { to, amount: "5" },
+    ],
+  });
+  await page.goto(`/#/console/support/payments/${id}-1`);
+  await page.getByRole("link", { name: "Propose a reversal" }).click();
+  await expect(page.getByLabel("Reason code")).toBeVisible();
+  await page.getByLabel("Amount").fill("6");
+  await review(page);
+  await expect(page.getByRole("alert")).toContainText("left of");
+  await page.getByLabel("Amount").fill("");
+  await review(page);
+  await expect(page.getByRole("region", { name: "What is to be signed" })).toContainText(`Payment to reverse${id}-1`);
+  await execute(page, officers);
+  const statuses = [0, 1].map(async (posting) => (await node.kanjo.payment(`${id}-${posting}`)).status);
+  expect(await Promise.all(statuses)).toEqual(["paid", "reversed"]);
+});
+
+test("support fits a narrow phone, and finds a refund, which cannot be refunded", async ({ page, node }) => {
+  const { alice, mallory: shop } = await setUp(node);
+  await node.operator.issue({ to: alice.wallet, amount: "125000", token });
+  const paid = await alice.pay({ to: shop.wallet, amount: "125000", token, externalId: "order-1" });
+  const refund = await shop.refund({ payment: paid.id, amount: "20", externalId: "return-1" });
+  await page.setViewportSize({ width: 360, height: 740 });
+  const clipped = (name: string) => page.getByRole("group", { name }).evaluate((it) => it.scrollWidth - it.clientWidth);
+  await find(page, "order-1");
+  await expect(rows(page).first()).toContainText("125,000.00");
+  expect(await clipped("Payments and holds")).toBe(0);
+  await rows(page).getByRole("link", { name: "Payment" }).click();
+  await expect(rows(page, "Timeline")).toHaveText([/125,000.00/, /20.00/]);
+  expect(await clipped("Timeline")).toBe(0);
+
+  for (const text of [refund.id, "return-1"]) {
+    await find(page, text);
+    await rows(page).getByRole("link", { name: "Refund" }).click();
+    await expect(page.getByText("Original payment")).toBeVisible();
+    await expect(button(page, "Review refund")).toBeHidden();
+  }
+});

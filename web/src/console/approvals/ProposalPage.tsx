@@ -65,7 +65,7 @@ async function draftOf(kanjo: Kanjo, type: Kind, token: Token, form: FormData): 
   const fields = {
     freeze: { target, direction: textOf(form, "direction"), until_ms: until ? new Date(until).getTime() : null },
     unfreeze: { target },
-    // The draft's proofs yield the wallets of a partial reversal.
+    // The draft's proofs yield the wallets and the posting of a partial reversal.
     reverse:
       amount === ""
         ? { originals: isOnePayment ? originals.map(transactionOf) : originals, trail }

@@ -108,8 +108,14 @@ function useTerms(action: ledger.AdminAction): Item[] {
       return [];
     case "seize":
       return taking(action.from, action.to, action.amount);
-    case "reverse_part":
-      return taking(action.wallets.at(-1)!, action.wallets[0]!, action.amount);
+    case "reverse_part": {
+      const terms = taking(action.wallets.at(-1)!, action.wallets[0]!, action.amount);
+      if (action.posting == null) return terms;
+      return [
+        ...terms,
+        [t("review.payment"), <Id value={`${action.transactions[0]}-${action.posting}`} to={null} full />],
+      ];
+    }
   }
 }
 

@@ -185,30 +185,35 @@ async function proveSubject(kanjo: Kanjo, { token, target }: { token: ledger.Tok
 export const transactionOf = (id: string) => id.split("-")[0]!;
 
 /**
- * Returns the payer and the payee of a payment. A capture's operation names neither, so the node says who
+ * Returns a payment of a transaction. A capture's operation names neither payer nor payee, so the node says who
  * they are. That must agree with the proven operation and changes, and the ledger checks it again.
  */
-async function partiesOf(kanjo: Kanjo, { proof, changes }: Reversed, id: string) {
-  const { from, to, operation } = await kanjo.payment(id).catch((error: unknown) => {
+async function paymentOf(kanjo: Kanjo, { proof, changes }: Reversed, id: string) {
+  const payment = await kanjo.payment(id).catch((error: unknown) => {
     if (!(error instanceof ApiError && [400, 404].includes(error.status))) throw error;
     throw new KanjoError("not_one_payment", "A transaction is not a single payment.");
   });
+  const { from, to, operation } = payment;
+  const isNamed = payment.id === id || transactionOf(payment.id) === id;
   const signed = { from, to, ...proof.fact.transaction.body.operations[operation] };
   const hasChanged = (wallet: ledger.WalletId) => changes.some((it) => it.wallet === wallet);
-  if (signed.from === from && signed.to === to && hasChanged(from) && hasChanged(to)) return { from, to };
+  if (isNamed && signed.from === from && signed.to === to && hasChanged(from) && hasChanged(to)) return payment;
   throw new ProofError("value_mismatch", "The node's payment differs from its proven transaction.");
 }
 
-/** Returns the wallets through which a trail of payments, oldest first, passed money. */
-async function pathOf(kanjo: Kanjo, trail: Reversed[], named: string[]): Promise<ledger.WalletId[]> {
-  const hops: { from: ledger.WalletId; to: ledger.WalletId }[] = [];
+/** Returns the wallets through which a trail of payments, oldest first, passed `amount`, and its first payment's number. */
+async function pathOf(kanjo: Kanjo, trail: Reversed[], named: string[], amount: bigint) {
+  const hops: ledger.PaymentView[] = [];
   for (const it of trail) {
     const { id } = it.proof.fact.receipt;
-    hops.push(await partiesOf(kanjo, it, named.find((payment) => transactionOf(payment) === id) ?? id));
+    hops.push(await paymentOf(kanjo, it, named.find((payment) => transactionOf(payment) === id) ?? id));
   }
   if (hops.slice(1).some(({ from }, index) => from !== hops[index]!.to))
     throw new KanjoError("broken_trail", "A payment does not start where the previous one ended.");
-  return [hops[0]!.from, ...hops.map(({ to }) => to)];
+  const first = hops[0]!;
+  if (amount > first.amount - first.refunded - first.reversed)
+    throw new KanjoError("reversal_exceeds_payment", "Less is left of the payment.");
+  return { wallets: [first.from, ...hops.map(({ to }) => to)], posting: Number(first.id.split("-")[1]) };
 }
 
 /**
@@ -238,7 +243,11 @@ export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest, na
   const ids = (list: Reversed[]) => list.map(({ proof }) => proof.fact.receipt.id);
   if (action.type === "reverse_part") {
     const reversed = all.sort(oldestFirst);
-    const ordered = { ...action, transactions: ids(reversed), wallets: await pathOf(kanjo, reversed, named) };
+    const ordered = {
+      ...action,
+      transactions: ids(reversed),
+      ...(await pathOf(kanjo, reversed, named, action.amount)),
+    };
     return { ...request, action: ordered, deciders, reversed, proof: reversed[0]!.proof as Verified };
   }
   const [originals, trail] = [

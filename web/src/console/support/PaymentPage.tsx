@@ -75,6 +75,7 @@ function Payment({ payment }: { payment: ledger.PaymentView }) {
     payment.reversed > 0n && [common("payment.statuses.reversed"), money(payment.reversed)],
     item?.startsWith("kjp1") && [t("support.hold"), <Id value={item} to={paymentRoute(item)} />],
     item?.startsWith("kjr1") && [t("support.request"), <Id value={item} />],
+    kind === "refund" && item && [t("support.original"), <Id value={item} to={paymentRoute(item)} />],
   ];
   return (
     <Details of={payment} terms={terms}>

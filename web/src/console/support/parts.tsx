@@ -51,6 +51,9 @@ export function useItemColumns(): Column<Item>[] {
           {t("support.reserved")} <Amount units={it.remaining} token={it.token} />
         </small>
       )}
+      <div className="narrow-only">
+        <PaymentBadge status={it.status} />
+      </div>
     </>
   );
   return [
@@ -58,7 +61,7 @@ export function useItemColumns(): Column<Item>[] {
     { header: t("support.payer"), cell: (it) => <Customer id={it.from} />, wide: true },
     { header: t("support.payee"), cell: (it) => <Customer id={it.to} />, wide: true },
     { header: t("support.order"), cell: order, wide: true },
-    { header: t("status"), cell: (it) => <PaymentBadge status={it.status} /> },
+    { header: t("status"), cell: (it) => <PaymentBadge status={it.status} />, wide: true },
     { header: t("amount"), cell: amount, align: "end" },
   ];
 }

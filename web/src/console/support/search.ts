@@ -33,7 +33,7 @@ function orNull<T>(read: Promise<T>): Promise<T | null> {
   });
 }
 
-/** Returns the payments or the hold that have this id, or that the transaction or request with this id made. */
+/** Returns the payments, refunds or hold that have this id, or that the transaction or request with this id made. */
 async function itemsWithId(kanjo: Kanjo, text: string, options: Options): Promise<(Item | null)[]> {
   const codecs = [ledger.PendingId, ledger.PaymentRequestId, ledger.PaymentId, ledger.TransactionId];
   const [hold, request, payment, transaction] = codecs.map((codec) => idOf(codec, text));
@@ -42,7 +42,8 @@ async function itemsWithId(kanjo: Kanjo, text: string, options: Options): Promis
   if (payment) return [await orNull(kanjo.payment(payment, options))];
   const view = transaction && (await orNull(kanjo.transaction(transaction, options)));
   if (!view) return [];
-  const ids = view.result === "ok" ? view.entries.flatMap((it) => it.payment_id ?? []) : [`${view.id}-0`];
+  const idsOf = (it: ledger.JournalEntry) => it.payment_id ?? (it.kind === "refund" ? `${view.id}-${it.posting}` : []);
+  const ids = view.result === "ok" ? view.entries.flatMap(idsOf) : [`${view.id}-0`];
   return Promise.all([...new Set(ids)].slice(0, PARTS_MAX).map((id) => orNull(kanjo.payment(id, options))));
 }
 
