@@ -11,18 +11,18 @@ use crate::persist::index_keys::find_schedule_id;
 use crate::query::facts::{Fact, Source};
 use crate::query::journal;
 use crate::query::reader::Reader;
-use crate::query::rows::LedgerRows;
+use crate::query::rows::{LedgerRows, newest_location};
 use crate::query::transactions::TransactionReader;
 use kanjo_api::events::{Event, EventId, EventPage, EventType};
 use kanjo_api::journal::JournalEntry;
-use kanjo_api::payments::{earlier_labels, item_label};
+use kanjo_api::payments::{History as _, earlier_labels, item_label};
 use kanjo_auth::policy::{Rows as _, Viewer};
 use kanjo_store::index::IndexError;
 use kanjo_types::journal::Item;
 use kanjo_types::label::{LabelSubject, LabelTarget};
 use kanjo_types::record::RowKey;
-use kanjo_types::stored::{Block, Entry, Row, decode_signed};
-use kanjo_types::{Record, ScheduleId, Table, UserId, WalletId, codec};
+use kanjo_types::stored::{Block, Entry, Location, Row, decode_signed};
+use kanjo_types::{PendingId, Record, ScheduleId, Table, UserId, WalletId, codec};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -266,6 +266,8 @@ impl EventScan<'_> {
                 found = self.id_of_account(source, LabelSubject::Wallet(wallet.id));
             } else if let Some(user) = event.user.filter(|_| event.hold_change.is_none()) {
                 found = self.id_of_account(source, LabelSubject::User(user));
+            } else if let Some(change) = event.hold_change.as_ref().filter(|_| found.is_none()) {
+                found = self.id_of_hold(&mut history, change.hold)?;
             } else if let Some((at, number)) = *original {
                 let label =
                     earlier_labels(&mut history, at, &[number])?.pop().and_then(|it| it.label);
@@ -293,6 +295,30 @@ impl EventScan<'_> {
             Some((index, label.external_id.filter(|_| is_visible)?))
         });
         ids.collect()
+    }
+
+    /// Returns the external id of a hold that the transaction did not write, with its namespace.
+    fn id_of_hold(
+        &self,
+        history: &mut TransactionReader<'_>,
+        id: PendingId,
+    ) -> Result<Option<(String, UserId)>, EventScanError> {
+        let (table, key, index) =
+            (Table::PendingPayments, RowKey::item(id.0), &self.reader.store.index);
+        let current = newest_location(&self.reader.ledger.read(), table, key);
+        let at = match current {
+            Some(at) if at.height > self.reader.tip().height => {
+                return Err(EventScanError::NotIndexed(at.height));
+            }
+            Some(at) => Some(at),
+            None => (index.retirements(table as u8, (key.0.0, 0), key.0.0, usize::MAX)?.pop())
+                .map(|last| Location { height: last.at.0, position: last.at.1 }),
+        };
+        let Some(newest) = at.map(|at| history.transaction(at)).transpose()?.flatten() else {
+            return Ok(None);
+        };
+        let label = item_label(history, (&newest.entry, &newest.body), Item::Pending(id))?.label;
+        Ok(label.and_then(|label| Some((label.external_id.clone()?, label.namespace))))
     }
 
     /// Returns the external id of an indexed schedule, with its namespace.

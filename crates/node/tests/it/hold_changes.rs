@@ -64,7 +64,7 @@ fn every_change_of_a_hold_has_a_step_and_an_event_with_its_external_id() {
         "payment.succeeded order 400 w1 w2",
         "hold.captured order 1200 w1 w2",
         "fee.charged order 5 w1 w0",
-        "hold.increase_declined insufficient_funds",
+        "hold.increase_declined insufficient_funds order",
         "hold.increased order 1250 w1 w2",
         "payment.succeeded order 850 w1 w2",
         "hold.captured order 1250 w1 w2",
