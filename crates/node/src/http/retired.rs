@@ -10,6 +10,7 @@ use super::coverage::{require_full_history, withheld};
 use super::error::ApiError;
 use super::lookup::{blocking, index_error, wait_final, wait_indexed_up_to};
 use super::record::unknown_row;
+use crate::persist::index_keys::find_retired;
 use crate::query::{history, rows};
 use axum::http::StatusCode;
 use kanjo_types::record::{RowKey, Table};
@@ -44,10 +45,7 @@ pub(super) async fn newest_locations(
     let (store, keys) = (Arc::clone(&api.reader.store), keys.to_vec());
     blocking(move || {
         for (at, key) in found.iter_mut().zip(keys).filter(|(at, _)| at.is_none()) {
-            // The list needs no limit: a key is retired at most once per retention period.
-            let all = store.index.retirements(table as u8, (key.0.0, 0), key.0.0, usize::MAX);
-            let last = all.map_err(|error| index_error(&error))?.pop();
-            *at = last.map(|last| Location { height: last.at.0, position: last.at.1 });
+            *at = find_retired(&store.index, table, key).map_err(|error| index_error(&error))?;
         }
         Ok(found)
     })

@@ -228,6 +228,17 @@ pub(crate) fn find_schedule_id(
     Ok(found.map(|(_, key)| RowKey(Hash(key))))
 }
 
+/// Returns the location of the last version of a retired row.
+pub(crate) fn find_retired(
+    index: &Index,
+    table: Table,
+    key: RowKey,
+) -> Result<Option<Location>, IndexError> {
+    // The list needs no limit: a key is retired at most once per retention period.
+    let last = index.retirements(table as u8, (key.0.0, 0), key.0.0, usize::MAX)?.pop();
+    Ok(last.map(|last| Location { height: last.at.0, position: last.at.1 }))
+}
+
 /// Returns the location of the first version of a schedule that the index has seen.
 pub(crate) fn find_schedule(index: &Index, id: ScheduleId) -> Result<Option<Location>, IndexError> {
     let found = index.rows_of(&subject(SCHEDULE_ID, &id.0), Table::Schedules as u8, 1, None)?.pop();

@@ -7,21 +7,21 @@
 //! - A scan returns every event up to the id that it reports, and its time and memory are bounded.
 
 use crate::persist::blocks::{BlockReader, HistoryError};
-use crate::persist::index_keys::find_schedule_id;
+use crate::persist::index_keys::{find_retired, find_schedule_id};
 use crate::query::facts::{Fact, Source};
 use crate::query::journal;
 use crate::query::reader::Reader;
 use crate::query::rows::{LedgerRows, newest_location};
 use crate::query::transactions::TransactionReader;
 use kanjo_api::events::{Event, EventId, EventPage, EventType};
-use kanjo_api::journal::JournalEntry;
+use kanjo_api::journal::{JournalEntry, OperationLabel};
 use kanjo_api::payments::{History as _, earlier_labels, item_label};
 use kanjo_auth::policy::{Rows as _, Viewer};
 use kanjo_store::index::IndexError;
 use kanjo_types::journal::Item;
 use kanjo_types::label::{LabelSubject, LabelTarget};
 use kanjo_types::record::RowKey;
-use kanjo_types::stored::{Block, Entry, Location, Row, decode_signed};
+use kanjo_types::stored::{Block, Entry, Row, decode_signed};
 use kanjo_types::{PendingId, Record, ScheduleId, Table, UserId, WalletId, codec};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -102,6 +102,11 @@ fn event_bytes(event: &Event) -> usize {
     let labels = event.entries.iter().filter_map(|entry| entry.label.as_ref());
     let metadata_bytes: usize = labels.map(|label| codec::length(&label.metadata)).sum();
     (1 + event.entries.len()) * ITEM_BYTES + metadata_bytes
+}
+
+/// Returns a label's external id, with its namespace.
+fn external_id_of(label: &OperationLabel) -> Option<(String, UserId)> {
+    Some((label.external_id.clone()?, label.namespace))
 }
 
 /// Returns `false` if a transaction has no event for `wallet`. It does not decode the transaction,
@@ -254,8 +259,7 @@ impl EventScan<'_> {
         for Fact { event, labelled_posting, operation, original, item, .. } in facts {
             let of_entries = labelled_posting.and_then(|number| {
                 let entry = entries.get(entries.partition_point(|it| it.posting < number))?;
-                let label = entry.label.as_ref().filter(|_| entry.posting == number)?;
-                Some((label.external_id.clone()?, label.namespace))
+                external_id_of(entry.label.as_ref().filter(|_| entry.posting == number)?)
             });
             let of_operation =
                 || Some((of_operations.get(operation.as_ref()?)?.to_string(), event.author));
@@ -271,13 +275,14 @@ impl EventScan<'_> {
             } else if let Some((at, number)) = *original {
                 let label =
                     earlier_labels(&mut history, at, &[number])?.pop().and_then(|it| it.label);
-                found = label.and_then(|label| Some((label.external_id.clone()?, label.namespace)));
+                found = label.as_deref().and_then(external_id_of);
             } else if let Some(item) = item.filter(|_| found.is_none()) {
                 found = match item {
                     Item::Schedule(id) => self.id_of_schedule(id)?,
                     item => item_label(&mut history, (source.entry, source.body), item)?
                         .label
-                        .and_then(|label| Some((label.external_id.clone()?, label.namespace))),
+                        .as_deref()
+                        .and_then(external_id_of),
                 };
             }
             (event.external_id, event.namespace) = found.unzip();
@@ -303,22 +308,20 @@ impl EventScan<'_> {
         history: &mut TransactionReader<'_>,
         id: PendingId,
     ) -> Result<Option<(String, UserId)>, EventScanError> {
-        let (table, key, index) =
-            (Table::PendingPayments, RowKey::item(id.0), &self.reader.store.index);
+        let (table, key) = (Table::PendingPayments, RowKey::item(id.0));
         let current = newest_location(&self.reader.ledger.read(), table, key);
         let at = match current {
             Some(at) if at.height > self.reader.tip().height => {
                 return Err(EventScanError::NotIndexed(at.height));
             }
             Some(at) => Some(at),
-            None => (index.retirements(table as u8, (key.0.0, 0), key.0.0, usize::MAX)?.pop())
-                .map(|last| Location { height: last.at.0, position: last.at.1 }),
+            None => find_retired(&self.reader.store.index, table, key)?,
         };
         let Some(newest) = at.map(|at| history.transaction(at)).transpose()?.flatten() else {
             return Ok(None);
         };
         let label = item_label(history, (&newest.entry, &newest.body), Item::Pending(id))?.label;
-        Ok(label.and_then(|label| Some((label.external_id.clone()?, label.namespace))))
+        Ok(label.as_deref().and_then(external_id_of))
     }
 
     /// Returns the external id of an indexed schedule, with its namespace.
