@@ -16,7 +16,7 @@ const BUILT_IN = {
     string: "string",
     bytes: "string",
   },
-  ...{ Hash: "string", PublicKey: "string", PaymentId: "string", EventId: "string", Address: "string" },
+  ...{ Hash: "string", PublicKey: "string", PaymentId: "string", EventId: "string", Address: "string", Date: "string" },
 };
 /** Enums to which a newer node may add codes. */
 const CODES = ["ResultCode", "Refusal"];

@@ -12,7 +12,8 @@ use syn::ext::IdentExt;
 use syn::{Fields, GenericArgument, Item, ItemEnum, ItemStruct, PathArguments};
 
 /// The types whose codecs are written by hand: name, binary form and JSON form.
-const PRIMITIVES: [(&str, &str, &str); 7] = [
+const PRIMITIVES: [(&str, &str, &str); 8] = [
+    ("Date", "the u32 YYYYMMDD, of the years 1900 to 9998", "`YYYY-MM-DD`"),
     ("Address", "20 bytes", "`0x` and 40 hexadecimal digits"),
     ("Hash", "32 bytes", "64 hexadecimal digits"),
     ("Amount", "u128", "a string of decimal digits"),

@@ -278,6 +278,7 @@ impl fmt::Display for VerifiedStatement {
                 Side::Debit => write!(f, "-{amount}, {kind} to {other}")?,
                 Side::Credit => write!(f, "+{amount}, {kind} from {other}")?,
             }
+            posting.value_date.map_or(Ok(()), |date| write!(f, ", value date {date}"))?;
             if !posting.reference.is_empty() {
                 write!(f, ", {:?}", posting.reference)?;
             }

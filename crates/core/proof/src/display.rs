@@ -4,6 +4,8 @@ use crate::account_display::{write_closure, write_external_id, write_label, writ
 use crate::evm_display as evm;
 use crate::utc::{Span, Utc};
 use crate::zone_display as zone;
+use kanjo_types::books::{AccrualRecord, BooksRecord, ClassificationRecord, CloseRecord};
+use kanjo_types::interbank::InterbankRecord;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::membership::{MemberStatus, Membership};
 use kanjo_types::money::{
@@ -37,6 +39,24 @@ impl Display for RecordLine<'_> {
             Record::Transaction(transaction) => return write!(f, "transaction {}", transaction.id),
             Record::Pending(pending) => write_pending(f, pending)?,
             Record::PaymentRequest(request) => write_request(f, request)?,
+            Record::Books(it) => write_books(f, it)?,
+            Record::Category(it) => {
+                let side = it.normal_side.name();
+                write!(f, "category {:?} of token {}: normal side {side}", it.category, it.token)?;
+            }
+            Record::Classification(it) => {
+                let ClassificationRecord { wallet, token, category, since, .. } = &**it;
+                write!(f, "wallet {wallet} in token {token}: category {category:?} since {since}")?;
+            }
+            Record::Accrual(it) => write_accrual(f, it)?,
+            Record::Close(it) => {
+                let CloseRecord { token, through, trial_balance, .. } = &**it;
+                write!(
+                    f,
+                    "token {token}: closed through {through}, trial balance {trial_balance}"
+                )?;
+            }
+            Record::Interbank(it) => write_interbank(f, it)?,
             Record::Bundle(bundle) => write_bundle(f, bundle)?,
             Record::Schedule(schedule) => write_schedule(f, schedule)?,
             Record::Authority(authority) => write_authority(f, authority)?,
@@ -203,6 +223,28 @@ fn write_pending(f: &mut Formatter<'_>, pending: &PendingRecord) -> fmt::Result 
     write_phrases(f, &phrases)
 }
 
+fn write_books(f: &mut fmt::Formatter<'_>, books: &BooksRecord) -> fmt::Result {
+    write!(f, "books of token {}: time zone {:?}, ", books.token, books.time_zone)?;
+    match books.closed_through {
+        Some(date) => write!(f, "closed through {date}"),
+        None => f.write_str("no period closed"),
+    }
+}
+
+fn write_accrual(f: &mut fmt::Formatter<'_>, accrual: &AccrualRecord) -> fmt::Result {
+    write!(f, "interest of wallet {} in token {}", accrual.wallet, accrual.token)?;
+    accrual.paid_through.map_or(Ok(()), |date| write!(f, ", paid through {date}"))?;
+    accrual.charged_through.map_or(Ok(()), |date| write!(f, ", charged through {date}"))
+}
+
+fn write_interbank(f: &mut fmt::Formatter<'_>, side: &InterbankRecord) -> fmt::Result {
+    let InterbankRecord { token, other, terms, sent, received, .. } = side;
+    let status = if terms.enabled { "enabled" } else { "disabled" };
+    write!(f, "terms of token {token} for token {other}: {status}, limit {}, ", terms.limit)?;
+    write!(f, "sent {} ({} settled), ", sent.total, sent.settled)?;
+    write!(f, "received {} ({} settled)", received.total, received.settled)
+}
+
 fn write_request(f: &mut Formatter<'_>, request: &PaymentRequestRecord) -> fmt::Result {
     let PaymentRequestRecord { id, token, to, amount, .. } = request;
     write!(f, "payment request {id}: {amount} of token {token} to {to}")?;
@@ -337,6 +379,9 @@ impl Display for ActionLine<'_> {
                     "reverse {amount} of token {token} in {} transactions",
                     transactions.len()
                 )
+            }
+            AdminAction::ClosePeriod { token, through, trial_balance, .. } => {
+                write!(f, "close token {token} through {through}, trial balance {trial_balance}")
             }
             AdminAction::Seize { token, from, to, amount } => {
                 write!(f, "seize ")?;

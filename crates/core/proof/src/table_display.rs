@@ -3,7 +3,7 @@
 
 use crate::display::RecordLine;
 use crate::ranges::{PrimaryKeyFilter, VerifiedRange};
-use crate::utc::{Date, Utc};
+use crate::utc::{Utc, UtcDate};
 use kanjo_types::record::Record;
 use kanjo_types::relation::{ColumnType, Definition, RelationRecord};
 use kanjo_types::row::{
@@ -192,14 +192,14 @@ impl Display for ValueDisplay<'_> {
                 }
                 write!(f, "{}]", if array.0.len() > ROWS_SHOWN_MAX { ", …" } else { "" })
             }
-            Value::Date(days) => write!(f, "{}", Date(i64::from(*days))),
+            Value::Date(days) => write!(f, "{}", UtcDate(i64::from(*days))),
             Value::Timestamp(micros) if matches!(self.1, ColumnType::Timestamp(_)) => {
-                write!(f, "{} ", Date(micros.div_euclid(DAY_MICROSECONDS)))?;
+                write!(f, "{} ", UtcDate(micros.div_euclid(DAY_MICROSECONDS)))?;
                 write_time(f, micros.rem_euclid(DAY_MICROSECONDS))
             }
             Value::Timestamp(time_us) => match u64::try_from(*time_us) {
                 Ok(time_us) => write!(f, "{}", Utc(time_us / 1_000)),
-                Err(_) => write!(f, "{}", Date(time_us.div_euclid(DAY_MICROSECONDS))),
+                Err(_) => write!(f, "{}", UtcDate(time_us.div_euclid(DAY_MICROSECONDS))),
             },
         }
     }

@@ -16,9 +16,9 @@ pub(crate) struct Utc(pub u64);
 
 /// Displays days since 1970-01-01 as `2026-01-31`, or as a number if the day is beyond the
 /// calendar.
-pub(crate) struct Date(pub i64);
+pub(crate) struct UtcDate(pub i64);
 
-impl fmt::Display for Date {
+impl fmt::Display for UtcDate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.checked_mul(86_400).and_then(civil) {
             Some(time) => {
@@ -82,15 +82,15 @@ mod tests {
         for (time_ms, text) in cases {
             assert_eq!(Utc(time_ms).to_string(), text);
         }
-        assert_eq!(Date(-1).to_string(), "1969-12-31");
-        assert_eq!(Date(-2_440_588).to_string(), "-4713-11-24");
+        assert_eq!(UtcDate(-1).to_string(), "1969-12-31");
+        assert_eq!(UtcDate(-2_440_588).to_string(), "-4713-11-24");
     }
 
     #[test]
     fn times_beyond_the_calendar_are_shown_as_numbers() {
         assert_eq!(Utc(u64::MAX).to_string(), "18446744073709551615 ms after 1970-01-01 UTC");
         for days in [i64::MIN, i32::MIN.into(), i32::MAX.into(), i64::MAX] {
-            assert_eq!(Date(days).to_string(), format!("{days} days from 1970-01-01"));
+            assert_eq!(UtcDate(days).to_string(), format!("{days} days from 1970-01-01"));
         }
     }
 

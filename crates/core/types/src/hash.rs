@@ -138,6 +138,8 @@ pub const TAG_EVM_KEY: Tag = Tag(b"kanjo/evm-key/1\0");
 pub const TAG_STATE: Tag = Tag(b"kanjo/state/1\0\0\0");
 /// The root of one partition of one table.
 pub const TAG_PARTITION: Tag = Tag(b"kanjo/part/1\0\0\0\0");
+/// The trial balance to which the close of a period commits.
+pub const TAG_TRIAL_BALANCE: Tag = Tag(b"kanjo/trial/1\0\0\0");
 
 /// RFC 6962 root of the empty tree: SHA-256 of the empty string.
 pub const EMPTY_ROOT: Hash = Hash([

@@ -25,15 +25,17 @@
 //! | `invariant`, `fast_path`, `erased_serde`, `wide_integer`, `json` | helpers |
 //! | `outcome`, `sqlstate` | result and refusal codes |
 //! | `codec`, `hash`, `amount` | the canonical encoding, digests and amounts |
+//! | `date` | calendar dates |
 //! | `access` + `signature` + `passkey` | keys; each signature scheme uses the one key type |
 //! | `self_test`, `id`, `idempotency` | known-answer tests, and identifiers |
 //! | `field`, `row_key` | checks of single fields; row keys and version links |
 //! | `relation` + `row` + `expression` | user tables; a definition holds values, which have types |
 //! | `policy`, `label`, `netting`, `contract` | token policies, labels, netting and the EVM |
+//! | `interest` | day counts, rounding, and interest on end-of-day balances |
 //! | `posting`, `split` | single movements of money, and the division of one among several payees |
 //! | `block` + `sub_chain` | headers, which hold sub-blocks and determine the next ones |
 //! | `membership` + `quorum` | the cluster; a membership holds quorums, which count its members |
-//! | `money` + `calendar` + `quota` + `zone` + `bridge` + `record` | tables; see below |
+//! | `money` + `calendar` + `books` + `interbank` + `quota` + `zone` + `bridge` + `record` | tables |
 //! | `transaction` | operations, their stateless aspects, and transactions |
 //! | `genesis`, `governors` | the first state, and the governors' certificates |
 //! | `journal` + `stored` | the journal and stored blocks; each is rebuilt from the other |
@@ -53,10 +55,12 @@
 pub mod access;
 pub mod amount;
 pub mod block;
+pub mod books;
 pub mod bridge;
 pub mod calendar;
 pub mod codec;
 pub mod contract;
+pub mod date;
 pub mod erased_serde;
 pub mod expression;
 pub mod fast_path;
@@ -66,6 +70,8 @@ pub mod governors;
 pub mod hash;
 pub mod id;
 pub mod idempotency;
+pub mod interbank;
+pub mod interest;
 pub mod invariant;
 pub mod journal;
 pub mod json;
@@ -97,6 +103,7 @@ pub use access::{Access, KeySignature, PublicKey};
 pub use amount::{Amount, SignedAmount};
 pub use block::{Certificate, Header, Receipt, SupplyChange, Vote};
 pub use contract::Address;
+pub use date::Date;
 pub use genesis::Genesis;
 pub use hash::Hash;
 pub use id::{

@@ -5,6 +5,7 @@ use crate::access::Access;
 use crate::amount::Amount;
 use crate::block::{Header, Receipt};
 use crate::calendar::parse_time_zone;
+use crate::date::Date;
 use crate::field::{
     FieldResult, ValidationError, ValidationResult, check_payment, check_positive, check_reference,
 };
@@ -30,11 +31,9 @@ pub const HOLD_CHANGES_MAX: u8 = 64;
 /// Maximum number of holders of a role or guardians of a user.
 pub const HOLDERS_MAX: usize = 16;
 /// Maximum number of roles granted when a token is created.
-pub const GRANTS_MAX: usize = 6;
+pub const GRANTS_MAX: usize = Role::TOKEN_ROLES.len();
 /// Maximum number of transactions in a reversal, including those in its trail.
 pub const ORIGINALS_MAX: usize = 256;
-/// Maximum number of wallets that one operation pays interest to.
-pub const INTEREST_WALLETS_MAX: usize = 1_000;
 /// Minimum interval between two due dates or two retries of a scheduled payment. The ledger runs
 /// these on its own, so their rate must be limited.
 pub const INTERVAL_MIN_MS: u64 = 60_000;
@@ -245,17 +244,20 @@ pub enum Role {
     Governor,
     /// Replaces the lost keys of a user.
     Guardian,
+    /// Keeps the books: classifies wallets, back-dates payments and closes periods.
+    Accountant,
 }
 
 impl Role {
     /// The roles of a token, in order.
-    pub const TOKEN_ROLES: [Self; 6] = [
+    pub const TOKEN_ROLES: [Self; 7] = [
         Self::Issuer,
         Self::Freezer,
         Self::Reverser,
         Self::Approver,
         Self::Auditor,
         Self::Governor,
+        Self::Accountant,
     ];
 
     /// Returns the role's name as it appears in JSON.
@@ -269,6 +271,7 @@ impl Role {
             Self::Auditor => "auditor",
             Self::Governor => "governor",
             Self::Guardian => "guardian",
+            Self::Accountant => "accountant",
         }
     }
 }
@@ -523,6 +526,19 @@ pub enum AdminAction {
         #[serde(default)]
         posting: Option<u32>,
     },
+    /// Closes the books up to a date that is over, for good, and commits to their trial balance.
+    /// Requires the accountant role.
+    ClosePeriod {
+        /// The token.
+        token: TokenId,
+        /// The last date of the period.
+        through: Date,
+        /// The height at which the trial balance was computed. The action fails if something was
+        /// back-dated since.
+        height: u64,
+        /// The digest of the trial balance as of that date.
+        trial_balance: Hash,
+    },
 }
 
 crate::compiled_once!(AdminAction);
@@ -551,6 +567,7 @@ impl AdminAction {
             Self::SetPolicy { .. } | Self::SetRole { .. } => Role::Governor,
             Self::Recover { .. } => Role::Guardian,
             Self::Audit { .. } => Role::Auditor,
+            Self::ClosePeriod { .. } => Role::Accountant,
         }
     }
 
@@ -568,6 +585,7 @@ impl AdminAction {
             | Self::Seize { token, .. }
             | Self::SetPolicy { token, .. }
             | Self::SetRole { token, .. }
+            | Self::ClosePeriod { token, .. }
             | Self::Audit { token, .. } => Scope::Token(*token),
             Self::Recover { user, .. } => Scope::User(*user),
         }
@@ -593,6 +611,7 @@ impl AdminAction {
             | Self::Recover { .. }
             | Self::Audit { .. }
             | Self::Seize { .. }
+            | Self::ClosePeriod { .. }
             | Self::ReversePart { .. } => &[],
         }
     }
@@ -643,7 +662,10 @@ impl AdminAction {
             Self::Recover { access, .. } => {
                 Ok(access.check().map_err(|_| (Refusal::InvalidKeys, "access"))?)
             }
-            Self::Freeze { .. } | Self::Unfreeze { .. } | Self::Audit { .. } => Ok(()),
+            Self::Freeze { .. }
+            | Self::Unfreeze { .. }
+            | Self::Audit { .. }
+            | Self::ClosePeriod { .. } => Ok(()),
         }
     }
 }

@@ -85,7 +85,7 @@ codes! {
         NotParty = 25, "not_party", "Only a party to the bundle may do this.";
         NotScheduleOwner = 26, "not_schedule_owner", "Only the payer, the payee or an operator may cancel a scheduled payment.";
         NotCustodian = 27, "not_custodian", "Only the user, its sponsor or the attribute's custodian may do this.";
-        ApprovalNeeded = 28, "approval_needed", "This role requires several holders: propose an action and have them approve it.";
+        ApprovalNeeded = 28, "approval_needed", "This role requires several holders: have them sign together, or propose an action for them to approve.";
         PolicyForbids = 29, "policy_forbids", "The token's policy does not permit this.";
         AgainstCharter = 30, "against_charter", "The change is stricter for holders than the token's charter allows.";
         InvalidTime = 31, "invalid_time", "The time is in the past or too far in the future.";
@@ -128,7 +128,7 @@ codes! {
             operations pay other users, the first of them is named.";
         SupplyCap = 63, "supply_cap", "The amount in circulation would exceed the token's supply cap.";
         NothingIssued = 64, "nothing_issued", "The total redeemed would exceed the total issued.";
-        NothingToPay = 65, "nothing_to_pay", "There is nothing to pay: no interest is due, or the debtor has no funds.";
+        NothingToPay = 65, "nothing_to_pay", "There is nothing to pay, because the debtor has no funds.";
         BalanceTooLow = 66, "balance_too_low", "Condition not met: the wallet's balance is too low.";
         BalanceTooHigh = 67, "balance_too_high", "Condition not met: the wallet's balance is too high.";
         StateChanged = 68, "state_changed", "Condition not met: the wallet's state has changed.";
@@ -310,6 +310,36 @@ codes! {
         PaymentRequestCancelled = 202, "payment_request_cancelled", "The payee has cancelled the payment request.";
         PaymentRequestExpired = 203, "payment_request_expired", "The payment request has expired; ask the payee for a new one.";
         NotPayee = 204, "not_payee", "Only the owner of the receiving wallet may create or cancel a payment request.";
+        NoBooks = 205, "no_books", "The token has no books; its accountant must open them first.";
+        BooksExist = 206, "books_exist", "The token's books are already open.";
+        NotAccountant = 207, "not_accountant", "The token's accountant must sign.";
+        NotApprover = 208, "not_approver", "The token's approver must sign too, because a wallet whose normal side is debit can \
+            pay without funds.";
+        UnknownCategory = 209, "unknown_category", "The token's chart lacks this category, or its parent; define it first.";
+        CategoryExists = 210, "category_exists", "The token's chart already has this category, which cannot be changed.";
+        ChartFull = 211, "chart_full", "A chart has at most 10,000 categories.";
+        FutureDate = 212, "future_date", "The date is after today in the time zone of the token's books; schedule the payment \
+            instead.";
+        PeriodClosed = 213, "period_closed", "The date is in a closed period; book a correction with a later date.";
+        PeriodNotOver = 214, "period_not_over", "The period's last day has not ended in the time zone of the token's books.";
+        BooksChanged = 215, "books_changed", "Something was back-dated after the height at which this was computed; compute it again.";
+        InterestAccrued = 216, "interest_accrued", "Interest was already paid on the wallet for this date or a later one; use a \
+            later date.";
+        DateTooEarly = 217, "date_too_early", "A category cannot start before the wallet's present one, and interest cannot be \
+            dated before the last day of its period.";
+        NoInterbankAgreement = 218, "no_interbank_agreement", "The two tokens' banks have no agreement in force: both must enable \
+            terms with the same settlement token and mode.";
+        InterbankLimit = 219, "interbank_limit", "The payer's bank would owe the payee's bank more than their limit; try again \
+            after they have settled.";
+        SettlementFailed = 220, "settlement_failed", "The payer's bank cannot settle with the payee's bank at present.";
+        InterbankMismatch = 221, "interbank_mismatch", "Both banks' tokens and the settlement token must have the same decimal \
+            places, and a confidential netting must be in that token and have the bank as a member.";
+        InterbankOutstanding = 222, "interbank_outstanding", "The banks must settle what they owe each other before either \
+            changes the settlement token or mode.";
+        InvalidSettlement = 223, "invalid_settlement", "The settled total must be above the last confirmed one, and at most the \
+            total received.";
+        ZoneWalletNotEmpty = 224, "zone_wallet_not_empty", "The zone wallet holds money; recall it before binding another home \
+            wallet.";
     }
 }
 
@@ -344,8 +374,7 @@ codes! {
         InvalidReversal = 20, "invalid_reversal", "A reversal must list 1 to 256 distinct transactions, with a proof for each; a \
             partial one also lists the wallets that the money passed through.";
         InvalidAttribute = 21, "invalid_attribute", "An attribute name must have 1 to 32 characters of a-z, 0-9 and _.";
-        InvalidInterest = 22, "invalid_interest", "An interest payment needs 1 to 1,000 distinct wallets, a rate, a number of days, \
-            and a year of 360, 365 or 366 days.";
+        InvalidInterest = 22, "invalid_interest", "Interest needs a rate above zero, and a period of 1 to 3,660 days.";
         InvalidMember = 23, "invalid_member", "Name, address and API URL must have 1 to 128 bytes without control characters, \
             and all keys must be valid.";
         InvalidNetting = 24, "invalid_netting", "The members, times, payments or proofs of the netting are invalid; see the field.";
@@ -400,6 +429,12 @@ codes! {
             and without a remainder must add up to it exactly.";
         NoDryRun = 56, "no_dry_run", "A dry run takes only transfers, splits, payments of requests, refunds, operations on holds, \
             issuance and redemption, with their parties, conditions and labels.";
+        InvalidCategory = 57, "invalid_category", "A category has 1 to 8 names joined by `:`, in at most 128 bytes. A name is not empty, \
+            and has no control characters and no spaces at its ends.";
+        NoValueDate = 58, "no_value_date", "A value date must be followed by transfers, splits, issuances, redemptions or interest \
+            payments, and by nothing else but their labels and conditions.";
+        InvalidImport = 59, "invalid_import", "An import needs 1 to 20,000 entries.";
+        InvalidInterbank = 60, "invalid_interbank", "The two banks' tokens and the settlement token must all differ, and a limit is at most 2^106.";
     }
 }
 

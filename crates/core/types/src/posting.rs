@@ -3,14 +3,55 @@
 
 use crate::amount::Amount;
 use crate::contract::Address;
+use crate::date::Date;
 use crate::id::{
     ActionId, BridgeId, BundleId, ClaimId, NettingId, OrderId, PaymentId, PaymentRequestId,
     PendingId, ScheduleId, TokenId, WalletId,
 };
+use crate::interest::InterestPeriod;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use std::fmt;
+
+/// The side of a posting that an account is on.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    BorshSerialize,
+    BorshDeserialize,
+    Serialize,
+    Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Side {
+    /// Money leaves the account.
+    Debit,
+    /// Money arrives in the account.
+    Credit,
+}
+
+impl Side {
+    /// Returns the other side.
+    #[must_use]
+    pub fn opposite(self) -> Self {
+        if self == Self::Debit { Self::Credit } else { Self::Debit }
+    }
+
+    /// Returns `debit` or `credit`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Debit => "debit",
+            Self::Credit => "credit",
+        }
+    }
+}
 
 /// An account of the journal, in one token.
 #[derive(
@@ -28,6 +69,14 @@ pub enum Account {
     Netting(NettingId),
     /// The other side in a reversal that has no single payer. It is zero after every operation.
     Clearing,
+    /// A wallet at another bank. Money that goes there is redeemed, and money that comes from there
+    /// is issued, so this is part of the issuance account.
+    Interbank {
+        /// The other bank's token.
+        token: TokenId,
+        /// The wallet that pays or is paid in that token.
+        wallet: WalletId,
+    },
 }
 
 impl Account {
@@ -36,11 +85,29 @@ impl Account {
     pub fn wallet(self) -> Option<WalletId> {
         match self {
             Self::Balance(wallet) | Self::Reserved(wallet) => Some(wallet),
-            Self::Issuance | Self::Netting(_) | Self::Clearing => None,
+            Self::Issuance | Self::Netting(_) | Self::Clearing | Self::Interbank { .. } => None,
         }
     }
 
-    /// Returns `balance`, `reserved`, `issuance`, `netting` or `clearing`.
+    /// Returns the wallet that pays or is paid through the account, at this bank or another.
+    #[must_use]
+    pub fn party(self) -> Option<WalletId> {
+        if let Self::Interbank { wallet, .. } = self { Some(wallet) } else { self.wallet() }
+    }
+
+    /// Returns the token of the other bank, if this is a wallet there.
+    #[must_use]
+    pub fn other_token(self) -> Option<TokenId> {
+        if let Self::Interbank { token, .. } = self { Some(token) } else { None }
+    }
+
+    /// Returns whether a debit of the account issues money, and a credit redeems it.
+    #[must_use]
+    pub fn changes_supply(self) -> bool {
+        matches!(self, Self::Issuance | Self::Interbank { .. })
+    }
+
+    /// Returns `balance`, `reserved`, `issuance`, `netting`, `clearing` or `interbank`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -49,6 +116,7 @@ impl Account {
             Self::Issuance => "issuance",
             Self::Netting(_) => "netting",
             Self::Clearing => "clearing",
+            Self::Interbank { .. } => "interbank",
         }
     }
 }
@@ -57,7 +125,9 @@ impl Account {
 impl fmt::Display for Account {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Balance(wallet) | Self::Reserved(wallet) => wallet.fmt(f),
+            Self::Balance(wallet) | Self::Reserved(wallet) | Self::Interbank { wallet, .. } => {
+                wallet.fmt(f)
+            }
             Self::Issuance | Self::Clearing => f.pad(self.name()),
             Self::Netting(netting) => netting.fmt(f),
         }
@@ -118,6 +188,10 @@ pub enum PostingKind {
     Seizure,
     /// A part of a split.
     Split,
+    /// An entry that was moved in from another ledger.
+    Import,
+    /// A payment of what one bank owes another.
+    Settlement,
 }
 
 impl PostingKind {
@@ -165,6 +239,8 @@ impl PostingKind {
             Self::Bridge => "bridge",
             Self::Seizure => "seizure",
             Self::Split => "split",
+            Self::Import => "import",
+            Self::Settlement => "settlement",
         }
     }
 }
@@ -195,6 +271,8 @@ pub enum Item {
     Bridge(BridgeId),
     /// A payment request.
     Request(PaymentRequestId),
+    /// The period for which interest is paid.
+    Period(InterestPeriod),
 }
 
 /// Displays the item's id.
@@ -211,6 +289,7 @@ impl fmt::Display for Item {
             Self::Contract(address) => address.fmt(f),
             Self::Bridge(id) => id.fmt(f),
             Self::Request(id) => id.fmt(f),
+            Self::Period(period) => period.fmt(f),
         }
     }
 }
@@ -235,6 +314,9 @@ pub struct Posting {
     pub reference: String,
     /// The object that caused the posting, if any.
     pub item: Option<Item>,
+    /// The date for which it counts in the books. If absent, that is the date of its block.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_date: Option<Date>,
 }
 
 /// The postings of a transaction. A simple transfer has one.
@@ -249,7 +331,8 @@ impl Posting {
         (from, to): (Account, Account),
         amount: Amount,
     ) -> Self {
-        Self { operation: 0, kind, token, from, to, amount, reference: String::new(), item: None }
+        let (reference, item, value_date) = (String::new(), None, None);
+        Self { operation: 0, kind, token, from, to, amount, reference, item, value_date }
     }
 
     /// Sets the reference.
@@ -269,6 +352,22 @@ impl Posting {
     pub fn is_implied(&self) -> bool {
         matches!(self.kind, PostingKind::Issue | PostingKind::Redeem | PostingKind::Payment)
             && self.item.is_none()
+            && !self.is_interbank()
+    }
+
+    /// Returns whether this is a leg of a payment between two banks. The leg that credits the payee
+    /// is directly followed by the one that debits the payer.
+    #[must_use]
+    pub fn is_interbank(&self) -> bool {
+        self.from.other_token().or(self.to.other_token()).is_some()
+    }
+
+    /// Returns the first day on which the posting bears interest, given its value date. That is the
+    /// value date, except that interest bears none within its own period.
+    #[must_use]
+    pub fn bears_interest_from(&self, value_date: Date) -> Date {
+        let Some(Item::Period(period)) = self.item else { return value_date };
+        value_date.max(period.last.plus_days(1).unwrap_or(Date::MAX))
     }
 
     /// Returns the keys of the distinct wallet states that the posting changes.

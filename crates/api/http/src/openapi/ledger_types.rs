@@ -65,6 +65,7 @@ fn primitive(name: &str) -> Value {
         "Address" => text(&format!("0x{HEX}{{40}}"), "0x6b6a743100000000000000000000000000000001"),
         "Amount" => text("(0|[1-9][0-9]{0,38})", "1250"),
         "SignedAmount" => text("(0|-?[1-9][0-9]{0,38})", "1250"),
+        "Date" => json!({ "type": "string", "format": "date", "examples": ["2026-03-31"] }),
         "PaymentId" => {
             text(&format!("{HEX}{{64}}-(0|[1-9][0-9]{{0,9}})"), &format!("{HASH_EXAMPLE}-0"))
         }

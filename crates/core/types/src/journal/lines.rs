@@ -3,11 +3,13 @@
 //! A block holds only the states after each transaction, so running balances are computed backwards
 //! from those. No earlier block is needed.
 
-use super::{Account, Item, Posting, StateJournal};
+use super::{Account, Item, Posting, Side, StateJournal};
 use crate::amount::{Amount, SignedAmount};
+use crate::date::Date;
 use crate::id::{PaymentId, TokenId, TransactionId, WalletId};
 use crate::record::{StateExtra, WalletStateRecord};
 use crate::stored::{Block, Entry, Row};
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -15,33 +17,6 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the postings of transaction {0} do not explain its wallet states")]
 pub struct JournalError(pub TransactionId);
-
-/// The side of a posting that an account is on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Side {
-    /// Money leaves the account.
-    Debit,
-    /// Money arrives in the account.
-    Credit,
-}
-
-impl Side {
-    /// Returns the other side.
-    #[must_use]
-    pub fn opposite(self) -> Self {
-        if self == Self::Debit { Self::Credit } else { Self::Debit }
-    }
-
-    /// Returns `debit` or `credit`.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Debit => "debit",
-            Self::Credit => "credit",
-        }
-    }
-}
 
 /// The two accounts of a wallet in one token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,6 +98,19 @@ impl JournalLine {
     #[must_use]
     pub fn counterparty(&self) -> Account {
         if self.side == Side::Debit { self.posting.to } else { self.posting.from }
+    }
+
+    /// Returns the value date: the posting's own, or else that of the block's time in `zone`.
+    #[must_use]
+    pub fn value_date(&self, zone: &TimeZone) -> Date {
+        self.posting.value_date.unwrap_or_else(|| Date::at(self.time_ms, zone))
+    }
+
+    /// Returns the amount, which is negative for a debit.
+    #[must_use]
+    pub fn change(&self) -> SignedAmount {
+        let amount = SignedAmount::from(self.posting.amount);
+        if self.side == Side::Debit { amount.negated() } else { amount }
     }
 
     /// Returns the id of the posting, if it is a payment.

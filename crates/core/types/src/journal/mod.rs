@@ -17,9 +17,9 @@
 mod commitment;
 mod lines;
 
-pub use crate::posting::{Account, Item, Posting, PostingKind, Postings};
+pub use crate::posting::{Account, Item, Posting, PostingKind, Postings, Side};
 pub use commitment::{NumberedPosting, PostingIndex, StateJournal, hash_journals, shared_hashes};
-pub use lines::{Balances, JournalError, JournalLine, Side, block_lines, entry_lines};
+pub use lines::{Balances, JournalError, JournalLine, block_lines, entry_lines};
 
 #[cfg(doc)]
 use crate::amount::SignedAmount;
@@ -27,7 +27,8 @@ use crate::transaction::Operation;
 
 impl Posting {
     /// Returns the first posting of a successful operation with this index, if it follows from the
-    /// operation alone. Blocks do not store such postings.
+    /// operation alone. Blocks do not store such postings. It lacks the value date that an earlier
+    /// operation may have set.
     #[must_use]
     pub fn implied_by(index: u32, operation: &Operation) -> Option<Self> {
         use Account::{Balance, Issuance};
@@ -53,8 +54,12 @@ impl Posting {
 #[must_use]
 pub fn all_postings(operations: &[Operation], stored: &[Posting]) -> Postings {
     let (mut all, mut stored) = (Postings::new(), stored.iter().peekable());
+    let mut value_date = None;
     for (index, operation) in (0u32..).zip(operations) {
-        all.extend(Posting::implied_by(index, operation));
+        if let Operation::ValueDate { date } = operation {
+            value_date = Some(*date);
+        }
+        all.extend(Posting::implied_by(index, operation).map(|it| Posting { value_date, ..it }));
         while let Some(posting) = stored.next_if(|posting| posting.operation == index) {
             all.push(posting.clone());
         }

@@ -13,6 +13,7 @@ use super::{
     TableDescriptor, TokenRecord, TransactionRecord, UnknownRow, UserRecord, WalletRecord,
     WalletStateRecord,
 };
+use crate::books::{AccrualRecord, BooksRecord, CategoryRecord, ClassificationRecord, CloseRecord};
 use crate::bridge::{BridgeRecord, BridgeTokenRecord, BridgeTransferRecord};
 use crate::contract::{EvmAccountRecord, EvmCodeRecord, EvmReceiptRecord, EvmStorageRecord};
 use crate::hash::Hash;
@@ -20,9 +21,10 @@ use crate::id::{
     ActionId, BundleId, ClaimId, ClientId, NettingId, PaymentRequestId, PendingId, ScheduleId,
     TokenId, UserId,
 };
+use crate::interbank::InterbankRecord;
 use crate::label::{ExternalIdRecord, LabelRecord, LabelSubject};
 use crate::membership::Membership;
-use crate::money::{AdminAction, FreezeTarget};
+use crate::money::{AdminAction, FreezeTarget, Role, Scope};
 use crate::netting::{NettingAccount, NettingLimit, NettingRecord};
 use crate::outcome::ResultCode;
 use crate::quota::{QuotaRecord, SuspensionRecord};
@@ -693,6 +695,90 @@ tables! {
             retirement: Retirement::Item,
             is_finished: |it| it.status != PaymentRequestStatus::Open,
         }
+
+        /// Books by token number.
+        Books = 42, "books", Books(BooksRecord) {
+            key: [token],
+            key_form: KeyForm::Token,
+            plural: "books", row_text: Some("books of token {0}"),
+            unknown: UnknownRow::Code(ResultCode::NoBooks),
+            subjects: |_| {},
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Public,
+            concerns: |_, _| false,
+            is_also_shown_to: |_, _| true,
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
+
+        /// The charts, by token number and a digest of the category.
+        Categories = 43, "categories", Category(CategoryRecord) {
+            key: (|it| RowKey::category(it.token, &it.category)),
+            key_form: KeyForm::Opaque,
+            plural: "categories", row_text: None,
+            unknown: UnknownRow::Code(ResultCode::UnknownCategory),
+            subjects: |it| { Token: [it.token] },
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Content,
+            concerns: |_, _| false,
+            is_also_shown_to: |it, who| who.holds(Scope::Token(it.token), Role::Accountant),
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
+
+        /// The categories of wallets, by wallet id and token number.
+        Classifications = 44, "classifications", Classification(ClassificationRecord) {
+            key: [wallet, token],
+            key_form: KeyForm::Balance,
+            plural: "classifications", row_text: Some("category of wallet {0} in token {1}"),
+            unknown: UnknownRow::Record,
+            subjects: |it| { Wallet: [it.wallet], Token: [it.token] },
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Wallet,
+            concerns: |it, who| who.owns(it.wallet),
+            is_also_shown_to: |_, _| false,
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
+
+        /// How far interest has accrued, by wallet id and token number.
+        Accruals = 45, "accruals", Accrual(AccrualRecord) {
+            key: [wallet, token],
+            key_form: KeyForm::Balance,
+            plural: "accruals", row_text: Some("accrual of wallet {0} in token {1}"),
+            unknown: UnknownRow::Record,
+            subjects: |it| { Wallet: [it.wallet] },
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Wallet,
+            concerns: |it, who| who.owns(it.wallet),
+            is_also_shown_to: |_, _| false,
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
+
+        /// Closed periods, by token number and last date.
+        Closes = 46, "closes", Close(CloseRecord) {
+            key: (|it| RowKey::close(it.token, it.through)),
+            key_form: KeyForm::Opaque,
+            plural: "closed periods", row_text: None,
+            unknown: UnknownRow::Record,
+            subjects: |it| { Token: [it.token] },
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Content,
+            concerns: |_, _| false,
+            is_also_shown_to: |it, who| who.holds(Scope::Token(it.token), Role::Accountant),
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
+
+        /// Each bank's side of its agreements, by its token number and the other bank's.
+        InterbankAgreements = 47, "interbank_agreements", Interbank(InterbankRecord) {
+            key: [token, other],
+            key_form: KeyForm::Opaque,
+            plural: "interbank agreements", row_text: None,
+            unknown: UnknownRow::Code(ResultCode::NoInterbankAgreement),
+            subjects: |it| { Token: [it.token] },
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Content,
+            concerns: |_, _| false,
+            is_also_shown_to: |it, who| who.owns(it.terms.wallet),
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
     }
 }
 
@@ -715,6 +801,7 @@ impl ActionRecord {
             | AdminAction::SetPolicy { .. }
             | AdminAction::SetRole { .. }
             | AdminAction::Recover { .. }
+            | AdminAction::ClosePeriod { .. }
             | AdminAction::Audit { .. } => None,
         }
     }

@@ -107,6 +107,7 @@ impl ActionRecord {
             | AdminAction::ReversePart { .. }
             | AdminAction::SetPolicy { .. }
             | AdminAction::SetRole { .. }
+            | AdminAction::ClosePeriod { .. }
             | AdminAction::Audit { .. } => false,
         };
         is_affected

@@ -13,15 +13,19 @@ pub use declaration::{Cost, Disclosure, NewItem};
 
 use crate::access::{Access, KeySignature};
 use crate::amount::Amount;
+use crate::books::ImportedEntry;
 use crate::bridge::BridgeOperation;
 use crate::codec::{self, read_ascending};
 use crate::contract::{Address, ContractOperation};
+use crate::date::Date;
 use crate::hash::{self, Hash, TAG_CONTENT, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{
     ActionId, BundleId, ChainId, ClaimId, ClientId, NettingId, PaymentId, PaymentRequestId,
     PendingId, RelationId, ScheduleId, TokenId, TransactionId, UserId, WalletId, first_16,
 };
 use crate::idempotency::ShortDigest;
+use crate::interbank::InterbankTerms;
+use crate::interest::InterestTerms;
 use crate::label::{Label, LabelTarget};
 use crate::membership::{MembershipChange, Notice, NoticeSignature};
 use crate::money::{
@@ -29,6 +33,7 @@ use crate::money::{
 };
 use crate::netting::{NettingMember, NettingTimeouts};
 use crate::policy::Policy;
+use crate::posting::Side;
 use crate::quota::Resource;
 use crate::relation::{RelationChange, StagingStep};
 use crate::row::{RowChange, RowSelection};
@@ -306,21 +311,26 @@ pub enum Operation {
         /// The claim.
         claim: ClaimId,
     },
-    /// Pays each wallet `⌊balance × rate × days / (1,000,000 × year)⌋` in interest on its current
-    /// balance. Signed by the issuer.
+    /// Pays the interest on a wallet's end-of-day balances, as a node has computed it. The period
+    /// must be over, and begin after the wallet's last one. Signed by the issuer, and by the owner
+    /// of the wallet that pays.
     PayInterest {
-        /// The token.
+        /// The token, which must have books.
         token: TokenId,
-        /// Paying wallet, which a signer must own.
-        from: WalletId,
-        /// The 1 … 1,000 distinct wallets that receive interest.
-        to: Vec<WalletId>,
-        /// Annual rate, in parts per million.
-        rate_ppm: u32,
-        /// Length of the interest period, in days.
-        days: u16,
-        /// Days per year: 360, 365 or 366.
-        year: u16,
+        /// The wallet whose balances bear the interest.
+        wallet: WalletId,
+        /// `credit` if the wallet earns interest on its credit balances, `debit` if it is charged
+        /// on its debit balances.
+        side: Side,
+        /// The wallet that pays or receives the interest.
+        counterparty: WalletId,
+        /// The period, rate, day count and rounding rule.
+        terms: InterestTerms,
+        /// The interest.
+        amount: Amount,
+        /// The height at which it was computed. The operation fails if something was back-dated
+        /// since.
+        height: u64,
     },
     /// System operation: releases an expired hold and its whole chain.
     ExpirePending {
@@ -719,6 +729,103 @@ pub enum Operation {
         /// The request.
         request: PaymentRequestId,
     },
+    /// Opens the books of a token (`docs/concepts/books.md`). Signed by its accountant.
+    OpenBooks {
+        /// The token.
+        token: TokenId,
+        /// The POSIX TZ rule that decides when a day ends, such as `JST-9`. It is permanent.
+        time_zone: String,
+        /// The category of the wallets that are not classified, such as `liabilities:customers`. It
+        /// is permanent. It and its ancestors are created with the normal side credit.
+        default_category: String,
+    },
+    /// Adds a category to a token's chart, for good. Signed by the accountant.
+    DefineCategory {
+        /// The token.
+        token: TokenId,
+        /// 1 to 8 names joined by `:`, in at most 128 bytes. Its parent must exist.
+        category: String,
+        /// The side on which its balances normally are. Debit needs a policy that permits credit.
+        normal_side: Side,
+    },
+    /// Puts a wallet into a category of the chart. Signed by the accountant. If the normal side is
+    /// debit, the wallet can pay without having funds, so the token's approver must sign too.
+    Classify {
+        /// The token.
+        token: TokenId,
+        /// The wallet.
+        wallet: WalletId,
+        /// The category.
+        category: String,
+        /// The first date on which it applies; today if absent. It must not be in a closed period,
+        /// or before that of the wallet's present category.
+        #[serde(default)]
+        since: Option<Date>,
+    },
+    /// Sets the value date of the operations that follow, which can be transfers, splits,
+    /// issuances, redemptions and interest payments. A date before today needs the signature of the
+    /// token's accountant.
+    ValueDate {
+        /// The date, in the time zone of the token's books.
+        date: Date,
+    },
+    /// Books a wallet's entries from another ledger against the issuance account, without fees or
+    /// limits on payments. Signed by the issuer and the accountant. If the debits exceed the
+    /// credits, the wallet's owner must sign too.
+    ImportEntries {
+        /// The token, which must have books.
+        token: TokenId,
+        /// The wallet.
+        wallet: WalletId,
+        /// 1 … [`crate::books::IMPORTED_ENTRIES_MAX`] entries.
+        entries: Vec<ImportedEntry>,
+    },
+    /// Sets one bank's terms for payments to and from another (`docs/concepts/interbank.md`).
+    /// Signed by its token's issuer, and by the owner of its settlement wallet.
+    SetInterbankTerms {
+        /// This bank's token.
+        token: TokenId,
+        /// The other bank's token. It and the settlement token must have the same decimal places.
+        other: TokenId,
+        /// The terms.
+        terms: InterbankTerms,
+    },
+    /// Pays a customer of another bank at par: redeems one token, issues the other, and makes the
+    /// payer's bank owe the amount. Signed by the owner of the paying wallet.
+    InterbankTransfer {
+        /// The token of the payer's bank.
+        token: TokenId,
+        /// Paying wallet.
+        from: WalletId,
+        /// The token of the payee's bank.
+        payee_token: TokenId,
+        /// Receiving wallet. It can be the paying one.
+        to: WalletId,
+        /// The amount.
+        amount: Amount,
+        /// Payment reference of at most 64 bytes. It is public and permanent.
+        #[serde(default)]
+        reference: String,
+    },
+    /// Runs a netting round among a bank and all that have agreed with it on netting in one token.
+    /// Each pays or receives only its net amount. Signed by the owner of its settlement wallet.
+    NetInterbank {
+        /// The bank's token.
+        token: TokenId,
+        /// The settlement token.
+        settlement_token: TokenId,
+    },
+    /// Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed
+    /// by the owner of the creditor's settlement wallet.
+    ConfirmSettlement {
+        /// The creditor's token.
+        token: TokenId,
+        /// The debtor's token.
+        other: TokenId,
+        /// The settled part of all that the creditor has ever received from the debtor. It is a
+        /// running total, so a repeat cannot count twice.
+        settled: Amount,
+    },
 }
 
 crate::compiled_once!(Operation);
@@ -867,6 +974,20 @@ impl Operation {
     #[must_use]
     pub fn is_condition(&self) -> bool {
         matches!(self, Self::Require { .. } | Self::RequireUnchanged { .. })
+    }
+
+    /// Returns whether the operation can have a value date. One that involves held funds or another
+    /// ledger cannot, because their history would not match.
+    #[must_use]
+    pub fn can_be_dated(&self) -> bool {
+        matches!(
+            self,
+            Self::Transfer { .. }
+                | Self::Split { .. }
+                | Self::Issue { .. }
+                | Self::Redeem { .. }
+                | Self::PayInterest { .. }
+        )
     }
 
     /// Returns the target and the content of a `label` operation.

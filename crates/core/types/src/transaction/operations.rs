@@ -13,15 +13,17 @@ use super::declaration::{Cost, Disclosure, Keys, NewItem, operations};
 use super::signing::Kind;
 use super::validate::{
     SYSTEM_ONLY, check_bundle, check_condition, check_evidence, check_evidence_numbers,
-    check_grants, check_guardians, check_interest, check_keys, check_number, check_request_numbers,
-    check_schedule, check_selection, check_zone_evidence, within,
+    check_grants, check_guardians, check_keys, check_number, check_request_numbers, check_schedule,
+    check_selection, check_zone_evidence, within,
 };
 use crate::amount::Amount;
+use crate::books::{check_category, check_imported, check_time_zone};
 use crate::bridge::BridgeOperation;
 use crate::field::{
     ValidationResult, check_each, check_payment, check_positive, check_reference, check_token,
 };
 use crate::id::TokenId;
+use crate::interbank::check_other_token;
 use crate::label::{Label, LabelTarget};
 use crate::money::{AdminAction, check_attribute_name, check_parties, check_policy};
 use crate::netting::{check_message, check_netted, check_netting};
@@ -235,11 +237,16 @@ operations! {
         creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
     }
 
-    Self::PayInterest { to, rate_ppm, days, year, .. } => {
-        checks: [check_interest(to, *rate_ppm, *days, *year)],
-        names: |who| to.iter().all(|wallet| who.owns(*wallet)), discloses: Disclosure::Nothing,
+    Self::PayInterest { wallet, counterparty, terms, amount, height, .. } => {
+        checks: [
+            check_positive(amount),
+            if wallet == counterparty { Err((Refusal::SameWallet, "counterparty")) } else { Ok(()) },
+            within("terms", terms.check()),
+            check_number(*height, "height"),
+        ],
+        names: |who| who.owns(*wallet) || who.owns(*counterparty), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: true,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [*height], cost: Cost::Ordinary,
     }
 
     Self::ExpirePending { pending } => {
@@ -530,6 +537,73 @@ operations! {
         checks: [SYSTEM_ONLY],
         names: |who| who.reads_item(Table::PaymentRequests, request.0),
         discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    Self::OpenBooks { time_zone, default_category, .. } => {
+        checks: [check_time_zone(time_zone), check_category(default_category, "default_category")],
+        names: |_| false, discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    Self::DefineCategory { category, .. } => {
+        checks: [check_category(category, "category")],
+        names: |_| false, discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    Self::Classify { wallet, category, .. } => {
+        checks: [check_category(category, "category")],
+        names: |who| who.owns(*wallet), discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    // A custodial key that may only pay must not use its user's right to back-date.
+    Self::ValueDate { .. } => {
+        checks: [],
+        names: |_| true, discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    Self::ImportEntries { wallet, entries, .. } => {
+        checks: [check_imported(entries)],
+        names: |who| who.owns(*wallet), discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: true,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Rows(entries.len()),
+    }
+
+    Self::SetInterbankTerms { token, other, terms } => {
+        checks: [terms.check(*token, *other)],
+        names: |who| who.owns(terms.wallet), discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    Self::InterbankTransfer { token, from, payee_token, to, amount, reference } => {
+        checks: [
+            check_positive(amount), check_reference(reference),
+            check_other_token(*token, *payee_token, "payee_token"),
+        ],
+        names: |who| who.owns(*from) || who.owns(*to), discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Pay], spends: Some((*token, *amount)), can_be_labelled: true,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+    }
+
+    Self::NetInterbank { .. } => {
+        checks: [],
+        names: |_| false, discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Expensive,
+    }
+
+    Self::ConfirmSettlement { token, other, .. } => {
+        checks: [check_other_token(*token, *other, "other")],
+        names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
         creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
     }

@@ -11,12 +11,12 @@ use crate::field::{
     FieldResult, NUMBER_MAX, RefusalError, ValidationError, ValidationResult, check_each,
     check_payment,
 };
-use crate::id::{UserId, WalletId};
+use crate::id::UserId;
 use crate::idempotency::is_valid_key;
 use crate::label::LabelTarget;
 use crate::money::{
-    ActionRequest, AdminAction, Condition, GRANTS_MAX, Grant, INTEREST_WALLETS_MAX, LEGS_MAX, Leg,
-    ORIGINALS_MAX, OnInsufficientFunds, Recurrence, ReversalEvidence, Role, WAITING_MAX,
+    ActionRequest, AdminAction, Condition, GRANTS_MAX, Grant, LEGS_MAX, Leg, ORIGINALS_MAX,
+    OnInsufficientFunds, Recurrence, ReversalEvidence, Role, WAITING_MAX,
 };
 use crate::outcome::Refusal;
 use crate::policy::DURATION_MAX_MS;
@@ -69,6 +69,7 @@ impl TransactionBody {
         self.check_envelope()?;
         self.check_crossing()?;
         self.check_label_targets()?;
+        self.check_dated()?;
         // Each proof may require the header of a different block.
         if self.evidence_count() > ORIGINALS_MAX {
             return Err(RefusalError::new(
@@ -141,6 +142,26 @@ impl TransactionBody {
         Ok(())
     }
 
+    /// Verifies that each value date is used, and only by operations that can have one.
+    fn check_dated(&self) -> Result<(), RefusalError> {
+        let is_date = |operation: &Operation| matches!(operation, Operation::ValueDate { .. });
+        let operations = self.operations.iter().enumerate();
+        for (position, operation) in operations.skip_while(|(_, it)| !is_date(it)) {
+            let is_valid = if is_date(operation) {
+                self.operations.get(position + 1).is_some_and(Operation::can_be_dated)
+            } else {
+                let is_payment_label =
+                    matches!(operation.as_label(), Some((LabelTarget::Operation(_), _)));
+                operation.can_be_dated() || operation.is_condition() || is_payment_label
+            };
+            if !is_valid {
+                let field = format!("operations[{position}].type");
+                return Err(RefusalError::new(Refusal::NoValueDate, field));
+            }
+        }
+        Ok(())
+    }
+
     /// Verifies that an Ethereum transaction is in its envelope, and nowhere else.
     fn check_envelope(&self) -> Result<(), RefusalError> {
         match self.operations.iter().find_map(Operation::as_ethereum) {
@@ -194,7 +215,9 @@ pub(super) fn check_request_numbers(request: &ActionRequest) -> FieldResult {
         AdminAction::Freeze { until_ms: Some(until_ms), .. } => {
             check_number(until_ms, "action.until_ms")?;
         }
-        AdminAction::Audit { height, .. } => check_number(height, "action.height")?,
+        AdminAction::Audit { height, .. } | AdminAction::ClosePeriod { height, .. } => {
+            check_number(height, "action.height")?
+        }
         _ => {}
     }
     check_number(request.expires_ms, "expires_ms")
@@ -291,16 +314,4 @@ pub(super) fn check_zone_evidence(evidence: &[u8]) -> FieldResult {
     } else {
         Ok(())
     }
-}
-
-pub(super) fn check_interest(to: &[WalletId], rate_ppm: u32, days: u16, year: u16) -> FieldResult {
-    let are_distinct = || to.iter().collect::<BTreeSet<_>>().len() == to.len();
-    let checks = [
-        ((1..=INTEREST_WALLETS_MAX).contains(&to.len()) && are_distinct(), "to"),
-        (rate_ppm > 0, "rate_ppm"),
-        (days > 0, "days"),
-        (matches!(year, 360 | 365 | 366), "year"),
-    ];
-    let error = checks.into_iter().find(|(is_valid, _)| !is_valid);
-    error.map_or(Ok(()), |(_, field)| Err((Refusal::InvalidInterest, field)))
 }

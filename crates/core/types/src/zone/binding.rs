@@ -69,9 +69,9 @@ pub fn mirror_wallet(financial: ChainId, business: ChainId, owner: UserId) -> Wa
     Deserialize,
 )]
 pub struct ZoneTotals {
-    /// Charges, interest, and what reversals and claims returned.
+    /// Charges, interest, refunds, orders from other banks, and what reversals and claims returned.
     pub put_in: Amount,
-    /// Recalls, and what reversals and claims took.
+    /// Recalls, refunds, and what reversals and claims took.
     pub taken_out: Amount,
 }
 
@@ -137,6 +137,9 @@ pub struct BindingRecord {
     pub failures: u8,
     /// Why the last of them failed.
     pub error: Option<ResultCode>,
+    /// False if the owner has unbound it. Money that still arrives, such as a refund, can only be
+    /// recalled.
+    pub is_bound: bool,
 }
 
 impl BindingRecord {
@@ -184,6 +187,8 @@ pub struct MirrorBalance {
     /// What was taken out in the financial zone but was not in the mirror wallet's balance. The
     /// next money to arrive covers it, so if it is positive, the balance is zero.
     pub shortfall: Amount,
+    /// False if the owner has unbound the zone wallet.
+    pub is_bound: bool,
 }
 
 /// A mirror user. A row of the business zone.

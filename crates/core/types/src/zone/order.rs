@@ -63,7 +63,7 @@ pub enum ZoneOperation {
         client: ClientId,
         /// The token.
         token: TokenId,
-        /// The wallet that charges will come from and recalls will go to. It is permanent.
+        /// The wallet that charges will come from and recalls will go to, until it is unbound.
         home: WalletId,
     },
     /// Moves money from the home wallet to the zone wallet, without a fee. Signed by the owner.
@@ -136,6 +136,20 @@ pub enum ZoneOperation {
         /// if the financial zone pays.
         #[serde(default)]
         goods: Vec<Leg>,
+        /// The token of the payee's bank, by its id in the financial zone. By default it is the
+        /// payer's, unless the payee is a user who has bound just one token, and not that one.
+        #[serde(default)]
+        payee_token: Option<TokenId>,
+    },
+    /// Recalls all that the zone wallet holds, and ends the zone's right to spend from it or pay to
+    /// it. Signed by the owner, who can bind it again.
+    Unbind {
+        /// The client of the business zone.
+        client: ClientId,
+        /// The token.
+        token: TokenId,
+        /// The owner of both wallets.
+        owner: UserId,
     },
 }
 
@@ -180,13 +194,24 @@ impl OrderPayload {
     #[must_use]
     pub fn is_valid(&self) -> bool {
         check_order(self.payer, self.payee, &self.amount, &self.reference).is_ok()
+            && self.payee_token != Some(self.token)
+    }
+
+    /// Returns the user to whose mirror wallet the delivery moves the money. Otherwise the delivery
+    /// redeems it, and a payee in the zone gets the token of its own bank with the next sync.
+    #[must_use]
+    pub fn mirrored_payee(&self) -> Option<UserId> {
+        match self.payee {
+            Payee::User(user) => self.payee_token.is_none().then_some(user),
+            Payee::Wallet(_) => None,
+        }
     }
 }
 
 impl ZoneOperation {
     pub(crate) fn validate(&self) -> ValidationResult {
         match self {
-            Self::Allow { .. } | Self::Bind { .. } => Ok(()),
+            Self::Allow { .. } | Self::Bind { .. } | Self::Unbind { .. } => Ok(()),
             Self::Charge { amount, .. } => Ok(check_positive(amount)?),
             Self::Recall { amount, .. } => Ok(amount.as_ref().map_or(Ok(()), check_positive)?),
             Self::Sync { bindings, .. } => match bindings.len() {

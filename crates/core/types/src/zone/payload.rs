@@ -47,6 +47,8 @@ pub struct SyncPayload {
     pub totals: ZoneTotals,
     /// How often the owner has revoked its standing authority. Its mirror user follows.
     pub revocations: u64,
+    /// False if the owner has unbound the zone wallet.
+    pub is_bound: bool,
 }
 
 /// A payment order, from the business zone to the financial zone. All ids but its own are those of
@@ -73,6 +75,8 @@ pub struct OrderPayload {
     /// The user who ordered the payment under the payer's allowance, if the financial zone knows
     /// that user. The order is refused while it is frozen or suspended.
     pub spender: Option<UserId>,
+    /// The token in which the payee is paid, if it is another bank's.
+    pub payee_token: Option<TokenId>,
 }
 
 /// Returns the digest of a user's keys, as an order carries it.

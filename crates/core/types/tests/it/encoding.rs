@@ -104,6 +104,7 @@ fn generate_vectors() -> Vec<Vector> {
     let user_operations = user_operations
         .chain(accounts::operations())
         .chain(zones::operations())
+        .chain(values::banking::operations())
         .chain(contracts::operations());
     for (name, operation) in user_operations.chain(money::of_the_ledger()).chain(cluster::notices())
     {
@@ -126,7 +127,10 @@ fn generate_vectors() -> Vec<Vector> {
     let auxiliary_records = auxiliary::records().into_iter().chain(cluster::records());
     let auxiliary_records = auxiliary_records.chain(netting::records()).chain(quota::records());
     let auxiliary_records = auxiliary_records.chain(tables::records()).chain(accounts::records());
-    let auxiliary_records = auxiliary_records.chain(zones::records()).chain(contracts::records());
+    let auxiliary_records = auxiliary_records
+        .chain(zones::records())
+        .chain(contracts::records())
+        .chain(values::banking::records());
     for (name, record) in records().into_iter().chain(auxiliary_records) {
         let mut derived = vec![("hash", record.hash().to_string())];
         if let Some((table, key)) = record.table_and_key() {

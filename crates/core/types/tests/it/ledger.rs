@@ -11,6 +11,7 @@ use kanjo_types::record::{
     Record, SpentState, StateExtra, TokenRecord, TransactionRecord, UserRecord, WalletRecord,
     WalletStateRecord,
 };
+use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::stored::{Block, Entry, ImpliedKeys, Location, Row, spent_states};
 use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction, TransactionBody};
 use kanjo_types::{
@@ -77,11 +78,11 @@ pub fn expire(n: u8) -> Operation {
     Operation::ExpirePending { pending: pending(n) }
 }
 
-/// Returns an interest payment, which in this ledger pays one unit to each wallet.
-pub fn interest(token: u32, from: u8, to: &[u8]) -> Operation {
-    let to = to.iter().map(|n| wallet(*n)).collect();
-    let (token, from) = (TokenId(token), wallet(from));
-    Operation::PayInterest { token, from, to, rate_ppm: 1, days: 1, year: 365 }
+/// Returns a split that pays one unit to each wallet.
+pub fn split(token: u32, from: u8, to: &[u8]) -> Operation {
+    let part = |n: &u8| SplitPart { to: wallet(*n), portion: Portion::Amount(Amount(1)) };
+    let (token, from, parts) = (TokenId(token), wallet(from), to.iter().map(part).collect());
+    Operation::Split { token, from, amount: None, parts, reference: String::new() }
 }
 
 pub fn pay(token: u32, from: u8, to: u8, amount: u128, reference: &str) -> Operation {
@@ -409,13 +410,13 @@ impl WriteSet {
                 self.debit(ledger, (*from, *token), *amount)?;
                 self.credit(ledger, (*to, *token), *amount)
             }
-            Operation::PayInterest { token, from, to, .. } => {
-                for to in to {
+            Operation::Split { token, from, parts, .. } => {
+                for SplitPart { to, .. } in parts {
                     self.debit(ledger, (*from, *token), Amount(1))?;
                     self.credit(ledger, (*to, *token), Amount(1))?;
                     let accounts = (Account::Balance(*from), Account::Balance(*to));
                     self.postings.push(Posting::new(
-                        PostingKind::Interest,
+                        PostingKind::Split,
                         *token,
                         accounts,
                         Amount(1),

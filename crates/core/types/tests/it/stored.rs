@@ -22,7 +22,7 @@ use kanjo_types::stored::{
 };
 use kanjo_types::transaction::{LEDGER, Operation};
 use kanjo_types::{Amount, ChainId, Hash, ResultCode, TokenId, hash};
-use ledger::{CHAIN, Ledger, expire, interest, key, pay, pending, reserve, user, wallet};
+use ledger::{CHAIN, Ledger, expire, key, pay, pending, reserve, split, user, wallet};
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 
@@ -87,7 +87,7 @@ fn samples() -> Vec<(&'static str, Block)> {
     ]);
     let third = ledger.next(vec![
         vec![reserve(1, 1, 2, 900), pay(1, 1, 2, 5, "held"), pay(1, 2, 3, 7, "")],
-        vec![interest(1, 1, &[2, 4]), pay(1, 1, 2, 3, "")],
+        vec![split(1, 1, &[2, 4]), pay(1, 1, 2, 3, "")],
         vec![reserve(1, 2, 4, 40), pay(1, 4, 2, 1, "")],
     ]);
     let fourth = ledger.next(vec![
@@ -149,7 +149,7 @@ fn states_without_an_implied_key_store_it_explicitly() {
         third.entries[0].rows[1].implied,
         "the key is implied, but the state has extra amounts"
     );
-    // The transfer that follows implies the keys of the interest payer and of wallet 2, but not of
+    // The transfer that follows implies the keys of the split's payer and of wallet 2, but not of
     // wallet 4.
     assert_eq!(short_forms(third, 1), [false, true, false]);
     assert_eq!(short_forms(third, 2), [false, true]);
@@ -621,6 +621,6 @@ fn operation() -> impl Strategy<Value = Operation> {
             .prop_map(|(token, from, to, amount)| reserve(token, from, to, amount)),
         2 => (1u8..20).prop_map(expire),
         2 => (token(), who(), proptest::collection::vec(who(), 0..4))
-            .prop_map(|(token, from, to)| interest(token, from, &to)),
+            .prop_map(|(token, from, to)| split(token, from, &to)),
     ]
 }

@@ -264,16 +264,6 @@ fn parties_and_payments() -> impl Strategy<Value = Operation> {
             }
         },
     );
-    let interest = (token(), wallet(), vec(wallet(), 0..4), any::<(u32, u16, u16)>()).prop_map(
-        |(token, from, to, (rate_ppm, days, year))| Operation::PayInterest {
-            token,
-            from,
-            to,
-            rate_ppm,
-            days,
-            year,
-        },
-    );
     prop_oneof![
         vec(user(), 0..4).prop_map(|users| Operation::Parties { users }),
         condition().prop_map(|condition| Operation::Require { condition }),
@@ -282,7 +272,6 @@ fn parties_and_payments() -> impl Strategy<Value = Operation> {
             Operation::Post { pending, amount, keep_rest }
         }),
         pending_id().prop_map(|pending| Operation::Void { pending }),
-        interest,
         claim_id().prop_map(|claim| Operation::SettleClaim { claim }),
     ]
 }

@@ -521,26 +521,6 @@ fn attributes() -> Vec<Scenario> {
     cases.into_iter().flat_map(of).collect()
 }
 
-fn interest(wallets: usize, rate_ppm: u32, days: u16, year: u16) -> Operation {
-    let to =
-        (1..=wallets as u128).map(|number| kanjo_types::WalletId(number.to_le_bytes())).collect();
-    Operation::PayInterest { token: TOKEN, from: ALICE, to, rate_ppm, days, year }
-}
-
-fn interests() -> Vec<Scenario> {
-    let invalid = |field| refused(Refusal::InvalidInterest, field);
-    vec![
-        ("least interest", interest(1, 1, 1, 360), None),
-        ("most interest", interest(1_000, u32::MAX, u16::MAX, 366), None),
-        ("365 days", interest(1, 1, 1, 365), None),
-        ("nobody", interest(0, 1, 1, 365), invalid("to")),
-        ("1,001 wallets", interest(1_001, 1, 1, 365), invalid("to")),
-        ("no rate", interest(1, 0, 1, 365), invalid("rate_ppm")),
-        ("no days", interest(1, 1, 0, 365), invalid("days")),
-        ("364 days", interest(1, 1, 1, 364), invalid("year")),
-    ]
-}
-
 fn plain() -> Vec<Scenario> {
     let system_only = refused(Refusal::SystemOnly, "type");
     let (pending, schedule) = (PendingId([1; 16]), ScheduleId([1; 16]));
@@ -628,7 +608,6 @@ pub fn scenarios() -> Vec<Scenario> {
         actions(),
         reversals(),
         attributes(),
-        interests(),
         nettings(),
         plain(),
     ]

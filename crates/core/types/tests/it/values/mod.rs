@@ -3,6 +3,7 @@
 
 pub mod accounts;
 pub mod auxiliary;
+pub mod banking;
 pub mod cluster;
 pub mod contracts;
 pub mod money;

@@ -134,6 +134,15 @@ pub fn actions() -> Vec<(&'static str, AdminAction)> {
         ("action: set_policy", AdminAction::SetPolicy { token, policy: Box::new(policy()) }),
         ("action: set_role", AdminAction::SetRole { token, grant: grant(Role::Reverser) }),
         ("action: recover", AdminAction::Recover { user, access: Box::new(alice()) }),
+        (
+            "action: close_period",
+            AdminAction::ClosePeriod {
+                token,
+                through: banking::date(),
+                height: 7,
+                trial_balance: filled(0x7b),
+            },
+        ),
         ("action: audit", AdminAction::Audit { token, height: 7, header: header().hash() }),
         (
             "action: seize",
@@ -186,17 +195,13 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     }
     let action = action_id();
     let delay_ms = 604_800_000;
-    let (grant, rate_ppm, days, year) = (grant(Role::Guardian), 15_000, 90, 365);
-    let (_, _, from, to) = ids();
-    let interest =
-        Operation::PayInterest { token: TokenId(1), from, to: vec![to], rate_ppm, days, year };
+    let grant = grant(Role::Guardian);
     all.extend([
         ("set_guardians", Operation::SetGuardians { grant, delay_ms }),
         ("approve_action", Operation::ApproveAction { action, evidence: vec![evidence()] }),
         ("reject_action", Operation::RejectAction { action }),
         ("finish_action", Operation::FinishAction { action }),
         ("settle_claim", Operation::SettleClaim { claim: claim_id() }),
-        ("pay_interest", interest),
     ]);
     all
 }

@@ -39,7 +39,16 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     let zone = |operation| Operation::Zone { operation: Box::new(operation) };
     let order = |payee, goods| {
         let (max_fee, reference) = (Amount(3), "order 17".to_owned());
-        zone(ZoneOperation::Order { token, payer: owner, payee, amount, max_fee, reference, goods })
+        zone(ZoneOperation::Order {
+            token,
+            payer: owner,
+            payee,
+            amount,
+            max_fee,
+            reference,
+            goods,
+            payee_token: None,
+        })
     };
     let leg = Leg { token: TokenId(1), from: other, to: home, amount, reference: String::new() };
     let (symbol, name, decimals, wallets_max) = ("JPY".to_owned(), "円".to_owned(), 2, 1_000);
@@ -59,6 +68,7 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         ("zone: bind", zone(ZoneOperation::Bind { client, token, home })),
         ("zone: charge", zone(ZoneOperation::Charge { client, token, owner, amount })),
         ("zone: recall all", zone(ZoneOperation::Recall { client, token, owner, amount: None })),
+        ("zone: unbind", zone(ZoneOperation::Unbind { client, token, owner })),
         ("zone: sync", zone(ZoneOperation::Sync { client, bindings })),
         ("zone: mirror token", zone(mirror)),
         ("zone: order goods", order(Payee::User(mirror_user(PEER, owner)), vec![leg])),
@@ -147,13 +157,20 @@ pub fn records() -> Vec<(&'static str, Record)> {
         status,
         failures,
         error,
+        is_bound: true,
     };
     let permit = ZonePermitRecord { client, token, links, allowed: true };
     let origin = TokenId(1);
     let mirror_token =
         MirrorTokenRecord { token, links, client, origin, wallets: 3, wallets_max: 1_000 };
-    let balances =
-        vec![MirrorBalance { token, origin, sequence: 300, totals, shortfall: Amount(5) }];
+    let balances = vec![MirrorBalance {
+        token,
+        origin,
+        sequence: 300,
+        totals,
+        shortfall: Amount(5),
+        is_bound: true,
+    }];
     let (user, wallet) = (mirror_user(PEER, owner), mirror_wallet(PEER, chain, owner));
     let mirror = MirrorRecord {
         user,

@@ -1,0 +1,232 @@
+//! The books of a token: its chart of categories, value dates and closed periods.
+//! `docs/concepts/books.md` specifies the rules.
+//!
+//! The ledger keeps no history, so it cannot compute a trial balance or an accrual. It keeps the
+//! past from changing instead, and records what the accountant and the issuer have computed. Anyone
+//! who has the blocks can compute it again.
+//!
+//! # Invariants
+//! - Nothing is dated into the future, into a closed period, or into the days for which a wallet's
+//!   interest was paid.
+//! - A close and an interest payment name the height at which they were computed, and fail if
+//!   something was back-dated since.
+
+use crate::amount::Amount;
+use crate::calendar::parse_time_zone;
+use crate::date::Date;
+use crate::field::{
+    FieldResult, ValidationError, ValidationResult, check_each, check_positive, check_reference,
+};
+use crate::hash::{self, Hash, TAG_ITEM, TAG_TRIAL_BALANCE};
+use crate::id::{ActionId, TokenId, WalletId, first_16};
+use crate::invariant::guaranteed;
+use crate::outcome::Refusal;
+use crate::posting::Side;
+use crate::row_key::{Links, RowKey};
+use borsh::{BorshDeserialize, BorshSerialize};
+use jiff::tz::TimeZone;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The character between the levels of a category, as in `assets:loans`.
+pub const CATEGORY_SEPARATOR: char = ':';
+/// Maximum length of a category of the chart, with all its levels, in bytes.
+pub const CATEGORY_PATH_BYTES_MAX: usize = 128;
+/// Maximum number of levels of a category.
+pub const CATEGORY_DEPTH_MAX: usize = 8;
+/// Maximum number of categories in a chart.
+pub const CATEGORIES_MAX: u32 = 10_000;
+/// Maximum debit balance of a wallet whose normal side is debit.
+pub const DEBIT_BALANCE_MAX: Amount = Amount(1 << 112);
+/// Maximum number of entries that one operation imports.
+pub const IMPORTED_ENTRIES_MAX: usize = 20_000;
+
+/// The books of a token.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct BooksRecord {
+    /// The token.
+    pub token: TokenId,
+    /// Version and hash links.
+    pub links: Links,
+    /// The POSIX TZ rule that decides when a day ends, such as `JST-9`. It is permanent.
+    pub time_zone: String,
+    /// The category of the wallets that are not classified. It is permanent.
+    pub default_category: String,
+    /// Number of categories in the chart.
+    pub categories: u32,
+    /// The last date of the last closed period.
+    pub closed_through: Option<Date>,
+    /// Height of the last block in which something was back-dated, or else the books were opened.
+    pub backdated_height: u64,
+}
+
+impl BooksRecord {
+    /// Returns the time zone. The record must be from a ledger, which has validated it.
+    #[must_use]
+    pub fn zone(&self) -> TimeZone {
+        guaranteed(parse_time_zone(&self.time_zone), "the time zone was validated")
+    }
+}
+
+/// A category of a token's chart. It never changes.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct CategoryRecord {
+    /// The token.
+    pub token: TokenId,
+    /// The category with all its levels, such as `assets:loans`.
+    pub category: String,
+    /// Version and hash links.
+    pub links: Links,
+    /// The side on which its balances normally are: debit for assets and expenses.
+    pub normal_side: Side,
+}
+
+/// The category of a wallet in one token, from a date on. Earlier versions have earlier dates.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct ClassificationRecord {
+    /// The wallet.
+    pub wallet: WalletId,
+    /// The token.
+    pub token: TokenId,
+    /// Version and hash links.
+    pub links: Links,
+    /// The category.
+    pub category: String,
+    /// The category's normal side.
+    pub normal_side: Side,
+    /// The first date on which it applies.
+    pub since: Date,
+}
+
+/// How far interest has accrued on a wallet.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct AccrualRecord {
+    /// The wallet.
+    pub wallet: WalletId,
+    /// The token.
+    pub token: TokenId,
+    /// Version and hash links.
+    pub links: Links,
+    /// The last day for which its credit balance has earned interest.
+    pub paid_through: Option<Date>,
+    /// The last day for which its debit balance was charged interest.
+    pub charged_through: Option<Date>,
+}
+
+impl AccrualRecord {
+    /// Returns the last day for which interest has accrued on the balances of one side.
+    #[must_use]
+    pub fn through(&self, side: Side) -> Option<Date> {
+        match side {
+            Side::Credit => self.paid_through,
+            Side::Debit => self.charged_through,
+        }
+    }
+}
+
+/// The close of a period. It never changes.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct CloseRecord {
+    /// The token.
+    pub token: TokenId,
+    /// The last date of the period.
+    pub through: Date,
+    /// Version and hash links.
+    pub links: Links,
+    /// The [digest](ClosingBalances::digest) of the trial balance as of that date.
+    pub trial_balance: Hash,
+    /// The action that closed it.
+    pub action: ActionId,
+}
+
+/// An entry of a wallet in the ledger from which it is moved in.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ImportedEntry {
+    /// The value date.
+    pub date: Date,
+    /// `credit` if money arrived in the wallet, `debit` if it left.
+    pub side: Side,
+    /// The amount.
+    pub amount: Amount,
+    /// Reference of at most 64 bytes. It is public and permanent.
+    #[serde(default)]
+    pub reference: String,
+}
+
+/// The part of a trial balance to which a close commits: the sums of the debit and of the credit
+/// balances, by kind of account and category of the chart.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClosingBalances(BTreeMap<(String, String), (Amount, Amount)>);
+
+impl ClosingBalances {
+    /// Adds balances of the [kind](crate::journal::Account::name) `account`. An account that
+    /// belongs to no wallet has the empty category. Returns `None` if a sum overflows.
+    #[must_use]
+    pub fn add(
+        &mut self,
+        (account, category): (&str, &str),
+        (debit, credit): (Amount, Amount),
+    ) -> Option<()> {
+        if (debit, credit) != (Amount::ZERO, Amount::ZERO) {
+            let sums = self.0.entry((account.to_owned(), category.to_owned())).or_default();
+            *sums = (sums.0.checked_add(debit)?, sums.1.checked_add(credit)?);
+        }
+        Some(())
+    }
+
+    /// Returns the digest of the token, the date and the lines in ascending order.
+    #[must_use]
+    pub fn digest(&self, token: TokenId, date: Date) -> Hash {
+        hash::digest_of(TAG_TRIAL_BALANCE, &(token, date, &self.0))
+    }
+}
+
+/// Returns the ancestors of a category, the root first, and then the category itself.
+pub fn lineage(category: &str) -> impl Iterator<Item = &str> {
+    let ends = category.match_indices(CATEGORY_SEPARATOR).map(|(end, _)| end);
+    ends.filter_map(|end| category.get(..end)).chain([category])
+}
+
+pub(crate) fn check_category(category: &str, field: &'static str) -> FieldResult {
+    let is_name =
+        |name: &str| !name.is_empty() && name.trim() == name && !name.chars().any(char::is_control);
+    let is_valid = category.len() <= CATEGORY_PATH_BYTES_MAX
+        && category.split(CATEGORY_SEPARATOR).count() <= CATEGORY_DEPTH_MAX
+        && category.split(CATEGORY_SEPARATOR).all(is_name);
+    if is_valid { Ok(()) } else { Err((Refusal::InvalidCategory, field)) }
+}
+
+pub(crate) fn check_time_zone(rule: &str) -> FieldResult {
+    parse_time_zone(rule).map(drop).ok_or((Refusal::InvalidTimeZone, "time_zone"))
+}
+
+pub(crate) fn check_imported(entries: &[ImportedEntry]) -> ValidationResult {
+    if !(1..=IMPORTED_ENTRIES_MAX).contains(&entries.len()) {
+        return Err(ValidationError::new(Refusal::InvalidImport, "entries"));
+    }
+    check_each(entries, "entries", |entry| {
+        check_positive(&entry.amount).and_then(|()| check_reference(&entry.reference))
+    })
+}
+
+impl RowKey {
+    /// Returns the key of a category. The keys of one token's chart are adjacent.
+    #[must_use]
+    pub fn category(token: TokenId, category: &str) -> Self {
+        let digest = hash::digest(TAG_ITEM, &[b"category", category.as_bytes()]);
+        Self::padded([&token.0.to_be_bytes(), &first_16(digest)])
+    }
+
+    /// Returns the key of a close. The keys of one token's closes are in order of their dates.
+    #[must_use]
+    pub fn close(token: TokenId, through: Date) -> Self {
+        Self::padded([&token.0.to_be_bytes(), &through.number().to_be_bytes()])
+    }
+
+    /// Returns the least and the greatest key that start with a token.
+    #[must_use]
+    pub fn range_of_token(token: TokenId) -> (Self, Self) {
+        (Self::token(token), Self::padded([&token.0.to_be_bytes(), &[u8::MAX; 27]]))
+    }
+}
