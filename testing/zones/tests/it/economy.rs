@@ -114,8 +114,24 @@ pub fn terms(token: TokenId, wallet: WalletId, approved: bool, class: u8) -> Ope
 
 /// Returns the operation that pays a wallet 1 % of its balance from the bank's.
 pub fn interest(chain: &Chain, token: TokenId, to: WalletId) -> Operation {
-    let (from, to) = (chain.wallet(GOVERNOR), vec![to]);
-    Operation::PayInterest { token, from, to, rate_ppm: 10_000, days: 365, year: 365 }
+    let from = chain.wallet(GOVERNOR);
+    Operation::PayInterest {
+        token,
+        wallet: to,
+        side: kanjo_types::journal::Side::Credit,
+        counterparty: from,
+        terms: kanjo_types::interest::InterestTerms {
+            period: kanjo_types::interest::InterestPeriod {
+                first: kanjo_types::Date::MIN,
+                last: kanjo_types::Date::MIN,
+            },
+            rate_ppm: 10_000,
+            day_count: kanjo_types::interest::DayCount::Act365,
+            rounding: kanjo_types::interest::Rounding::Down,
+        },
+        amount: Amount(1),
+        height: 0,
+    }
 }
 
 /// Returns the keys that a user has after `rotations` rotations, and their name.
@@ -380,6 +396,7 @@ impl Economy {
             max_fee: Amount(max_fee),
             reference: "invoice".to_owned(),
             goods,
+            payee_token: None,
         })
     }
 

@@ -184,12 +184,28 @@ fn payments(token: TokenId, from: WalletId, to: WalletId, party: UserId) -> Vec<
 
 /// Returns every operation in which an issuer changes the supply or pays from a wallet.
 fn issuer_operations(token: TokenId, wallet: WalletId, other: WalletId) -> Vec<Operation> {
-    let (amount, to) = (Amount(1), vec![other]);
+    let (amount, to) = (Amount(1), other);
     vec![
         Operation::Issue { token, to: wallet, amount },
         Operation::Redeem { token, from: wallet, amount },
         action(AdminAction::Issue { token, to: wallet, amount }),
-        Operation::PayInterest { token, from: wallet, to, rate_ppm: 10_000, days: 365, year: 365 },
+        Operation::PayInterest {
+            token,
+            wallet: to,
+            side: kanjo_types::journal::Side::Credit,
+            counterparty: wallet,
+            terms: kanjo_types::interest::InterestTerms {
+                period: kanjo_types::interest::InterestPeriod {
+                    first: kanjo_types::Date::MIN,
+                    last: kanjo_types::Date::MIN,
+                },
+                rate_ppm: 10_000,
+                day_count: kanjo_types::interest::DayCount::Act365,
+                rounding: kanjo_types::interest::Rounding::Down,
+            },
+            amount: Amount(1),
+            height: 0,
+        },
     ]
 }
 

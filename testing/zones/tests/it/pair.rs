@@ -77,6 +77,7 @@ impl Pair {
             max_fee: Amount::ZERO,
             reference: String::new(),
             goods: Vec::new(),
+            payee_token: None,
         })
     }
 

@@ -34,6 +34,7 @@ pub fn packets() -> [(ZonePayload, Packet, Acknowledgement); 3] {
         max_fee: Amount(3),
         reference: "請求書 17".to_owned(),
         spender: Some(UserId([0x03; 16])),
+        payee_token: None,
     });
     let totals = ZoneTotals { put_in: Amount(5_000), taken_out: Amount(250) };
     let sync = SyncPayload {
@@ -44,6 +45,7 @@ pub fn packets() -> [(ZonePayload, Packet, Acknowledgement); 3] {
         decimals: 2,
         totals,
         revocations: 1,
+        is_bound: true,
     };
     let settled = codec::to_bytes(&OrderSettlement { fee: Amount(2) });
     [

@@ -33,6 +33,8 @@ fn can_be_tried(operation: &Operation) -> bool {
             | Operation::Label { target: LabelTarget::Operation(_), .. }
             | Operation::Transfer { .. }
             | Operation::Split { .. }
+            | Operation::InterbankTransfer { .. }
+            | Operation::ValueDate { .. }
             | Operation::PayRequest { .. }
             | Operation::Refund { .. }
             | Operation::Reserve { .. }

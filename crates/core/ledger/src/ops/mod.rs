@@ -3,14 +3,17 @@
 //! A rule is a function of a [`Transaction`], and [`apply`] names the rule and the price of every
 //! operation. A rule that fails need not clean up, because its transaction is then discarded.
 
+pub(crate) mod books;
 pub(crate) mod bridge;
 pub(crate) mod contract;
 pub mod governance;
+pub(crate) mod interbank;
 pub mod money;
 pub(crate) mod netting;
 pub mod tables;
 pub(crate) mod zone;
 
+use crate::ops::books::{classify, define_category, import_entries, open_books};
 use crate::ops::bridge::apply_bridge;
 use crate::ops::contract::apply_contract;
 use crate::ops::governance::account::{create_user, create_wallet, rotate_keys, set_quota};
@@ -22,6 +25,9 @@ use crate::ops::governance::label::set_label;
 use crate::ops::governance::membership::change_membership;
 use crate::ops::governance::revocation::revoke_authority;
 use crate::ops::governance::suspension::set_suspended;
+use crate::ops::interbank::{
+    confirm_settlement, interbank_transfer, net_interbank, set_interbank_terms,
+};
 use crate::ops::money::bundle::{agree_bundle, decline_bundle, propose_bundle, require};
 use crate::ops::money::claim::settle_claim;
 use crate::ops::money::closure::close_wallet;
@@ -155,8 +161,29 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::RejectAction { action } => reject_action(price(0)?, *action),
         Operation::FinishAction { action } => finish_action(price(0)?, *action),
         Operation::SettleClaim { claim } => settle_claim(price(0)?, *claim),
-        Operation::PayInterest { to, .. } => {
-            pay_interest(price(OPERATION / 2 * to.len())?, operation)
+        Operation::PayInterest { .. } => pay_interest(price(OPERATION)?, operation),
+        Operation::OpenBooks { token, time_zone, default_category } => {
+            open_books(price(0)?, *token, time_zone, default_category)
+        }
+        Operation::DefineCategory { token, category, normal_side } => {
+            define_category(price(0)?, *token, category, *normal_side)
+        }
+        Operation::Classify { token, wallet, category, since } => {
+            classify(price(0)?, (*wallet, *token), category, *since)
+        }
+        Operation::ValueDate { date } => price(0).map(|tx| tx.value_date = Some(*date)),
+        Operation::ImportEntries { token, wallet, entries } => {
+            import_entries(price(0)?, (*wallet, *token), entries)
+        }
+        Operation::SetInterbankTerms { token, other, terms } => {
+            set_interbank_terms(price(0)?, (*token, *other), *terms)
+        }
+        Operation::InterbankTransfer { .. } => interbank_transfer(price(OPERATION)?, operation),
+        Operation::NetInterbank { token, settlement_token } => {
+            net_interbank(price(0)?, *token, *settlement_token)
+        }
+        Operation::ConfirmSettlement { token, other, settled } => {
+            confirm_settlement(price(0)?, (*token, *other), *settled)
         }
         Operation::ChangeMembership { change } => {
             change_membership(price(64 * committed.membership().members.len())?, change)

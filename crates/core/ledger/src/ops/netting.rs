@@ -18,7 +18,6 @@
 //! - After the wind-down, every account can be closed, and the netting then holds nothing.
 //! - A settlement is atomic across all members in it.
 
-use crate::ops::money::supply::check_issuer;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
@@ -29,6 +28,7 @@ use kanjo_netting::settlement::{
 };
 use kanjo_netting::{LEAVE_MESSAGE, Party, Roster};
 use kanjo_types::journal::{Account, Posting, PostingKind};
+use kanjo_types::money::Role;
 use kanjo_types::netting::{
     CLOSING_PERIOD_MS, Commitment, DECIMALS_MAX, EncryptedOpening, MESSAGES_MAX, NettingAccount,
     NettingMember, NettingRecord, NettingTimeouts, SettledObligations,
@@ -155,7 +155,7 @@ pub(crate) fn create_netting(
     if members.iter().any(|member| !tx.user_known(&member.user)) {
         return Err(ResultCode::UnknownUser);
     }
-    check_issuer(tx, token)?;
+    tx.check_role(token, Role::Issuer)?;
     if decimals > DECIMALS_MAX {
         return Err(ResultCode::TooManyDecimals);
     }
@@ -267,7 +267,7 @@ fn pay_to_wallet(
 
 pub(crate) fn wind_down_netting(tx: &mut Transaction<'_>, id: NettingId) -> OperationResult {
     let mut netting = find_netting(tx, id)?.clone();
-    check_issuer(tx, netting.token)?;
+    tx.check_role(netting.token, Role::Issuer)?;
     if netting.wound_down_ms.replace(tx.time_ms()).is_some() {
         return Err(ResultCode::NettingWoundDown);
     }
@@ -302,7 +302,7 @@ pub(crate) fn close_netting_account(
         }
         // The ledger cannot tell how several absent members share the rest, so the issuer decides.
         None => {
-            check_issuer(tx, netting.token)?;
+            tx.check_role(netting.token, Role::Issuer)?;
             tx.time_ms() >= wound_down_ms.saturating_add(CLOSING_PERIOD_MS)
         }
     };

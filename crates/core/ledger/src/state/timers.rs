@@ -77,6 +77,12 @@ fn timer_of(record: &Record) -> Option<(u64, Operation)> {
         | Record::ZonePermit(_)
         | Record::MirrorToken(_)
         | Record::EvmCode(_)
+        | Record::Books(_)
+        | Record::Category(_)
+        | Record::Classification(_)
+        | Record::Accrual(_)
+        | Record::Close(_)
+        | Record::Interbank(_)
         | Record::BridgeToken(_) => None,
     }
 }

@@ -179,6 +179,12 @@ impl Cost {
             | Record::EvmStorage(_)
             | Record::Bridge(_)
             | Record::BridgeToken(_)
+            | Record::Books(_)
+            | Record::Category(_)
+            | Record::Classification(_)
+            | Record::Accrual(_)
+            | Record::Close(_)
+            | Record::Interbank(_)
             | Record::BridgeTransfer(_) => plain,
         }
     }

@@ -113,6 +113,12 @@ impl RowClass {
             | Record::ZonePermit(_)
             | Record::MirrorToken(_)
             | Record::EvmCode(_)
+            | Record::Books(_)
+            | Record::Category(_)
+            | Record::Classification(_)
+            | Record::Accrual(_)
+            | Record::Close(_)
+            | Record::Interbank(_)
             | Record::BridgeToken(_) => ordinary(),
         }
     }

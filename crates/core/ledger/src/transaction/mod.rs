@@ -16,6 +16,7 @@ mod quota;
 pub(crate) mod relations;
 pub(crate) mod restrictions;
 mod retirement;
+pub(crate) mod roles;
 mod rows;
 pub(crate) mod write_set;
 
@@ -33,7 +34,7 @@ use kanjo_types::money::Grant;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{Access, ChainId, Hash, Operation, TransactionId, UserId};
+use kanjo_types::{Access, ChainId, Date, Hash, Operation, TransactionId, UserId};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -68,6 +69,8 @@ pub(crate) struct Transaction<'a> {
     /// run must not look at the payer's.
     defers_funds_check: bool,
     deferred_limit: Option<DeferredLimit>,
+    /// The value date of the postings from now on.
+    pub value_date: Option<Date>,
     /// The first operation whose outcome depends on the funds of a user who did not sign.
     first_with_hidden_funds: Option<u32>,
     /// Present if the transaction is unsigned and will be discarded.
@@ -87,6 +90,7 @@ impl<'a> Transaction<'a> {
             operation: 0,
             defers_funds_check: false,
             deferred_limit: None,
+            value_date: None,
             first_with_hidden_funds: None,
             dry_run: None,
             writes,

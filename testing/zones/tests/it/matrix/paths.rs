@@ -242,9 +242,24 @@ fn seizure(world: &mut World) -> Movement {
 fn interest(world: &mut World) -> Movement {
     world.assign((Financial, YEN), Role::Issuer, &["ann"], 1);
     let (from, to) = wallets(world);
-    let (token, to) = (YEN, vec![to]);
-    let interest =
-        Operation::PayInterest { token, from, to, rate_ppm: 10_000, days: 365, year: 365 };
+    let token = YEN;
+    let interest = Operation::PayInterest {
+        token,
+        wallet: to,
+        side: kanjo_types::journal::Side::Credit,
+        counterparty: from,
+        terms: kanjo_types::interest::InterestTerms {
+            period: kanjo_types::interest::InterestPeriod {
+                first: kanjo_types::Date::MIN,
+                last: kanjo_types::Date::MIN,
+            },
+            rate_ppm: 10_000,
+            day_count: kanjo_types::interest::DayCount::Act365,
+            rounding: kanjo_types::interest::Rounding::Down,
+        },
+        amount: Amount(1),
+        height: 0,
+    };
     signed(world, "ann", interest)
 }
 

@@ -65,6 +65,7 @@ impl World {
                 decimals: u8::from(self.rng.u8(..8) == 0),
                 totals: ZoneTotals { put_in: self.any_amount(), taken_out: self.any_amount() },
                 revocations: self.rng.u64(..2),
+                is_bound: true,
             });
         }
         let payees = [
@@ -83,6 +84,7 @@ impl World {
             max_fee: self.any_amount(),
             reference: String::new(),
             spender: self.rng.bool().then(|| self.any_user()),
+            payee_token: None,
         })
     }
 

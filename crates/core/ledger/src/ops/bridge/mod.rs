@@ -18,7 +18,7 @@ use crate::ops::bridge::recovery::{cover_shortfall, halt_by_governors, resume, r
 use crate::ops::bridge::relay::{claim_refund, relay_batch};
 use crate::ops::contract::address::stage_keyless_user;
 use crate::ops::governance::approval::stage_grant;
-use crate::ops::money::supply::{check_fee_receiver, check_issuer};
+use crate::ops::money::supply::check_fee_receiver;
 use crate::ops::money::transfer::Payment;
 use crate::ops::zone::client::check_zone_governors;
 use crate::transaction::money::Movement;
@@ -108,6 +108,7 @@ pub(crate) fn check_bridge_backing(tx: &Transaction<'_>, action: &AdminAction) -
         | AdminAction::Reverse { .. }
         | AdminAction::ReversePart { .. }
         | AdminAction::Recover { .. }
+        | AdminAction::ClosePeriod { .. }
         | AdminAction::Audit { .. } => false,
     };
     match action.scope() {
@@ -242,7 +243,7 @@ fn allow_bridge(
         // After signers' keys are stolen, the governors cannot wait for every issuer.
         let is_pause = limits.daily == Amount::ZERO && bridged_token(tx, bridge, token).is_some();
         if !is_pause || check_zone_governors(tx).is_err() {
-            check_issuer(tx, token)?;
+            tx.check_role(token, Role::Issuer)?;
         }
     }
     tx.check_not_zone_money(token, &[])?;

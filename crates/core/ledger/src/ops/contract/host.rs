@@ -124,8 +124,17 @@ impl Host for LedgerHost<'_, '_> {
         };
         let payer = mirror(from).ok_or(ResultCode::NotBound)?;
         let payee = Payee::User(mirror(to).ok_or(ResultCode::PayeeNotBound)?);
-        let goods = Vec::new();
-        let order = ZoneOperation::Order { token, payer, payee, amount, max_fee, reference, goods };
+        let (goods, payee_token) = (Vec::new(), None);
+        let order = ZoneOperation::Order {
+            token,
+            payer,
+            payee,
+            amount,
+            max_fee,
+            reference,
+            goods,
+            payee_token,
+        };
         let id = OrderId::derive(tx.id(), tx.operation(), self.orders);
         self.orders += 1;
         // The payer's allowance, which the facade has checked, stands for its signature.

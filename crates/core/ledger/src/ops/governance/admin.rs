@@ -1,6 +1,7 @@
 //! Effects of administrative actions: freezes, seizures, terms, policies, roles and key recovery.
 //! Authorization is in [`crate::ops::governance::approval`].
 
+use crate::ops::books::{check_closable, close_period};
 use crate::ops::bridge::check_bridge_backing;
 use crate::ops::governance::approval::stage_grant;
 use crate::ops::money::hold::release_to_cover;
@@ -55,9 +56,10 @@ pub(crate) fn check_references(tx: &Transaction<'_>, action: &AdminAction) -> Op
             tx.charge_work(ROW_SCANNED * wallets.len())?;
             wallets.iter().try_for_each(|it| check_wallet(tx, *it, ResultCode::UnknownWallet))
         }
-        AdminAction::Reverse { .. } | AdminAction::Recover { .. } | AdminAction::Audit { .. } => {
-            Ok(())
-        }
+        AdminAction::Reverse { .. }
+        | AdminAction::Recover { .. }
+        | AdminAction::Audit { .. }
+        | AdminAction::ClosePeriod { .. } => Ok(()),
     }
 }
 
@@ -73,6 +75,9 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
         | AdminAction::Recover { .. }
         | AdminAction::Audit { .. } => true,
         AdminAction::SetRole { grant, .. } => grant.role != Role::Guardian,
+        AdminAction::ClosePeriod { token, through, height, .. } => {
+            return check_closable(tx, *token, *through, *height);
+        }
         AdminAction::SetPolicy { token, policy } => return check_policy(tx, *token, policy),
         AdminAction::Freeze { token, .. }
         | AdminAction::Unfreeze { token, .. }
@@ -161,6 +166,9 @@ pub(crate) fn execute_action(
             Ok(())
         }
         AdminAction::Recover { user, access } => replace_keys(tx, *user, access),
+        AdminAction::ClosePeriod { token, through, trial_balance, .. } => {
+            close_period(tx, record.id, (*token, *through), *trial_balance)
+        }
         // The action's own record is the only effect.
         AdminAction::Audit { .. } => Ok(()),
     }
@@ -276,6 +284,7 @@ fn permits(policy: &Policy, action: &AdminAction) -> bool {
         | AdminAction::Redeem { .. }
         | AdminAction::SetPolicy { .. }
         | AdminAction::SetRole { .. }
+        | AdminAction::ClosePeriod { .. }
         | AdminAction::Recover { .. }
         | AdminAction::Audit { .. } => true,
     }

@@ -21,21 +21,14 @@ use crate::ops::governance::admin::{check_permitted, check_references, execute_a
 use crate::ops::governance::suspension::check_could_veto;
 use crate::ops::zone::mirror::check_not_mirror_user;
 use crate::state::table::Row as _;
+use crate::transaction::roles::role_assignment;
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::money::{ActionRequest, AdminAction, Grant, ReversalEvidence, Role, Scope};
+use kanjo_types::money::{ActionRequest, AdminAction, Grant, ReversalEvidence, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, AuthorityRecord, Links};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{ActionId, Hash, Operation, UserId};
-
-/// The holders of a role, how many of them must approve an action, and the delay before it then
-/// takes effect.
-pub(crate) struct RoleAssignment<'a> {
-    pub users: &'a [UserId],
-    pub threshold: usize,
-    pub delay_ms: u64,
-}
 
 /// Users, and how many of them must approve.
 struct ApprovalRule {
@@ -297,42 +290,6 @@ fn stage_action(tx: &mut Transaction<'_>, mut record: ActionRecord) {
         Scope::User(_) => Hash::ZERO,
     };
     tx.put(record);
-}
-
-/// Returns the record of a role's holders as it was before this transaction. Like new keys, new
-/// holders take effect from the next transaction. For a token created in this transaction,
-/// returns its initial holders.
-fn authority_record<'t>(
-    tx: &'t Transaction<'_>,
-    scope: Scope,
-    role: Role,
-) -> Option<&'t AuthorityRecord> {
-    let key = RowKey::authority(scope, role);
-    let is_new = matches!(scope, Scope::Token(token) if tx.committed().token(token).is_none());
-    if is_new { tx.get(key) } else { tx.committed().get(key) }
-}
-
-/// Returns the holders of a role. Without an authority record, a token's roles are held by its
-/// issuer alone, and a user has no guardians (`None`).
-pub(crate) fn role_assignment<'t>(
-    tx: &'t Transaction<'_>,
-    scope: Scope,
-    role: Role,
-) -> Option<RoleAssignment<'t>> {
-    if let Some(record) = authority_record(tx, scope, role) {
-        return Some(RoleAssignment {
-            users: &record.holders,
-            threshold: usize::from(record.threshold),
-            delay_ms: record.delay_ms,
-        });
-    }
-    match scope {
-        Scope::Token(token) => {
-            let users = std::slice::from_ref(&tx.token_record(token)?.issuer);
-            Some(RoleAssignment { users, threshold: 1, delay_ms: 0 })
-        }
-        Scope::User(_) => None,
-    }
 }
 
 /// Returns the holders of the role for the reversal that an operation orders or approves; nobody

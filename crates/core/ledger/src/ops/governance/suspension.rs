@@ -6,9 +6,9 @@
 //! Suspending a member of the consortium, such as an issuer or one holder of a 2-of-2 role, would
 //! stop a token's administration. That takes a second signer.
 
-use crate::ops::governance::approval::role_assignment;
 use crate::ops::zone::binding::touch_bindings_of;
 use crate::ops::zone::mirror::find_mirror;
+use crate::transaction::roles::role_assignment;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
 use kanjo_expression::TRANSACTION_WORK_MAX;

@@ -9,13 +9,14 @@
 //! refunded, and a refund what reversals of the transaction have taken from its receiver.
 
 use crate::ops::money::transfer::Payment;
+use crate::ops::zone::binding::home_of;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
 use borsh::BorshDeserialize;
 use kanjo_proof::payment::PaymentEvidence;
-use kanjo_types::journal::{Account, Item, Posting, PostingKind};
+use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{Links, RefundRecord, ReversalKind, ReversalRecord};
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
@@ -26,12 +27,12 @@ pub(crate) fn evidence_height(mut evidence: &[u8]) -> Option<u64> {
     Header::deserialize(&mut evidence).ok().map(|header| header.height)
 }
 
-/// Verifies that `evidence` proves a payment that `refund` goes back along, and returns its amount.
-fn proven_amount(
+/// Verifies that `evidence` proves a payment that `refund` goes back along, and returns it.
+fn proven_payment(
     tx: &Transaction<'_>,
     (id, evidence): (PaymentId, &[u8]),
     refund: &Payment,
-) -> Result<Amount, ResultCode> {
+) -> Result<Posting, ResultCode> {
     let evidence: PaymentEvidence =
         codec::from_bytes(evidence).map_err(|_| ResultCode::BadEvidence)?;
     if evidence.version.journal.posting(id.posting).is_some_and(|it| !it.kind.is_payment()) {
@@ -42,8 +43,8 @@ fn proven_amount(
     let paid = paid.ok_or(ResultCode::BadEvidence)?;
     let is_return = paid.token == refund.token
         && paid.to.wallet() == Some(refund.from)
-        && paid.from.wallet() == Some(refund.to);
-    if is_return { Ok(paid.amount) } else { Err(ResultCode::RefundMismatch) }
+        && paid.from.party() == Some(refund.to);
+    if is_return { Ok(paid.clone()) } else { Err(ResultCode::RefundMismatch) }
 }
 
 pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
@@ -52,10 +53,10 @@ pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) ->
     else {
         return Err(ResultCode::NotPermitted);
     };
-    let refund = Payment::now(tx, token, from, to, amount)?;
+    let refund = Payment::later(tx, token, from, to, amount)?;
     refund.check_signed(tx)?;
-    let paid = proven_amount(tx, (payment, evidence), &refund)?;
-    let mut record = returns_of(tx, payment, (token, to, from), paid);
+    let paid = proven_payment(tx, (payment, evidence), &refund)?;
+    let mut record = returns_of(tx, payment, (token, to, from), paid.amount);
     let reversal = tx.get::<ReversalRecord>(RowKey::reversal(payment.transaction, token));
     let left = left_of(&record).saturating_sub(followed_from(tx, reversal, from)?);
     if reversal.is_some_and(|it| left == 0 || it.kind == ReversalKind::Reversed) {
@@ -65,10 +66,26 @@ pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) ->
         return Err(ResultCode::RefundExceedsPayment);
     }
     let posting = refund.posting(PostingKind::Refund).with_reference(reference);
-    tx.move_money(Movement::new(MoveReason::Refund, posting.with_item(Item::Payment(payment))))?;
+    let mut movement = Movement::new(MoveReason::Refund, posting.with_item(Item::Payment(payment)));
+    let payer_token = paid.from.other_token();
+    if paid.kind == PostingKind::Order {
+        let homes = (home_of(tx, from, token)?, home_of(tx, to, payer_token.unwrap_or(token))?);
+        (movement.reason, movement.homes) = (MoveReason::OrderRefund, Some(homes));
+    }
+    tx.move_money(Movement { payee_token: payer_token, ..movement })?;
     record.refunded.0 += amount.0;
-    tx.put(record);
+    put_returns(tx, record, payer_token);
     Ok(())
+}
+
+/// Stages what has gone back of a payment. One from another bank has a second leg in `payer_token`,
+/// which is all that its payer sees, so that leg gets a copy.
+fn put_returns(tx: &mut Transaction<'_>, record: RefundRecord, payer_token: Option<TokenId>) {
+    if let Some(token) = payer_token {
+        let payment = PaymentId { posting: record.payment.posting + 1, ..record.payment };
+        tx.put(RefundRecord { payment, token, ..record.clone() });
+    }
+    tx.put(record);
 }
 
 fn refunds_of<'t>(tx: &'t Transaction<'_>, payment: PaymentId) -> Option<&'t RefundRecord> {
@@ -117,10 +134,11 @@ pub(crate) fn reverse_postings(
     amount: Amount,
 ) -> OperationResult {
     tx.charge_work(ROW_SCANNED * postings.len())?;
-    // The settlement of a claim completes a reversal, which cannot be undone.
+    // The settlement of a claim completes a reversal, and that between banks pays for money that
+    // was issued. Neither can be undone.
     let is_between = |it: &Posting| {
-        it.kind != PostingKind::Claim
-            && [it.from, it.to].map(Account::wallet) == [Some(payer), Some(payee)]
+        !matches!(it.kind, PostingKind::Claim | PostingKind::Settlement)
+            && (it.from.party(), it.to.wallet()) == (Some(payer), Some(payee))
     };
     let postings: Vec<_> = postings.iter().filter(|(_, it)| is_between(it)).collect();
     let (first, posting) = postings.first().ok_or(ResultCode::ReversalExceedsPayment)?;
@@ -132,7 +150,7 @@ pub(crate) fn reverse_postings(
         followed = followed.saturating_sub(left_of(&record));
         if part > 0 && only.is_none_or(|only| only == id.posting) {
             (missing, record.reversed.0) = (missing - part, record.reversed.0 + part);
-            tx.put(record);
+            put_returns(tx, record, posting.from.other_token());
             cancel_refund(tx, posting, part)?;
         }
     }
@@ -180,6 +198,6 @@ fn cancel_refund(tx: &mut Transaction<'_>, posting: &Posting, amount: u128) -> O
         return Err(ResultCode::AlreadyReversed);
     }
     record.refunded = record.refunded.checked_sub(Amount(amount)).ok_or(ResultCode::BadEvidence)?;
-    tx.put(record);
+    put_returns(tx, record, posting.is_interbank().then_some(posting.token));
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Token supply: creating tokens, issuance and redemption.
 
-use crate::ops::governance::approval::{role_assignment, stage_grant};
+use crate::ops::governance::approval::stage_grant;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
@@ -11,18 +11,6 @@ use kanjo_types::policy::Policy;
 use kanjo_types::quota::Resource;
 use kanjo_types::{Amount, Operation, TokenId, WalletId};
 
-pub(crate) fn check_issuer(tx: &Transaction<'_>, token: TokenId) -> OperationResult {
-    let held = role_assignment(tx, Scope::Token(token), Role::Issuer);
-    let held = held.ok_or(ResultCode::UnknownToken)?;
-    let signing = || held.users.iter().copied().filter(|user| tx.signed_by(user));
-    match signing().count() {
-        0 => Err(ResultCode::NotIssuer),
-        count if count < held.threshold => Err(ResultCode::ApprovalNeeded),
-        _ if held.threshold == 1 => Ok(()),
-        _ => tx.check_separate_keys(&[], &signing().collect::<Vec<_>>()),
-    }
-}
-
 pub(crate) fn issue(
     tx: &mut Transaction<'_>,
     token: TokenId,
@@ -31,7 +19,7 @@ pub(crate) fn issue(
 ) -> OperationResult {
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
     tx.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
-    check_issuer(tx, token)?;
+    tx.check_role(token, Role::Issuer)?;
     let accounts = (Account::Issuance, Account::Balance(to));
     let posting = Posting::new(PostingKind::Issue, token, accounts, amount);
     tx.move_money(Movement::new(MoveReason::Issue, posting)).map(drop)
@@ -45,7 +33,7 @@ pub(crate) fn redeem(
 ) -> OperationResult {
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
     let owner = tx.wallet_owner(from, token).ok_or(ResultCode::UnknownSourceWallet)?;
-    check_issuer(tx, token)?;
+    tx.check_role(token, Role::Issuer)?;
     if !tx.signed_by(&owner) {
         return Err(ResultCode::NotWalletOwner);
     }

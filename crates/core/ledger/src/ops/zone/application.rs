@@ -1,7 +1,7 @@
 //! The entry points of zone money: its operations, and the packets of its two ports.
 
 use crate::ops::contract::host::publish_outcome;
-use crate::ops::zone::binding::{allow_zone, bind, charge_zone, recall};
+use crate::ops::zone::binding::{allow_zone, bind, charge_zone, recall, unbind};
 use crate::ops::zone::mirror::{create_mirror_token, receive_sync};
 use crate::ops::zone::order::{accept_order, deliver_order, return_order};
 use crate::ops::zone::settlement::settle_order;
@@ -27,6 +27,7 @@ pub(crate) fn apply_zone(tx: &mut Transaction<'_>, operation: &ZoneOperation) ->
         ZoneOperation::Recall { client, token, owner, amount } => {
             recall(tx, (client, owner, token), amount)
         }
+        ZoneOperation::Unbind { client, token, owner } => unbind(tx, (client, owner, token)),
         ZoneOperation::Sync { client, ref bindings } => send_syncs(tx, client, bindings),
         ZoneOperation::MirrorToken {
             client,

@@ -2,16 +2,15 @@
 //!
 //! Two functions keep all other rules away from zone money. Every ordinary way of paying calls
 //! [`Transaction::check_not_zone_money`]. Whatever else moves money in a zone wallet (a charge,
-//! recall, reversal, claim or interest) is found among the operation's postings by
+//! recall, refund, reversal, claim or interest) is found among the operation's postings by
 //! [`add_postings_to_bindings`].
 //!
 //! # Invariants
 //! - A zone wallet's balance is its binding's `put_in − taken_out`, plus what its zone's orders
-//!   paid to it, less what they paid from it.
+//!   paid to it in its own token, less what they paid from it.
 //! - A zone wallet has no terms, so no credit, and never has reserved funds.
 //! - Nothing here needs a free slot or an active client.
 
-use crate::ops::money::supply::check_issuer;
 use crate::ops::zone::client::{all_clients, find_client};
 use crate::ops::zone::mirror::check_not_mirror_user;
 use crate::transaction::money::Movement;
@@ -20,6 +19,7 @@ use crate::transaction::write_set::WalletWrite;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
 use kanjo_types::journal::{Account, Posting, PostingKind, Side};
+use kanjo_types::money::Role;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
@@ -36,7 +36,7 @@ pub(super) fn allow_zone(
     allowed: bool,
 ) -> OperationResult {
     find_client(tx, client)?;
-    check_issuer(tx, token)?;
+    tx.check_role(token, Role::Issuer)?;
     tx.check_not_zone_money(token, &[])?;
     let permit = ZonePermitRecord { client, token, links: Links::default(), allowed };
     tx.put(permit);
@@ -70,8 +70,16 @@ pub(super) fn bind(
     tx.check_open(token, &[home])?;
     check_not_mirror_user(tx, owner)?;
     let wallet = zone_wallet(tx.chain(), client, owner);
-    if find_binding(tx, client, owner, token).is_some() {
-        return Err(ResultCode::AlreadyBound);
+    if let Some(old) = find_binding(tx, client, owner, token).cloned() {
+        if old.is_bound {
+            return Err(ResultCode::AlreadyBound);
+        }
+        // The money could otherwise leave through a wallet that lacks the old home's freeze.
+        if old.home != home && tx.current_state(wallet, token).0 > Amount::ZERO {
+            return Err(ResultCode::ZoneWalletNotEmpty);
+        }
+        stage_changed_binding(tx, BindingRecord { home, is_bound: true, ..old });
+        return Ok(());
     }
     if count_bindings(tx, owner)? >= BINDINGS_MAX {
         return Err(ResultCode::TooManyBindings);
@@ -90,7 +98,24 @@ pub(super) fn bind(
         status: SyncStatus::Due(0),
         failures: 0,
         error: None,
+        is_bound: true,
     });
+    Ok(())
+}
+
+pub(super) fn unbind(
+    tx: &mut Transaction<'_>,
+    (client, owner, token): (ClientId, UserId, TokenId),
+) -> OperationResult {
+    let binding = own_binding(tx, client, owner, token)?;
+    if !binding.is_bound {
+        return Err(ResultCode::NotBound);
+    }
+    let (balance, _) = tx.current_state(binding.wallet, token);
+    if balance > Amount::ZERO {
+        move_own_money(tx, PostingKind::Recall, &binding, balance)?;
+    }
+    stage_changed_binding(tx, BindingRecord { is_bound: false, ..binding });
     Ok(())
 }
 
@@ -100,6 +125,9 @@ pub(super) fn charge_zone(
     amount: Amount,
 ) -> OperationResult {
     let binding = own_binding(tx, client, owner, token)?;
+    if !binding.is_bound {
+        return Err(ResultCode::NotBound);
+    }
     check_zone_allowed(tx, client, token)?;
     move_own_money(tx, PostingKind::Charge, &binding, amount)
 }
@@ -167,13 +195,35 @@ pub(crate) fn add_postings_to_bindings(tx: &mut Transaction<'_>, first: usize) -
         }
     }
     for (wallet, token, side, amount) in changes {
-        let mut binding = binding_of_wallet(tx, wallet, token)?.clone();
-        let ZoneTotals { put_in, taken_out } = &mut binding.totals;
-        let total = if side == Side::Credit { put_in } else { taken_out };
-        total.0 = total.0.wrapping_add(amount.0);
-        stage_changed_binding(tx, binding);
+        add_to_totals(tx, binding_of_wallet(tx, wallet, token)?.clone(), side, amount);
     }
     Ok(())
+}
+
+/// Adds a debit or credit of a zone wallet to its totals, and makes a sync due.
+pub(super) fn add_to_totals(
+    tx: &mut Transaction<'_>,
+    mut binding: BindingRecord,
+    side: Side,
+    amount: Amount,
+) {
+    let ZoneTotals { put_in, taken_out } = &mut binding.totals;
+    let total = if side == Side::Credit { put_in } else { taken_out };
+    total.0 = total.0.wrapping_add(amount.0);
+    stage_changed_binding(tx, binding);
+}
+
+/// Returns the home wallet of a zone wallet, and any other wallet itself.
+pub(crate) fn home_of(
+    tx: &Transaction<'_>,
+    wallet: WalletId,
+    token: TokenId,
+) -> Result<WalletId, ResultCode> {
+    if tx.is_zone_wallet(wallet) {
+        Ok(binding_of_wallet(tx, wallet, token)?.home)
+    } else {
+        Ok(wallet)
+    }
 }
 
 /// Makes a sync due for each of a user's bindings, after its keys or suspension changed or it

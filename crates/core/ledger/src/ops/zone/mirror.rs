@@ -126,7 +126,7 @@ pub(super) fn receive_sync(
     let change = sync.totals.since(balance.totals).checked_sub(balance.shortfall.into());
     let change = change.ok_or(ResultCode::SupplyOverflow)?;
     issue_mirror_money(tx, mirror.wallet, balance.token, Amount(change.gain()))?;
-    (balance.sequence, balance.totals) = (sequence, sync.totals);
+    (balance.sequence, balance.totals, balance.is_bound) = (sequence, sync.totals, sync.is_bound);
     balance.shortfall = Amount(change.loss());
     take_shortfall(tx, mirror.wallet, &mut balance);
     match position.and_then(|position| mirror.balances.get_mut(position)) {
@@ -150,7 +150,14 @@ fn admit_mirror_wallet(
     record.wallets += 1;
     let (token, totals) = (record.token, ZoneTotals::default());
     tx.put(record);
-    Ok(MirrorBalance { token, origin, sequence: 0, totals, shortfall: Amount::ZERO })
+    Ok(MirrorBalance {
+        token,
+        origin,
+        sequence: 0,
+        totals,
+        shortfall: Amount::ZERO,
+        is_bound: true,
+    })
 }
 
 /// Creates the mirror user and its wallet, or replaces its keys if they differ.

@@ -22,7 +22,7 @@ use kanjo_types::journal::Account::{self, Balance, Issuance, Reserved};
 use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::money::Leg;
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::zone::binding::mirror_user;
+use kanjo_types::zone::binding::{MirrorRecord, mirror_user};
 use kanjo_types::zone::order::{OrderReservation, Payee, ReservedLeg, ZoneOperation};
 use kanjo_types::zone::payload::{ORDER_TIMEOUT_SECONDS, OrderPayload, ZonePayload, keys_digest};
 use kanjo_types::{Amount, OrderId, TokenId, UserId, WalletId, codec};
@@ -82,8 +82,16 @@ pub(crate) fn accept_order(
     operation: &ZoneOperation,
     allowance: Option<Allowance>,
 ) -> OperationResult {
-    let &ZoneOperation::Order { token, payer, payee, amount, max_fee, ref reference, ref goods } =
-        operation
+    let &ZoneOperation::Order {
+        token,
+        payer,
+        payee,
+        amount,
+        max_fee,
+        ref reference,
+        ref goods,
+        payee_token,
+    } = operation
     else {
         return Err(ResultCode::NotPermitted);
     };
@@ -91,15 +99,17 @@ pub(crate) fn accept_order(
     let mirror = tx.mirror_token(token).ok_or(ResultCode::NotMirrored)?;
     let (client, origin) = (mirror.client, mirror.origin);
     let financial = find_client(tx, client)?.peer;
-    let bound = |owner| {
-        let mirror = find_mirror(tx, mirror_user(financial, owner));
-        mirror.filter(|it| it.balance(token).is_some()).map(|it| (it.user, it.wallet))
+    let mirror_of = |owner| find_mirror(tx, mirror_user(financial, owner));
+    let from = mirror_of(payer).filter(|it| it.balance(token).is_some_and(|it| it.is_bound));
+    let (user, wallet) = from.map(|it| (it.user, it.wallet)).ok_or(ResultCode::NotBound)?;
+    let (receiver, payee_token) = match payee {
+        Payee::User(payee) => {
+            let to = mirror_of(payee).ok_or(ResultCode::PayeeNotBound)?;
+            (Some(to.user), Some(token_of_payee(to, origin, payee_token)?))
+        }
+        Payee::Wallet(_) => (None, payee_token),
     };
-    let (user, wallet) = bound(payer).ok_or(ResultCode::NotBound)?;
-    let receiver = match payee {
-        Payee::User(payee) => Some(bound(payee).ok_or(ResultCode::PayeeNotBound)?.0),
-        Payee::Wallet(_) => None,
-    };
+    let payee_token = payee_token.filter(|it| *it != origin);
     let signer = tx.committed().user(user).filter(|_| allowance.is_some() || tx.signed_by(&user));
     let payer_keys = keys_digest(&signer.ok_or(ResultCode::NotWalletOwner)?.access);
     let total = amount.checked_add(max_fee).ok_or(ResultCode::InsufficientFunds)?;
@@ -115,8 +125,18 @@ pub(crate) fn accept_order(
     let accepted_ms = tx.time_ms();
     let held = OrderReservation { token, payer: user, payee: receiver, accepted_ms, goods };
     let (token, reference) = (origin, reference.clone());
-    let order =
-        OrderPayload { id, token, payer, payer_keys, payee, amount, max_fee, reference, spender };
+    let order = OrderPayload {
+        id,
+        token,
+        payer,
+        payer_keys,
+        payee,
+        amount,
+        max_fee,
+        reference,
+        spender,
+        payee_token,
+    };
     // A contract's order has not passed stateless validation.
     if !order.is_valid() {
         return Err(ResultCode::InvalidPacket);
@@ -128,6 +148,22 @@ pub(crate) fn accept_order(
         sender: user,
     };
     send_packet(tx, client, packet).map(|_| ())
+}
+
+/// Returns the token in which a user is paid: the one that the order names, or else the payer's, or
+/// else the only one that the user has bound. All are ids of the financial zone.
+fn token_of_payee(
+    payee: &MirrorRecord,
+    payer_token: TokenId,
+    named: Option<TokenId>,
+) -> Result<TokenId, ResultCode> {
+    let bound: Vec<_> =
+        payee.balances.iter().filter(|it| it.is_bound).map(|it| it.origin).collect();
+    match (named.unwrap_or(payer_token), bound.as_slice()) {
+        (token, bound) if bound.contains(&token) => Ok(token),
+        (_, &[only]) if named.is_none() => Ok(only),
+        _ => Err(ResultCode::PayeeNotBound),
+    }
 }
 
 fn reserve_goods(
@@ -170,7 +206,8 @@ pub(super) fn deliver_order(
     let (token, from) = (held.token, wallet_of_mirror(tx, held.payer));
     let entry = Entry { order: order.id, token, reference: &order.reference };
     // Mirror money is redeemed if its original has left the zone wallets, as a fee always does.
-    let (kind, to) = match held.payee {
+    let payee = held.payee.filter(|_| order.mirrored_payee().is_some());
+    let (kind, to) = match payee {
         Some(payee) => (PostingKind::Order, Balance(wallet_of_mirror(tx, payee))),
         None => (PostingKind::Redeem, Issuance),
     };
@@ -185,7 +222,7 @@ pub(super) fn deliver_order(
     pay(Entry { reference: "", ..entry }, PostingKind::Fee, Issuance, fee);
     let unused = guaranteed(order.max_fee.checked_sub(fee), "the fee is at most the maximum");
     tx.move_guaranteed(entry.release(from, unused));
-    for user in std::iter::once(held.payer).chain(held.payee) {
+    for user in std::iter::once(held.payer).chain(payee) {
         cover_shortfall(tx, user, token);
     }
     for ReservedLeg { leg, fee, fee_receiver } in &held.goods {

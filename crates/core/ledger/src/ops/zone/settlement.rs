@@ -10,13 +10,14 @@
 //! - An order creates no row, apart from the first state of an existing wallet in an allowed token.
 
 use crate::ops::money::transfer::Payment;
-use crate::ops::zone::binding::{check_zone_allowed, find_binding};
+use crate::ops::zone::binding::{add_to_totals, check_zone_allowed, find_binding};
 use crate::transaction::Transaction;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::money::{Delegate, Movement};
 use kanjo_types::ClientId;
-use kanjo_types::journal::{Item, PostingKind};
+use kanjo_types::journal::{Item, PostingKind, Side};
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::zone::binding::BindingRecord;
 use kanjo_types::zone::order::Payee;
 use kanjo_types::zone::payload::{OrderPayload, OrderSettlement, keys_digest};
 
@@ -31,36 +32,44 @@ pub(super) fn settle_order(
         return Err(ResultCode::InvalidPacket);
     }
     check_zone_allowed(tx, client, token)?;
-    let movement = movement_of(tx, client, order)?;
+    let (movement, payee) = movement_of(tx, client, order)?;
     let keys = tx.committed().user(payer).map(|row| keys_digest(&row.access));
     if keys != Some(order.payer_keys) {
         return Err(ResultCode::KeysChanged);
     }
-    Ok(OrderSettlement { fee: tx.move_money(movement)?.amount })
+    let fee = tx.move_money(movement)?.amount;
+    if let Some(payee) = payee.filter(|_| order.mirrored_payee().is_none()) {
+        add_to_totals(tx, payee, Side::Credit, order.amount);
+    }
+    Ok(OrderSettlement { fee })
 }
 
-/// Returns the payment that an order makes.
+/// Returns the payment that an order makes, and the binding of a payee in the zone.
 fn movement_of(
     tx: &Transaction<'_>,
     client: ClientId,
     order: &OrderPayload,
-) -> Result<Movement, ResultCode> {
-    let OrderPayload { token, payer, amount, .. } = *order;
-    let from = find_binding(tx, client, payer, token).ok_or(ResultCode::NotBound)?;
-    let (to, to_home) = match order.payee {
+) -> Result<(Movement, Option<BindingRecord>), ResultCode> {
+    let OrderPayload { token, payer, amount, payee_token, .. } = *order;
+    let bound = |user, token| find_binding(tx, client, user, token).filter(|it| it.is_bound);
+    let from = bound(payer, token).ok_or(ResultCode::NotBound)?;
+    let (to, to_home, payee) = match order.payee {
         Payee::User(payee) => {
-            let to = find_binding(tx, client, payee, token).ok_or(ResultCode::PayeeNotBound)?;
-            (to.wallet, to.home)
+            let to = bound(payee, payee_token.unwrap_or(token)).ok_or(ResultCode::PayeeNotBound)?;
+            check_zone_allowed(tx, client, to.token)?;
+            (to.wallet, to.home, Some(to.clone()))
         }
-        Payee::Wallet(wallet) => (wallet, wallet),
+        Payee::Wallet(wallet) => (wallet, wallet, None),
     };
     let payment = Payment::later(tx, token, from.wallet, to, amount)?;
     let posting = payment.posting(PostingKind::Order).with_reference(&order.reference);
     let home_of = |user| Some(find_binding(tx, client, user, token)?.home);
-    Ok(Movement {
+    let movement = Movement {
+        payee_token,
         delegate: order.spender.map(|user| Delegate { user, wallet: home_of(user) }),
         homes: Some((from.home, to_home)),
         fee_max: Some(order.max_fee),
         ..Movement::new(MoveReason::OrderSettlement, posting.with_item(Item::Order(order.id)))
-    })
+    };
+    Ok((movement, payee))
 }

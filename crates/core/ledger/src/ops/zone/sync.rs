@@ -50,6 +50,7 @@ pub(super) fn send_syncs(
             decimals: tx.token_record(token).ok_or(ResultCode::UnknownToken)?.decimals,
             totals: binding.totals,
             revocations: tx.revocations(owner),
+            is_bound: binding.is_bound,
         };
         let packet = OutgoingPacket {
             payload: ZonePayload::Sync(sync).encode(),

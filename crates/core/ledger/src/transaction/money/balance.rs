@@ -12,11 +12,12 @@ use crate::transaction::money::reason::Rule;
 use crate::transaction::restrictions::Terms;
 use crate::transaction::write_set::{WriteKey, WriteSet};
 use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::books::{ClassificationRecord, DEBIT_BALANCE_MAX};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, Balances, Posting};
+use kanjo_types::journal::{Account, Balances, Posting, Side};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Policy, TokenRules};
-use kanjo_types::record::{StateExtra, TokenRecord};
+use kanjo_types::record::{RowKey, StateExtra, TokenRecord};
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, Hash, SignedAmount, TokenId, UserId, WalletId};
 use smallvec::SmallVec;
@@ -175,9 +176,15 @@ impl Transaction<'_> {
         Balances::new(balance, &extra).balance
     }
 
-    /// Returns a wallet's terms, without the credit or floor if `policy` does not permit them.
+    /// Returns a wallet's terms, without the credit or floor if `policy` does not permit them. A
+    /// wallet whose normal side is debit needs no credit line.
     pub(super) fn terms_under(&self, policy: &Policy, wallet: WalletId, token: TokenId) -> Terms {
         let terms = self.terms(wallet, token);
+        let classification =
+            || self.get::<ClassificationRecord>(RowKey::wallet_state(wallet, token));
+        if policy.credit && classification().is_some_and(|it| it.normal_side == Side::Debit) {
+            return Terms { credit: DEBIT_BALANCE_MAX, floor: Amount::ZERO, ..terms };
+        }
         let credit = if policy.credit { terms.credit } else { Amount::ZERO };
         let floor = if policy.floors { terms.floor } else { Amount::ZERO };
         Terms { credit, floor, ..terms }
@@ -215,7 +222,9 @@ impl Transaction<'_> {
                 Ok(())
             }
             // This only fixes the position of the token's row. See `book_supply`.
-            Account::Issuance => self.stage_token(token).map(drop).ok_or(ResultCode::UnknownToken),
+            Account::Issuance | Account::Interbank { .. } => {
+                self.stage_token(token).map(drop).ok_or(ResultCode::UnknownToken)
+            }
             // The rules of netting and reversal keep these. The supply check of each block fails if
             // they get one wrong.
             Account::Netting(_) | Account::Clearing => Ok(()),
@@ -237,7 +246,10 @@ impl Transaction<'_> {
                 self.stage_state(wallet, token).add(amount)
             }
             Account::Reserved(wallet) => self.stage_state(wallet, token).add_held(amount),
-            Account::Issuance | Account::Netting(_) | Account::Clearing => Some(()),
+            Account::Issuance
+            | Account::Interbank { .. }
+            | Account::Netting(_)
+            | Account::Clearing => Some(()),
         };
         added.ok_or(ResultCode::BalanceOverflow)
     }
@@ -245,14 +257,20 @@ impl Transaction<'_> {
     /// Updates the token's totals if the posting issues or redeems.
     pub(super) fn book_supply(&mut self, posting: &Posting) -> OperationResult {
         let Posting { token, from, to, amount, .. } = *posting;
-        let is_issued = from == Account::Issuance;
-        if !(is_issued || to == Account::Issuance) || amount == Amount::ZERO {
+        let is_issued = from.changes_supply();
+        if !(is_issued || to.changes_supply()) || amount == Amount::ZERO {
             return Ok(());
         }
-        let cap = self.policy(token, self.time_ms()).and_then(|policy| policy.supply_cap);
         let record = self.stage_token(token).ok_or(ResultCode::UnknownToken)?;
         let total = if is_issued { &mut record.issued } else { &mut record.redeemed };
         *total = total.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
+        Ok(())
+    }
+
+    /// Checks that the supply is not negative, and if it has grown, that it is within its cap.
+    pub(super) fn check_supply(&self, token: TokenId, is_issued: bool) -> OperationResult {
+        let cap = self.policy(token, self.time_ms()).and_then(|policy| policy.supply_cap);
+        let record = self.token_record(token).ok_or(ResultCode::UnknownToken)?;
         // With overdrafts, wallets can hold more than was issued.
         let supply = record.issued.checked_sub(record.redeemed).ok_or(ResultCode::NothingIssued)?;
         if is_issued && cap.is_some_and(|cap| supply > cap) {

@@ -108,7 +108,7 @@ impl Transaction<'_> {
         if caller.is_some_and(is_frozen) { Err(ResultCode::CallerFrozen) } else { Ok(()) }
     }
 
-    pub(super) fn owner_of_actor(&self, wallet: WalletId) -> UserId {
+    pub(crate) fn owner_of_actor(&self, wallet: WalletId) -> UserId {
         let cached = self.writes.resolved_wallets.get(&wallet).map(|resolved| resolved.owner);
         guaranteed(cached.or_else(|| self.owner_of(wallet)), "the wallets of a movement exist")
     }

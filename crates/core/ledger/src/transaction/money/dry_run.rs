@@ -40,16 +40,23 @@ impl Transaction<'_> {
             let fee = self.fee_of(movement, movement.reason.rules().fee, tariff);
             let fee = fee.unwrap_or_default().amount;
             let to = movement.beneficiary.map_or(to, Account::Balance);
-            let posting = Posting { operation: self.operation, to, ..movement.posting.clone() };
+            let (operation, value_date) = (self.operation, self.value_date);
+            let posting = Posting { operation, to, value_date, ..movement.posting.clone() };
             notes.borrow_mut().movements.push(PlannedMovement { posting, fee });
         }
         // Otherwise a bisection on which of the two overflows first would find the payee's balance.
-        if from == Account::Issuance && self.is_hidden(to.wallet()) {
+        if from.changes_supply() && self.is_hidden(to.wallet()) {
             let issued = self.token_record(token).and_then(|it| it.issued.checked_add(amount));
             issued.ok_or(ResultCode::SupplyOverflow)?;
         }
         self.defers_funds_check = self.is_hidden(from.wallet());
         self.visible_rules(movement)
+    }
+
+    /// Returns whether this is a dry run that must skip a rule about others, and notes that.
+    pub(super) fn skips_others_rules(&self) -> bool {
+        let notes = self.dry_run.filter(|notes| notes.borrow().is_restricted);
+        notes.inspect(|notes| notes.borrow_mut().has_skipped_rules = true).is_some()
     }
 
     /// Returns whether this is a dry run whose client may not read `wallet`.

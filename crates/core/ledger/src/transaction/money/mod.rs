@@ -12,8 +12,10 @@
 pub(super) mod balance;
 mod checks;
 pub(crate) mod dry_run;
+pub(crate) mod interbank;
 pub(super) mod limits;
 pub(crate) mod reason;
+mod value_date;
 
 use crate::transaction::money::reason::{MoveReason, Rule};
 use crate::transaction::{OperationResult, Transaction};
@@ -21,7 +23,7 @@ use crate::work::POSTING;
 use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::Fee;
-use kanjo_types::{Amount, UserId, WalletId};
+use kanjo_types::{Amount, Date, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 
 /// A fee, and the wallet that the token's policy names as its receiver.
@@ -51,6 +53,7 @@ pub(crate) struct Part {
 }
 
 /// A request to move money.
+#[derive(Clone)]
 pub(crate) struct Movement {
     pub reason: MoveReason,
     /// The accounts and the amount, without the fee.
@@ -72,6 +75,8 @@ pub(crate) struct Movement {
     pub expected: Amount,
     /// Boxed, because most movements are whole payments.
     pub part: Option<Box<Part>>,
+    /// The token in which the payee is paid, if it is another bank's.
+    pub payee_token: Option<TokenId>,
 }
 
 /// A payer or payee.
@@ -95,6 +100,7 @@ impl Movement {
             held_fee: FeeCharge::default(),
             expected: Amount::ZERO,
             part: None,
+            payee_token: None,
         }
     }
 
@@ -117,10 +123,16 @@ impl Transaction<'_> {
     ///
     /// The token and the wallets must exist. After an error, the caller must fail or roll back.
     pub(crate) fn move_money(&mut self, movement: Movement) -> Result<FeeCharge, ResultCode> {
+        if let Some(payee_token) = movement.payee_token {
+            return self.move_between_banks(movement, payee_token);
+        }
         let Posting { token, from, to, amount, .. } = movement.posting;
         let rules =
             if self.dry_run.is_some() { self.plan(&movement)? } else { movement.reason.rules() };
         self.check_suspension(&movement, rules)?;
+        if let Some(date) = self.value_date {
+            self.check_value_date(&movement.posting, date)?;
+        }
         self.charge_posting(&movement.posting);
         let policy = self.policy(token, self.time_ms());
         self.check_restrictions(&movement, rules, policy)?;
@@ -143,6 +155,10 @@ impl Transaction<'_> {
             self.check_balance_limit(payee, &movement.posting, movement.expected)?;
         }
         self.book_supply(&movement.posting)?;
+        let changes_supply = from.changes_supply() || to.changes_supply();
+        if changes_supply && amount > Amount::ZERO && movement.reason != MoveReason::Import {
+            self.check_supply(token, from.changes_supply())?;
+        }
 
         let item = movement.posting.item;
         self.push_posting(Posting { amount, ..movement.posting });
@@ -152,6 +168,9 @@ impl Transaction<'_> {
             self.credit(to, token, paid_fee, rules.payee_open)?;
             self.writes.fees.push((token, paid_fee));
             let posting = Posting::new(PostingKind::Fee, token, (from, to), paid_fee);
+            if let Some(date) = self.value_date {
+                self.check_value_date(&posting, date)?;
+            }
             self.charge_posting(&posting);
             self.push_posting(Posting { item, ..posting });
         }
@@ -183,16 +202,48 @@ impl Transaction<'_> {
                 (self.signed_balance(payer, token), self.spendable(payer, token)),
             );
         }
-        self.defers_funds_check = true;
-        let moved =
-            movements.into_iter().try_for_each(|movement| self.move_money(movement).map(drop));
-        self.defers_funds_check = false;
-        moved?;
+        self.move_unfunded(movements.into_iter().map(|it| (it, None)))?;
         let is_covered = payers.into_iter().all(|((payer, token), (before, spendable))| {
             let change = self.signed_balance(payer, token).checked_sub(before);
             change.is_some_and(|change| change.loss() <= spendable.0)
         });
         if is_covered { Ok(()) } else { Err(ResultCode::InsufficientFunds) }
+    }
+
+    /// Books a wallet's postings from another ledger, each with its date. Funds, the balance limit
+    /// and the supply cap apply to their sum, because that ledger had rules of its own.
+    pub(crate) fn move_imported(
+        &mut self,
+        (wallet, token): (WalletId, TokenId),
+        postings: Vec<(Posting, Date)>,
+    ) -> OperationResult {
+        let (before, spendable) =
+            (self.signed_balance(wallet, token), self.spendable(wallet, token));
+        let dated = |(posting, date)| (Movement::new(MoveReason::Import, posting), Some(date));
+        self.move_unfunded(postings.into_iter().map(dated))?;
+        let change = self.signed_balance(wallet, token).checked_sub(before);
+        let change = change.filter(|change| change.loss() <= spendable.0);
+        let is_gain = change.ok_or(ResultCode::InsufficientFunds)?.gain() > 0;
+        if is_gain {
+            let accounts = (Account::Issuance, Account::Balance(wallet));
+            let sum = Posting::new(PostingKind::Import, token, accounts, Amount::ZERO);
+            self.check_balance_limit(Actor { wallet, home: wallet }, &sum, Amount::ZERO)?;
+        }
+        self.check_supply(token, is_gain)
+    }
+
+    /// Makes movements with their value dates, whatever the payers' funds. The caller checks those.
+    fn move_unfunded(
+        &mut self,
+        mut movements: impl Iterator<Item = (Movement, Option<Date>)>,
+    ) -> OperationResult {
+        self.defers_funds_check = true;
+        let moved = movements.try_for_each(|(movement, date)| {
+            self.value_date = date;
+            self.move_money(movement).map(drop)
+        });
+        (self.defers_funds_check, self.value_date) = (false, None);
+        moved
     }
 
     fn fee_of(
@@ -240,7 +291,8 @@ impl Transaction<'_> {
 
     fn push_posting(&mut self, posting: Posting) {
         if posting.amount > Amount::ZERO {
-            self.writes.postings.push(Posting { operation: self.operation, ..posting });
+            let (operation, value_date) = (self.operation, self.value_date);
+            self.writes.postings.push(Posting { operation, value_date, ..posting });
         }
     }
 

@@ -23,6 +23,8 @@ pub(super) enum Rule {
     Both,
     /// It cannot be applied to a hidden amount, so the movement is refused if it would apply.
     Deny,
+    /// It applies to the sum of the operation's movements.
+    Sum,
 }
 
 impl Rule {
@@ -30,7 +32,9 @@ impl Rule {
     pub(super) fn applies(self) -> bool {
         match self {
             Self::Yes | Self::Both => true,
-            Self::No | Self::Na | Self::Sign | Self::Held | Self::Open | Self::Deny => false,
+            Self::No | Self::Na | Self::Sign | Self::Held | Self::Open | Self::Deny | Self::Sum => {
+                false
+            }
         }
     }
 }
@@ -99,8 +103,10 @@ reasons! {
     Contract:          Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes;
     /// Refund
     Refund:            Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Yes  Yes;
-    /// Interest
-    Interest:          Sign Yes  No   Yes  Yes  Na   No   Yes  No   No   Yes  No;
+    /// Refund of an order, between zone wallets or to one
+    OrderRefund:       Sign Yes  Yes  Both Both Na   Yes  Both No   No   Yes  Yes;
+    /// Interest, paid or charged
+    Interest:          Sign Yes  Open Yes  Yes  Na   No   Yes  No   No   Yes  No;
     /// Hold, or its increase
     Hold:              Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  No;
     /// Increase of a hold within its tolerance, for a capture above it
@@ -115,6 +121,10 @@ reasons! {
     Redeem:            Sign Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
     /// Redemption that completes an approved proposal
     ApprovedRedeem:    Yes  Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
+    /// Imported entry
+    Import:            No   Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Sum  Sum;
+    /// Settlement between two banks
+    Settlement:        Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Reversal, whole or partial, or settlement of its claim
     Reversal:          No   No   Open No   No   Na   No   No   No   No   No   No;
     /// Seizure
@@ -185,6 +195,7 @@ mod tests {
             Rule::Open => "**reopens**",
             Rule::Both => "both",
             Rule::Deny => "refused",
+            Rule::Sum => "sum",
         }
     }
 

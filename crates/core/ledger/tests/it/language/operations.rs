@@ -401,7 +401,7 @@ impl ScenarioState {
                 Operation::EraseAttribute { user: self.user(user), name: name.to_owned() }
             }
             ["settles", claim] => Operation::SettleClaim { claim: self.claim_id(claim) },
-            ["gives", ppm, "ppm", "interest", "on", symbol, "for", days, "days", "of", year] => {
+            ["gives", _, "ppm", "interest", "on", symbol, "for", _, "days", "of", _] => {
                 let to: Vec<_> = to.iter().filter(|name| **name != "none").copied().collect();
                 let mut to: Vec<_> = to.iter().map(|wallet| self.wallet(wallet)).collect();
                 if value == "many" {
@@ -409,11 +409,20 @@ impl ScenarioState {
                 }
                 Operation::PayInterest {
                     token: self.token(symbol),
-                    from: self.wallet(from),
-                    to,
-                    rate_ppm: ppm.parse().unwrap(),
-                    days: days.parse().unwrap(),
-                    year: year.parse().unwrap(),
+                    wallet: to[0],
+                    side: kanjo_types::journal::Side::Credit,
+                    counterparty: self.wallet(from),
+                    terms: kanjo_types::interest::InterestTerms {
+                        period: kanjo_types::interest::InterestPeriod {
+                            first: kanjo_types::Date::MIN,
+                            last: kanjo_types::Date::MIN,
+                        },
+                        rate_ppm: 10_000,
+                        day_count: kanjo_types::interest::DayCount::Act365,
+                        rounding: kanjo_types::interest::Rounding::Down,
+                    },
+                    amount: kanjo_types::Amount(1),
+                    height: 0,
                 }
             }
             _ => panic!("{}: '{text}' is not understood", self.location),

@@ -335,14 +335,23 @@ impl Run {
     }
 
     fn interest(&self, plan: &Plan, token: TokenId) -> OperationWithSigners {
-        let to = (0..USERS).map(|user| self.wallet(user, 0)).collect();
+        let to = self.wallet(plan.to, 0);
         let interest = Operation::PayInterest {
             token,
-            from: self.wallet(0, 0),
-            to,
-            rate_ppm: u32::from(plan.pick) * 400,
-            days: 365,
-            year: 365,
+            wallet: to,
+            side: kanjo_types::journal::Side::Credit,
+            counterparty: self.wallet(0, 0),
+            terms: kanjo_types::interest::InterestTerms {
+                period: kanjo_types::interest::InterestPeriod {
+                    first: kanjo_types::Date::MIN,
+                    last: kanjo_types::Date::MIN,
+                },
+                rate_ppm: 10_000,
+                day_count: kanjo_types::interest::DayCount::Act365,
+                rounding: kanjo_types::interest::Rounding::Down,
+            },
+            amount: Amount(1),
+            height: 0,
         };
         let mut signers = self.holders(token, Role::Issuer);
         signers.push(self.user(0));

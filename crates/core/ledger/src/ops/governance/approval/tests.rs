@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::{TOKEN, TestLedger, action_of};
+use kanjo_types::money::Role;
 use kanjo_types::money::{Direction, FreezeTarget};
 use kanjo_types::policy::{Policy, ReversalRule};
 use kanjo_types::stored::Entry;

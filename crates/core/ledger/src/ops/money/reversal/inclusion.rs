@@ -12,7 +12,7 @@
 use crate::receipts::{receipt_hashes, rows_root};
 use kanjo_proof::merkle;
 use kanjo_types::block::Header;
-use kanjo_types::journal::{Balances, Posting, PostingIndex, StateJournal};
+use kanjo_types::journal::{Balances, Posting, PostingIndex, PostingKind, StateJournal};
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::ClaimRecord;
@@ -95,6 +95,29 @@ pub(crate) struct ProvenEffects {
     pub is_order_batch: bool,
     /// Whether it moved money over a bridge, whose other side cannot be undone.
     pub crosses_bridge: bool,
+}
+
+impl ProvenEffects {
+    /// Returns whether only single payments of the transaction can be undone. A whole reversal
+    /// looks at one token, and would leave the other parts of a payment between banks standing.
+    pub(crate) fn needs_partial_reversal(&self) -> bool {
+        let involves_banks = |it: &Posting| it.is_interbank() || it.kind == PostingKind::Settlement;
+        self.is_order_batch || self.postings.iter().any(|(_, it)| involves_banks(it))
+    }
+
+    /// Returns the first posting, or the one with the number `only`, in which `payer` at another
+    /// bank paid `payee`.
+    pub(crate) fn leg_from_other_bank(
+        &self,
+        [payer, payee]: [WalletId; 2],
+        only: Option<u32>,
+    ) -> Option<&(PaymentId, Posting)> {
+        self.postings.iter().find(|(id, it)| {
+            it.is_interbank()
+                && (it.from.party(), it.to.wallet()) == (Some(payer), Some(payee))
+                && only.is_none_or(|only| only == id.posting)
+        })
+    }
 }
 
 /// Verifies the proof of transaction `id` against the header hashes of earlier blocks (in ascending

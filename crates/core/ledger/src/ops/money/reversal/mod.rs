@@ -30,7 +30,9 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{Links, ReversalKind, ReversalMove, ReversalRecord};
-use kanjo_types::{ActionId, Amount, Hash, SignedAmount, TokenId, TransactionId, WalletId};
+use kanjo_types::{
+    ActionId, Amount, Hash, PaymentId, SignedAmount, TokenId, TransactionId, WalletId,
+};
 use std::collections::BTreeMap;
 
 /// The amount that each wallet must return (positive) or receives (negative).
@@ -65,7 +67,7 @@ pub(crate) fn reverse(
     for followed in &mut trail {
         deduct_returned(tx, token, followed)?;
         check_reversible(tx, token, followed)?;
-        if followed.is_order_batch {
+        if followed.needs_partial_reversal() {
             return Err(ResultCode::NotReversible);
         }
     }
@@ -95,10 +97,17 @@ pub(crate) fn reverse_part(
 ) -> OperationResult {
     let policy = tx.policy(token, tx.time_ms());
     let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
-    let proven = verify_proofs(tx, token, transactions.iter(), evidence)?;
+    let mut proven = verify_proofs(tx, token, transactions.iter(), evidence)?;
     if !is_oldest_first(&proven) {
         return Err(ResultCode::BadEvidence);
     }
+    if let ([payment], &[payer, payee]) = (proven.as_slice(), wallets)
+        && let Some(leg) = payment.leg_from_other_bank([payer, payee], posting)
+    {
+        check_window(tx, rule, payment)?;
+        return reverse_between_banks(tx, action, (payment, leg), [payer, payee], amount);
+    }
+    proven.iter_mut().for_each(|it| it.postings.retain(|(_, posting)| !posting.is_interbank()));
     let mut net = NetPositions::new();
     for (payment, parties) in proven.into_iter().zip(wallets.array_windows()) {
         check_window(tx, rule, &payment)?;
@@ -114,6 +123,32 @@ pub(crate) fn reverse_part(
         stage_reversal(tx, action, token, &payment, ReversalKind::Partial, moves)?;
     }
     claw_back(tx, action, token, rule.clawback, &net, transactions.len() == 1)
+}
+
+/// Takes `amount` of a payment from its payee, and pays it to the payer at its own bank. A claim
+/// cannot be owed to another bank's customer, so the payee must still have the money.
+fn reverse_between_banks(
+    tx: &mut Transaction<'_>,
+    action: ActionId,
+    (payment, leg): (&ProvenEffects, &(PaymentId, Posting)),
+    [payer, payee]: [WalletId; 2],
+    amount: Amount,
+) -> OperationResult {
+    let Posting { token, from, kind, .. } = leg.1;
+    if kind == PostingKind::Reversal {
+        return Err(ResultCode::NotReversible);
+    }
+    reverse_postings(tx, std::slice::from_ref(leg), ([payer, payee], None), amount)?;
+    let received = payment.changes.iter().find(|it| it.wallet == payee);
+    let taken = Change { delta: amount.into(), ..*received.ok_or(ResultCode::BadEvidence)? };
+    stage_reversal(tx, action, token, payment, ReversalKind::Partial, vec![undone(&taken)])?;
+    if release_to_cover(tx, payee, token, amount)? < amount {
+        return Err(ResultCode::FundsMoved);
+    }
+    let accounts = (Account::Balance(payee), Account::Balance(payer));
+    let posting = Posting::new(PostingKind::Reversal, token, accounts, amount);
+    let movement = Movement::new(MoveReason::Reversal, posting.with_item(Item::Action(action)));
+    tx.move_money(Movement { payee_token: from.other_token(), ..movement }).map(drop)
 }
 
 fn add_to(net: &mut NetPositions, wallet: WalletId, change: SignedAmount) -> OperationResult {
@@ -177,7 +212,7 @@ fn check_original(
         .iter()
         .try_fold(SignedAmount::default(), |sum, change| sum.checked_add(change.delta));
     let is_balanced = sum.is_some_and(|sum| sum.is_zero());
-    if original.changes.is_empty() || !is_balanced || original.is_order_batch {
+    if original.changes.is_empty() || !is_balanced || original.needs_partial_reversal() {
         return Err(ResultCode::NotReversible);
     }
     Ok(())

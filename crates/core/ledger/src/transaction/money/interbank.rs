@@ -1,0 +1,125 @@
+//! Payments between the customers of two banks.
+//!
+//! ```text
+//!  payer ── redeemed ──▶ bank A ── owes, or settles at once ──▶ bank B ── issued ──▶ payee
+//! ```
+//! Each leg is an ordinary movement with the payment's own reason. The leg in A's token has only a
+//! payer, and that in B's only a payee, so each bank's rules apply to its own customer.
+//!
+//! # Invariants
+//! - Both legs and the obligation have the same amount.
+//! - No payment makes one bank owe another more than that bank's limit.
+
+use crate::state::State;
+use crate::transaction::money::reason::MoveReason;
+use crate::transaction::money::{FeeCharge, Movement};
+use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::interbank::{InterbankRecord, SettlementMode};
+use kanjo_types::invariant::guaranteed;
+use kanjo_types::journal::{Account, Posting, PostingKind};
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::RowKey;
+use kanjo_types::{Amount, TokenId};
+
+/// Both banks' sides of an agreement.
+pub(crate) struct Agreement {
+    pub own: InterbankRecord,
+    pub other: InterbankRecord,
+}
+
+impl Agreement {
+    pub(crate) fn swapped(self) -> Self {
+        Self { own: self.other, other: self.own }
+    }
+
+    /// Returns the movement in which this bank pays the other.
+    pub(crate) fn settlement(&self, amount: Amount) -> Movement {
+        let (own, other) = (self.own.terms, self.other.terms);
+        let accounts = (Account::Balance(own.wallet), Account::Balance(other.wallet));
+        let posting = Posting::new(PostingKind::Settlement, own.settlement_token, accounts, amount);
+        Movement::new(MoveReason::Settlement, posting)
+    }
+}
+
+impl Transaction<'_> {
+    /// Returns the rows of two banks, if both have set their terms.
+    pub(crate) fn agreement(&self, token: TokenId, other: TokenId) -> Option<Agreement> {
+        let side = |own, other| self.get::<InterbankRecord>(RowKey::interbank(own, other)).cloned();
+        Some(Agreement { own: side(token, other)?, other: side(other, token)? })
+    }
+
+    /// Returns whether the banks agree on how to settle, and neither has revoked its authority.
+    pub(crate) fn can_settle(&self, Agreement { own, other }: &Agreement) -> bool {
+        let is_authorised = |it: &InterbankRecord| {
+            self.revocations(self.owner_of_actor(it.terms.wallet)) == it.revocations
+        };
+        own.terms.settle_like(&other.terms)
+            && own.terms.wallet != other.terms.wallet
+            && is_authorised(own)
+            && is_authorised(other)
+    }
+
+    fn active_agreement(&self, token: TokenId, other: TokenId) -> Option<Agreement> {
+        let agreement = self.agreement(token, other);
+        agreement.filter(|it| it.own.terms.enabled && it.other.terms.enabled && self.can_settle(it))
+    }
+
+    /// Stages both rows with the flows of `own`.
+    pub(crate) fn put_agreement(&mut self, Agreement { own, other }: Agreement) {
+        let other = InterbankRecord { sent: own.received, received: own.sent, ..other };
+        self.put(own);
+        self.put(other);
+    }
+
+    /// Pays the payee of `movement` in `payee_token`. Returns the fee of the payer's bank.
+    #[cold]
+    pub(super) fn move_between_banks(
+        &mut self,
+        movement: Movement,
+        payee_token: TokenId,
+    ) -> Result<FeeCharge, ResultCode> {
+        let Posting { token, from, to, amount, .. } = movement.posting;
+        let agreement = self.active_agreement(token, payee_token);
+        let agreement = agreement.ok_or(ResultCode::NoInterbankAgreement)?;
+        let remote = |token, account: Account| Account::Interbank {
+            token,
+            wallet: guaranteed(account.wallet(), "banks pay between wallets"),
+        };
+        let leg = |posting| Movement { posting, payee_token: None, ..movement.clone() };
+        let debit = leg(Posting { to: remote(payee_token, to), ..movement.posting.clone() });
+        let (from, posting) = (remote(token, from), movement.posting.clone());
+        let credit = leg(Posting { token: payee_token, from, ..posting });
+        // The credit is posted first, so that a fee cannot come between the legs. The payer's
+        // restrictions are still reported first, as in any payment.
+        self.check_movement(&debit)?;
+        self.move_money(credit)?;
+        let fee = self.move_money(debit)?;
+        if !self.skips_others_rules() {
+            self.record_obligation(agreement, amount)?;
+        }
+        Ok(fee)
+    }
+
+    fn record_obligation(&mut self, mut agreement: Agreement, amount: Amount) -> OperationResult {
+        let own = &mut agreement.own;
+        own.sent.total = own.sent.total.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
+        if own.unsettled().loss() > agreement.other.terms.limit.0 {
+            return Err(ResultCode::InterbankLimit);
+        }
+        if own.terms.mode == SettlementMode::Immediate {
+            own.sent.settled = own.sent.total;
+            // The customer must not read the bank's freeze or lack of funds as its own.
+            self.move_money(agreement.settlement(amount)).or(Err(ResultCode::SettlementFailed))?;
+        }
+        self.put_agreement(agreement);
+        Ok(())
+    }
+}
+
+impl State {
+    /// Returns whether payments can pass between the banks of two tokens.
+    #[must_use]
+    pub fn has_active_agreement(&self, token: TokenId, other: TokenId) -> bool {
+        self.read(|tx| tx.active_agreement(token, other).is_some())
+    }
+}
