@@ -1,4 +1,4 @@
-//! The journal in the API: entries, payments and the trial balance. Statements are in
+//! The journal in the API: entries and payments. Statements are in
 //! [`Statement`].
 //!
 //! A *debit* takes money out of an account and a *credit* puts money into it, as on a bank
@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use kanjo_types::journal::{Account, Balances, JournalLine, Posting, PostingKind, Side};
 use kanjo_types::{
-    Amount, PaymentId, ResultCode, SignedAmount, TokenId, TransactionId, UserId, WalletId,
+    Amount, Date, PaymentId, ResultCode, SignedAmount, TokenId, TransactionId, UserId, WalletId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -55,6 +55,8 @@ pub struct TokenUnit {
     pub symbol: String,
     /// Decimal places.
     pub decimals: u8,
+    /// The time zone of its books, if it has any.
+    pub books_zone: Option<TimeZone>,
 }
 
 /// The kind of an account.
@@ -71,6 +73,8 @@ pub enum AccountKind {
     Netting,
     /// The other side in a reversal that has no single payer. It is zero after every operation.
     Clearing,
+    /// The part of the issuance account through which money goes to another bank or comes from it.
+    Interbank,
 }
 
 impl From<Account> for AccountKind {
@@ -81,6 +85,7 @@ impl From<Account> for AccountKind {
             Account::Issuance => Self::Issuance,
             Account::Netting(_) => Self::Netting,
             Account::Clearing => Self::Clearing,
+            Account::Interbank { .. } => Self::Interbank,
         }
     }
 }
@@ -95,6 +100,7 @@ impl AccountKind {
             Self::Issuance => "issuance",
             Self::Netting => "netting",
             Self::Clearing => "clearing",
+            Self::Interbank => "interbank",
         }
     }
 }
@@ -144,7 +150,8 @@ pub struct JournalEntry {
     pub posting: u32,
     /// Time of the block, in milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
-    /// The date of `time_ms` in the statement's time zone, and elsewhere in UTC.
+    /// The date for which the entry counts. Unless it was back-dated, that is the date of
+    /// `time_ms`: in the time zone of the token's books, or else of the statement, or else in UTC.
     #[schema(format = Date, examples("2026-03-01"))]
     pub value_date: String,
     /// The wallet; null unless the account is `balance` or `reserved`.
@@ -173,6 +180,10 @@ pub struct JournalEntry {
     /// stay within the wallet.
     #[schema(examples("issuance"))]
     pub counterparty: String,
+    /// The token of the counterparty's bank, if that is another one.
+    #[schema(value_type = Option<schema::TokenId>)]
+    #[serde(default)]
+    pub counterparty_token: Option<TokenId>,
     /// The payment's reference, or empty.
     #[schema(examples("invoice 17"))]
     pub reference: String,
@@ -212,7 +223,8 @@ pub(crate) fn zoned(time_ms: u64, zone: &TimeZone) -> jiff::ZonedDateTime {
 }
 
 impl JournalEntry {
-    /// Converts a line in the token `unit`, without a label. `zone` decides the value date.
+    /// Converts a line in the token `unit`, without a label. `zone` decides the value date if the
+    /// token has no books.
     #[must_use]
     pub fn new(line: JournalLine, unit: &TokenUnit, zone: &TimeZone) -> Self {
         Self {
@@ -222,7 +234,7 @@ impl JournalEntry {
             operation: line.posting.operation,
             posting: line.number,
             time_ms: line.time_ms,
-            value_date: zoned(line.time_ms, zone).date().to_string(),
+            value_date: line.value_date(unit.books_zone.as_ref().unwrap_or(zone)).to_string(),
             wallet: line.account().wallet(),
             token: line.posting.token,
             symbol: unit.symbol.clone(),
@@ -232,6 +244,7 @@ impl JournalEntry {
             amount: line.posting.amount,
             kind: line.posting.kind,
             counterparty: line.counterparty().to_string(),
+            counterparty_token: line.counterparty().other_token(),
             item: line.posting.item.map(|item| item.to_string()),
             payment_id: line.payment(),
             refunded_payment: line.refunded_payment(),
@@ -293,6 +306,18 @@ pub struct PaymentView {
     /// The wallet that was paid.
     #[schema(value_type = schema::WalletId)]
     pub to: WalletId,
+    /// The token of the payer's bank, if that is another one.
+    #[schema(value_type = Option<schema::TokenId>)]
+    #[serde(default)]
+    pub payer_token: Option<TokenId>,
+    /// The token of the payee's bank, if that is another one.
+    #[schema(value_type = Option<schema::TokenId>)]
+    #[serde(default)]
+    pub payee_token: Option<TokenId>,
+    /// The value date, if the payment names one.
+    #[schema(value_type = Option<schema::Date>)]
+    #[serde(default)]
+    pub value_date: Option<Date>,
     /// The amount, without the fee.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,
@@ -337,47 +362,4 @@ pub struct PaymentPage {
     pub payments: Vec<PaymentView>,
     /// Pass as `cursor`, with the same filters, to get the next page; null on the last page.
     pub next_cursor: Option<String>,
-}
-
-/// The balances of all accounts of one token at one height, summed by category.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct TrialBalance {
-    /// Token id.
-    #[schema(value_type = schema::TokenId)]
-    pub token: TokenId,
-    /// Token symbol.
-    #[schema(examples("JPY"))]
-    pub symbol: String,
-    /// Decimal places of the token.
-    pub decimals: u8,
-    /// The balances are those at the end of the block at this height.
-    pub height: u64,
-    /// Time of that block, in milliseconds since 1970-01-01 UTC.
-    pub time_ms: u64,
-    /// The lines, by account and then by category.
-    pub lines: Vec<TrialBalanceLine>,
-    /// The sum of the debit balances.
-    #[schema(value_type = schema::Amount)]
-    pub total_debit: Amount,
-    /// The sum of the credit balances, which equals `total_debit`.
-    #[schema(value_type = schema::Amount)]
-    pub total_credit: Amount,
-}
-
-/// The accounts of one kind and category.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct TrialBalanceLine {
-    /// The kind of the accounts.
-    pub account: AccountKind,
-    /// The category of the wallets, or else of their owners; null if neither has one.
-    #[schema(examples("customer"))]
-    pub category: Option<String>,
-    /// The number of accounts whose balance is not zero.
-    pub accounts: u64,
-    /// The sum of the debit balances: overdrafts, or the supply for `issuance`.
-    #[schema(value_type = schema::Amount)]
-    pub debit: Amount,
-    /// The sum of the credit balances: the money that the accounts hold.
-    #[schema(value_type = schema::Amount)]
-    pub credit: Amount,
 }

@@ -11,12 +11,14 @@
 
 pub mod access;
 pub mod accounts;
+pub mod books;
 pub mod cluster;
 pub mod dry_run;
 pub mod events;
 pub mod feed;
 pub mod frames;
 pub mod health;
+pub mod interbank;
 pub mod journal;
 pub mod passkey;
 pub mod payee_name;
@@ -269,6 +271,11 @@ pub struct BalanceView {
     /// The terms that the approver set for this wallet, if any.
     #[serde(default)]
     pub terms: Option<TermsView>,
+    /// The wallet's category in the token's chart, if it is classified. If its normal side is
+    /// debit,
+    /// `overdraft` is its ordinary balance, and it can pay more than is `available`.
+    #[serde(default)]
+    pub category: Option<books::CategoryView>,
     /// Version of the wallet state.
     pub version: u64,
     /// Hash of the wallet state.

@@ -1,12 +1,10 @@
-//! The journal: entries, statements and their proofs, payments, and the trial balance.
+//! The journal: entries, statements and their proofs, and payments.
 
 use crate::client::Client;
 use crate::error::ClientError;
 use kanjo_api::TokenRef;
 use kanjo_api::dry_run::{DRY_RUN_PATH, DryRun, DryRunRequest};
-use kanjo_api::journal::{
-    JournalPage, PaymentPage, PaymentView, Statement, StatementQuery, TrialBalance,
-};
+use kanjo_api::journal::{JournalPage, PaymentPage, PaymentView, Statement, StatementQuery};
 use kanjo_api::payments::{HoldPage, HoldView, PaymentQuery, PaymentRequestView};
 use kanjo_types::{PaymentRequestId, PendingId, TokenId, UserId, WalletId};
 use std::ops::Range;
@@ -178,13 +176,5 @@ impl Client {
     /// Any [`ClientError`].
     pub fn holds(&self, query: &PaymentQuery) -> Result<HoldPage, ClientError> {
         self.transport.get_json(&format!("/v1/holds?{}", encode_payment_query(query)))
-    }
-
-    /// Fetches the trial balance of a token.
-    ///
-    /// # Errors
-    /// Any [`ClientError`].
-    pub fn trial_balance(&self, token: &TokenRef) -> Result<TrialBalance, ClientError> {
-        self.transport.get_json(&format!("/v1/trial-balance?token={token}"))
     }
 }

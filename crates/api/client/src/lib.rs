@@ -39,6 +39,7 @@
 
 mod accounts;
 mod attribute;
+mod books;
 mod builder;
 mod client;
 mod cluster;

@@ -189,7 +189,16 @@ impl OrderRequest {
 impl From<OrderRequest> for Operation {
     fn from(request: OrderRequest) -> Self {
         let OrderRequest { token, payer, payee, amount, max_fee, reference, goods } = request;
-        operation(ZoneOperation::Order { token, payer, payee, amount, max_fee, reference, goods })
+        operation(ZoneOperation::Order {
+            token,
+            payer,
+            payee,
+            amount,
+            max_fee,
+            reference,
+            goods,
+            payee_token: None,
+        })
     }
 }
 

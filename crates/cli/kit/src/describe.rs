@@ -1,6 +1,7 @@
 //! Human-readable descriptions of operations, conditions and actions, shown to signers (clear
 //! signing) and in listings.
 
+mod banking;
 mod contracts;
 mod policy;
 mod zones;
@@ -429,12 +430,50 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             )
         }
         Operation::CancelSchedule { schedule } => format!("cancel scheduled payment {schedule}"),
-        Operation::PayInterest { token, from, to, rate_ppm, days, year } => format!(
-            "pay interest in {} from {} to {}: {rate_ppm} ppm per year for {days} \
-                of {year} days",
+        &Operation::PayInterest { token, wallet, side, counterparty, terms, amount, .. } => {
+            banking::interest_text((wallet, side, counterparty), terms, (token, amount), labels)
+        }
+        Operation::OpenBooks { token, time_zone, default_category } => format!(
+            "open the books of {} in the time zone {time_zone:?}, with the default category \
+             {default_category:?}",
+            labels.symbol(*token)
+        ),
+        Operation::DefineCategory { token, category, normal_side } => {
+            let (symbol, side) = (labels.symbol(*token), normal_side.name());
+            format!("define the category {category:?} of {symbol}, with the normal side {side}")
+        }
+        Operation::Classify { token, wallet: id, category, since } => format!(
+            "classify {} in {} as {category:?} from {}; in a debit category it can pay without funds",
+            wallet(id),
             labels.symbol(*token),
-            wallet(from),
-            to.iter().map(wallet).collect::<Vec<_>>().join(", ")
+            since.map_or_else(|| "today".to_owned(), |date| date.to_string())
+        ),
+        Operation::ValueDate { date } => format!("give what follows the value date {date}"),
+        Operation::ImportEntries { token, wallet, entries } => {
+            banking::import_text((*wallet, *token), entries, labels)
+        }
+        Operation::SetInterbankTerms { token, other, terms } => {
+            banking::terms_text((*token, *other), terms, labels)
+        }
+        Operation::InterbankTransfer { token, from, payee_token, to, amount, reference } => {
+            format!(
+                "pay {} from {} to {}, who receives {}{}",
+                labels.money(*token, *amount),
+                wallet(from),
+                wallet(to),
+                labels.symbol(*payee_token),
+                reference_suffix(reference)
+            )
+        }
+        Operation::NetInterbank { token, settlement_token } => format!(
+            "net what the bank of {} and its counterparties owe each other, in {}",
+            labels.symbol(*token),
+            labels.symbol(*settlement_token)
+        ),
+        Operation::ConfirmSettlement { token, other, settled } => format!(
+            "confirm that the bank of {} has settled {} in all, and owes that no more",
+            labels.symbol(*other),
+            labels.money(*token, *settled)
         ),
         Operation::SetAttribute { user, name, .. } => {
             format!("commit to attribute {name} of {}", labels.user(*user))
@@ -848,6 +887,10 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
             let (money, path) = (labels.money(*token, *amount), wallets.join(" to "));
             format!("reverse {money} paid by {path} in {}", ids.join(", "))
         }
+        AdminAction::ClosePeriod { token, through, trial_balance, .. } => format!(
+            "close the books of {} through {through} for good, with the trial balance {trial_balance}",
+            labels.symbol(*token)
+        ),
         AdminAction::Seize { token, from, to, amount } => {
             let (from, to) = (labels.wallet_short(*from), labels.wallet_short(*to));
             format!("seize {} from {from} for {to}", labels.money(*token, *amount))

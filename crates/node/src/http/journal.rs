@@ -1,9 +1,8 @@
-//! The journal of a wallet, its statements with their proofs, and the trial balance.
+//! The journal of a wallet, and its statements with their proofs.
 
 use super::access::Caller;
 use super::error::ApiError;
 use super::extract::{Path, Query, unknown_token};
-use super::limits::run_blocking;
 use super::lookup::{
     blocking, index_error, page_limit, unknown_cursor, unknown_wallet, wait_final, wait_indexed,
 };
@@ -15,13 +14,12 @@ use crate::query::journal::{Labeller, token_unit};
 use crate::query::proofs::ProofTarget;
 use crate::query::reader::Reader;
 use crate::query::state_history::{ScanError, Start, StateHistory, StoredVersion};
-use crate::query::trial_balance::TrialScan;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kanjo_api::journal::{
-    JournalEntry, JournalPage, Period, Statement, TokenUnit, TotalTooLarge, TrialBalance, is_booked,
+    JournalEntry, JournalPage, Period, Statement, TokenUnit, TotalTooLarge, is_booked,
 };
 use kanjo_api::timeline::{join_cursor, split_cursor};
 use kanjo_api::{PAGE_MAX, TokenRef, schema};
@@ -54,7 +52,7 @@ impl From<ScanError> for ApiError {
     }
 }
 
-fn too_large(error: TotalTooLarge) -> ApiError {
+pub(super) fn too_large(error: TotalTooLarge) -> ApiError {
     ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, "total_too_large", error.to_string())
 }
 
@@ -398,29 +396,4 @@ pub(super) async fn statement_proof(
         Ok(Proof::Statement(proof.into()))
     })
     .await
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct TrialBalanceQuery {
-    #[serde(default)]
-    token: TokenRef,
-}
-
-/// Returns the trial balance of a token: the balances of all its accounts at one height, summed by
-/// the category of each wallet or else of its owner. Debits equal credits.
-#[utoipa::path(get, path = "/v1/trial-balance", tag = "journal", operation_id = "get_trial_balance",
-    params(("token" = Option<TokenRef>, Query, description = "The token; by default token 1.")),
-    responses((status = 200, body = TrialBalance, description = "The trial balance."), (status = 404), (status = 422)))]
-pub(super) async fn trial_balance(
-    State(api): State<Arc<Api>>,
-    Query(query): Query<TrialBalanceQuery>,
-) -> ApiResult<TrialBalance> {
-    let (unit, reader) = (unit_of(&api, &query.token)?, api.reader.clone());
-    let mut scan = run_blocking(&STATE_SCANS, move || Ok(TrialScan::new(&reader, unit))).await?;
-    wait_final(&api, scan.newest_height).await?;
-    let finish = move || {
-        scan.roll_back(&api.reader)?;
-        scan.finish().map(Json).map_err(too_large)
-    };
-    blocking(finish).await
 }

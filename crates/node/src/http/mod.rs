@@ -5,6 +5,7 @@
 
 mod access;
 mod accounts;
+mod books;
 mod cluster;
 mod codes;
 mod coverage;
@@ -16,6 +17,7 @@ mod events;
 mod extract;
 mod feed;
 mod forward;
+mod interbank;
 mod journal;
 mod limits;
 mod lookup;

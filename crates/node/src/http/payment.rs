@@ -483,7 +483,8 @@ pub(super) async fn payment_request(
         let found = version_at(&mut reader.cursor(), table, key, at)?.0.record;
         let Record::PaymentRequest(request) = found else { return Err(unknown_row(table)) };
         let unit = token_unit(&reader.ledger.read(), request.token);
-        let TokenUnit { id: token, symbol, decimals } = unit.ok_or_else(|| unknown_row(table))?;
+        let TokenUnit { id: token, symbol, decimals, .. } =
+            unit.ok_or_else(|| unknown_row(table))?;
         // A payment must not be left out because its block is not held.
         let newest = match request.payment {
             Some(_) => Some(history.read(at)?),

@@ -1,6 +1,7 @@
 //! API representations of wallets and tokens, under the rules currently in force.
 
 use kanjo_api::accounts::LabelView;
+use kanjo_api::books::CategoryView;
 use kanjo_api::journal::booked_balance;
 use kanjo_api::{
     AuthorityView, BalanceView, FreezeScope, FreezeView, QuotasView, TermsView, TokenView,
@@ -8,13 +9,14 @@ use kanjo_api::{
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::rows::{StateRow, TokenRow};
 use kanjo_ledger::state::table::Row as _;
+use kanjo_types::books::ClassificationRecord;
 use kanjo_types::journal::Balances;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{Direction, FreezeTarget, Role, Scope};
 use kanjo_types::policy::Policy;
 use kanjo_types::quota::SuspensionRecord;
 use kanjo_types::record::auxiliary::Freeze;
-use kanjo_types::record::{RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord, RowKey, Table};
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, Record, TokenId, UserId, WalletId};
 
@@ -32,6 +34,21 @@ impl<'a> TrackedReader<'a> {
 
     pub(super) fn track(&mut self, at: Location) {
         self.newest = self.newest.max(at.height);
+    }
+
+    /// Returns the rows of a table whose keys start with a token, each with its location.
+    pub(super) fn rows_of_token<R: AuxiliaryRecord>(
+        &mut self,
+        token: TokenId,
+    ) -> Vec<(&'a R, Location)> {
+        let (first, last) = RowKey::range_of_token(token);
+        let rows = self.ledger.auxiliary(R::TABLE).range(&first, &last);
+        let rows = rows.filter_map(|row| Some((R::from_record(&row.record)?, row.location())));
+        rows.inspect(|(_, at)| self.track(*at)).collect()
+    }
+
+    pub(super) fn get<R: AuxiliaryRecord>(&mut self, key: RowKey) -> Option<&'a R> {
+        self.auxiliary_record(R::TABLE, key).and_then(R::from_record)
     }
 
     fn auxiliary_record(&mut self, table: Table, key: RowKey) -> Option<&'a Record> {
@@ -92,6 +109,12 @@ impl<'a> TrackedReader<'a> {
         }
     }
 
+    fn category(&mut self, state: &StateRow) -> Option<CategoryView> {
+        let key = RowKey::wallet_state(state.wallet, state.token);
+        let it = self.get::<ClassificationRecord>(key)?;
+        Some(CategoryView { category: it.category.clone(), normal_side: it.normal_side })
+    }
+
     /// Returns the freezes that currently block a wallet's payments.
     fn freezes(&mut self, state: &StateRow, owner: UserId) -> Vec<FreezeView> {
         let targets = [
@@ -134,6 +157,7 @@ impl<'a> TrackedReader<'a> {
             frozen,
             freezes,
             terms,
+            category: self.category(state),
             version: state.version,
             state: state.hash,
         }

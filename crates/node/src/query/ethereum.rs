@@ -78,7 +78,7 @@ fn merged(mut object: Value, more: Value) -> Value {
 fn logs_of(entry: &Entry, address_of: impl Fn(WalletId) -> Address) -> Vec<EvmLog> {
     let holder = |account| match account {
         Account::Balance(wallet) => address_of(wallet),
-        Account::Issuance => Address::ZERO,
+        Account::Issuance | Account::Interbank { .. } => Address::ZERO,
         Account::Reserved(_) | Account::Netting(_) | Account::Clearing => Address::LEDGER,
     };
     let postings = guaranteed(entry.postings().ok(), "a block that was read has valid entries");

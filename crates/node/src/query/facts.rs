@@ -195,8 +195,8 @@ fn payment(id: Option<PaymentId>, posting: &Posting) -> Option<Box<EventPayment>
     Some(Box::new(EventPayment {
         id,
         token: posting.token,
-        from: posting.from.wallet()?,
-        to: posting.to.wallet()?,
+        from: posting.from.party()?,
+        to: posting.to.party()?,
         amount: posting.amount,
         reference: Some(posting.reference.clone()),
         item: posting.item.map(|item| item.to_string()),
@@ -286,6 +286,8 @@ fn type_of(posting: &Posting, body: &TransactionBody) -> EventType {
         | PostingKind::Charge
         | PostingKind::Recall
         | PostingKind::Sync
+        | PostingKind::Import
+        | PostingKind::Settlement
         | PostingKind::Bridge => EventType::FundsMoved,
     }
 }

@@ -1,6 +1,7 @@
 //! The journal entries of a transaction, as far as a client may read them.
 
 use crate::persist::blocks::HistoryError;
+use crate::query::categories::books_of;
 use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
 use crate::query::transactions::TransactionReader;
@@ -9,6 +10,7 @@ use kanjo_api::journal::{JournalEntry, OperationLabel, TokenUnit};
 use kanjo_api::payments::{PostingLabels, posting_labels};
 use kanjo_auth::policy::Viewer;
 use kanjo_ledger::Ledger;
+use kanjo_types::books::BooksRecord;
 use kanjo_types::journal::{JournalLine, all_postings, entry_lines};
 use kanjo_types::stored::Entry;
 use kanjo_types::{TokenId, TransactionBody, codec};
@@ -21,7 +23,8 @@ const METADATA_BYTES_MAX: usize = 8 << 20;
 /// Returns the symbol and decimals of a token.
 pub(crate) fn token_unit(ledger: &Ledger, id: TokenId) -> Option<TokenUnit> {
     let record = &ledger.tokens().get(&id)?.record;
-    Some(TokenUnit { id, symbol: record.symbol.clone(), decimals: record.decimals })
+    let books_zone = books_of(ledger, id).map(BooksRecord::zone);
+    Some(TokenUnit { id, symbol: record.symbol.clone(), decimals: record.decimals, books_zone })
 }
 
 /// Adds labels to entries, with their metadata until [`METADATA_BYTES_MAX`] is reached.

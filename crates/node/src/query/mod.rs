@@ -1,5 +1,7 @@
 //! The read path: current rows, history and proofs. A query never returns data that is not final.
 
+pub(crate) mod accruals;
+pub(crate) mod categories;
 pub(crate) mod ethereum;
 pub(crate) mod events;
 pub(crate) mod facts;

@@ -99,7 +99,10 @@ fn item_at(Location { height, position }: Location) -> RowLocation {
 
 /// Returns the first height whose block has at least this time, and whether the block before it is
 /// held. If not, earlier blocks may have that time too.
-fn first_height_from(reader: &Reader, time_ms: u64) -> Result<(u64, bool), HistoryError> {
+pub(crate) fn first_height_from(
+    reader: &Reader,
+    time_ms: u64,
+) -> Result<(u64, bool), HistoryError> {
     let (mut low, mut high, mut is_exact) = (0, reader.tip().height + 1, true);
     while low < high {
         let middle = low.midpoint(high);

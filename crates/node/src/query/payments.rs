@@ -113,8 +113,8 @@ impl TransactionReader<'_> {
         (number, posting): (u32, &Posting),
     ) -> Option<PaymentDraft> {
         let (record, ledger) = (&transaction.entry.record, self.reader.ledger.read());
-        let TokenUnit { id: token, symbol, decimals } = token_unit(&ledger, posting.token)?;
-        if !transaction.is_genuine(ledger.wallets().get(&posting.from.wallet()?).map(|it| it.owner))
+        let TokenUnit { id: token, symbol, decimals, .. } = token_unit(&ledger, posting.token)?;
+        if !transaction.is_genuine(ledger.wallets().get(&posting.from.party()?).map(|it| it.owner))
         {
             return None;
         }
@@ -137,8 +137,11 @@ impl TransactionReader<'_> {
             token,
             symbol,
             decimals,
-            from: posting.from.wallet()?,
-            to: posting.to.wallet()?,
+            from: posting.from.party()?,
+            to: posting.to.party()?,
+            payer_token: posting.from.other_token(),
+            payee_token: posting.to.other_token(),
+            value_date: posting.value_date,
             amount: posting.amount,
             fee: transaction.fee(number),
             refunded: returns.refunded,

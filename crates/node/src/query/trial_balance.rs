@@ -1,64 +1,67 @@
-//! The trial balance: the accounts of one token at one final height, summed by category.
+//! The trial balance: the accounts of one token as of a date and a final height, summed by
+//! category.
 //!
 //! Holding the ledger's lock over millions of rows would stall payments, so the scan is fuzzy: it
-//! takes the lock for one chunk at a time. An account that has changed since the chosen height is
-//! set aside, and the journal of the later blocks then gives its balance at that height.
+//! takes the lock for one chunk at a time. An account that has changed since the chosen point is
+//! set aside, and the entries that do not count are then undone. Nothing is dated into the future,
+//! so all of those are in the blocks after that point, and no earlier block is read.
 //!
 //! # Invariants
-//! - All balances are those at the chosen height. Categories are the current ones.
+//! - Balances and categories are those of the chosen date, as known at the chosen height.
 //! - Debits equal credits.
 
 use crate::persist::blocks::HistoryError;
-use crate::persist::store::Tip;
+use crate::query::categories::{Categories, Category, Lookup};
 use crate::query::reader::Reader;
-use kanjo_api::journal::{AccountKind, TokenUnit, TotalTooLarge, TrialBalance, TrialBalanceLine};
-use kanjo_ledger::state::rows::StateRow;
+use jiff::tz::TimeZone;
+use kanjo_api::books::TrialBalanceLine;
+use kanjo_api::journal::{AccountKind, TotalTooLarge};
 use kanjo_ledger::state::table::{Row, Slot, Table as RowTable};
 use kanjo_ledger::{Ledger, State};
-use kanjo_types::journal::{Account, Balances, JournalLine, Side, block_lines};
-use kanjo_types::label::LabelSubject;
-use kanjo_types::record::{PARTITIONS, RowKey};
+use kanjo_types::journal::{Account, Balances, JournalLine, block_lines};
+use kanjo_types::record::PARTITIONS;
 use kanjo_types::stored::Location;
-use kanjo_types::{Amount, NettingId, Record, SignedAmount, Table, TokenId, WalletId};
-use std::collections::{BTreeMap, BTreeSet};
+use kanjo_types::{Amount, Date, NettingId, Record, SignedAmount, Table, TokenId, WalletId};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 /// Number of rows that are read under one lock.
 const CHUNK_ROWS: u32 = 512;
-/// Number of categories that get lines of their own. Users choose categories, so there is no other
-/// bound on them.
-const CATEGORIES_MAX: usize = 10_000;
-/// The category of the wallets beyond [`CATEGORIES_MAX`].
-const OTHER_CATEGORIES: &str = "(other)";
 
-type Category = Option<Arc<str>>;
+/// The entries that a trial balance counts.
+pub(crate) struct Cutoff {
+    /// The last block.
+    pub height: u64,
+    /// The last value date, in `zone`.
+    pub date: Option<Date>,
+    pub zone: TimeZone,
+    /// The first block that can have an entry that does not count.
+    pub first_undone: u64,
+}
+
+/// A wallet that has changed since the cutoff, or whose category has.
+struct ChangedWallet {
+    category: Lookup,
+    /// Its balance and its held funds.
+    accounts: [SignedAmount; 2],
+    /// The location of the version that the scan saw.
+    seen_at: Location,
+}
 
 /// A trial balance in progress.
 pub(crate) struct TrialScan {
-    unit: TokenUnit,
-    at: Tip,
+    token: TokenId,
+    cutoff: Cutoff,
     /// The greatest height of a version that the scan has seen.
     pub newest_height: u64,
-    categories: BTreeSet<Arc<str>>,
-    lines: BTreeMap<(AccountKind, Category), TrialBalanceLine>,
+    categories: Categories,
+    /// The number of accounts, and the sums of the debit and of the credit balances.
+    sums: BTreeMap<(AccountKind, Category), (u64, Amount, Amount)>,
     is_too_large: bool,
-    /// The wallets that changed after `at`, with their balances when they were scanned.
-    changed: BTreeMap<WalletId, (Category, Balances)>,
-    /// The funds of each netting, and minus the supply (`None`), modulo 2¹²⁸, with the location of
-    /// the version that showed them.
-    pools: BTreeMap<Option<NettingId>, (u128, Location)>,
-}
-
-/// Returns the category of a wallet, or else that of its owner.
-fn category_of<'a>(ledger: &'a Ledger, partition: u16, state: &StateRow) -> Option<&'a str> {
-    let labels = Some(ledger.auxiliary(Table::Labels)).filter(|labels| !labels.is_empty())?;
-    let of = |subject| match &labels.get(&RowKey::label(subject))?.record {
-        Record::Label(label) => label.category.as_deref(),
-        _ => None,
-    };
-    let owner = || Some(ledger.wallets().at(Slot { partition, slot: state.wallet_slot })?.owner);
-    of(LabelSubject::Wallet(state.wallet)).or_else(|| of(LabelSubject::User(owner()?)))
+    changed: BTreeMap<WalletId, ChangedWallet>,
+    /// The funds of each netting, and minus the supply (`None`), with the location of the version
+    /// that showed them.
+    pools: BTreeMap<Option<NettingId>, (SignedAmount, Location)>,
 }
 
 /// Calls `visit` for every row of a table, with its partition. Releases the lock between chunks.
@@ -107,153 +110,145 @@ pub(super) fn balances_before(line: &JournalLine) -> Option<Balances> {
 impl TrialScan {
     /// Scans the current rows. Wait until `newest_height` is final, and then call
     /// [`TrialScan::roll_back`].
-    pub(crate) fn new(reader: &Reader, unit: TokenUnit) -> Self {
-        let (at, token) = (reader.tip(), unit.id);
+    pub(crate) fn new(reader: &Reader, token: TokenId, cutoff: Cutoff) -> Self {
         let mut it = Self {
-            unit,
-            at,
-            newest_height: at.height,
-            categories: BTreeSet::new(),
-            lines: BTreeMap::new(),
+            token,
+            newest_height: cutoff.height,
+            categories: Categories::new(token, (cutoff.height, cutoff.date), cutoff.first_undone),
+            cutoff,
+            sums: BTreeMap::new(),
             is_too_large: false,
             changed: BTreeMap::new(),
             pools: BTreeMap::new(),
         };
         if let Some(row) = reader.ledger.read().tokens().get(&token) {
-            it.pools.insert(
-                None,
-                (row.record.redeemed.0.wrapping_sub(row.record.issued.0), row.location()),
-            );
+            let issuance = SignedAmount::between(row.record.issued.0, row.record.redeemed.0);
+            it.pools.insert(None, (issuance, row.location()));
         }
         scan(
             reader,
             |ledger| ledger.auxiliary(Table::Nettings),
             |_, _, row| match &row.record {
                 Record::Netting(netting) if netting.token == token => {
-                    it.pools.insert(Some(netting.id), (netting.held.0, row.location()));
+                    it.pools.insert(Some(netting.id), (netting.held.into(), row.location()));
                 }
                 _ => {}
             },
         );
         scan(reader, State::states, |ledger, partition, state| {
-            if state.token == token {
-                it.visit(state, category_of(ledger, partition, state));
-            }
+            let wallet = || ledger.wallets().at(Slot { partition, slot: state.wallet_slot });
+            let Some(wallet) = (state.token == token).then(wallet).flatten() else { return };
+            let Balances { balance, reserved } = Balances::new(state.balance, &state.extra());
+            let category = it.categories.look_up(ledger, state.wallet, wallet.owner);
+            let accounts = [balance, reserved.into()];
+            it.visit(state.wallet, ChangedWallet { category, accounts, seen_at: state.location() });
         });
         it.newest_height =
             it.pools.values().fold(it.newest_height, |max, (_, at)| max.max(at.height));
         it
     }
 
-    fn visit(&mut self, state: &StateRow, category: Option<&str>) {
-        let category = category.map(|name| self.intern(name));
-        let (balances, height) =
-            (Balances::new(state.balance, &state.extra()), state.location().height);
-        if height > self.at.height {
-            self.newest_height = self.newest_height.max(height);
-            self.changed.insert(state.wallet, (category, balances));
-        } else {
-            self.add_wallet(category, balances);
+    fn visit(&mut self, id: WalletId, wallet: ChangedWallet) {
+        let mut newest = wallet.seen_at.height;
+        match &wallet.category {
+            Lookup::Known(category) if newest < self.cutoff.first_undone => {
+                return self.add_wallet(category, wallet.accounts);
+            }
+            Lookup::Known(_) => {}
+            Lookup::Earlier(rows) => {
+                newest = rows.iter().fold(newest, |max, it| max.max(it.2.height))
+            }
         }
+        self.newest_height = self.newest_height.max(newest);
+        self.changed.insert(id, wallet);
     }
 
-    fn intern(&mut self, name: &str) -> Arc<str> {
-        let has_line = self.categories.len() < CATEGORIES_MAX || self.categories.contains(name);
-        let name = if has_line { name } else { OTHER_CATEGORIES };
-        self.categories.get(name).cloned().unwrap_or_else(|| {
-            let name = Arc::<str>::from(name);
-            self.categories.insert(name.clone());
-            name
-        })
+    fn add_wallet(&mut self, category: &Category, [balance, reserved]: [SignedAmount; 2]) {
+        self.add(AccountKind::Balance, category, balance);
+        self.add(AccountKind::Reserved, category, reserved);
     }
 
-    fn add_wallet(&mut self, category: Category, balances: Balances) {
-        self.add(AccountKind::Reserved, category.clone(), balances.reserved.into());
-        self.add(AccountKind::Balance, category, balances.balance);
-    }
-
-    fn add(&mut self, account: AccountKind, category: Category, balance: SignedAmount) {
+    fn add(&mut self, account: AccountKind, category: &Category, balance: SignedAmount) {
         if balance.is_zero() {
             return;
         }
-        let line = self.lines.entry((account, category)).or_insert_with_key(|(_, category)| {
-            let (category, zero) = (category.as_deref().map(str::to_owned), Amount::ZERO);
-            TrialBalanceLine { account, category, accounts: 0, debit: zero, credit: zero }
-        });
-        line.accounts += 1;
-        match (
-            line.debit.checked_add(Amount(balance.loss())),
-            line.credit.checked_add(Amount(balance.gain())),
-        ) {
-            (Some(debit), Some(credit)) => (line.debit, line.credit) = (debit, credit),
-            _ => self.is_too_large = true,
-        }
-    }
-
-    /// Undoes a line that is later than the chosen height. Lines must come in order.
-    fn undo(&mut self, line: &JournalLine) -> Option<()> {
-        let (account, amount) = (line.account(), line.posting.amount);
-        let pool = match account {
-            Account::Clearing => return Some(()),
-            Account::Issuance => None,
-            Account::Netting(netting) => Some(netting),
-            Account::Balance(wallet) | Account::Reserved(wallet) => {
-                // A wallet's first later line shows its balances before all of them.
-                if let Some((category, _)) = self.changed.remove(&wallet) {
-                    self.add_wallet(category, balances_before(line)?);
-                }
-                return Some(());
-            }
-        };
-        if let Some((funds, seen_at)) = self.pools.get_mut(&pool)
-            && (Location { height: line.height, position: line.position }) <= *seen_at
+        let (accounts, debit, credit) = self.sums.entry((account, category.clone())).or_default();
+        *accounts += 1;
+        match debit
+            .checked_add(Amount(balance.loss()))
+            .zip(credit.checked_add(Amount(balance.gain())))
         {
-            let change = if line.side == Side::Debit { amount.0 } else { amount.0.wrapping_neg() };
-            *funds = funds.wrapping_add(change);
+            Some(sums) => (*debit, *credit) = sums,
+            None => self.is_too_large = true,
         }
-        Some(())
     }
 
-    /// Undoes the blocks after the chosen height, as far as the scan has seen them.
-    pub(crate) fn roll_back(&mut self, reader: &Reader) -> Result<(), HistoryError> {
-        visit_lines(reader, self.unit.id, self.at.height + 1..=self.newest_height, |line| {
-            self.undo(line)
-        })
-    }
-
-    /// Returns the trial balance. Call [`TrialScan::roll_back`] first.
-    pub(crate) fn finish(mut self) -> Result<TrialBalance, TotalTooLarge> {
-        // The wallets that remain got new versions in which no money moved.
-        for (category, balances) in std::mem::take(&mut self.changed).into_values() {
-            self.add_wallet(category, balances);
+    /// Undoes a line if it does not count and the scan has seen its effect.
+    fn undo(&mut self, line: &JournalLine) {
+        let Cutoff { height, date, ref zone, .. } = self.cutoff;
+        if line.height <= height && date.is_none_or(|date| line.value_date(zone) <= date) {
+            return;
         }
-        for (pool, (funds, _)) in std::mem::take(&mut self.pools) {
-            match pool {
-                Some(_) => self.add(AccountKind::Netting, None, Amount(funds).into()),
-                None => self.add(
-                    AccountKind::Issuance,
-                    None,
-                    SignedAmount::between(funds.wrapping_neg(), 0),
-                ),
+        let account = line.account();
+        let seen = match account {
+            Account::Clearing => None,
+            Account::Issuance | Account::Interbank { .. } => {
+                self.pools.get_mut(&None).map(|(funds, at)| (funds, *at))
+            }
+            Account::Netting(id) => self.pools.get_mut(&Some(id)).map(|(funds, at)| (funds, *at)),
+            Account::Balance(id) | Account::Reserved(id) => self.changed.get_mut(&id).map(|it| {
+                let [balance, reserved] = &mut it.accounts;
+                (if account == Account::Balance(id) { balance } else { reserved }, it.seen_at)
+            }),
+        };
+        let at = Location { height: line.height, position: line.position };
+        if let Some((funds, _)) = seen.filter(|(_, seen_at)| at <= *seen_at) {
+            match funds.checked_sub(line.change()) {
+                Some(before) => *funds = before,
+                None => self.is_too_large = true,
             }
         }
-        let lines: Vec<TrialBalanceLine> = self.lines.into_values().collect();
-        let total = |side: fn(&TrialBalanceLine) -> Amount| {
-            let sum = lines.iter().map(side).try_fold(Amount::ZERO, Amount::checked_add);
-            sum.filter(|_| !self.is_too_large).ok_or(TotalTooLarge)
+    }
+
+    /// Undoes what does not count, as far as the scan has seen it.
+    pub(crate) fn roll_back(&mut self, reader: &Reader) -> Result<(), HistoryError> {
+        let heights = self.cutoff.first_undone..=self.newest_height;
+        visit_lines(reader, self.token, heights, |line| {
+            self.undo(line);
+            Some(())
+        })?;
+        let mut cursor = reader.cursor();
+        for wallet in std::mem::take(&mut self.changed).into_values() {
+            if !wallet.accounts.iter().all(|it| it.is_zero()) {
+                let category = self.categories.resolve(&mut cursor, wallet.category)?;
+                self.add_wallet(&category, wallet.accounts);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the lines in order. Call [`TrialScan::roll_back`] first. `default_category` is that
+    /// of the token's books, if it has any.
+    pub(crate) fn finish(
+        mut self,
+        default_category: Option<&str>,
+    ) -> Result<Vec<TrialBalanceLine>, TotalTooLarge> {
+        for (pool, (funds, _)) in std::mem::take(&mut self.pools) {
+            let account = pool.map_or(AccountKind::Issuance, |_| AccountKind::Netting);
+            self.add(account, &Category::default(), funds);
+        }
+        let line = |((account, it), (accounts, debit, credit)): ((AccountKind, Category), _)| {
+            let is_wallet = matches!(account, AccountKind::Balance | AccountKind::Reserved);
+            let label = it.label.as_deref();
+            let (category, label) = match it.classified.as_deref().or(default_category) {
+                Some(category) if is_wallet => (Some(category), label),
+                _ => (label, None),
+            };
+            let (category, label) = (category.map(str::to_owned), label.map(str::to_owned));
+            TrialBalanceLine { account, category, label, accounts, debit, credit }
         };
-        let (total_debit, total_credit) = (total(|line| line.debit)?, total(|line| line.credit)?);
-        let (TokenUnit { id: token, symbol, decimals }, Tip { height, time_ms, .. }) =
-            (self.unit, self.at);
-        Ok(TrialBalance {
-            token,
-            symbol,
-            decimals,
-            height,
-            time_ms,
-            lines,
-            total_debit,
-            total_credit,
-        })
+        let mut lines: Vec<TrialBalanceLine> = self.sums.into_iter().map(line).collect();
+        lines.sort_by(|a, b| (a.account, &a.category).cmp(&(b.account, &b.category)));
+        if self.is_too_large { Err(TotalTooLarge) } else { Ok(lines) }
     }
 }

@@ -6,7 +6,8 @@ use crate::common::money::{
 };
 use crate::common::{GENESIS_BALANCE, NOON, TestLedger, VSM, client, get, submit_all};
 use kanjo_api::TokenRef;
-use kanjo_api::journal::{AccountKind, JournalEntry, JournalPage, Statement, TrialBalance};
+use kanjo_api::books::{TrialBalance, TrialBalanceQuery};
+use kanjo_api::journal::{AccountKind, JournalEntry, JournalPage, Statement};
 use kanjo_auth::Scope;
 use kanjo_node::RunningNode;
 use kanjo_proof::{Fact, VerifiedStatement};
@@ -297,7 +298,9 @@ fn the_trial_balance_sums_accounts_by_category() {
             vec![reserve(&ledger, EUR, 1, 2, 100, LATER), pay(&ledger, EUR, 1, 2, 200)],
         ),
     );
-    let trial = client.trial_balance(&"EUR".parse().unwrap()).unwrap();
+    let trial = client
+        .trial_balance(&TrialBalanceQuery { token: "EUR".parse().unwrap(), ..Default::default() })
+        .unwrap();
     let lines: Vec<_> = trial
         .lines
         .iter()
@@ -334,7 +337,7 @@ fn the_trial_balance_is_that_of_one_height_while_money_moves() {
         });
         let client = client(&node);
         std::iter::from_fn(|| {
-            (!issuer.is_finished()).then(|| client.trial_balance(&TokenRef::default()).unwrap())
+            (!issuer.is_finished()).then(|| client.trial_balance(&Default::default()).unwrap())
         })
         .collect()
     });

@@ -102,6 +102,7 @@ impl Bank {
             id: self.ledger.token,
             symbol: settings.currency.clone(),
             decimals: self.decimals,
+            books_zone: None,
         };
         let mut statement = Statement::new(wallet, &unit, &period, proven.opening);
         for line in proven.lines {

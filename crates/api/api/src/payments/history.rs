@@ -75,6 +75,10 @@ pub fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
         Operation::Transfer { token, from, to, amount, reference } => {
             vec![attempt(PostingKind::Payment, token, (from, to), *amount, reference)]
         }
+        &Operation::InterbankTransfer { token, from, payee_token, to, amount, ref reference } => {
+            let payment = attempt(PostingKind::Payment, &token, (&from, &to), amount, reference);
+            vec![Posting { to: Account::Interbank { token: payee_token, wallet: to }, ..payment }]
+        }
         Operation::Reserve { token, from, to, amount, reference, .. } => {
             vec![attempt(PostingKind::Hold, token, (from, to), *amount, reference)]
         }

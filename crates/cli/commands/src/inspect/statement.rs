@@ -6,6 +6,7 @@ use crate::lookup;
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use kanjo_api::TokenRef;
+use kanjo_api::books::TrialBalanceQuery;
 use kanjo_api::journal::{AccountKind, JournalEntry, Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::{MessageHeader, camt};
 use kanjo_bank_files::{WriteError, zengin};
@@ -139,7 +140,7 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     let session = ctx.session()?;
     let (wallet, token) = (lookup::wallet(&session, &args.wallet)?, session.token(&args.token)?);
     let symbol = args.currency.clone().unwrap_or(token.symbol);
-    let unit = TokenUnit { id: token.id, symbol, decimals: token.decimals };
+    let unit = TokenUnit { id: token.id, symbol, decimals: token.decimals, books_zone: None };
     let fetch = |after| ProvenPage::fetch(&session, (wallet, &unit, &period), after);
     let mut whole = fetch(None)?;
     while let Some(after) = whole.statement.next {
@@ -269,7 +270,10 @@ fn print_statement(session: &Session, statement: &Statement) {
 pub fn trial_balance(ctx: &Context, args: &TrialBalanceArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
-    let trial = session.client.trial_balance(&TokenRef::Number(token.id))?;
+    let trial = session.client.trial_balance(&TrialBalanceQuery {
+        token: TokenRef::Number(token.id),
+        ..Default::default()
+    })?;
     ctx.output(&trial, || {
         say!("{}", bold(&format!("Trial balance of {} at block {}", token.symbol, trial.height)));
         let (left, right) = (|title| (title, Align::Left), |title| (title, Align::Right));

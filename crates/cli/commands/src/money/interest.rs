@@ -2,15 +2,17 @@
 
 use crate::accounts::wallet;
 use clap::{Args, Subcommand};
+use kanjo_api::TokenRef;
+use kanjo_api::books::{Accrual, AccrualPage, AccrualQuery};
 use kanjo_cli_kit::args::parse_rate;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{bold, dim};
-use kanjo_cli_kit::parse::ArgError;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
-use kanjo_types::Operation;
+use kanjo_types::interest::{DayCount, Rounding};
 use kanjo_types::money::Role;
+use kanjo_types::{Amount, Date, Operation};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -41,26 +43,14 @@ pub struct PayArgs {
     /// Annual rate, such as 2.5%.
     #[arg(long, value_name = "PERCENT", value_parser = parse_rate)]
     rate: u32,
-    /// Length of the interest period, in days.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    /// Length of the interest period in days. It ends yesterday.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=3660))]
     days: u16,
-    /// Days per year: 360, 365 or 366.
-    #[arg(long, default_value = "365", value_parser = parse_year)]
-    year: u16,
     /// The issuer who signs. Default: the first issuer with a local key.
     #[arg(long = "as", value_name = "USER")]
     signers: Vec<String>,
     #[command(flatten)]
     sign: SignArgs,
-}
-
-fn parse_year(text: &str) -> Result<u16, ArgError> {
-    match text {
-        "360" => Ok(360),
-        "365" => Ok(365),
-        "366" => Ok(366),
-        _ => Err(ArgError::Year),
-    }
 }
 
 /// Runs `kanjo interest`.
@@ -83,22 +73,39 @@ pub fn interest(ctx: &Context, command: &InterestCommand) -> CliResult {
         args.signers.iter().map(|user| session.book.user(user)).collect::<CliResult<Vec<_>>>()?
     };
     signers.push(wallet::find(&session, from)?.owner);
-    let operation = Operation::PayInterest {
-        token: token.id,
-        from,
-        to: to.clone(),
+    let today = session.client.books(&TokenRef::Number(token.id))?.today;
+    let before = |days: i32| today.plus_days(-days).unwrap_or(Date::MIN);
+    let page = session.client.accruals(&AccrualQuery {
+        token: TokenRef::Number(token.id),
+        wallets: Some(to.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")),
+        category: None,
+        side: None,
+        from: before(args.days.into()),
+        to: before(1),
         rate_ppm: args.rate,
-        days: args.days,
-        year: args.year,
-    };
-    let sent = send_cosigned(ctx, &session, &signers, vec![operation], &args.sign)?;
-    let json = json!({
-        "token": token.id, "from": from, "to": to, "rate_ppm": args.rate, "days": args.days,
-        "year": args.year, "sent": sent,
-    });
+        day_count: DayCount::Act365,
+        rounding: Rounding::Down,
+        cursor: None,
+    })?;
+    let AccrualPage { side, terms, height, .. } = page;
+    let due = page.accruals.iter().filter(|it| it.amount > Amount::ZERO);
+    let operations: Vec<_> = due
+        .map(|&Accrual { wallet, amount, .. }| Operation::PayInterest {
+            token: token.id,
+            wallet,
+            side,
+            counterparty: from,
+            terms,
+            amount,
+            height,
+        })
+        .collect();
+    let count = operations.len();
+    let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
+    let json = json!({ "accruals": page, "sent": sent });
     ctx.output(&json, || {
         if matches!(sent, SendOutcome::Recorded { .. }) {
-            let (count, symbol) = (to.len(), &token.symbol);
+            let symbol = &token.symbol;
             say!("{}", bold(&format!("Interest paid in {symbol} to {count} wallets.")));
         }
         say!("  {}", dim(&sent.summary()));

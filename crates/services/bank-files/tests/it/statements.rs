@@ -35,7 +35,7 @@ fn statement(symbol: &str, decimals: u8, reference: &str) -> Statement {
 
 /// Returns a statement of March, which opens with hold 1, of 100 on credit.
 fn statement_of(symbol: &str, decimals: u8, reference: &str, postings: &[Step]) -> Statement {
-    let unit = TokenUnit { id: TokenId(1), symbol: symbol.to_owned(), decimals };
+    let unit = TokenUnit { id: TokenId(1), symbol: symbol.to_owned(), decimals, books_zone: None };
     let period = Period::parse(Some("2026-03-01"), Some("2026-03-31"), Some("Asia/Tokyo"));
     let period = period.expect("valid");
     let mut after = Balances { balance: SignedAmount::between(100, 0), reserved: Amount(100) };

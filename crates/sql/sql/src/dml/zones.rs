@@ -184,6 +184,7 @@ fn pay(call: &Call<'_>) -> Result<Datum> {
         max_fee,
         reference: call.optional(3, Call::text)?.unwrap_or_default().to_owned(),
         goods: Vec::new(),
+        payee_token: None,
     })
 }
 

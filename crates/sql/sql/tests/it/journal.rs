@@ -3,6 +3,7 @@
 
 use crate::common::node::{Node, USERS, key};
 use crate::common::text::{code, lines, one};
+use kanjo_api::books::TrialBalanceQuery;
 use kanjo_api::{SubmitOutcome, TokenRef};
 use kanjo_client::{Client, TransactionBuilder, now_ms};
 use kanjo_types::label::LabelTarget;
@@ -167,11 +168,20 @@ impl History {
             ALICE,
             [Operation::PayInterest {
                 token,
-                from: bank,
-                to: vec![from],
-                rate_ppm: 50_000,
-                days: 365,
-                year: 365,
+                wallet: from,
+                side: kanjo_types::journal::Side::Credit,
+                counterparty: bank,
+                terms: kanjo_types::interest::InterestTerms {
+                    period: kanjo_types::interest::InterestPeriod {
+                        first: kanjo_types::Date::MIN,
+                        last: kanjo_types::Date::MIN,
+                    },
+                    rate_ppm: 10_000,
+                    day_count: kanjo_types::interest::DayCount::Act365,
+                    rounding: kanjo_types::interest::Rounding::Down,
+                },
+                amount: Amount(1),
+                height: 0,
             }],
         );
         let mistake = self.run(BOB, [self.pay(BOB, CAROL, 70)]);
@@ -259,7 +269,11 @@ async fn the_journal_reconciles_with_every_wallet_by_every_access_path() {
         assert!(!found.is_empty() && found == lines(&sql, &scanned).await, "{filter}: {found:#?}");
     }
 
-    let served = history.client.trial_balance(&TokenRef::Number(GBP)).unwrap().lines;
+    let served = history
+        .client
+        .trial_balance(&TrialBalanceQuery { token: TokenRef::Number(GBP), ..Default::default() })
+        .unwrap()
+        .lines;
     let served = served.into_iter().map(|it| {
         format!(
             "{}|{}|{}|{}|{}",

@@ -4,6 +4,7 @@ use crate::bench::accounts::{self, Workload, WorkloadConfig};
 use crate::bench::prepare;
 use indicatif::ProgressBar;
 use kanjo_api::TokenRef;
+use kanjo_api::books::TrialBalanceQuery;
 use kanjo_cli_devnet::load::on_all_cores;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::{Client, TransactionBuilder};
@@ -105,7 +106,10 @@ impl RandomPayments {
     /// Returns whether the token's supply, and the sum of all its balances, is the amount issued.
     pub fn is_supply_exact(&self, client: &Client) -> CliResult<bool> {
         let issued = Amount(self.accounts.iter().map(|account| account.balance).sum());
-        let trial = client.trial_balance(&TokenRef::Number(accounts::TOKEN))?;
+        let trial = client.trial_balance(&TrialBalanceQuery {
+            token: TokenRef::Number(accounts::TOKEN),
+            ..Default::default()
+        })?;
         Ok([client.token(accounts::TOKEN)?.supply, trial.total_debit, trial.total_credit]
             == [issued; 3])
     }

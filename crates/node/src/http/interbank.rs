@@ -1,0 +1,63 @@
+//! A bank's agreements with other banks, and what is owed under them.
+
+use super::books::{TokenQuery, read_final};
+use super::extract::{Query, unknown_token};
+use super::responses::TrackedReader;
+use super::{Api, ApiResult};
+use axum::Json;
+use axum::extract::State;
+use kanjo_api::TokenRef;
+use kanjo_api::interbank::{AgreementView, InterbankPosition};
+use kanjo_ledger::state::table::Row as _;
+use kanjo_types::interbank::InterbankRecord;
+use kanjo_types::invariant::guaranteed;
+use kanjo_types::record::RowKey;
+use kanjo_types::{Amount, SignedAmount};
+use std::sync::Arc;
+
+/// Returns the agreements of the bank that issues a token, with what each side owes and the share
+/// of the supply that has come from other banks.
+#[utoipa::path(get, path = "/v1/interbank", tag = "tokens", operation_id = "get_interbank_position",
+    params(("token" = Option<TokenRef>, Query, description = "The bank's token; by default token 1.")),
+    responses((status = 200, body = InterbankPosition, description = "The position."), (status = 404)))]
+pub(super) async fn position(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<TokenQuery>,
+) -> ApiResult<InterbankPosition> {
+    let token = api.token(&query.token)?;
+    let read = |rows: &mut TrackedReader<'_>| {
+        let ledger = rows.ledger;
+        let row = ledger.tokens().get(&token).ok_or_else(unknown_token)?;
+        rows.track(row.location());
+        let sides = rows.rows_of_token::<InterbankRecord>(token);
+        let mut positions = sides.iter().map(|(it, _)| it.net_position());
+        let net_position = positions.try_fold(SignedAmount::default(), SignedAmount::checked_add);
+        let view = |(it, _): (&InterbankRecord, _)| AgreementView {
+            other: it.other,
+            other_symbol: guaranteed(ledger.tokens().get(&it.other), "it exists")
+                .record
+                .symbol
+                .clone(),
+            is_active: ledger.has_active_agreement(token, it.other),
+            terms: it.terms,
+            other_terms: rows
+                .get(RowKey::interbank(it.other, token))
+                .map(|it: &InterbankRecord| it.terms),
+            sent: it.sent,
+            received: it.received,
+            unsettled: it.unsettled(),
+        };
+        Ok(InterbankPosition {
+            token,
+            symbol: row.record.symbol.clone(),
+            decimals: row.record.decimals,
+            supply: Amount(row.record.issued.0.saturating_sub(row.record.redeemed.0)),
+            net_position: guaranteed(
+                net_position,
+                "the flows are part of what was issued and redeemed",
+            ),
+            agreements: sides.into_iter().map(view).collect(),
+        })
+    };
+    read_final(&api, read).await.map(Json)
+}
