@@ -4,7 +4,10 @@ function field(value: string | null): string {
   if (value === null) return "";
   // A spreadsheet would run text that anyone can put into a reference as a formula.
   const isFormula = /^\s*[=+\-@＝＋－＠]|^[\t\r]/.test(value) && !/^-\d+(\.\d+)?(e[+-]?\d+)?$/.test(value);
-  const text = isFormula ? `'${value}` : value;
+  // It would drop leading zeros, and all digits after the fifteenth.
+  const losesDigits = /^(0\d+|\d{16,})$/.test(value);
+  // Where the decimal mark is a comma, a semicolon starts a cell despite any quotes.
+  const text = (isFormula || losesDigits ? `'${value}` : value).replace(/;(?=[\s"]*[=+\-@＝＋－＠])/g, ";'");
   return /^[\w.:+-]+$/.test(text) ? text : `"${text.replaceAll('"', '""')}"`;
 }
 

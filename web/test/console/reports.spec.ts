@@ -18,12 +18,12 @@ test.describe("with SQL", () => {
 
     await runSql(
       page,
-      `SELECT 1;\nSELECT '=1+1' AS formula, -2.50 AS exact, 'a "b", <i>c</i>' AS text, NULL AS nothing`,
+      `SELECT 1;\nSELECT '=1+1' AS formula, -2.50 AS exact, 'a "b", <i>c</i>' AS text, NULL AS nothing, '007' AS id, ';=1' AS cell`,
     );
     await expect(result).toContainText("<i>c</i>");
     const [file] = await Promise.all([page.waitForEvent("download"), button(page, "Export CSV").click()]);
     expect(readFileSync(await file.path(), "utf8")).toBe(
-      `\ufeffformula,exact,text,nothing\r\n"'=1+1",-2.50,"a ""b"", <i>c</i>",\r\n`,
+      `\ufeffformula,exact,text,nothing,id,cell\r\n"'=1+1",-2.50,"a ""b"", <i>c</i>",,"'007",";'=1"\r\n`,
     );
 
     await runSql(page, "SELECT '💴', symbl\nFROM tokens");
