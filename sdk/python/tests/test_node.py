@@ -96,6 +96,7 @@ def test_long_statements_are_joined_from_their_pages(ledger: Ledger, proxy: Prox
     text = paged.statement_csv(wallet, "JPY")
     assert len(proxy.requests) >= 6
     assert text == ledger.kanjo.statement_csv(wallet, "JPY")
+    assert text.rfind("\ufeff") == 0
     kinds = [row["kind"] for row in csv.DictReader(text.splitlines())]
     assert kinds == ["opening", "issue", *["payment"] * 5, "closing"]
 

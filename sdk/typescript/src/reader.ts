@@ -288,7 +288,7 @@ export abstract class Reader {
     };
   }
 
-  /** Returns a whole statement as CSV, with decimal amounts. */
+  /** Returns a whole statement as CSV, with decimal amounts. It starts with a byte order mark, for Excel. */
   async statementCsv(wallet: WalletId, { token, from, to, timeZone, ...options }: StatementOptions): Promise<string> {
     const path = `/v1/wallets/${parseField("wallet", WalletId, wallet)}/statement`;
     const query = { token: tokenName(token), from, to, time_zone: timeZone, format: "csv" };
@@ -300,7 +300,8 @@ export abstract class Reader {
       const last = (column: string) => rows.at(-1)?.split(",")[rows[0]?.split(",").indexOf(column) ?? -1];
       cursor = last("kind") === "carried_forward" ? last("item") : undefined;
       pages.push(rows.slice(pages.length > 0 ? 2 : 0, cursor ? -1 : undefined).join(""));
-      if (!cursor) return pages.join("");
+      // Decoding has removed the byte order mark of each page.
+      if (!cursor) return `\ufeff${pages.join("")}`;
       checkPageCount(pages.length);
     }
   }

@@ -89,7 +89,9 @@ test("a statement has exact amounts and local times, pages, and exports", async 
   await expect(statement.getByRole("row").nth(1)).toContainText("+0.25 VSM123,456,789,012,345,678,903.500001 VSM");
   const saved = page.waitForEvent("download");
   await statement.getByRole("button", { name: "Export CSV" }).click();
-  expect(readFileSync(await (await saved).path(), "utf8").match(/,issue,/g)).toHaveLength(120);
+  const csv = readFileSync(await (await saved).path(), "utf8");
+  expect(csv.match(/,issue,/g)).toHaveLength(120);
+  expect(csv.lastIndexOf("\ufeff")).toBe(0);
   await expect(page.getByText("The CSV file is as reported by the node.")).toBeVisible();
   await statement.getByLabel("To", { exact: true }).fill("2000-12-31");
   await expect(statement).toContainText("The first day is after the last.");

@@ -30,7 +30,7 @@ pub enum BankCommand {
     /// Turn tokens into a deposit.
     #[command(after_help = "Example:\n  kanjo bank redeem 20000 --api-key-file aiko.key")]
     Redeem(requests::ConvertArgs),
-    /// Pay a Zengin bulk transfer file or a pain.001 message, taken whole or not at all.
+    /// Pay a Zengin bulk transfer, payroll or bonus file or a pain.001, taken whole or not at all.
     Import(requests::ImportArgs),
     /// Approve a request that another person has made.
     #[command(

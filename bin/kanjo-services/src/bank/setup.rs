@@ -99,15 +99,16 @@ pub struct CompanyArgs {
     name: String,
     #[command(flatten)]
     data: DataArg,
-    /// A deposit account and its wallet. Can be repeated; one user must own all the wallets.
-    #[arg(long = "account", value_name = "ACCOUNT=WALLET", required = true)]
+    /// A deposit account and its wallet. Can be repeated; one user must own all the wallets. NAME
+    /// is its holder in statements.
+    #[arg(long = "account", value_name = "ACCOUNT=WALLET[=NAME]", required = true)]
     accounts: Vec<String>,
     /// The key of that user: a key file, which is copied, or a PKCS#11 URI. Without it, the bank
     /// link can issue to the company, but neither redeem nor pay for it.
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
     /// An account that its files may pay, besides those of the bank's companies. Can be repeated.
-    #[arg(long = "payee", value_name = "ACCOUNT=WALLET")]
+    #[arg(long = "payee", value_name = "ACCOUNT=WALLET[=NAME]")]
     payees: Vec<String>,
     /// A person who makes requests. Can be repeated.
     #[arg(long = "maker", value_name = "NAME", required = true)]
@@ -215,12 +216,14 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     })
 }
 
-/// Resolves `ACCOUNT=WALLET`, and returns the wallet's owner too.
+/// Resolves `ACCOUNT=WALLET[=NAME]`, and returns the wallet's owner too.
 fn mapping(session: &Session, text: &str) -> CliResult<(Mapping, UserId)> {
     let malformed = || CliError::usage(format!("'{text}' must be ACCOUNT=WALLET"));
     let (account, wallet) = text.split_once('=').ok_or_else(malformed)?;
+    let (wallet, name) =
+        wallet.split_once('=').map_or((wallet, None), |(it, name)| (it, Some(name.to_owned())));
     let wallet = session.client.wallet(session.book.wallet(wallet)?)?;
-    Ok((Mapping::new(account, wallet.id), wallet.owner))
+    Ok((Mapping { name, ..Mapping::new(account, wallet.id) }, wallet.owner))
 }
 
 pub(super) fn add_company(ctx: &Context, args: &CompanyArgs) -> CliResult {

@@ -11,7 +11,7 @@ use kanjo_bank_files::iso20022::MessageHeader;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
 use kanjo_cli_kit::output::print_json;
-use kanjo_cli_kit::output::text::{Align, Table, green, note};
+use kanjo_cli_kit::output::text::{Align, Table, green, note, write_file};
 use kanjo_cli_kit::say;
 use kanjo_terminal::config::{self, Arrangement};
 use kanjo_terminal::control::{self, Instruction, ListedObligation, Request, Response};
@@ -254,6 +254,5 @@ pub(super) fn export(ctx: &Context, args: &ExportArgs) -> CliResult {
             })?
         }
     };
-    say!("{}", text.trim_end());
-    Ok(())
+    write_file(text.as_bytes())
 }

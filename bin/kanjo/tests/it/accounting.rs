@@ -213,6 +213,32 @@ fn a_refund_without_an_amount_returns_the_rest_once() {
 }
 
 #[test]
+fn every_form_of_a_statement_has_the_order_number_and_the_other_party() {
+    let fixture = Fixture::with(&["alice"]);
+    fixture.run_ok("key new shop --no-passphrase");
+    fixture.run_ok("user create shop --key shop --with-wallet --payee-name 桜商店");
+    fixture.run_ok("token issue JPY alice 900");
+    fixture.run_ok("pay alice shop 500 --token JPY --external-id 0042 --reference RF712348231");
+    let file = |options: &str| {
+        let line = format!("statement alice --token JPY {options}");
+        let output = fixture.command_at(&fixture.api, &line, false).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    for (options, parts) in [
+        ("--csv", ["\u{feff}value_date,", ",'0042,", ",桜商店\r\n"]),
+        ("--format camt.053", ["<EndToEndId>0042<", "<Ref>RF712348231<", "<Nm>桜商店<"]),
+        ("--format zengin", ["ALICE ", " SHOP ", " 0042                RF712348231 "]),
+    ] {
+        let text = file(options);
+        assert!(parts.iter().all(|part| text.contains(part)) && !text.contains("KJW1"), "{text}");
+    }
+    let statement = fixture.json("statement alice --token JPY");
+    let paid = statement["entries"].as_array().unwrap().last().unwrap();
+    assert_eq!([&paid["label"]["external_id"], &paid["counterparty_name"]], ["0042", "桜商店"]);
+}
+
+#[test]
 fn commands_that_sign_nothing_find_a_customer_by_its_external_id() {
     let fixture = Fixture::with(&["alice", "mallory"]);
     fixture.run_ok("user label alice --external-id carol");
@@ -225,8 +251,7 @@ fn commands_that_sign_nothing_find_a_customer_by_its_external_id() {
             fixture.json(&format!("{command} alice"))
         );
     }
-    let csv = fixture.command_at(&fixture.api, "statement carol --token JPY --csv", false).output();
-    assert!(String::from_utf8_lossy(&csv.unwrap().stderr).contains("external_id, are empty"));
+    assert_eq!(&fixture.json("statement carol --token JPY")["wallet"], wallet);
     fixture.refused("pay operator carol 1 --token JPY", "unknown_wallet_name");
     fixture.refused("balance nobody", "unknown_wallet_name");
     fixture.run_ok("wallet label mallory --external-id carol");

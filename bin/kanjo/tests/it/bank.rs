@@ -248,6 +248,54 @@ fn a_file_is_taken_whole_paid_once_and_reported_in_valid_messages() {
 }
 
 #[test]
+fn statements_have_the_names_and_references_that_stay_off_the_ledger() {
+    let rig = Rig::start("--payee 0007-001-0000001=bank=ギンコウ");
+    rig.bank("aiko", "issue 30000");
+    let import = |bytes: &[u8]| {
+        std::fs::write(rig.path("in"), bytes).unwrap();
+        rig.bank("aiko", "import in")
+    };
+    let file = pain_001(0).replace("Invoice", "Taro Yamada, 山田様INV-9");
+    assert_ends(import(file.as_bytes()), "completed", None);
+    let mut zengin =
+        include_bytes!("../../../../crates/services/bank-files/tests/cases/bulk-transfer.txt")
+            .to_vec();
+    let today = rig.client("aiko").status().unwrap().today;
+    zengin[54..58].copy_from_slice(today[5..].replace('-', "").as_bytes());
+    zengin[122 + 91..][..10].copy_from_slice(b"0000001042");
+    let mut of_type = |kind: &str| {
+        zengin[1..3].copy_from_slice(kind.as_bytes());
+        import(&zengin)
+    };
+    assert_ends(of_type("11"), "completed", None);
+    assert_ends(of_type("12"), "completed", None);
+    assert_eq!(of_type("71").1["state"], "duplicate");
+    assert_refused(of_type("91"), "no_mandate");
+    rig.ok("pay asa bank 70 --token DJPY --external-id own-1");
+    rig.ok("pay bank asa 30 --token DJPY --external-id private-1");
+
+    let ledger = rig.run("statement yama --token DJPY").1;
+    let references = ledger["entries"].as_array().unwrap().iter().map(|it| &it["reference"]);
+    assert_eq!(Vec::from_iter(references), ["E-1 INV-9 7", "", ""]);
+    let camt = valid_xml(&rig, "statement --format camt.053", "camt053/xsd/camt.053.001.08");
+    for part in [
+        "<Nm>山田<",
+        "<Ustrd>Taro Yamada, 山田様INV-9<",
+        "<InstrId>0000001042<",
+        "<Cd>BONU<",
+        "<EndToEndId>own-1<",
+        "<Nm>ギンコウ</Nm></Pty></Dbtr><DbtrAcct><Id><Othr><Id>0007-001-0000001<",
+    ] {
+        assert!(camt.contains(part) && !camt.contains("private-1"), "{part}: {camt}");
+    }
+    let mut command = rig.command("bank statement --format zengin --api-key-file dan.key");
+    let of_payee = command.output().unwrap().stdout;
+    // The payer's name in the pain.001, and in the header of the payroll.
+    assert_eq!(&of_payee[202 + 81..][..12], b"ASA TRADING ");
+    assert_eq!(of_payee[2 * 202 + 81..][..40], zengin[14..54]);
+}
+
+#[test]
 fn transfers_that_differ_anywhere_are_all_paid_and_a_duplicate_only_on_request() {
     let rig = Rig::start("");
     rig.bank("aiko", "issue 30000");
@@ -296,7 +344,7 @@ fn transfers_that_differ_anywhere_are_all_paid_and_a_duplicate_only_on_request()
     let (checked, _) = import("M-6", &[second], "--allow-duplicates --dry-run");
     assert_eq!(checked["items"][0]["reference"], "RF712348231 2027/14");
     let statement = valid_xml(&rig, "statement --format camt.053", "camt053/xsd/camt.053.001.08");
-    for part in ["<CdtrRefInf><Ref>RF712348231<", "<Nb>2027/14<", fourth, "0076543</Id>"] {
+    for part in ["</Tp><Ref>RF712348231<", "<Nb>2027/14<", fourth, "0076543</Id>"] {
         assert!(statement.contains(part), "{part}: {statement}");
     }
 }

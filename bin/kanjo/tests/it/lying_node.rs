@@ -212,6 +212,8 @@ fn the_pages_of_a_long_statement_join_up_into_one_proof() {
     }
     let statement = fixture.json("statement alice --token VSM --proof alice.proof");
     assert_eq!(statement["entries"].as_array().unwrap().len(), 1_801);
+    let mut entries = statement["entries"].as_array().unwrap().iter();
+    assert!(entries.all(|it| it["label_unavailable"] == false), "labels come from every page");
     assert_eq!(statement["closing_balance"], fixture.balance("alice", "VSM"));
     fixture.run_ok("genesis --out genesis.json");
     let checked = fixture

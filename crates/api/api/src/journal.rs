@@ -18,9 +18,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-pub use crate::statement::{
-    Period, PeriodError, Statement, StatementQuery, TotalTooLarge, escape_formula,
-};
+pub use crate::statement::{Period, PeriodError, Statement, StatementQuery, TotalTooLarge};
 
 /// Returns whether a posting is booked: it does more than set money aside or release it.
 #[must_use]
@@ -184,6 +182,11 @@ pub struct JournalEntry {
     #[schema(value_type = Option<schema::TokenId>)]
     #[serde(default)]
     pub counterparty_token: Option<TokenId>,
+    /// The payee name of the other side, if the node has one. Only the booked entries of a
+    /// statement carry it. Proofs do not cover it.
+    #[serde(default)]
+    #[schema(examples("Cafe Sakura"))]
+    pub counterparty_name: Option<String>,
     /// The payment's reference, or empty.
     #[schema(examples("invoice 17"))]
     pub reference: String,
@@ -245,6 +248,7 @@ impl JournalEntry {
             kind: line.posting.kind,
             counterparty: line.counterparty().to_string(),
             counterparty_token: line.counterparty().other_token(),
+            counterparty_name: None,
             item: line.posting.item.map(|item| item.to_string()),
             payment_id: line.payment(),
             refunded_payment: line.refunded_payment(),
@@ -256,6 +260,19 @@ impl JournalEntry {
             reserved: line.after.map(|after| after.reserved),
             reference: line.posting.reference,
         }
+    }
+
+    /// Returns the wallet that the other side is or names, if any.
+    #[must_use]
+    pub fn counterparty_wallet(&self) -> Option<WalletId> {
+        let mut words = self.counterparty.split(|it: char| !it.is_ascii_alphanumeric());
+        words.find_map(|word| word.parse().ok())
+    }
+
+    /// Returns the date of the entry's block in `zone`.
+    #[must_use]
+    pub fn booking_date(&self, zone: &TimeZone) -> jiff::civil::Date {
+        zoned(self.time_ms, zone).date()
     }
 }
 

@@ -27,6 +27,7 @@ mod problem;
 pub mod relay;
 pub mod retry;
 pub mod schema;
+pub mod spreadsheet;
 pub mod sql;
 mod statement;
 pub mod statistics;

@@ -6,14 +6,12 @@
 //! - Each page opens with the balances with which the one before it closed.
 
 use crate::journal::{AccountKind, JournalEntry, TokenUnit, booked_balance, zoned};
-use crate::{TokenRef, schema};
+use crate::{TokenRef, schema, spreadsheet};
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
-use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Balances, Side};
 use kanjo_types::{Amount, SignedAmount, TokenId, WalletId};
 use serde::{Deserialize, Serialize};
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
@@ -186,7 +184,7 @@ pub struct Statement {
     pub next_cursor: Option<String>,
 }
 
-const CSV_COLUMNS: [&str; 18] = [
+const CSV_COLUMNS: [&str; 19] = [
     "value_date",
     "time",
     "kind",
@@ -205,20 +203,8 @@ const CSV_COLUMNS: [&str; 18] = [
     "posting",
     "payment_id",
     "available",
+    "counterparty_name",
 ];
-
-/// Puts an apostrophe before text that a spreadsheet would run as a formula. That includes text
-/// after a semicolon, where a spreadsheet with a decimal comma starts a cell despite any quotes.
-#[must_use]
-pub fn escape_formula(text: &str) -> Cow<'_, str> {
-    let is_formula = |cell: &str| {
-        let start = cell.trim_start_matches(|it: char| it.is_whitespace() || it == '"');
-        cell.starts_with(['\t', '\r', '\n', '\''])
-            || start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
-    };
-    let escape = |cell| [if is_formula(cell) { "'" } else { "" }, cell];
-    text.split_inclusive(';').flat_map(escape).collect::<String>().into()
-}
 
 impl Statement {
     /// Returns a statement without entries that is not final.
@@ -294,20 +280,12 @@ impl Statement {
         self.hold_entries.iter().filter(is_held).filter_map(rest).collect()
     }
 
-    /// Returns RFC 4180 CSV with decimal amounts and local times in `zone`. The booked entries are
+    /// Returns CSV with decimal amounts and local times in `zone`. The booked entries are
     /// between a row of the kind `opening` and one of the kind `closing`, and `balance` is the
     /// booked balance. If another page follows, the last row has the kind `carried_forward` and the
     /// next cursor as its `item`.
     #[must_use]
     pub fn to_csv(&self, zone: &TimeZone) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        let written = self.write_csv(zone, &mut bytes);
-        guaranteed(written.ok().map(|()| bytes), "rows of equal length can be written to memory")
-    }
-
-    fn write_csv(&self, zone: &TimeZone, out: impl std::io::Write) -> std::io::Result<()> {
-        let mut writer =
-            csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(out);
         let summary = |date: Option<&str>, kind: &str, item: &str, amounts: &[String; 3]| {
             let [balance, reserved, available] = amounts.each_ref().map(String::as_str);
             let cell = |column| match column {
@@ -327,22 +305,19 @@ impl Statement {
             [self.closing_balance, self.closing_reserved.into(), self.closing_available],
         ]
         .map(|amounts| amounts.map(|amount| amount.to_decimal(self.decimals)));
-        writer.write_record(CSV_COLUMNS)?;
-        writer.write_record(summary(self.from.as_deref(), "opening", "", &opening))?;
-        for entry in &self.entries {
-            writer.write_record(csv_row(entry, zone))?;
-        }
-        writer.write_record(match &self.next_cursor {
+        let first = summary(self.from.as_deref(), "opening", "", &opening);
+        let last = match &self.next_cursor {
             Some(cursor) => summary(None, "carried_forward", cursor, &closing),
             None => summary(self.to.as_deref(), "closing", "", &closing),
-        })?;
-        writer.flush()
+        };
+        let entries = self.entries.iter().map(|entry| csv_row(entry, zone));
+        spreadsheet::to_csv(CSV_COLUMNS, [first].into_iter().chain(entries).chain([last])).into()
     }
 }
 
 fn csv_row(entry: &JournalEntry, zone: &TimeZone) -> [String; CSV_COLUMNS.len()] {
     let amount = |side| (entry.direction == side).then(|| entry.amount.to_decimal(entry.decimals));
-    let text = |text: Option<&String>| text.map(|text| escape_formula(text).into_owned());
+    let text = |text: Option<&String>| text.map(|text| spreadsheet::escape(text));
     let (time, label) = (zoned(entry.time_ms, zone), entry.label.as_ref());
     [
         Some(entry.value_date.clone()),
@@ -363,6 +338,7 @@ fn csv_row(entry: &JournalEntry, zone: &TimeZone) -> [String; CSV_COLUMNS.len()]
         Some(entry.posting.to_string()),
         entry.payment_id.map(|id| id.to_string()),
         entry.balance.map(|balance| balance.to_decimal(entry.decimals)),
+        text(entry.counterparty_name.as_ref()),
     ]
     .map(Option::unwrap_or_default)
 }
@@ -397,13 +373,5 @@ mod tests {
         assert_eq!(hours("2026-03-01", "JST"), Err(PeriodError::TimeZone));
         let reversed = Period::parse(Some("2026-03-02"), Some("2026-03-01"), None);
         assert_eq!(reversed, Err(PeriodError::Empty));
-    }
-
-    #[test]
-    fn text_that_a_spreadsheet_would_run_is_escaped() {
-        for formula in ["=1+1", " @SUM(A1)", "-2", "+2", "\tx", "＝1", "'x"] {
-            assert_eq!(escape_formula(formula), format!("'{formula}"));
-        }
-        assert_eq!(escape_formula("a=1"), "a=1");
     }
 }

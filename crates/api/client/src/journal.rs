@@ -4,9 +4,14 @@ use crate::client::Client;
 use crate::error::ClientError;
 use kanjo_api::TokenRef;
 use kanjo_api::dry_run::{DRY_RUN_PATH, DryRun, DryRunRequest};
-use kanjo_api::journal::{JournalPage, PaymentPage, PaymentView, Statement, StatementQuery};
+use kanjo_api::journal::{
+    JournalEntry, JournalPage, PaymentPage, PaymentView, Statement, StatementQuery,
+};
+use kanjo_api::payee_name::is_valid_payee_name;
 use kanjo_api::payments::{HoldPage, HoldView, PaymentQuery, PaymentRequestView};
+use kanjo_types::journal::Side;
 use kanjo_types::{PaymentRequestId, PendingId, TokenId, UserId, WalletId};
+use std::collections::HashMap;
 use std::ops::Range;
 
 /// Encodes the parameters that have a value.
@@ -76,6 +81,41 @@ impl Client {
         cursor: Option<&str>,
     ) -> Result<Statement, ClientError> {
         self.transport.get_json(&statement_path(wallet, query, cursor))
+    }
+
+    /// Adds the labels and payee names, which proofs do not cover, to a whole proven statement. It
+    /// takes nothing else from the node. An entry that the node omits gets `label_unavailable`.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn annotate_statement(&self, proven: &mut Statement) -> Result<(), ClientError> {
+        let query = StatementQuery {
+            token: TokenRef::Number(proven.token),
+            from: proven.from.clone(),
+            to: proven.to.clone(),
+            time_zone: Some(proven.time_zone.clone()),
+        };
+        let key = |it: &JournalEntry| (it.transaction_id, it.posting, it.direction == Side::Debit);
+        let entries = proven.entries.iter_mut().chain(&mut proven.hold_entries);
+        let mut missing: HashMap<_, _> = entries.map(|entry| (key(entry), entry)).collect();
+        let mut cursor = None;
+        // Every page has an entry, so a node cannot keep the client paging.
+        for _ in 0..missing.len() {
+            let page = self.statement(proven.wallet, &query, cursor.as_deref())?;
+            for reported in page.entries.into_iter().chain(page.hold_entries) {
+                let Some(entry) = missing.remove(&key(&reported)) else { continue };
+                entry.label = reported.label;
+                entry.label_unavailable = reported.label_unavailable;
+                entry.counterparty_name =
+                    reported.counterparty_name.filter(|name| is_valid_payee_name(name));
+            }
+            cursor = page.next_cursor;
+            if cursor.is_none() || missing.is_empty() {
+                break;
+            }
+        }
+        missing.into_values().for_each(|entry| entry.label_unavailable = true);
+        Ok(())
     }
 
     /// Fetches a page of a statement as CSV.

@@ -282,9 +282,10 @@ pub(super) async fn statement(
     // The tip is read first, so that the entries include all up to it.
     let is_over = api.reader.tip().time_ms >= period.to_ms;
     let selection = Selection { wallet, unit, period, cursor, limit, is_statement: true };
-    let (Selection { unit, period, .. }, page) = selection.read(api, caller).await?;
+    let (Selection { unit, period, .. }, page) = selection.read(api.clone(), caller).await?;
     let mut statement = Statement::new(wallet, &unit, &period, page.opening);
     page.entries.into_iter().try_for_each(|entry| statement.push(entry)).map_err(too_large)?;
+    super::payee_name::name_counterparties(&api, &mut statement.entries).await?;
     statement.is_final = is_over && page.next_cursor.is_none();
     statement.next_cursor = page.next_cursor;
     Ok(match is_csv {

@@ -13,11 +13,13 @@ use crate::query::payee_names::PayeeNames;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use kanjo_api::journal::JournalEntry;
 use kanjo_api::payee_name::{
     PAYEE_NAME, PayeeName, PayeeNameOpening, PayeeNameStatus, PublishedName, is_valid_payee_name,
 };
 use kanjo_api::schema;
 use kanjo_types::WalletId;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -43,6 +45,40 @@ async fn with_names<T: Send + 'static>(
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "payee_names_unavailable", message)
     };
     blocking(move || work(&names).map_err(failed)).await
+}
+
+/// Gives the booked entries of a statement the names of their counterparties, as far as this node
+/// has them. It asks no peer, since a page can name thousands of wallets.
+pub(super) async fn name_counterparties(
+    api: &Arc<Api>,
+    entries: &mut [JournalEntry],
+) -> Result<(), ApiError> {
+    let wallets: BTreeSet<_> =
+        entries.iter().filter_map(JournalEntry::counterparty_wallet).collect();
+    let shared = api.clone();
+    let look_up = move |names: &PayeeNames| {
+        let mut found = BTreeMap::new();
+        for wallet in wallets {
+            let user = {
+                let ledger = shared.reader.ledger.read();
+                let owner = ledger.wallets().get(&wallet).map(|row| row.owner);
+                owner.filter(|it| ledger.attested_attribute(*it, PAYEE_NAME).is_some())
+            };
+            let Some(user) = user else { continue };
+            found.extend(names.get(user)?.map(|opening| (wallet, opening.name)));
+        }
+        Ok(found)
+    };
+    let names = with_names(api, look_up).await?;
+    if !names.is_empty() {
+        let height = api.reader.ledger.read().executed_height();
+        wait_final(api, height).await?;
+    }
+    for entry in entries {
+        entry.counterparty_name =
+            entry.counterparty_wallet().and_then(|it| names.get(&it)).cloned();
+    }
+    Ok(())
 }
 
 /// Returns the name that the sponsor of a wallet's owner attests. Show it to a payer before it

@@ -142,7 +142,8 @@ fn a_hold_its_capture_and_a_refund_are_entries_with_running_balances() {
         "{csv}"
     );
     assert!(rows[5].contains(",'=1+1,"), "{csv}");
-    assert_eq!(rows[6], ",,closing,,,,97.96,1.02,EUR,,,,,,,,,96.94");
+    assert_eq!(rows[6], ",,closing,,,,97.96,1.02,EUR,,,,,,,,,96.94,");
+    assert!(csv.starts_with("\u{feff}value_date,") && csv.ends_with("\r\n"), "{csv}");
     money::stop_and_audit(&ledger, node);
 }
 

@@ -116,6 +116,15 @@ pub enum Fault {
          that covers it"
     )]
     Cover,
+    /// A Zengin file is in EBCDIC, or says that it is.
+    #[error("the character code is EBCDIC: export the file in JIS (Shift_JIS), with the code 0")]
+    Ebcdic,
+    /// A Zengin file collects money from the accounts of others.
+    #[error(
+        "it is a direct debit (type 91), and there is no mandate to take money from the payers: \
+         send them payment requests"
+    )]
+    DirectDebit,
 }
 
 impl Fault {

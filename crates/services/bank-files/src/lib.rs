@@ -7,7 +7,7 @@
 //! | `pain.001` | in | [`iso20022::pain::read`] |
 //! | `pain.002` | out | [`iso20022::pain::write_status`] |
 //! | `camt.052`, `camt.053`, `camt.054` | out | [`iso20022::camt::write`] |
-//! | Zengin bulk transfer (type 21) | in | [`zengin::transfer::read`] |
+//! | Zengin bulk transfer, payroll and bonus | in | [`zengin::transfer::read`] |
 //! | Zengin statement (type 03) | out | [`zengin::statement::write`] |
 //!
 //! # Invariants
@@ -22,7 +22,7 @@ pub mod interbank;
 pub mod iso20022;
 pub mod order;
 mod spreadsheet;
-mod statement;
+pub mod statement;
 mod text;
 mod xml;
 pub mod zengin;

@@ -5,7 +5,7 @@ use crate::interbank::{Payment, Route};
 use crate::text::{self, LineCounter};
 use crate::{Decimal, Fault, PAYMENTS_MAX, Problem, excerpt};
 use csv::StringRecord;
-use kanjo_api::journal::escape_formula;
+use kanjo_api::spreadsheet::{has_exponent, unescape};
 use unicode_normalization::UnicodeNormalization;
 
 /// Maximum length of a row, in bytes: a spreadsheet's 16,384 columns, most of them empty.
@@ -154,23 +154,20 @@ fn payment(
         (code, sign) => code.or(sign.map(str::to_owned)),
     };
     let date = |cell| text::date(cell).ok_or_else(|| Fault::value("the date", cell, "YYYY-MM-DD"));
+    let reference = required(Column::Reference, "reference")?;
+    if has_exponent(reference) && reference.contains("E+") {
+        let expected = "text, not a number that a spreadsheet has rounded: start it with '";
+        return Err(Fault::value("the reference", reference, expected));
+    }
     let from = cell(Column::From).map(unescape);
     Ok(Payment {
         line,
         route: Route::Names { from, to: unescape(required(Column::To, "payee")?) },
         amount,
         currency,
-        reference: unescape(required(Column::Reference, "reference")?),
+        reference: unescape(reference),
         date: cell(Column::Date).map(date).transpose()?,
     })
-}
-
-/// Reverses [`escape_formula`], so that an exported payment keeps its identity.
-fn unescape(cell: &str) -> String {
-    let parts = cell.split_inclusive(';');
-    parts
-        .map(|it| it.strip_prefix('\'').filter(|rest| escape_formula(rest) == it).unwrap_or(it))
-        .collect()
 }
 
 /// What is known about the way in which a file writes numbers.

@@ -2,9 +2,90 @@
 //! debit, whereas a hold and its release change only the available balance.
 
 use crate::WriteError;
+use crate::order::References;
+use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use kanjo_api::journal::{JournalEntry, Period, Statement};
+use kanjo_types::journal::{PostingKind, Side};
+use kanjo_types::{TransactionId, WalletId};
+use std::collections::HashMap;
+
+/// The holder of a wallet, as the reader of a statement knows it.
+#[derive(Debug, Clone, Default)]
+pub struct Holder {
+    /// Its bank account: an IBAN, or at most 34 characters.
+    pub account: Option<String>,
+    /// Its names, the best first. A format shows the first that it can hold.
+    pub names: Vec<String>,
+}
+
+/// A transfer as its payment file stated it. The ledger holds no names, and only short references.
+#[derive(Debug, Clone)]
+pub struct PaidTransfer {
+    /// The payer.
+    pub debtor: Holder,
+    /// The payee.
+    pub creditor: Holder,
+    /// The references.
+    pub references: References,
+}
+
+/// What the writer of a statement knows beyond its entries.
+#[derive(Debug, Clone, Default)]
+pub struct OffLedger {
+    /// The holder of the statement's wallet.
+    pub owner: Holder,
+    /// The holders of other wallets.
+    pub holders: HashMap<WalletId, Holder>,
+    /// The transfers of payment files, by the transaction that paid each.
+    pub transfers: HashMap<TransactionId, PaidTransfer>,
+}
+
+impl OffLedger {
+    fn transfer(&self, entry: &JournalEntry) -> Option<&PaidTransfer> {
+        // The fee of a transfer has the same transaction.
+        self.transfers.get(&entry.transaction_id).filter(|_| entry.kind != PostingKind::Fee)
+    }
+
+    /// Returns the other side of an entry. The name in its payment file comes first, then its payee
+    /// name, and then those of [`Self::holders`].
+    #[must_use]
+    pub fn counterparty(&self, entry: &JournalEntry) -> Holder {
+        let stated = self.transfer(entry).map(|transfer| match entry.direction {
+            Side::Debit => transfer.creditor.clone(),
+            Side::Credit => transfer.debtor.clone(),
+        });
+        let Holder { mut account, mut names } = stated.unwrap_or_default();
+        names.extend(entry.counterparty_name.clone());
+        if let Some(known) = entry.counterparty_wallet().and_then(|it| self.holders.get(&it)) {
+            account = account.or_else(|| known.account.clone());
+            names.extend_from_slice(&known.names);
+        }
+        names.retain(|name| !name.is_empty());
+        Holder { account, names }
+    }
+
+    /// Returns the references of an entry's payment file, or else its reference and external id.
+    pub(crate) fn references(&self, entry: &JournalEntry) -> References {
+        if let Some(transfer) = self.transfer(entry) {
+            let mut references = transfer.references.clone();
+            references.instruction_id.take_if(|_| entry.direction == Side::Credit);
+            return references;
+        }
+        References {
+            end_to_end_id: entry.label.as_ref().and_then(|label| label.external_id.clone()),
+            text: Vec::from_iter(Some(entry.reference.clone()).filter(|it| !it.is_empty())),
+            ..References::default()
+        }
+    }
+}
+
+/// Returns the date from which an entry has value. It can precede the date of its booking.
+pub(crate) fn value_date(entry: &JournalEntry) -> Result<Date, WriteError> {
+    let invalid = || WriteError::value("value date", &entry.value_date, "dates");
+    crate::text::date(&entry.value_date).ok_or_else(invalid)
+}
 
 /// A complete statement, with the period that it really covers.
 pub(crate) struct BankStatement<'a> {

@@ -3,6 +3,7 @@
 //! Amounts are decimal strings in the currency's unit, such as `"1500.25"`. An unknown setting is
 //! refused. `docs/reference/bank.md` describes every field.
 
+use kanjo_api::payee_name::is_valid_payee_name;
 use kanjo_bank_files::Decimal;
 use kanjo_bank_files::iso20022::{Currency, is_bic};
 use kanjo_types::{UserId, WalletId};
@@ -218,13 +219,16 @@ pub struct Mapping {
     pub account_type: Option<String>,
     /// The wallet.
     pub wallet: WalletId,
+    /// The holder's name for statements. For Zengin it must be in kana or Latin letters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 impl Mapping {
     /// Maps an account of any kind.
     #[must_use]
     pub fn new(account: &str, wallet: WalletId) -> Self {
-        Self { account: account.to_owned(), account_type: None, wallet }
+        Self { account: account.to_owned(), account_type: None, wallet, name: None }
     }
 }
 
@@ -280,8 +284,10 @@ impl Company {
         require(!self.accounts.is_empty(), "accounts", "a company needs at least one")?;
         let mut seen = BTreeSet::new();
         for (setting, mappings) in [("accounts", &self.accounts), ("payees", &self.payees)] {
-            for Mapping { account, .. } in mappings {
+            for Mapping { account, name, .. } in mappings {
                 check_account(setting, account)?;
+                let problem = format!("the name of {account} must be 1 to 140 visible characters");
+                require(name.as_deref().is_none_or(is_valid_payee_name), setting, problem)?;
                 require(seen.insert(account), setting, format!("{account} is listed twice"))?;
             }
         }

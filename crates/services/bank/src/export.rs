@@ -2,6 +2,7 @@
 
 use crate::api::{State, StatementFormat, StatementOptions};
 use crate::bank::{Bank, mapping};
+use crate::config::{Company, Mapping};
 use crate::ledger::LedgerError;
 use crate::problem::{self, Result, problem};
 use crate::request::Item;
@@ -10,11 +11,14 @@ use jiff::Timestamp;
 use kanjo_api::journal::{JournalEntry, Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::pain::{self, Status, TransferStatus};
 use kanjo_bank_files::iso20022::{MessageHeader, camt};
+use kanjo_bank_files::statement::{Holder, OffLedger, PaidTransfer};
 use kanjo_bank_files::zengin::{self, statement::Account};
 use kanjo_http::ApiError;
+use kanjo_types::WalletId;
+use std::collections::HashMap;
 
 /// What a status report calls a Zengin file, which has no message definition.
-const ZENGIN_DEFINITION: &str = "zengin.21";
+const ZENGIN_DEFINITION: &str = "zengin";
 
 fn unwritable(error: impl std::fmt::Display) -> ApiError {
     problem(problem::UNWRITABLE, format!("There is no file, because {error}."))
@@ -55,15 +59,60 @@ fn status_of<'a>((item, saga): (&'a Item, &Saga)) -> Option<TransferStatus<'a>> 
     Some(TransferStatus { batch: &transfer.batch, references: &transfer.references, status })
 }
 
-fn paid_transfer(item: &Item) -> Option<camt::PaidTransfer> {
-    item.transfer().map(|transfer| camt::PaidTransfer {
-        debtor_account: item.account.clone(),
-        creditor_account: transfer.payee.clone(),
+fn paid_transfer(item: &Item) -> Option<PaidTransfer> {
+    let holder = |account: &str, name: &str| Holder {
+        account: Some(account.to_owned()),
+        names: vec![name.to_owned()],
+    };
+    item.transfer().map(|transfer| PaidTransfer {
+        debtor: holder(&item.account, &transfer.debtor_name),
+        creditor: holder(&transfer.payee, &transfer.creditor_name),
         references: transfer.references.clone(),
     })
 }
 
 impl Bank {
+    /// Returns the holders of the wallets that a company's files can pay. The first mapping of a
+    /// wallet gives its account, and a company's name in the settings is its last resort.
+    fn holders(&self, company: &Company) -> HashMap<WalletId, Holder> {
+        let own = company.accounts.iter().chain(&company.payees).map(|it| (it, None));
+        let all = self.config.companies.iter().flat_map(|(name, other)| {
+            other.accounts.iter().map(move |mapping| (mapping, Some(name)))
+        });
+        let mut holders = HashMap::<_, Holder>::new();
+        for (mapping, company) in own.chain(all) {
+            let holder = holders.entry(mapping.wallet).or_default();
+            holder.account.get_or_insert_with(|| mapping.account.clone());
+            holder.names.extend(mapping.name.iter().chain(company).cloned());
+        }
+        holders
+    }
+
+    /// Adds the payee names and the company's own labels to a proven statement, and returns what
+    /// else the link knows about its entries.
+    fn annotate(
+        &self,
+        statement: &mut Statement,
+        (name, company): (&str, &Company),
+        mapping: &Mapping,
+    ) -> Result<OffLedger> {
+        let unavailable = |error| problem::unavailable(problem::LEDGER_UNAVAILABLE, error);
+        self.ledger.client.annotate_statement(statement).map_err(unavailable)?;
+        for entry in statement.entries.iter_mut().chain(&mut statement.hold_entries) {
+            // The link may read every label, but a company only those that it gave.
+            entry.label.take_if(|label| label.namespace != company.user);
+        }
+        let attested = self.ledger.client.payee_name(mapping.wallet).map_err(unavailable)?.name;
+        let names = [attested, mapping.name.clone(), Some(name.to_owned())].into_iter().flatten();
+        let owner = Holder { account: Some(mapping.account.clone()), names: names.collect() };
+        let holders = self.holders(company);
+        let shared = self.shared.lock();
+        let book = shared.journal.state()?;
+        let ids = statement.entries.iter().map(|entry| entry.transaction_id);
+        let transfers = ids.filter_map(|id| Some((id, paid_transfer(book.paid_by(id)?)?)));
+        Ok(OffLedger { owner, holders, transfers: transfers.collect() })
+    }
+
     pub(crate) fn status_report(&self, person: &str, id: &str) -> Result<String> {
         let shared = self.shared.lock();
         let (_, case) = self.case(&shared, person, id)?;
@@ -85,7 +134,8 @@ impl Bank {
         account: &str,
         options: &StatementOptions,
     ) -> Result<Vec<u8>> {
-        let mapping = mapping(self.company(person, name)?, account)?;
+        let company = self.company(person, name)?;
+        let mapping = mapping(company, account)?;
         let (wallet, settings) = (mapping.wallet, &self.config.settings);
         let period = Period::parse(
             options.from.as_deref(),
@@ -108,15 +158,9 @@ impl Bank {
         for line in proven.lines {
             statement.push(JournalEntry::new(line, &unit, &period.zone)).map_err(unwritable)?;
         }
-        let transfers = {
-            let shared = self.shared.lock();
-            let book = shared.journal.state()?;
-            let ids = statement.entries.iter().map(|entry| entry.transaction_id);
-            ids.filter_map(|id| Some((id, paid_transfer(book.paid_by(id)?)?))).collect()
-        };
-        let known = camt::Account { number: account, transfers };
+        let known = self.annotate(&mut statement, (name, company), mapping)?;
         let camt = |report| {
-            with_header(|header| camt::write(report, header, &statement, Some(&known), at.time_ms))
+            with_header(|header| camt::write(report, header, &statement, &known, at.time_ms))
         };
         let file = match options.format {
             StatementFormat::Camt052 => camt(camt::Report::Interim).map(String::into_bytes),
@@ -124,7 +168,7 @@ impl Bank {
             StatementFormat::Camt054 => camt(camt::Report::Notification).map(String::into_bytes),
             StatementFormat::Zengin => account.parse().and_then(|mut account: Account| {
                 account.kind = mapping.account_type.as_deref().and_then(|it| it.parse().ok());
-                zengin::statement::write(&statement, account, at.time_ms)
+                zengin::statement::write(&statement, account, &known, at.time_ms)
             }),
         };
         file.map_err(unwritable)

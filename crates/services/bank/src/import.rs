@@ -1,4 +1,4 @@
-//! The import of payment files: Zengin bulk transfers and `pain.001`.
+//! The import of payment files: Zengin transfers and `pain.001`.
 //!
 //! # Invariants
 //! - A file becomes one request, or nothing. Every account in it matches exactly one mapping.
@@ -13,6 +13,7 @@ use crate::config::{Company, Mapping};
 use crate::problem::{self, Result, problem};
 use crate::request::{Case, Item, Movement, Request, Transfer};
 use jiff::civil::Date;
+use kanjo_api::payee_name::PAYEE_NAME_CHARS_MAX;
 use kanjo_bank_files::iso20022::pain;
 use kanjo_bank_files::order::{self, Batch, Party};
 use kanjo_bank_files::{Fault, Problem, excerpt, zengin};
@@ -67,14 +68,14 @@ type Contents = (Vec<Batch>, Option<(String, String)>);
 
 /// Reads a file of either format.
 fn parse(bytes: &[u8], today: Date) -> std::result::Result<Contents, Vec<Problem>> {
-    let (batches, message) = match bytes.first() {
-        Some(b'0'..=b'9') => (zengin::transfer::read(bytes, today)?, None),
-        _ if !bytes.contains(&b'<') => {
-            let expected = "a Zengin bulk transfer file in Shift_JIS or a pain.001 message";
-            let fault = Fault::MessageType { expected, found: "neither".into() };
-            return Err(vec![Problem { line: 1, fault }]);
-        }
-        _ => pain::read(bytes).map(|it| (it.batches, Some((it.id, it.definition))))?,
+    let (batches, message) = if zengin::transfer::is_zengin(bytes) {
+        (zengin::transfer::read(bytes, today)?, None)
+    } else if bytes.contains(&b'<') {
+        pain::read(bytes).map(|it| (it.batches, Some((it.id, it.definition))))?
+    } else {
+        let expected = "a Zengin transfer file or a pain.001 message";
+        let fault = Fault::MessageType { expected, found: "neither".into() };
+        return Err(vec![Problem { line: 1, fault }]);
     };
     if let Some(excess) = batches.iter().flat_map(|batch| &batch.transfers).nth(TRANSFERS_MAX) {
         let fault = Fault::Limit(TRANSFERS_MAX, "payments");
@@ -227,6 +228,7 @@ impl<'a> Translator<'a> {
         }
         let (date, details) = (batch.date.to_string(), (batch.details, transfer.details));
         let instruction = (&debtor.account, &payee.account, amount, &date, details);
+        let name = |party: &Party| party.name.chars().take(PAYEE_NAME_CHARS_MAX).collect();
         let movement = Movement::Transfer(Box::new(Transfer {
             line: u32::try_from(transfer.line).unwrap_or(u32::MAX),
             batch: batch.id.clone(),
@@ -234,6 +236,8 @@ impl<'a> Translator<'a> {
             date,
             payee: payee.account.clone(),
             to: payee.wallet,
+            debtor_name: name(&batch.debtor),
+            creditor_name: name(creditor),
             references: transfer.references.clone(),
             duplicate_of: None,
         }));
@@ -278,8 +282,12 @@ impl Bank {
         options: ImportOptions,
     ) -> Result<ImportReport> {
         let (company, today) = (self.as_maker(person, name, RequestKind::File)?, self.today());
-        let mut problems = Vec::new();
-        let (batches, message) = parse(bytes, today).unwrap_or_else(|all| {
+        let (parsed, mut problems) = (parse(bytes, today), Vec::new());
+        if parsed.as_ref().is_err_and(|all| all.iter().any(|it| it.fault == Fault::DirectDebit)) {
+            let detail = format!("Nothing was imported: {}.", Fault::DirectDebit);
+            return Err(problem(problem::NO_MANDATE, detail).field("body"));
+        }
+        let (batches, message) = parsed.unwrap_or_else(|all| {
             let shown = |it: Problem| LineProblem { line: it.line, message: it.fault.to_string() };
             problems.extend(all.into_iter().take(TRANSFERS_MAX).map(shown));
             Contents::default()

@@ -26,6 +26,7 @@ codes! {
     WRONG_STATE 409 "wrong_state" "The request can no longer be approved or cancelled."
     INVALID_AMOUNT 422 "invalid_amount" "The amount is zero or too large, or has more decimal places than the token."
     INVALID_FILE 422 "invalid_file" "The file is refused as a whole. A dry run lists the faults by line."
+    NO_MANDATE 422 "no_mandate" "The file is a direct debit, and the bank link has no mandate to take money from its payers."
     NO_COMPANY_KEY 422 "no_company_key" "The bank link does not hold the company's key, so it cannot spend from its wallets."
     CONFLICT 422 "idempotency_conflict" "The company has used this `Idempotency-Key` or `MsgId` for something else."
     UNWRITABLE 422 "unwritable" "The format cannot hold the statement, or the period has too many entries."

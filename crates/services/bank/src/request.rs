@@ -35,26 +35,33 @@ pub(crate) struct Transfer {
     pub date: String,
     pub payee: String,
     pub to: WalletId,
+    /// The names as the file states them, or empty. They never reach the ledger.
+    pub debtor_name: String,
+    pub creditor_name: String,
     pub references: References,
     pub duplicate_of: Option<Original>,
 }
 
 impl Transfer {
-    /// Joins the references, as far as the ledger can hold them. Only text is cut: a part of an id
-    /// could match another invoice.
+    /// Joins the ids that the ledger can hold whole: a part of one could match another invoice. The
+    /// text may name people, so it adds only its ASCII words with a digit, such as `INV-7`.
     pub(crate) fn ledger_reference(&self) -> String {
-        let References { end_to_end_id, creditor_references, documents, text, .. } =
-            &self.references;
-        let mut joined = String::new();
-        for id in creditor_references.iter().chain(documents).chain(end_to_end_id) {
-            if joined.len() + id.len() <= REFERENCE_BYTES_MAX {
-                joined.extend([id.as_str(), " "]);
+        let References { end_to_end_id, documents, text, .. } = &self.references;
+        let assigned = self.references.all_creditor_references();
+        let ids = assigned.iter().chain(documents).chain(end_to_end_id).map(String::as_str);
+        let is_gap = |letter: char| !letter.is_ascii_alphanumeric() && !"-/._@".contains(letter);
+        let is_number = |word: &&str| {
+            word.contains(|letter: char| letter.is_ascii_digit()) && !word.contains('@')
+        };
+        let numbers = text.iter().flat_map(|line| line.split(is_gap)).filter(is_number);
+        let (mut kept, mut bytes) = (Vec::new(), 0);
+        for id in ids.chain(numbers) {
+            if bytes + id.len() <= REFERENCE_BYTES_MAX && !kept.contains(&id) {
+                bytes += id.len() + 1;
+                kept.push(id);
             }
         }
-        let is_gap = |letter: char| letter.is_whitespace() || letter.is_control();
-        let words = text.iter().flat_map(|line| line.split(is_gap)).filter(|it| !it.is_empty());
-        joined.extend(words.flat_map(|word| [word, " "]));
-        joined.split_at(joined.floor_char_boundary(REFERENCE_BYTES_MAX)).0.trim_end().to_owned()
+        kept.join(" ")
     }
 }
 

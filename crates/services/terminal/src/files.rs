@@ -8,11 +8,10 @@ use crate::state_machine::identity;
 use kanjo_bank_files::interbank::{self, Payment, Route};
 use kanjo_bank_files::iso20022::{Currency, MessageHeader, pacs009};
 use kanjo_bank_files::{Decimal, Fault, Problem, WriteError, excerpt};
-use kanjo_client::api::journal::escape_formula;
+use kanjo_client::api::spreadsheet::{escape, to_csv};
 use kanjo_netting::obligation::ObligationError;
 use kanjo_netting::{Obligation, Party};
 use kanjo_types::Amount;
-use kanjo_types::invariant::guaranteed;
 use std::collections::BTreeMap;
 
 /// The reason one obligation, in a file or a command, is invalid.
@@ -129,8 +128,8 @@ fn obligation(payment: &Payment, all: &Arrangement, me: Party) -> Result<Obligat
     Ok(owed)
 }
 
-/// Writes obligations as CSV. Text that a spreadsheet would run as a formula starts with an added
-/// apostrophe, since other banks choose their names and references.
+/// Writes obligations as CSV for a spreadsheet. Text is escaped, since other banks choose their
+/// names and references.
 #[must_use]
 pub fn write_csv(listed: &[ListedObligation], all: &Arrangement) -> String {
     let header = [
@@ -145,24 +144,19 @@ pub fn write_csv(listed: &[ListedObligation], all: &Arrangement) -> String {
         "currency",
     ];
     let row = |one: &ListedObligation| {
-        let text = |text: &str| escape_formula(text).into_owned();
         [
-            text(&one.from),
-            text(&one.to),
+            escape(&one.from),
+            escape(&one.to),
             Amount(one.amount.into()).to_decimal(all.decimals),
-            text(&one.reference),
+            escape(&one.reference),
             one.signed.to_string(),
             one.settled_in.is_some().to_string(),
             one.settled_in.map(|round| round.to_string()).unwrap_or_default(),
             one.held_until.clone().unwrap_or_default(),
-            text(&all.currency),
+            escape(&all.currency),
         ]
     };
-    let mut writer = csv::Writer::from_writer(Vec::new());
-    let mut rows = [header.map(str::to_owned)].into_iter().chain(listed.iter().map(row));
-    let written = rows.try_for_each(|row| writer.write_record(row)).ok();
-    let text = written.and_then(|()| String::from_utf8(writer.into_inner().ok()?).ok());
-    guaranteed(text, "rows of equal length can be written to memory")
+    to_csv(header, listed.iter().map(row))
 }
 
 /// Writes the obligations that both banks have signed as a `pacs.009` message.

@@ -345,7 +345,7 @@ class Queries(ABC):
         to: date | None = None,
         time_zone: str = "UTC",
     ) -> str:
-        """Returns the same statement as CSV, with decimal amounts."""
+        """Returns the same statement as CSV, with decimal amounts and a byte order mark."""
         query = {"token": self.token(token).id, "from": from_, "to": to, "time_zone": time_zone}
         path = f"/v1/wallets/{checked('WalletId', wallet)}/statement"
         rows: list[list[str]] = []

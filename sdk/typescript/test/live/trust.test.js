@@ -82,10 +82,9 @@ test("the pages of a long statement are joined, in JSON, CSV and one proof", asy
     [1101, 1100n, 0n, 98_900n],
   );
   const smallPages = await connectThrough((url, forward) => forward(`${url}&limit=400`));
-  assert.equal(
-    await smallPages.statementCsv(payer.wallet, { token: "JPY" }),
-    await kanjo.statementCsv(payer.wallet, { token: "JPY" }),
-  );
+  const csv = await smallPages.statementCsv(payer.wallet, { token: "JPY" });
+  assert.equal(csv, await kanjo.statementCsv(payer.wallet, { token: "JPY" }));
+  assert.equal(csv.lastIndexOf("\ufeff"), 0);
 
   let pages = 0;
   const counting = await connectThrough((_, forward) => (pages++, forward()));

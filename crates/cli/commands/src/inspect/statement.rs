@@ -1,6 +1,7 @@
 //! `kanjo statement` and `kanjo trial-balance`: the reports of the journal.
 //!
-//! A statement is computed from proofs alone, so a node can neither omit nor invent an entry.
+//! A statement is computed from proofs, so a node can neither omit nor invent an entry. Only the
+//! labels and payee names in its files are the node's word.
 
 use crate::lookup;
 use clap::{Args, ValueEnum};
@@ -9,6 +10,7 @@ use kanjo_api::TokenRef;
 use kanjo_api::books::TrialBalanceQuery;
 use kanjo_api::journal::{AccountKind, JournalEntry, Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::{MessageHeader, camt};
+use kanjo_bank_files::statement::{Holder, OffLedger};
 use kanjo_bank_files::{WriteError, zengin};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -30,7 +32,8 @@ use std::path::PathBuf;
     --time-zone Asia/Tokyo --csv --proof march.proof > march.csv\n  \
     kanjo statement alice --token JPY --format camt.053 > statement.xml\n\n\
     Only booked entries count: a hold changes what is available, and its capture is the debit.\n\
-    The statement is verified against the genesis. It has no labels, which proofs do not cover.")]
+    The statement is verified against the genesis. Its files and JSON add external ids and\n\
+    payee names as the node reports them.")]
 pub struct StatementArgs {
     /// Wallet id, local name or external id.
     wallet: String,
@@ -46,8 +49,7 @@ pub struct StatementArgs {
     /// The IANA time zone of the dates.
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     time_zone: String,
-    /// Print CSV instead of a table. The columns of labels, such as `external_id`, are empty,
-    /// because proofs do not cover labels.
+    /// Print CSV for a spreadsheet instead of a table.
     #[arg(long, conflicts_with = "json")]
     csv: bool,
     /// Write a bank file instead of a table.
@@ -162,57 +164,86 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
         true => "no entry is missing, and the period is over.".to_owned(),
         false => format!("complete up to block {height} ({time}); later blocks can add entries."),
     };
-    if let Some(format) = args.format {
-        let file = bank_file(format, args, &statement, whole.at.time_ms);
-        let file = file.map_err(|error| {
-            let hint = match error {
-                WriteError::Value { what: "currency", .. } => {
-                    "name it with --currency, or use --csv"
-                }
-                _ => "--csv can hold it",
-            };
-            CliError::new("file", error).hint(hint)
-        })?;
-        write_file(&file)?;
-        note(&format!("Verified against the genesis: {coverage}"));
-        return Ok(());
+    let is_file = args.csv || args.format.is_some();
+    if is_file || ctx.json {
+        session.client.annotate_statement(&mut statement)?;
     }
-    if args.csv {
-        line(String::from_utf8_lossy(&statement.to_csv(&period.zone)).trim_end_matches('\n'));
-        note(
-            "The columns of labels, such as external_id, are empty, because proofs do not cover \
-             labels. 'kanjo payment list' shows external ids.",
-        );
-        note(&format!("Verified against the genesis: {coverage}"));
-        return Ok(());
+    if !is_file {
+        return ctx.output(&statement, || {
+            print_statement(&session, &statement, &period);
+            say!("{} Verified against the genesis: {coverage}", green("✓"));
+        });
     }
-    ctx.output(&statement, || {
-        print_statement(&session, &statement);
-        say!("{} Verified against the genesis: {coverage}", green("✓"));
-    })
+    let unlabelled = statement.entries.iter().filter(|entry| entry.label_unavailable).count();
+    write_file(&file(&session, args, statement, (&period, whole.at.time_ms))?)?;
+    if unlabelled > 0 {
+        note(&format!("warning: the node cannot read the external ids of {unlabelled} entries"));
+    }
+    note(&format!("Verified against the genesis: {coverage}"));
+    note("External ids and payee names are as the node reports them.");
+    Ok(())
+}
+
+/// Returns the statement as CSV or as a bank file. A local name stands in for a payee name that is
+/// missing, or that the format cannot hold.
+fn file(
+    session: &Session,
+    args: &StatementArgs,
+    mut statement: Statement,
+    (period, as_of_ms): (&Period, u64),
+) -> CliResult<Vec<u8>> {
+    let local = |wallet| session.book.wallet_name(wallet).map(str::to_owned);
+    let holder = |wallet| (wallet, Holder { account: None, names: Vec::from_iter(local(wallet)) });
+    let others = statement.entries.iter().filter_map(JournalEntry::counterparty_wallet);
+    let mut known = OffLedger { holders: others.map(holder).collect(), ..OffLedger::default() };
+    let Some(format) = args.format else {
+        for entry in &mut statement.entries {
+            entry.counterparty_name = known.counterparty(entry).names.into_iter().next();
+        }
+        return Ok(statement.to_csv(&period.zone));
+    };
+    let attested = session.client.payee_name(statement.wallet)?.name;
+    known.owner.names = attested.into_iter().chain(local(statement.wallet)).collect();
+    let file = bank_file(format, args, (&statement, &known), as_of_ms).map_err(|error| {
+        let hint = match error {
+            WriteError::Value { what: "currency", .. } => "name it with --currency, or use --csv",
+            _ => "--csv can hold it",
+        };
+        CliError::new("file", error).hint(hint)
+    })?;
+    if format == BankFormat::Zengin
+        && let unnamed @ 1.. = zengin::statement::count_unnamed(&statement, &known)
+    {
+        note(&format!(
+            "warning: {unnamed} entries have no name, because their wallets have neither a local \
+             name nor a payee name in kana or Latin letters"
+        ));
+    }
+    Ok(file)
 }
 
 fn bank_file(
     format: BankFormat,
     args: &StatementArgs,
-    statement: &Statement,
+    (statement, known): (&Statement, &OffLedger),
     as_of_ms: u64,
 ) -> Result<Vec<u8>, WriteError> {
     let created = Timestamp::now();
     let header = MessageHeader { id: &format!("KANJO-{}", created.as_microsecond()), created };
     let camt =
-        |report| camt::write(report, header, statement, None, as_of_ms).map(String::into_bytes);
+        |report| camt::write(report, header, statement, known, as_of_ms).map(String::into_bytes);
     match format {
         BankFormat::Camt052 => camt(camt::Report::Interim),
         BankFormat::Camt053 => camt(camt::Report::Statement),
         BankFormat::Camt054 => camt(camt::Report::Notification),
         BankFormat::Zengin => {
-            zengin::statement::write(statement, args.zengin_account.unwrap_or_default(), as_of_ms)
+            let account = args.zengin_account.unwrap_or_default();
+            zengin::statement::write(statement, account, known, as_of_ms)
         }
     }
 }
 
-fn print_statement(session: &Session, statement: &Statement) {
+fn print_statement(session: &Session, statement: &Statement, period: &Period) {
     let Statement { wallet, symbol, decimals, from, to, time_zone, .. } = statement;
     let amount = |amount: Amount| group_digits(&amount.to_decimal(*decimals));
     let signed = |signed: SignedAmount| group_digits(&signed.to_decimal(*decimals));
@@ -240,9 +271,13 @@ fn print_statement(session: &Session, statement: &Statement) {
     table.row(summary("opening", Default::default(), opening));
     for entry in &statement.entries {
         let on = |side| if entry.direction == side { amount(entry.amount) } else { String::new() };
-        let name = entry.counterparty.parse().ok().and_then(|id| session.book.wallet_name(id));
+        let name = entry.counterparty_wallet().and_then(|id| session.book.wallet_name(id));
+        let date = match entry.booking_date(&period.zone).to_string() {
+            booked if booked == entry.value_date => booked,
+            booked => format!("{booked} (value {})", entry.value_date),
+        };
         table.row([
-            entry.value_date.clone(),
+            date,
             entry.kind.name().to_owned(),
             name.map_or_else(|| short(&entry.counterparty), str::to_owned),
             on(Side::Debit),

@@ -1,18 +1,20 @@
 //! Cash management: the writers of the account report `camt.052.001.08`, the statement
 //! `camt.053.001.08` and the debit and credit notification `camt.054.001.08`.
 
-use super::{
-    Currency, ID_CHARS_MAX, MessageHeader, REMITTANCE_CHARS_MAX, write_id, write_optional_id,
-};
+use super::{Currency, ID_CHARS_MAX, MessageHeader, NOT_PROVIDED, REMITTANCE_CHARS_MAX};
+use super::{is_id, write_id, write_optional_id};
 use crate::WriteError;
-use crate::order::References;
-use crate::statement::BankStatement;
+use crate::order::{Purpose, References, iso_11649};
+use crate::statement::{BankStatement, OffLedger, value_date};
 use crate::xml::Markup;
 use jiff::ZonedDateTime;
 use kanjo_api::journal::{JournalEntry, Statement};
+use kanjo_types::SignedAmount;
 use kanjo_types::journal::{PostingKind, Side};
-use kanjo_types::{SignedAmount, TransactionId, WalletId};
-use std::collections::HashMap;
+
+/// Maximum length of an account number and of a name, in characters.
+const ACCOUNT_CHARS_MAX: usize = 34;
+const NAME_CHARS_MAX: usize = 140;
 
 /// The kind of message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,26 +27,6 @@ pub enum Report {
     Notification,
 }
 
-/// What a bank knows about a wallet beyond the ledger.
-#[derive(Debug, Clone, Default)]
-pub struct Account<'a> {
-    /// The number under which the reader knows the wallet: an IBAN, or at most 34 characters.
-    pub number: &'a str,
-    /// The transfers of payment files, by the transaction that paid each.
-    pub transfers: HashMap<TransactionId, PaidTransfer>,
-}
-
-/// A transfer as its payment file stated it. The ledger holds only a shortened reference.
-#[derive(Debug, Clone)]
-pub struct PaidTransfer {
-    /// The payer's account number.
-    pub debtor_account: String,
-    /// The payee's account number.
-    pub creditor_account: String,
-    /// The references.
-    pub references: References,
-}
-
 /// Writes a wallet's statement, which must be complete up to the ledger time `as_of_ms`.
 ///
 /// # Errors
@@ -54,19 +36,23 @@ pub fn write(
     report: Report,
     header: MessageHeader<'_>,
     statement: &Statement,
-    account: Option<&Account<'_>>,
+    known: &OffLedger,
     as_of_ms: u64,
 ) -> Result<String, WriteError> {
     let currency = Currency::new(&statement.symbol, statement.decimals)?;
     let shown = BankStatement::new(statement, as_of_ms)?;
-    let wallet = statement.wallet;
-    let id = account.map_or_else(|| account_id(wallet), |it| account_number(it.number));
-    let names = [id, Markup::value("Ccy", currency.code), Markup::value("Nm", wallet)];
+    let wallet = statement.wallet.to_string();
+    let account = [
+        account_id(known.owner.account.as_deref().unwrap_or(&wallet)),
+        Markup::value("Ccy", currency.code),
+        Markup::value("Prxy/Id", &wallet),
+        first_name("Ownr/Nm", &known.owner.names),
+    ];
     let mut parts = vec![
         write_id("Id", header.id)?,
         Markup::value("CreDtTm", format!("{:.3}", header.created)),
         Markup::nest("FrToDt", [time("FrDtTm", &shown.from), time("ToDtTm", &shown.to)]),
-        Markup::nest("Acct", names).line(),
+        Markup::nest("Acct", account).line(),
     ];
     let closing = match report {
         Report::Interim => Some(["ITBD", "ITAV"]),
@@ -90,16 +76,13 @@ pub fn write(
     ];
     parts.push(Markup::nest("TxsSummry", totals).line());
     for one in shown.entries {
-        let transfer = account.and_then(|it| it.transfers.get(&one.transaction_id));
-        // The fee of a transfer has the same transaction.
-        let transfer = transfer.filter(|_| one.kind == PostingKind::Payment);
-        parts.push(entry(one, transfer, &shown.local(one.time_ms)?, currency)?);
+        parts.push(entry(one, known, &shown.local(one.time_ms)?, currency)?);
     }
     if report == Report::Interim {
         for hold in statement.open_holds() {
             // The journal does not name the payee of a hold.
             let hold = JournalEntry { direction: Side::Debit, counterparty: String::new(), ..hold };
-            parts.push(entry(&hold, None, &shown.local(hold.time_ms)?, currency)?);
+            parts.push(entry(&hold, known, &shown.local(hold.time_ms)?, currency)?);
         }
     }
     let (definition, message, name) = match report {
@@ -111,16 +94,32 @@ pub fn write(
     Ok(Markup::nest(message, parts).document(definition))
 }
 
-/// Identifies a wallet by its id without the constant prefix, since only 34 characters fit.
-fn account_id(wallet: WalletId) -> Markup {
-    let text = wallet.to_string();
-    Markup::value("Id/Othr/Id", text.split_once('1').map_or(text.as_str(), |(_, data)| data))
+/// Identifies an account. An id of the ledger loses its constant prefix, which would not fit.
+fn account_id(id: &str) -> Markup {
+    let is_iban = matches!(id.as_bytes(), [b'A'..=b'Z', b'A'..=b'Z', b'0'..=b'9', b'0'..=b'9', rest @ ..]
+        if !rest.is_empty() && rest.iter().all(u8::is_ascii_alphanumeric));
+    let data = id.split_once('1').filter(|_| id.len() > ACCOUNT_CHARS_MAX).map_or(id, |it| it.1);
+    Markup::text(if is_iban { "Id/IBAN" } else { "Id/Othr/Id" }, data, ACCOUNT_CHARS_MAX)
 }
 
-fn account_number(number: &str) -> Markup {
-    let is_iban = matches!(number.as_bytes(), [b'A'..=b'Z', b'A'..=b'Z', b'0'..=b'9', b'0'..=b'9', rest @ ..]
-        if !rest.is_empty() && rest.iter().all(u8::is_ascii_alphanumeric));
-    Markup::value(if is_iban { "Id/IBAN" } else { "Id/Othr/Id" }, number)
+fn first_name(path: &str, names: &[String]) -> Markup {
+    Markup::text(path, names.first().map_or("", String::as_str), NAME_CHARS_MAX)
+}
+
+/// Returns the name and the account of the other side, which only a pending entry lacks.
+fn related_party(entry: &JournalEntry, known: &OffLedger) -> Markup {
+    if entry.counterparty.is_empty() {
+        return Markup::default();
+    }
+    let role = if entry.direction == Side::Debit { "Cdtr" } else { "Dbtr" };
+    let holder = known.counterparty(entry);
+    let wallet = entry.counterparty_wallet().map(|wallet| wallet.to_string());
+    let account = [
+        account_id(holder.account.as_ref().or(wallet.as_ref()).unwrap_or(&entry.counterparty)),
+        wallet.map(|wallet| Markup::value("Prxy/Id", wallet)).unwrap_or_default(),
+    ];
+    let name = first_name(&format!("{role}/Pty/Nm"), &holder.names);
+    Markup::nest("RltdPties", [name, Markup::nest(&format!("{role}Acct"), account)])
 }
 
 fn time(path: &str, time: &ZonedDateTime) -> Markup {
@@ -146,52 +145,52 @@ fn balance(
     Ok(Markup::nest("Bal", parts).line())
 }
 
+fn creditor_reference(reference: &str) -> Markup {
+    let kind = [Markup::value("CdOrPrtry/Cd", "SCOR"), Markup::value("Issr", "ISO")];
+    let kind = iso_11649(reference).map(|_| Markup::nest("Tp", kind)).unwrap_or_default();
+    Markup::nest("Strd/CdtrRefInf", [kind, Markup::value("Ref", reference)])
+}
+
 fn remittance(references: &References) -> Markup {
-    let lines = references.text.iter().flat_map(|text| {
+    let lines = references.text.iter().filter(|line| iso_11649(line).is_none()).flat_map(|text| {
         let text: Vec<char> = text.chars().filter(|it| super::is_printable(*it)).collect();
         let lines = text.chunks(REMITTANCE_CHARS_MAX).map(String::from_iter);
         lines.map(|line| Markup::value("Ustrd", line)).collect::<Vec<_>>()
     });
     let documents = references.documents.iter().map(|it| Markup::value("Strd/RfrdDocInf/Nb", it));
-    let assigned = references.creditor_references.iter();
-    let assigned = assigned.map(|it| Markup::value("Strd/CdtrRefInf/Ref", it));
+    let assigned = references.all_creditor_references();
+    let assigned = assigned.iter().map(|it| creditor_reference(it));
     let parts: Vec<_> = lines.chain(documents).chain(assigned).collect();
     if parts.is_empty() { Markup::default() } else { Markup::nest("RmtInf", parts) }
 }
 
-/// Returns the references that the ledger holds for an entry.
-fn ledger_references(entry: &JournalEntry) -> References {
-    let external_id = entry.label.as_ref().and_then(|label| label.external_id.clone());
-    let end_to_end_id = external_id.filter(|id| super::is_id(id));
-    References { end_to_end_id, text: vec![entry.reference.clone()], ..References::default() }
-}
-
 fn entry(
     entry: &JournalEntry,
-    transfer: Option<&PaidTransfer>,
+    known: &OffLedger,
     booked: &ZonedDateTime,
     currency: Currency<'_>,
 ) -> Result<Markup, WriteError> {
-    let (letter, other_account, other_number) = match entry.direction {
-        Side::Debit => ('D', "RltdPties/CdtrAcct", transfer.map(|it| &it.creditor_account)),
-        Side::Credit => ('C', "RltdPties/DbtrAcct", transfer.map(|it| &it.debtor_account)),
-    };
+    let letter = if entry.direction == Side::Debit { 'D' } else { 'C' };
     // The same in every statement, so that an importer recognises an entry that it has seen.
     let id = format!("{}-{}-{}{letter}", entry.height, entry.position, entry.posting);
-    let counterparty = other_number.map(|number| account_number(number));
-    let counterparty = counterparty.or_else(|| entry.counterparty.parse().ok().map(account_id));
-    let references = transfer.map_or_else(|| ledger_references(entry), |it| it.references.clone());
-    let own_id = references.instruction_id.as_deref().filter(|_| entry.direction == Side::Debit);
+    let mut references = known.references(entry);
+    // An external id can be too long, and a part of it could match another order.
+    references.text.extend(references.end_to_end_id.take_if(|id| !is_id(id)));
     let ids = [
         write_id("AcctSvcrRef", &id)?,
-        write_optional_id("InstrId", own_id)?,
-        write_optional_id("EndToEndId", references.end_to_end_id.as_deref())?,
+        write_optional_id("InstrId", references.instruction_id.as_deref())?,
+        write_id("EndToEndId", references.end_to_end_id.as_deref().unwrap_or(NOT_PROVIDED))?,
     ];
+    let purpose = references.purpose.map(|purpose| match purpose {
+        Purpose::Salary => "SALA",
+        Purpose::Bonus => "BONU",
+    });
     let details = [
         Markup::nest("Refs", ids),
         currency.amount("Amt", entry.amount.0)?,
         indicator(entry.direction),
-        counterparty.map(|id| Markup::nest(other_account, [id])).unwrap_or_default(),
+        related_party(entry, known),
+        write_optional_id("Purp/Cd", purpose)?,
         remittance(&references),
         Markup::value("AddtlTxInf", entry.transaction_id),
     ];
@@ -205,7 +204,7 @@ fn entry(
         Markup::value("RvslInd", entry.kind == PostingKind::Reversal),
         Markup::value("Sts/Cd", if entry.is_booked { "BOOK" } else { "PDNG" }),
         if_booked(time("BookgDt/DtTm", booked)),
-        if_booked(Markup::value("ValDt/Dt", booked.date())),
+        if_booked(Markup::value("ValDt/Dt", value_date(entry)?)),
         write_id("AcctSvcrRef", &id)?,
         Markup::nest("BkTxCd/Prtry", kind),
         Markup::nest("NtryDtls/TxDtls", details),

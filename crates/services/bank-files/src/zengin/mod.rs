@@ -4,5 +4,6 @@
 //! katakana. A file is groups of a header (record type 1), data (2) and a trailer (8), followed by
 //! an end record (9).
 
+mod charset;
 pub mod statement;
 pub mod transfer;

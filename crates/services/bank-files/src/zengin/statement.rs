@@ -1,22 +1,20 @@
 //! The writer of statements (*nyūshukkin torihiki meisai*, type 03), whose records have 200 bytes.
 
+use super::charset;
 use crate::WriteError;
-use crate::statement::BankStatement;
+use crate::order::Purpose;
+use crate::statement::{BankStatement, OffLedger, value_date};
 use jiff::civil::{Date, date};
 use kanjo_api::journal::{JournalEntry, Statement};
 use kanjo_types::journal::{PostingKind, Side};
 use kanjo_types::{Amount, SignedAmount};
 use std::str::FromStr;
-use unicode_normalization::UnicodeNormalization;
 
 const RECORD_BYTES: usize = 200;
 /// The first day of the Reiwa era, in which dates are counted.
 const REIWA: Date = date(2019, 5, 1);
-/// The half-width katakana and voicing marks, in the order of their bytes from 0xA6.
-const KANA: std::ops::RangeInclusive<char> = 'ｦ'..='ﾟ';
-/// The small kana and the long vowel mark, which banks do not use, and their replacements.
-const SMALL_KANA: &str = "ァィゥェォッャュョヮヵヶー・";
-const LARGE_KANA: &str = "アイウエオツヤユヨワカケ-.";
+/// The width of the EDI information and of the description of an entry.
+const REFERENCE_BYTES: usize = 20;
 
 /// The deposit account under which the reader of the file knows the wallet. Its text form is
 /// `BANK-BRANCH-NUMBER`, such as `0001-001-1234567`.
@@ -63,20 +61,35 @@ enum Field<'a> {
 
 use Field::{Day, Number, Text, Yen};
 
-/// Converts a character to the Zengin character set. One that has no equivalent becomes a space.
-fn half_width(letter: char) -> u8 {
-    let katakana = match letter {
-        'ぁ'..='ゖ' => char::from_u32(u32::from(letter) + 0x60).unwrap_or(letter),
-        _ => letter.to_ascii_uppercase(),
+/// Returns the first name that the character set can spell, or the empty text.
+fn first_name(names: &[String]) -> String {
+    names.iter().find_map(|name| charset::name(name)).unwrap_or_default()
+}
+
+/// Returns the description and the EDI information of an entry. An id is written whole or not at
+/// all, since a part of it could match another invoice.
+fn references(entry: &JournalEntry, known: &OffLedger) -> (String, String) {
+    let all = known.references(entry);
+    let fits = |id: &String| charset::encode(id).count() <= REFERENCE_BYTES;
+    let structured = all.all_creditor_references().into_iter().chain(all.documents).find(fits);
+    let mut order = all.end_to_end_id.filter(fits);
+    let text = Some(all.text.join(" ")).filter(|it| charset::encode(it).any(|byte| byte != b' '));
+    let edi = structured.or(text).or_else(|| order.take()).unwrap_or_default();
+    let kind = match all.purpose {
+        Some(Purpose::Salary) => "キユウヨ",
+        Some(Purpose::Bonus) => "シヨウヨ",
+        None => entry.kind.name(),
     };
-    let large = SMALL_KANA.chars().zip(LARGE_KANA.chars()).find(|(small, _)| *small == katakana);
-    match large.map_or(katakana, |(_, large)| large) {
-        ascii @ ('0'..='9' | 'A'..='Z' | ' ' | '(' | ')' | '-' | '.' | '/') => ascii as u8,
-        other => (0xa6..=0xdf)
-            .zip(KANA)
-            .find(|(_, kana)| kana.nfkd().eq([other]))
-            .map_or(b' ', |it| it.0),
-    }
+    // A fee has the external id of its payment, and must not pass for it.
+    let order = order.filter(|_| entry.kind.is_payment());
+    (order.unwrap_or_else(|| kind.to_owned()), edi)
+}
+
+/// Returns the number of entries with another wallet for which a file would have no name.
+#[must_use]
+pub fn count_unnamed(statement: &Statement, known: &OffLedger) -> usize {
+    let entries = statement.entries.iter().filter(|entry| entry.counterparty_wallet().is_some());
+    entries.filter(|entry| first_name(&known.counterparty(entry).names).is_empty()).count()
 }
 
 struct Writer {
@@ -112,7 +125,7 @@ impl Writer {
                 self.field(&Number(units / unit, width))?;
             }
             Text(text, width) => {
-                let letters = text.nfkd().map(half_width).chain(std::iter::repeat(b' '));
+                let letters = charset::encode(text).chain(std::iter::repeat(b' '));
                 self.bytes.extend(letters.take(width));
             }
             Day(day) => {
@@ -126,7 +139,15 @@ impl Writer {
         Ok(())
     }
 
-    fn entry(&mut self, number: u128, entry: &JournalEntry, day: Date) -> Result<(), WriteError> {
+    fn entry(
+        &mut self,
+        (number, entry): (u128, &JournalEntry),
+        booked: Date,
+        known: &OffLedger,
+    ) -> Result<(), WriteError> {
+        let other = known.counterparty(entry);
+        let name = Some(first_name(&other.names)).filter(|it| !it.is_empty()).or(other.account);
+        let (description, edi) = references(entry, known);
         let kind = match entry.kind {
             PostingKind::Reversal => 19,
             PostingKind::Fee | PostingKind::Interest => 18,
@@ -136,19 +157,19 @@ impl Writer {
         self.record(&[
             Number(2, 1),
             Number(number, 8),
-            Day(day),
-            Day(day),
+            Day(booked),
+            Day(value_date(entry)?),
             Number(if entry.direction == Side::Credit { 1 } else { 2 }, 1),
             Number(kind, 2),
             Yen(entry.amount.0, 12),
             // The part in other banks' cheques, then the fields of cheques and the payer's code.
             Number(0, 12),
             Text("", 6 + 6 + 1 + 7 + 3 + 10),
-            Text(&entry.counterparty, 48),
+            Text(&name.unwrap_or_default(), 48),
             // The sending bank and branch.
             Text("", 15 + 15),
-            Text(entry.kind.name(), 20),
-            Text(&entry.reference, 20),
+            Text(&description, REFERENCE_BYTES),
+            Text(&edi, REFERENCE_BYTES),
         ])
     }
 }
@@ -163,14 +184,14 @@ fn magnitude(balance: SignedAmount) -> Field<'static> {
 }
 
 /// Writes a wallet's booked entries and balances, with a line break after each record. The
-/// statement must be complete up to the ledger time `as_of_ms`, which is also the file's date. The
-/// first 20 characters of a reference become the EDI information.
+/// statement must be complete up to the ledger time `as_of_ms`, which is also the file's date.
 ///
 /// # Errors
 /// [`WriteError`] if the statement has more pages or is not in yen, or a value does not fit.
 pub fn write(
     statement: &Statement,
     account: Account,
+    known: &OffLedger,
     as_of_ms: u64,
 ) -> Result<Vec<u8>, WriteError> {
     if !statement.symbol.contains("JPY") {
@@ -196,14 +217,14 @@ pub fn write(
         Number(0, 3),
         Number(account.kind.unwrap_or(1).into(), 1),
         Number(account.number.into(), 10),
-        Text(&statement.wallet.to_string(), 40),
+        Text(&first_name(&known.owner.names), 40),
         sign(statement.opening_balance),
         // A passbook account.
         Number(1, 1),
         magnitude(statement.opening_balance),
     ])?;
     for (number, entry) in (1..).zip(shown.entries) {
-        writer.entry(number, entry, shown.local(entry.time_ms)?.date())?;
+        writer.entry((number, entry), shown.local(entry.time_ms)?.date(), known)?;
     }
     let count = |side| shown.entries.iter().filter(|entry| entry.direction == side).count() as u128;
     let (credits, debits) = (count(Side::Credit), count(Side::Debit));

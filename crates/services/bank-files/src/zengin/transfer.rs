@@ -1,15 +1,20 @@
-//! The reader of bulk transfers (*sōgō furikomi*, type 21), whose records have 120 bytes.
+//! The reader of transfer files, whose records have 120 bytes: bulk transfers (*sōgō furikomi*,
+//! type 21), payrolls (*kyūyo*, 11 and 71) and bonuses (*shōyo*, 12 and 72).
 
 use crate::iso20022::Agent;
-use crate::order::{Batch, Party, References, TAG_DETAILS, Transfer};
+use crate::order::{Batch, Party, Purpose, References, TAG_DETAILS, Transfer};
 use crate::{Decimal, Fault, PAYMENTS_MAX, Problem, text};
 use encoding_rs::SHIFT_JIS;
 use jiff::civil::Date;
 use kanjo_types::hash::digest_of;
+use std::borrow::Cow;
 
 const RECORD_BYTES: usize = 120;
 /// The end-of-file mark that older systems append.
-const END_OF_FILE: &[u8] = b"\x1a";
+const END_OF_FILE: u8 = 0x1a;
+/// The record type of a header in EBCDIC.
+const EBCDIC_HEADER: u8 = 0xf1;
+const BYTE_ORDER_MARK: &[u8] = kanjo_api::spreadsheet::BYTE_ORDER_MARK.as_bytes();
 
 /// The unread fields of a record.
 struct Record<'a> {
@@ -62,17 +67,35 @@ impl Record<'_> {
         })
     }
 
-    fn header(&mut self, today: Date) -> Result<Batch, Problem> {
-        self.value(("the file type", 2), "21", |kind| (kind == "21").then_some(()))?;
-        self.value(("the character code", 1), "0 (JIS)", |code| (code == "0").then_some(()))?;
-        let (id, name) = (self.digits("the client code", 10)?, self.text(40));
-        let date = self.value(("the date", 4), "MMDD", |text| nearest_date(text, today))?;
-        let details = digest_of(TAG_DETAILS, &(&id, &name));
-        let debtor = Party { name, ..self.party(0)? };
-        Ok(Batch { line: self.number, id, debtor, date, details, transfers: Vec::new() })
+    /// Reads an optional code, for which systems write either spaces or zeros.
+    fn code(&mut self, width: usize) -> Option<String> {
+        Some(self.text(width)).filter(|code| code.contains(|letter| letter != '0'))
     }
 
-    fn transfer(&mut self) -> Result<Transfer, Problem> {
+    fn header(&mut self, today: Date) -> Result<(Batch, Option<Purpose>), Problem> {
+        let purpose = match self.raw(2).as_str() {
+            "21" => None,
+            "11" | "71" => Some(Purpose::Salary),
+            "12" | "72" => Some(Purpose::Bonus),
+            "91" => return Err(Fault::DirectDebit.at(self.number)),
+            other => {
+                let expected = "21 (bulk transfer), 11 or 71 (payroll), or 12 or 72 (bonus)";
+                return Err(Fault::value("the file type", other, expected).at(self.number));
+            }
+        };
+        match self.raw(1).as_str() {
+            "0" | " " => {}
+            "1" => return Err(Fault::Ebcdic.at(self.number)),
+            other => return Err(Fault::value("the character code", other, "0").at(self.number)),
+        }
+        let (id, name) = (format!("{:0>10}", self.text(10)), self.text(40));
+        let date = self.value(("the date", 4), "MMDD", |text| nearest_date(text, today))?;
+        let details = digest_of(TAG_DETAILS, &(&id, &name, purpose));
+        let debtor = Party { name, ..self.party(0)? };
+        Ok((Batch { line: self.number, id, debtor, date, details, transfers: Vec::new() }, purpose))
+    }
+
+    fn transfer(&mut self, purpose: Option<Purpose>) -> Result<Transfer, Problem> {
         let (party, name) = (self.party(4)?, self.text(30));
         let positive = |text: &str| text::number(text).filter(|yen| *yen > 0).map(Decimal::whole);
         let amount = self.value(("the amount", 10), "digits and not zero", positive)?;
@@ -80,13 +103,22 @@ impl Record<'_> {
         self.raw(1);
         // The padding counts: it tells the first customer code from the second.
         let details = digest_of(TAG_DETAILS, &(&name, self.rest));
-        let text = Vec::from_iter(Some(self.text(20)).filter(|text| !text.is_empty()));
+        let mut references = References { purpose, ..References::default() };
+        if purpose.is_some() {
+            // The employee number. The department code after it is of no use for matching.
+            references.instruction_id = self.code(10);
+        } else if self.rest.get(21) == Some(&b'Y') {
+            // The flag turns the two customer codes into EDI information.
+            references.text.extend(self.code(20));
+        } else {
+            references.text.extend([self.code(10), self.code(10)].into_iter().flatten());
+        }
         Ok(Transfer {
             line: self.number,
             creditor: Party { name, ..party },
             amount,
             currency: "JPY".to_owned(),
-            references: References { text, ..References::default() },
+            references,
             details,
         })
     }
@@ -132,6 +164,28 @@ fn malformed(number: usize) -> Problem {
     Fault::Syntax("Zengin file", why).at(number)
 }
 
+/// Returns whether a file starts like a Zengin file, in any character code.
+#[must_use]
+pub fn is_zengin(bytes: &[u8]) -> bool {
+    let first = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes).first();
+    matches!(first, Some(&(b'0'..=b'9' | EBCDIC_HEADER)))
+}
+
+/// Returns the records in Shift_JIS, without the marks at the start and the end of the file.
+fn records(bytes: &[u8]) -> Cow<'_, [u8]> {
+    let mut bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
+    while let [rest @ .., END_OF_FILE | b'\r' | b'\n'] = bytes {
+        bytes = rest;
+    }
+    match str::from_utf8(bytes) {
+        // An editor has saved it as UTF-8. No kana in Shift_JIS has the bytes of one in UTF-8.
+        Ok(text) if text.chars().all(|it| it.is_ascii() || matches!(it, '｡'..='ﾟ')) => {
+            SHIFT_JIS.encode(text).0
+        }
+        _ => bytes.into(),
+    }
+}
+
 /// Reads the batches of a file. Its dates have no year, so they are taken to be near `today`.
 ///
 /// # Errors
@@ -139,8 +193,11 @@ fn malformed(number: usize) -> Problem {
 /// trailer that does not match or a missing end record.
 pub fn read(bytes: &[u8], today: Date) -> Result<Vec<Batch>, Vec<Problem>> {
     text::check_size(bytes)?;
+    if bytes.first() == Some(&EBCDIC_HEADER) {
+        return Err(Fault::Ebcdic.at(1).into());
+    }
     let mut problems = Vec::new();
-    let batches = batches(bytes.strip_suffix(END_OF_FILE).unwrap_or(bytes), today, &mut problems);
+    let batches = batches(&records(bytes), today, &mut problems);
     let batches = batches.map_err(|last| problems.push(last));
     batches.ok().filter(|_| problems.is_empty()).ok_or(problems)
 }
@@ -151,7 +208,7 @@ fn batches(
     today: Date,
     problems: &mut Vec<Problem>,
 ) -> Result<Vec<Batch>, Problem> {
-    let (mut batches, mut open) = (Vec::new(), None::<Batch>);
+    let (mut batches, mut open) = (Vec::new(), None::<(Batch, Option<Purpose>)>);
     let (mut number, mut count) = (0, 0);
     while !rest.is_empty() {
         number += 1;
@@ -161,21 +218,21 @@ fn batches(
             ("2", Some(_)) if count == PAYMENTS_MAX => {
                 return Err(Fault::Limit(PAYMENTS_MAX, "payments").at(number));
             }
-            ("2", Some(batch)) => {
+            ("2", Some((batch, purpose))) => {
                 count += 1;
-                match if is_legal { record.transfer() } else { Err(malformed(number)) } {
+                match if is_legal { record.transfer(*purpose) } else { Err(malformed(number)) } {
                     Ok(transfer) => batch.transfers.push(transfer),
                     Err(problem) => problems.push(problem),
                 }
             }
             _ if !is_legal => return Err(malformed(number)),
             ("1", None) => open = Some(record.header(today)?),
-            ("8", Some(batch)) => {
+            ("8", Some((batch, _))) => {
                 // The totals include the transfers that could not be read.
                 if problems.is_empty() {
                     record.check_trailer(&batch.transfers)?;
                 }
-                batches.extend(open.take());
+                batches.extend(open.take().map(|(batch, _)| batch));
             }
             ("9", None) if rest.is_empty() && !batches.is_empty() => return Ok(batches),
             (kind, _) => {

@@ -3,17 +3,26 @@
 use crate::schema::{HEADER, assert_valid};
 use jiff::civil::date;
 use kanjo_bank_files::iso20022::pain::{self, Status};
-use kanjo_bank_files::order::Batch;
+use kanjo_bank_files::order::{Batch, Purpose};
 use kanjo_bank_files::{Decimal, Problem, zengin};
 
 const PAIN_001: &str = include_str!("../cases/pain.001.xml");
 const BULK_TRANSFER: &[u8] = include_bytes!("../cases/bulk-transfer.txt");
 
 #[test]
-fn a_bulk_transfer_is_read_with_or_without_line_breaks() {
+fn a_bulk_transfer_is_read_with_any_line_breaks_and_end_of_file_mark() {
     let unbroken: Vec<u8> =
         BULK_TRANSFER.iter().copied().filter(|it| !b"\r\n".contains(it)).collect();
-    for bytes in [BULK_TRANSFER, &unbroken, &[BULK_TRANSFER, b"\x1a"].concat()] {
+    let text = encoding_rs::SHIFT_JIS.decode(BULK_TRANSFER).0;
+    for bytes in [
+        BULK_TRANSFER,
+        &unbroken,
+        &[BULK_TRANSFER, b"\x1a"].concat(),
+        &[&unbroken[..], b"\x1a\r\n"].concat(),
+        text.replace('\r', "").as_bytes(),
+        format!("\u{feff}{text}").as_bytes(),
+    ] {
+        assert!(zengin::transfer::is_zengin(bytes));
         let batches = zengin::transfer::read(bytes, date(2026, 12, 28)).expect("valid");
         let [batch] = batches.as_slice() else { panic!("{batches:?}") };
         assert_eq!((&*batch.id, batch.date), ("0000012345", date(2027, 1, 5)));
@@ -27,10 +36,36 @@ fn a_bulk_transfer_is_read_with_or_without_line_breaks() {
 }
 
 #[test]
+fn a_file_can_have_groups_of_bulk_transfers_salaries_and_bonuses() {
+    let (group, end) = BULK_TRANSFER.split_at(4 * 122);
+    let mut bytes = Vec::new();
+    for kind in ["21", "11", "71", "12", "72"] {
+        let mut group = group.to_vec();
+        group[1..3].copy_from_slice(kind.as_bytes());
+        group[122 + 91..][..22].copy_from_slice(b"00000010420000000000  ");
+        bytes.extend(group);
+    }
+    bytes.extend(end);
+    let batches = zengin::transfer::read(&bytes, date(2026, 12, 28)).expect("valid");
+    let found = batches.iter().map(|batch| &batch.transfers[0].references);
+    let found: Vec<_> =
+        found.map(|it| (it.purpose, it.instruction_id.as_deref(), it.text.concat())).collect();
+    let [salary, bonus] =
+        [Purpose::Salary, Purpose::Bonus].map(|it| (Some(it), Some("0000001042"), String::new()));
+    let bulk = (None, None, "0000001042".to_owned());
+    assert_eq!(found, [bulk, salary.clone(), salary, bonus.clone(), bonus]);
+    assert_eq!(batches[1].details, batches[2].details);
+    assert_ne!(batches[1].details, batches[3].details, "a bonus does not repeat a salary");
+}
+
+#[test]
 fn a_damaged_bulk_transfer_is_refused() {
     let read = |bytes: &[u8]| zengin::transfer::read(bytes, date(2026, 12, 28));
     for (record, offset, byte, why) in [
-        (0, 1, b'9', "line 1: the file type is '91'"),
+        (0, 1, b'9', "line 1: it is a direct debit"),
+        (0, 1, b'0', "line 1: the file type is '01'"),
+        (0, 3, b'1', "line 1: the character code is EBCDIC"),
+        (0, 0, 0xf1, "line 1: the character code is EBCDIC"),
         (0, 54, b'2', "line 1: the date is '2105'"),
         (1, 50, 0x88, "line 2: malformed"),
         (1, 80, b' ', "line 2: the amount"),

@@ -1,8 +1,9 @@
 //! Tests of `camt.052`, `camt.053`, `camt.054` and Zengin statements.
 
 use crate::schema::{HEADER, assert_valid};
-use kanjo_api::journal::{JournalEntry, Period, Statement, TokenUnit};
+use kanjo_api::journal::{JournalEntry, OperationLabel, Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::camt::{self, Report};
+use kanjo_bank_files::statement::{Holder, OffLedger};
 use kanjo_bank_files::zengin;
 use kanjo_types::journal::{Account, Balances, Item, JournalLine, Posting, PostingKind};
 use kanjo_types::{Amount, Hash, PendingId, SignedAmount, TokenId, TransactionId, WalletId};
@@ -62,6 +63,27 @@ fn statement_of(symbol: &str, decimals: u8, reference: &str, postings: &[Step]) 
     statement
 }
 
+fn holder(account: Option<&str>, names: &[&str]) -> Holder {
+    let names = names.iter().map(ToString::to_string).collect();
+    Holder { account: account.map(str::to_owned), names }
+}
+
+/// Returns a statement of one payment to the wallet, with a value date before its booking.
+fn receipt(reference: &str, external_id: Option<&str>, name: Option<&str>) -> Statement {
+    let payment = (PostingKind::Payment, (OTHER, OWN), 900, None);
+    let mut statement = statement_of("JPY", 0, reference, &[payment]);
+    let entry = &mut statement.entries[0];
+    entry.value_date = "2026-02-27".to_owned();
+    entry.counterparty_name = name.map(str::to_owned);
+    entry.label = Some(OperationLabel {
+        namespace: Default::default(),
+        external_id: external_id.map(str::to_owned),
+        category: None,
+        metadata: Default::default(),
+    });
+    statement
+}
+
 /// Returns the code, direction and amount of each `element` of a message in euros.
 fn amounts(text: &str, element: &str) -> Vec<String> {
     let summary = |part: &str| {
@@ -83,7 +105,13 @@ fn camt_messages_are_valid_and_book_a_capture_but_no_hold() {
     ] {
         let schema = format!("camt053/xsd/camt.{schema}.001.08");
         for reference in ["", "\u{1}", &"<請&\u{ffff}".repeat(60)] {
-            let text = camt::write(report, HEADER, &statement("EUR", 2, reference), None, TIME_MS);
+            let text = camt::write(
+                report,
+                HEADER,
+                &statement("EUR", 2, reference),
+                &OffLedger::default(),
+                TIME_MS,
+            );
             let text = text.expect("valid");
             assert_valid(&text, &schema);
             assert_eq!(amounts(&text, "<Ntry>"), entries);
@@ -92,9 +120,10 @@ fn camt_messages_are_valid_and_book_a_capture_but_no_hold() {
             assert!(text.contains("<NbOfNtries>1</NbOfNtries><Sum>20.00<"), "{text}");
         }
         let empty = Statement { entries: Vec::new(), ..statement("JPY", 0, "") };
-        let account = camt::Account { number: "DE89370400440532013000", ..Default::default() };
+        let owner = holder(Some("DE89370400440532013000"), &["Asa & Co"]);
+        let known = OffLedger { owner, ..OffLedger::default() };
         assert_valid(
-            &camt::write(report, HEADER, &empty, Some(&account), u64::MAX).expect("valid"),
+            &camt::write(report, HEADER, &empty, &known, u64::MAX).expect("valid"),
             &schema,
         );
     }
@@ -112,7 +141,8 @@ fn each_capture_and_each_part_of_a_split_is_booked_and_an_increase_is_pending() 
         (PostingKind::Capture, (HELD, OTHER), 230, Some(2)),
     ];
     let statement = statement_of("EUR", 2, "", &postings);
-    let text = camt::write(Report::Interim, HEADER, &statement, None, TIME_MS).expect("valid");
+    let text = camt::write(Report::Interim, HEADER, &statement, &OffLedger::default(), TIME_MS)
+        .expect("valid");
     assert_eq!(
         amounts(&text, "<Ntry>"),
         ["BOOK CRDT 9.00", "BOOK DBIT 0.60", "BOOK DBIT 1.00", "BOOK DBIT 2.30", "PDNG DBIT 0.20"]
@@ -121,7 +151,9 @@ fn each_capture_and_each_part_of_a_split_is_booked_and_an_increase_is_pending() 
     assert_eq!(amounts(&text, "<Bal>"), balances);
 
     let statement = statement_of("JPY", 0, "", &postings);
-    let bytes = zengin::statement::write(&statement, Default::default(), TIME_MS).expect("valid");
+    let bytes =
+        zengin::statement::write(&statement, Default::default(), &OffLedger::default(), TIME_MS)
+            .expect("valid");
     let entries = bytes.chunks(202).filter(|it| it[0] == b'2').map(|it| &it[21..36]);
     let expected = ["111000000000900", "211000000000060", "211000000000100", "211000000000230"];
     assert_eq!(Vec::from_iter(entries), expected.map(str::as_bytes));
@@ -129,10 +161,13 @@ fn each_capture_and_each_part_of_a_split_is_booked_and_an_increase_is_pending() 
 
 #[test]
 fn a_statement_that_a_format_cannot_hold_is_refused() {
-    let camt =
-        |statement| camt::write(Report::Statement, HEADER, &statement, None, TIME_MS).map(drop);
-    let zengin =
-        |statement| zengin::statement::write(&statement, Default::default(), TIME_MS).map(drop);
+    let camt = |statement| {
+        camt::write(Report::Statement, HEADER, &statement, &OffLedger::default(), TIME_MS).map(drop)
+    };
+    let zengin = |statement| {
+        zengin::statement::write(&statement, Default::default(), &OffLedger::default(), TIME_MS)
+            .map(drop)
+    };
     let page = Statement { next_cursor: Some("1".to_owned()), ..statement("JPY", 0, "") };
     let large = Statement { total_credits: Amount(10u128.pow(13)), ..statement("JPY", 0, "") };
     for (written, why) in [
@@ -155,7 +190,8 @@ fn a_statement_that_a_format_cannot_hold_is_refused() {
 fn a_zengin_statement_has_records_of_200_bytes_in_half_width_kana() {
     let statement = statement("JPY", 0, "がっこうパーティ ｶﾞ請Ａb-1");
     let account = "0005-123-7654321".parse().expect("valid");
-    let bytes = zengin::statement::write(&statement, account, TIME_MS).expect("valid");
+    let bytes = zengin::statement::write(&statement, account, &OffLedger::default(), TIME_MS)
+        .expect("valid");
     assert_eq!(bytes.len(), 5 * 202);
     let field = |record: usize, range: std::ops::Range<usize>| {
         encoding_rs::SHIFT_JIS.decode(&bytes[record * 202..][range]).0.into_owned()
@@ -169,4 +205,87 @@ fn a_zengin_statement_has_records_of_200_bytes_in_half_width_kana() {
     assert_eq!(field(3, 0..39), "800000100000000015000000010000000002000");
     assert_eq!(field(3, 39..62), "2000000000005000000002 ");
     assert_eq!(field(4, 0..17), "9000000000500001 ");
+}
+
+#[test]
+fn a_camt_entry_has_its_order_number_its_structured_reference_and_the_other_party() {
+    let write = |statement: &Statement| {
+        let text =
+            camt::write(Report::Statement, HEADER, statement, &OffLedger::default(), TIME_MS);
+        let text = text.expect("valid");
+        assert_valid(&text, "camt053/xsd/camt.053.001.08");
+        text
+    };
+    let uuid = "123e4567-e89b-42d3-a456-426614174000";
+    let structured = "<Strd><CdtrRefInf><Tp><CdOrPrtry><Cd>SCOR</Cd></CdOrPrtry><Issr>ISO</Issr>\
+                      </Tp><Ref>RF18539007547034</Ref></CdtrRefInf></Strd>";
+    for (reference, external_id, end_to_end_id, remittance) in [
+        ("rent", Some("order-7"), "order-7", "<Ustrd>rent</Ustrd>".to_owned()),
+        ("", Some(uuid), "NOTPROVIDED", format!("<Ustrd>{uuid}</Ustrd>")),
+        ("RF18539007547034", None, "NOTPROVIDED", structured.to_owned()),
+        ("rf18 5390 0754 7034", None, "NOTPROVIDED", structured.to_owned()),
+        (
+            "請求RF18539007547034",
+            None,
+            "NOTPROVIDED",
+            format!("<Ustrd>請求RF18539007547034</Ustrd>{structured}"),
+        ),
+        ("RF19539007547034", None, "NOTPROVIDED", "<Ustrd>RF19539007547034</Ustrd>".to_owned()),
+    ] {
+        let text = write(&receipt(reference, external_id, None));
+        assert!(text.contains(&format!("<EndToEndId>{end_to_end_id}<")), "{text}");
+        assert!(text.contains(&format!("<RmtInf>{remittance}</RmtInf>")), "{text}");
+    }
+    let (text, other) = (write(&receipt("", None, Some("山田 & Co"))), OTHER.to_string());
+    let party = format!(
+        "<Dbtr><Pty><Nm>山田 &amp; Co</Nm></Pty></Dbtr><DbtrAcct><Id><Othr><Id>{}</Id></Othr></Id>\
+         <Prxy><Id>{other}<",
+        &other[4..]
+    );
+    for part in [&party, "<BookgDt><DtTm>2026-03-02T00:30", "<ValDt><Dt>2026-02-27<"] {
+        assert!(text.contains(part) && !text.contains("<Nm>kjw1"), "{part}: {text}");
+    }
+    let netting = Account::Netting(kanjo_types::NettingId([9; 16]));
+    for (other, id) in [(Account::Issuance, "issuance"), (netting, &netting.to_string()[4..])] {
+        let mut statement = receipt("", None, None);
+        statement.entries[0].counterparty = other.to_string();
+        let text = write(&statement);
+        assert!(text.contains(&format!("<DbtrAcct><Id><Othr><Id>{id}<")), "{id}: {text}");
+    }
+}
+
+#[test]
+fn a_zengin_statement_has_names_that_it_can_spell_and_never_a_wallet_id() {
+    let fields = |statement: &Statement, other: Holder| {
+        let owner = holder(None, &["朝商事", "アサしょうじ 株式会社"]);
+        let holders = [(WalletId([8; 16]), other)].into();
+        let known = OffLedger { owner, holders, ..OffLedger::default() };
+        let bytes = zengin::statement::write(statement, Default::default(), &known, TIME_MS);
+        let bytes = bytes.expect("valid");
+        let field = |range: std::ops::Range<usize>| {
+            encoding_rs::SHIFT_JIS.decode(&bytes[range]).0.trim_end().to_owned()
+        };
+        assert_eq!((&*field(73..113), &*field(211..223)), ("ｱｻｼﾖｳｼﾞ(ｶ", "080302080227"));
+        [283..331, 361..381, 381..401].map(field)
+    };
+    for (attested, other, name) in [
+        (Some("Café Sakura"), holder(None, &["cafe"]), "CAFE SAKURA"),
+        (Some("㈱サクラ・フーズ"), holder(None, &[]), "ｶ)ｻｸﾗ.ﾌ-ｽﾞ"),
+        (Some("山田 タロウ"), holder(None, &["やまだ　たろう"]), "ﾔﾏﾀﾞ ﾀﾛｳ"),
+        (Some("山田 タロウ"), holder(Some("0005-123-0076543"), &[]), "0005-123-0076543"),
+        (Some("山田 タロウ"), holder(None, &[]), ""),
+        (None, holder(None, &[]), ""),
+    ] {
+        assert_eq!(fields(&receipt("", None, attested), other)[0], name);
+    }
+    for (reference, external_id, expected) in [
+        ("inv 17", "order-7", ["ORDER-7", "INV 17"]),
+        ("請求書", "order-7", ["PAYMENT", "ORDER-7"]),
+        ("", "an-order-of-21-bytes!", ["PAYMENT", ""]),
+        ("for March: RF18539007547034", "7", ["7", "RF18539007547034"]),
+    ] {
+        let statement = receipt(reference, Some(external_id), None);
+        assert_eq!(fields(&statement, Holder::default())[1..], expected);
+        assert_eq!(zengin::statement::count_unnamed(&statement, &OffLedger::default()), 1);
+    }
 }

@@ -29,7 +29,8 @@ pub(super) struct AccountPath {
     account: String,
 }
 
-/// Imports a Zengin bulk transfer file or a `pain.001` message, whole or not at all.
+/// Imports a Zengin bulk transfer, payroll or bonus file or a `pain.001` message, whole or not at
+/// all.
 ///
 /// Each transfer is paid in tokens on its execution date. If one repeats an earlier line, or a
 /// transfer that an earlier file has paid or still can, nothing is paid and the request's state is

@@ -308,11 +308,16 @@ fn listed(amount: u64, reference: &str) -> ListedObligation {
 fn csv_exports_escape_formulas_and_keep_their_identity() {
     let all = yen_banks().all;
     let text = files::write_csv(&[listed(1, "=1+1"), listed(2, "'a")], &all);
-    assert!(text.contains("\nAsa,Botan,1,'=1+1,true,false,,,JPY\n"), "{text}");
+    assert!(text.contains("\nAsa,Botan,1,'=1+1,true,false,,,JPY\r\n"), "{text}");
+    assert!(text.starts_with("\u{feff}from,"), "{text}");
     check(text, &all, "Botan 1 =1+1\nBotan 2 'a");
     let text = files::write_csv(&[listed(3, "a;=1+1;b")], &all);
     assert!(text.contains(",a;'=1+1;b,"), "{text}");
     check(text, &all, "Botan 3 a;=1+1;b");
+    let text = files::write_csv(&[listed(4, "007"), listed(5, "請求"), listed(6, "1E+5")], &all);
+    assert!(text.contains(",'007,"), "{text}");
+    check(text, &all, "Botan 4 007\nBotan 5 請求\nBotan 6 1E+5");
+    check("to,amount,reference\nBotan,1,1.23457E+11", &all, "!has rounded");
     let settled = ListedObligation { settled_in: Some(4), ..listed(1, "r") };
     let text = files::write_csv(&[settled], &all);
     assert!(text.contains(",r,true,true,4,"), "{text}");

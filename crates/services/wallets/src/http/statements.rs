@@ -77,6 +77,9 @@ pub(super) struct Entry {
     /// The other side: a wallet id, a netting id or `issuance`.
     #[schema(examples("issuance"))]
     counterparty: String,
+    /// The payee name of the other side of a booked entry, if it has one.
+    #[schema(examples("Cafe Sakura"))]
+    counterparty_name: Option<String>,
     /// The reference, or empty.
     reference: String,
     /// The id of the hold or of the refunded payment behind the entry, if any.
@@ -158,6 +161,7 @@ fn in_decimals(statement: journal::Statement) -> Statement {
         available: signed(entry.balance.unwrap_or_default()),
         held: decimal(entry.reserved.unwrap_or_default()),
         counterparty: entry.counterparty,
+        counterparty_name: entry.counterparty_name,
         reference: entry.reference,
         item: entry.item,
         payment_id: entry.payment_id,

@@ -296,7 +296,7 @@ public final class Kanjo implements AutoCloseable {
     return pages(statementPath(wallet, token, dates), Statement.CODEC, Statement::nextCursor);
   }
 
-  /** Returns a whole statement as CSV. */
+  /** Returns a whole statement as CSV. It starts with a byte order mark, for Excel. */
   public String statementCsv(WalletId wallet, Token token, DateRange dates) {
     var csv = new StringBuilder();
     for (String cursor = null; ; ) {
