@@ -69,6 +69,10 @@ pub struct SqlArgs {
     /// Print CSV with a header.
     #[arg(long)]
     csv: bool,
+    /// With --csv, write for a spreadsheet: a byte order mark, CRLF, and an apostrophe before text
+    /// that it would run or change.
+    #[arg(long, requires = "csv")]
+    excel: bool,
     /// Verify results against the genesis file, and report for each one whether it is proven or
     /// only computed by the server. With --trusted-header, links to it are fetched from --node.
     #[arg(long, requires = "genesis")]
@@ -105,6 +109,7 @@ pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
     let form = match (ctx.json, args.csv) {
         (true, true) => return Err(CliError::usage("--json and --csv cannot be used together")),
         (true, false) => OutputFormat::Json,
+        (false, true) if args.excel => OutputFormat::Excel,
         (false, true) => OutputFormat::Csv,
         (false, false) => OutputFormat::Aligned,
     };
@@ -121,6 +126,11 @@ pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
     };
     let connection = Connection::open(target)?;
     let verifier = genesis.map(|genesis| Verifier::new(genesis, args.trust.clone(), node));
+    if args.excel {
+        kanjo_cli_kit::output::text::write_file(
+            kanjo_api::spreadsheet::BYTE_ORDER_MARK.as_bytes(),
+        )?;
+    }
     let mut console = Console::new(connection, form, is_repl);
     if let Some(verifier) = verifier {
         console.verify(verifier);

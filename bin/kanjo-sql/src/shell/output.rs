@@ -28,6 +28,8 @@ pub enum OutputFormat {
     Expanded,
     /// CSV with a header.
     Csv,
+    /// CSV for a spreadsheet: text is escaped, and lines end with CRLF.
+    Excel,
     /// One JSON object per statement.
     Json,
 }
@@ -101,7 +103,8 @@ pub fn printer<'a>(
     Ok(match form {
         OutputFormat::Aligned => Box::new(Aligned::new(columns, out)),
         OutputFormat::Expanded => Box::new(Expanded::new(columns, out)),
-        OutputFormat::Csv => Box::new(Csv::new(&columns, out)?),
+        OutputFormat::Csv => Box::new(Csv::new(&columns, false, out)?),
+        OutputFormat::Excel => Box::new(Csv::new(&columns, true, out)?),
         OutputFormat::Json => Box::new(Json::new(columns, out)?),
     })
 }
@@ -260,29 +263,43 @@ impl Printer for Expanded<'_> {
     }
 }
 
-struct Csv<'a>(csv::Writer<&'a mut dyn Write>);
+struct Csv<'a> {
+    writer: csv::Writer<&'a mut dyn Write>,
+    /// Whether each column is escaped.
+    is_escaped: Vec<bool>,
+}
 
 impl<'a> Csv<'a> {
-    fn new(columns: &[Column], out: &'a mut dyn Write) -> io::Result<Self> {
-        let mut writer = csv::Writer::from_writer(out);
+    fn new(columns: &[Column], is_excel: bool, out: &'a mut dyn Write) -> io::Result<Self> {
+        let end = if is_excel { csv::Terminator::CRLF } else { csv::Terminator::Any(b'\n') };
+        let writer = csv::WriterBuilder::new().terminator(end).from_writer(out);
+        let mut csv = Self { writer, is_escaped: vec![is_excel; columns.len()] };
         if !columns.is_empty() {
-            writer.write_record(columns.iter().map(|column| &column.name))?;
+            csv.row(&Vec::from_iter(columns.iter().map(|column| Some(column.name.as_str()))))?;
         }
-        Ok(Self(writer))
+        let is_text = |column: &Column| !column.is_number() && column.pg_type != Type::DATE;
+        csv.is_escaped = columns.iter().map(|column| is_excel && is_text(column)).collect();
+        Ok(csv)
     }
 }
 
 impl Printer for Csv<'_> {
     fn row(&mut self, row: &Row<'_>) -> io::Result<()> {
-        Ok(self.0.write_record(row.iter().map(|value| value.unwrap_or_default()))?)
+        for (column, value) in row.iter().map(|value| value.unwrap_or_default()).enumerate() {
+            match self.is_escaped.get(column) {
+                Some(true) => self.writer.write_field(kanjo_api::spreadsheet::escape(value))?,
+                _ => self.writer.write_field(value)?,
+            }
+        }
+        Ok(self.writer.write_record(None::<&[u8]>)?)
     }
 
     fn end(&mut self, _: u64) -> io::Result<()> {
-        self.0.flush()
+        self.writer.flush()
     }
 
     fn abort(&mut self, _: &Value) -> io::Result<()> {
-        self.0.flush()
+        self.writer.flush()
     }
 }
 
@@ -437,6 +454,18 @@ mod tests {
         let expected = "symbol,n,amount,n\n\"円,\",9007199254740992,0.10,t\n\
                         \"a\"\"b\n\u{1b}[2J\",-7,12,f\n,9007199254740991,,\n";
         assert_eq!(printed(OutputFormat::Csv), expected);
+    }
+
+    #[test]
+    fn csv_for_excel_escapes_text_but_not_numbers() {
+        let mut out = Vec::new();
+        let mut printer = printer(OutputFormat::Excel, columns(), &mut out).expect("begun");
+        for text in ["=1+1", "007"] {
+            printer.row(&[Some(text), Some("-7"), Some("0.10"), None]).expect("printed");
+        }
+        printer.end(2).expect("printed");
+        drop(printer);
+        assert_eq!(out, b"symbol,n,amount,n\r\n'=1+1,-7,0.10,\r\n'007,-7,0.10,\r\n");
     }
 
     #[test]

@@ -396,7 +396,7 @@ impl Verdict {
         };
         match form {
             OutputFormat::Json => {}
-            OutputFormat::Csv => note(&text),
+            OutputFormat::Csv | OutputFormat::Excel => note(&text),
             OutputFormat::Aligned | OutputFormat::Expanded => line(&text),
         }
     }
