@@ -31,7 +31,7 @@ export const ResultCodeMessages = {
   not_party: "Only a party to the bundle may do this.",
   not_schedule_owner: "Only the payer, the payee or an operator may cancel a scheduled payment.",
   not_custodian: "Only the user, its sponsor or the attribute's custodian may do this.",
-  approval_needed: "This role requires several holders: propose an action and have them approve it.",
+  approval_needed: "This role requires several holders: have them sign together, or propose an action for them to approve.",
   policy_forbids: "The token's policy does not permit this.",
   against_charter: "The change is stricter for holders than the token's charter allows.",
   invalid_time: "The time is in the past or too far in the future.",
@@ -68,7 +68,7 @@ export const ResultCodeMessages = {
   balance_limit: "A receiving wallet would exceed the balance limit of its class. If several operations pay other users, the first of them is named.",
   supply_cap: "The amount in circulation would exceed the token's supply cap.",
   nothing_issued: "The total redeemed would exceed the total issued.",
-  nothing_to_pay: "There is nothing to pay: no interest is due, or the debtor has no funds.",
+  nothing_to_pay: "There is nothing to pay, because the debtor has no funds.",
   balance_too_low: "Condition not met: the wallet's balance is too low.",
   balance_too_high: "Condition not met: the wallet's balance is too high.",
   state_changed: "Condition not met: the wallet's state has changed.",
@@ -208,6 +208,26 @@ export const ResultCodeMessages = {
   payment_request_cancelled: "The payee has cancelled the payment request.",
   payment_request_expired: "The payment request has expired; ask the payee for a new one.",
   not_payee: "Only the owner of the receiving wallet may create or cancel a payment request.",
+  no_books: "The token has no books; its accountant must open them first.",
+  books_exist: "The token's books are already open.",
+  not_accountant: "The token's accountant must sign.",
+  not_approver: "The token's approver must sign too, because a wallet whose normal side is debit can pay without funds.",
+  unknown_category: "The token's chart lacks this category, or its parent; define it first.",
+  category_exists: "The token's chart already has this category, which cannot be changed.",
+  chart_full: "A chart has at most 10,000 categories.",
+  future_date: "The date is after today in the time zone of the token's books; schedule the payment instead.",
+  period_closed: "The date is in a closed period; book a correction with a later date.",
+  period_not_over: "The period's last day has not ended in the time zone of the token's books.",
+  books_changed: "Something was back-dated after the height at which this was computed; compute it again.",
+  interest_accrued: "Interest was already paid on the wallet for this date or a later one; use a later date.",
+  date_too_early: "A category cannot start before the wallet's present one, and interest cannot be dated before the last day of its period.",
+  no_interbank_agreement: "The two tokens' banks have no agreement in force: both must enable terms with the same settlement token and mode.",
+  interbank_limit: "The payer's bank would owe the payee's bank more than their limit; try again after they have settled.",
+  settlement_failed: "The payer's bank cannot settle with the payee's bank at present.",
+  interbank_mismatch: "Both banks' tokens and the settlement token must have the same decimal places, and a confidential netting must be in that token and have the bank as a member.",
+  interbank_outstanding: "The banks must settle what they owe each other before either changes the settlement token or mode.",
+  invalid_settlement: "The settled total must be above the last confirmed one, and at most the total received.",
+  zone_wallet_not_empty: "The zone wallet holds money; recall it before binding another home wallet.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -236,7 +256,7 @@ export const RefusalMessages = {
   invalid_terms: "The class must be 0 to 7, and a wallet may have a credit limit or a floor, but not both.",
   invalid_reversal: "A reversal must list 1 to 256 distinct transactions, with a proof for each; a partial one also lists the wallets that the money passed through.",
   invalid_attribute: "An attribute name must have 1 to 32 characters of a-z, 0-9 and _.",
-  invalid_interest: "An interest payment needs 1 to 1,000 distinct wallets, a rate, a number of days, and a year of 360, 365 or 366 days.",
+  invalid_interest: "Interest needs a rate above zero, and a period of 1 to 3,660 days.",
   invalid_member: "Name, address and API URL must have 1 to 128 bytes without control characters, and all keys must be valid.",
   invalid_netting: "The members, times, payments or proofs of the netting are invalid; see the field.",
   system_only: "This is a system operation, which the ledger runs when it is due; it cannot be submitted.",
@@ -271,6 +291,10 @@ export const RefusalMessages = {
   evidence_too_large: "Only an operator, a reverser of the token, or a user whose own quota log_bytes covers it may send a transaction of more than 2 MiB.",
   invalid_split: "A split needs 1 to 64 parts with at most one remainder. They must not exceed its amount, and without a remainder must add up to it exactly.",
   no_dry_run: "A dry run takes only transfers, splits, payments of requests, refunds, operations on holds, issuance and redemption, with their parties, conditions and labels.",
+  invalid_category: "A category has 1 to 8 names joined by `:`, in at most 128 bytes. A name is not empty, and has no control characters and no spaces at its ends.",
+  no_value_date: "A value date must be followed by transfers, splits, issuances, redemptions or interest payments, and by nothing else but their labels and conditions.",
+  invalid_import: "An import needs 1 to 20,000 entries.",
+  invalid_interbank: "The two banks' tokens and the settlement token must all differ, and a limit is at most 2^106.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -325,8 +349,8 @@ export type Policy = { supply_cap?: Amount | null; freezable?: boolean; reversal
 export const Policy: c.Codec<Policy> = c.strict({ supply_cap: c.option(Amount), freezable: c.or(c.bool, false), reversal: c.option(ReversalRule), fee: c.option(Fee), allow_list: c.or(c.bool, false), credit: c.or(c.bool, false), floors: c.or(c.bool, false), classes: c.or(c.list(ClassLimits), []), notice_ms: c.or(c.u64, 0), seizable: c.or(c.bool, false), limits_per_user: c.or(c.bool, false) });
 
 /** A set of permissions over a token or over another user. */
-export type Role = "issuer" | "freezer" | "reverser" | "approver" | "auditor" | "governor" | "guardian";
-export const Role: c.Codec<Role> = c.union(["issuer", null], ["freezer", null], ["reverser", null], ["approver", null], ["auditor", null], ["governor", null], ["guardian", null]);
+export type Role = "issuer" | "freezer" | "reverser" | "approver" | "auditor" | "governor" | "guardian" | "accountant";
+export const Role: c.Codec<Role> = c.union(["issuer", null], ["freezer", null], ["reverser", null], ["approver", null], ["auditor", null], ["governor", null], ["guardian", null], ["accountant", null]);
 
 /** The holders of a role and its approval threshold. */
 export type Grant = { role: Role; holders: UserId[]; threshold: number };
@@ -408,6 +432,10 @@ export const Direction: c.Codec<Direction> = c.union(["incoming", null], ["outgo
 export type TransactionId = Hash;
 export const TransactionId: c.Codec<TransactionId> = Hash;
 
+/** A day without a time zone. Its text is `YYYY-MM-DD`, and its binary form the `u32` `YYYYMMDD`. */
+export type Date = string;
+export const Date: c.Codec<Date> = c.date;
+
 /** An administrative action, which requires a role. */
 export type AdminAction =
   | { type: "issue"; token: TokenId; to: WalletId; amount: Amount }
@@ -421,7 +449,8 @@ export type AdminAction =
   | { type: "recover"; user: UserId; access: Access }
   | { type: "audit"; token: TokenId; height: number; header: Hash }
   | { type: "seize"; token: TokenId; from: WalletId; to: WalletId; amount: Amount }
-  | { type: "reverse_part"; token: TokenId; transactions: TransactionId[]; wallets: WalletId[]; amount: Amount; posting?: number | null };
+  | { type: "reverse_part"; token: TokenId; transactions: TransactionId[]; wallets: WalletId[]; amount: Amount; posting?: number | null }
+  | { type: "close_period"; token: TokenId; through: Date; height: number; trial_balance: Hash };
 export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
   ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
   ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
@@ -434,7 +463,8 @@ export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
   ["recover", c.strict({ user: UserId, access: Access })],
   ["audit", c.strict({ token: TokenId, height: c.u64, header: Hash })],
   ["seize", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount })],
-  ["reverse_part", c.strict({ token: TokenId, transactions: c.list(TransactionId), wallets: c.list(WalletId), amount: Amount, posting: c.option(c.u32) })]);
+  ["reverse_part", c.strict({ token: TokenId, transactions: c.list(TransactionId), wallets: c.list(WalletId), amount: Amount, posting: c.option(c.u32) })],
+  ["close_period", c.strict({ token: TokenId, through: Date, height: c.u64, trial_balance: Hash })]);
 
 /** The justification of an administrative action. */
 export type Reason = { code: string; reference?: string };
@@ -913,16 +943,16 @@ export type SyncStatus = { due: number } | { sent: number } | "synced";
 export const SyncStatus: c.Codec<SyncStatus> = c.union(["due", c.u64], ["sent", c.u64], ["synced", null]);
 
 /** A zone wallet in one token. A row of the financial zone. */
-export type BindingRecord = { client: ClientId; owner: UserId; token: TokenId; links: Links; wallet: WalletId; home: WalletId; totals: ZoneTotals; status: SyncStatus; failures: number; error: ResultCode | null };
-export const BindingRecord: c.Codec<BindingRecord> = c.struct({ client: ClientId, owner: UserId, token: TokenId, links: Links, wallet: WalletId, home: WalletId, totals: ZoneTotals, status: SyncStatus, failures: c.u8, error: c.option(ResultCode) });
+export type BindingRecord = { client: ClientId; owner: UserId; token: TokenId; links: Links; wallet: WalletId; home: WalletId; totals: ZoneTotals; status: SyncStatus; failures: number; error: ResultCode | null; is_bound: boolean };
+export const BindingRecord: c.Codec<BindingRecord> = c.struct({ client: ClientId, owner: UserId, token: TokenId, links: Links, wallet: WalletId, home: WalletId, totals: ZoneTotals, status: SyncStatus, failures: c.u8, error: c.option(ResultCode), is_bound: c.bool });
 
 /** Marks a token as the mirror of a financial zone's token. A row of the business zone. */
 export type MirrorTokenRecord = { token: TokenId; links: Links; client: ClientId; origin: TokenId; wallets: number; wallets_max: number };
 export const MirrorTokenRecord: c.Codec<MirrorTokenRecord> = c.struct({ token: TokenId, links: Links, client: ClientId, origin: TokenId, wallets: c.u32, wallets_max: c.u32 });
 
 /** What a business zone knows of one binding. */
-export type MirrorBalance = { token: TokenId; origin: TokenId; sequence: number; totals: ZoneTotals; shortfall: Amount };
-export const MirrorBalance: c.Codec<MirrorBalance> = c.struct({ token: TokenId, origin: TokenId, sequence: c.u64, totals: ZoneTotals, shortfall: Amount });
+export type MirrorBalance = { token: TokenId; origin: TokenId; sequence: number; totals: ZoneTotals; shortfall: Amount; is_bound: boolean };
+export const MirrorBalance: c.Codec<MirrorBalance> = c.struct({ token: TokenId, origin: TokenId, sequence: c.u64, totals: ZoneTotals, shortfall: Amount, is_bound: c.bool });
 
 /** A mirror user. A row of the business zone. */
 export type MirrorRecord = { user: UserId; links: Links; client: ClientId; owner: UserId; wallet: WalletId; suspended: boolean; balances: MirrorBalance[]; revocations: number };
@@ -1024,6 +1054,46 @@ export const PaymentRequestStatus: c.Codec<PaymentRequestStatus> = c.union(["ope
 export type PaymentRequestRecord = { id: PaymentRequestId; links: Links; token: TokenId; to: WalletId; amount: Amount; reference: string; created_ms: number; expires_ms: number; status: PaymentRequestStatus; from: WalletId | null; payment: PaymentId | null };
 export const PaymentRequestRecord: c.Codec<PaymentRequestRecord> = c.struct({ id: PaymentRequestId, links: Links, token: TokenId, to: WalletId, amount: Amount, reference: c.string, created_ms: c.u64, expires_ms: c.u64, status: PaymentRequestStatus, from: c.option(WalletId), payment: c.option(PaymentId) });
 
+/** The books of a token. */
+export type BooksRecord = { token: TokenId; links: Links; time_zone: string; default_category: string; categories: number; closed_through: Date | null; backdated_height: number };
+export const BooksRecord: c.Codec<BooksRecord> = c.struct({ token: TokenId, links: Links, time_zone: c.string, default_category: c.string, categories: c.u32, closed_through: c.option(Date), backdated_height: c.u64 });
+
+/** The side of a posting that an account is on. */
+export type Side = "debit" | "credit";
+export const Side: c.Codec<Side> = c.union(["debit", null], ["credit", null]);
+
+/** A category of a token's chart. It never changes. */
+export type CategoryRecord = { token: TokenId; category: string; links: Links; normal_side: Side };
+export const CategoryRecord: c.Codec<CategoryRecord> = c.struct({ token: TokenId, category: c.string, links: Links, normal_side: Side });
+
+/** The category of a wallet in one token, from a date on. Earlier versions have earlier dates. */
+export type ClassificationRecord = { wallet: WalletId; token: TokenId; links: Links; category: string; normal_side: Side; since: Date };
+export const ClassificationRecord: c.Codec<ClassificationRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, category: c.string, normal_side: Side, since: Date });
+
+/** How far interest has accrued on a wallet. */
+export type AccrualRecord = { wallet: WalletId; token: TokenId; links: Links; paid_through: Date | null; charged_through: Date | null };
+export const AccrualRecord: c.Codec<AccrualRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, paid_through: c.option(Date), charged_through: c.option(Date) });
+
+/** The close of a period. It never changes. */
+export type CloseRecord = { token: TokenId; through: Date; links: Links; trial_balance: Hash; action: ActionId };
+export const CloseRecord: c.Codec<CloseRecord> = c.struct({ token: TokenId, through: Date, links: Links, trial_balance: Hash, action: ActionId });
+
+/** How one bank pays what it owes another. */
+export type SettlementMode = "immediate" | "netting" | { confidential: NettingId };
+export const SettlementMode: c.Codec<SettlementMode> = c.union(["immediate", null], ["netting", null], ["confidential", NettingId]);
+
+/** What a bank has agreed to with another. Payments need both banks' terms, with the same settlement token and mode. */
+export type InterbankTerms = { enabled: boolean; limit: Amount; settlement_token: TokenId; wallet: WalletId; mode: SettlementMode };
+export const InterbankTerms: c.Codec<InterbankTerms> = c.strict({ enabled: c.bool, limit: Amount, settlement_token: TokenId, wallet: WalletId, mode: SettlementMode });
+
+/** All payments so far in one direction between two banks. */
+export type InterbankFlow = { total: Amount; settled: Amount };
+export const InterbankFlow: c.Codec<InterbankFlow> = c.struct({ total: Amount, settled: Amount });
+
+/** One bank's side of its agreement with another. */
+export type InterbankRecord = { token: TokenId; other: TokenId; links: Links; terms: InterbankTerms; revocations: number; sent: InterbankFlow; received: InterbankFlow };
+export const InterbankRecord: c.Codec<InterbankRecord> = c.struct({ token: TokenId, other: TokenId, links: Links, terms: InterbankTerms, revocations: c.u64, sent: InterbankFlow, received: InterbankFlow });
+
 /** A version of a row of any table. */
 export type Record =
   | ({ table: "user" } & UserRecord)
@@ -1068,7 +1138,13 @@ export type Record =
   | ({ table: "bridge_token" } & BridgeTokenRecord)
   | ({ table: "bridge_transfer" } & BridgeTransferRecord)
   | ({ table: "revocation" } & RevocationRecord)
-  | ({ table: "payment_request" } & PaymentRequestRecord);
+  | ({ table: "payment_request" } & PaymentRequestRecord)
+  | ({ table: "books" } & BooksRecord)
+  | ({ table: "category" } & CategoryRecord)
+  | ({ table: "classification" } & ClassificationRecord)
+  | ({ table: "accrual" } & AccrualRecord)
+  | ({ table: "close" } & CloseRecord)
+  | ({ table: "interbank" } & InterbankRecord);
 export const Record: c.Codec<Record> = c.tagged("table",
   ["user", UserRecord],
   ["wallet", WalletRecord],
@@ -1112,31 +1188,53 @@ export const Record: c.Codec<Record> = c.tagged("table",
   ["bridge_token", BridgeTokenRecord],
   ["bridge_transfer", BridgeTransferRecord],
   ["revocation", RevocationRecord],
-  ["payment_request", PaymentRequestRecord]);
+  ["payment_request", PaymentRequestRecord],
+  ["books", BooksRecord],
+  ["category", CategoryRecord],
+  ["classification", ClassificationRecord],
+  ["accrual", AccrualRecord],
+  ["close", CloseRecord],
+  ["interbank", InterbankRecord]);
 
 /** The rule by which money moved. */
-export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure" | "split";
-export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null], ["split", null]);
+export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure" | "split" | "import" | "settlement";
+export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null], ["split", null], ["import", null], ["settlement", null]);
 
 /** An account of the journal, in one token. */
-export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing";
-export const Account: c.Codec<Account> = c.union(["balance", WalletId], ["reserved", WalletId], ["issuance", null], ["netting", NettingId], ["clearing", null]);
+export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing" | { interbank: { token: TokenId; wallet: WalletId } };
+export const Account: c.Codec<Account> = c.union(["balance", WalletId], ["reserved", WalletId], ["issuance", null], ["netting", NettingId], ["clearing", null], ["interbank", c.struct({ token: TokenId, wallet: WalletId })]);
 
 /** The id of a payment order in a business zone. Text form `kjo1…`. */
 export type OrderId = string;
 export const OrderId: c.Codec<OrderId> = c.id("kjo");
 
+/** The days for which interest accrues. Both are included. */
+export type InterestPeriod = { first: Date; last: Date };
+export const InterestPeriod: c.Codec<InterestPeriod> = c.strict({ first: Date, last: Date });
+
 /** The object that caused a posting. */
-export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId } | { request: PaymentRequestId };
-export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId], ["request", PaymentRequestId]);
+export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId } | { request: PaymentRequestId } | { period: InterestPeriod };
+export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId], ["request", PaymentRequestId], ["period", InterestPeriod]);
 
 /** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
-export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null };
-export const Posting: c.Codec<Posting> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: Account, to: Account, amount: Amount, reference: c.string, item: c.option(Item) });
+export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null; value_date: Date | null };
+export const Posting: c.Codec<Posting> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: Account, to: Account, amount: Amount, reference: c.string, item: c.option(Item), value_date: c.option(Date) });
 
 /** Inclusion proof of a transaction's effects, verifiable against its block's header hash. A reversal carries one for each transaction. */
 export type ReversalEvidence = { header: Header; record: TransactionRecord; receipt: Receipt; path: Hash[]; rows: Record[]; before: Record[]; postings: Posting[] };
 export const ReversalEvidence: c.Codec<ReversalEvidence> = c.strict({ header: Header, record: TransactionRecord, receipt: Receipt, path: c.list(Hash), rows: c.list(Record), before: c.list(Record), postings: c.list(Posting) });
+
+/** The fraction of a year that a day counts for. */
+export type DayCount = "act_365" | "act_360" | "act_act" | "thirty_e_360";
+export const DayCount: c.Codec<DayCount> = c.union(["act_365", null], ["act_360", null], ["act_act", null], ["thirty_e_360", null]);
+
+/** How interest is rounded to the token's smallest unit. */
+export type Rounding = "down" | "half_up" | "half_even" | "up";
+export const Rounding: c.Codec<Rounding> = c.union(["down", null], ["half_up", null], ["half_even", null], ["up", null]);
+
+/** What determines the interest on a series of balances. */
+export type InterestTerms = { period: InterestPeriod; rate_ppm: number; day_count: DayCount; rounding: Rounding };
+export const InterestTerms: c.Codec<InterestTerms> = c.strict({ period: InterestPeriod, rate_ppm: c.u32, day_count: DayCount, rounding: Rounding });
 
 /** A membership change that the governors order. */
 export type MembershipChange =
@@ -1224,7 +1322,8 @@ export type ZoneOperation =
   | { type: "recall"; client: ClientId; token: TokenId; owner: UserId; amount?: Amount | null }
   | { type: "sync"; client: ClientId; bindings: BindingId[] }
   | { type: "mirror_token"; client: ClientId; origin: TokenId; symbol: string; name: string; decimals: number; wallets_max: number }
-  | { type: "order"; token: TokenId; payer: UserId; payee: Payee; amount: Amount; max_fee?: Amount; reference?: string; goods?: Leg[] };
+  | { type: "order"; token: TokenId; payer: UserId; payee: Payee; amount: Amount; max_fee?: Amount; reference?: string; goods?: Leg[]; payee_token?: TokenId | null }
+  | { type: "unbind"; client: ClientId; token: TokenId; owner: UserId };
 export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
   ["allow", c.strict({ client: ClientId, token: TokenId, allowed: c.bool })],
   ["bind", c.strict({ client: ClientId, token: TokenId, home: WalletId })],
@@ -1232,7 +1331,8 @@ export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
   ["recall", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount: c.option(Amount) })],
   ["sync", c.strict({ client: ClientId, bindings: c.list(BindingId) })],
   ["mirror_token", c.strict({ client: ClientId, origin: TokenId, symbol: c.string, name: c.string, decimals: c.u8, wallets_max: c.u32 })],
-  ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount: Amount, max_fee: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []) })]);
+  ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount: Amount, max_fee: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []), payee_token: c.option(TokenId) })],
+  ["unbind", c.strict({ client: ClientId, token: TokenId, owner: UserId })]);
 
 /** An operation on contracts. */
 export type ContractOperation =
@@ -1280,6 +1380,10 @@ export const Portion: c.Codec<Portion> = c.union(["amount", Amount], ["share", c
 export type SplitPart = { to: WalletId; portion: Portion };
 export const SplitPart: c.Codec<SplitPart> = c.strict({ to: WalletId, portion: Portion });
 
+/** An entry of a wallet in the ledger from which it is moved in. */
+export type ImportedEntry = { date: Date; side: Side; amount: Amount; reference?: string };
+export const ImportedEntry: c.Codec<ImportedEntry> = c.strict({ date: Date, side: Side, amount: Amount, reference: c.or(c.string, "") });
+
 /** One operation of a transaction. */
 export type Operation =
   | { type: "create_user"; access: Access; number: bigint }
@@ -1307,7 +1411,7 @@ export type Operation =
   | { type: "reject_action"; action: ActionId }
   | { type: "finish_action"; action: ActionId }
   | { type: "settle_claim"; claim: ClaimId }
-  | { type: "pay_interest"; token: TokenId; from: WalletId; to: WalletId[]; rate_ppm: number; days: number; year: number }
+  | { type: "pay_interest"; token: TokenId; wallet: WalletId; side: Side; counterparty: WalletId; terms: InterestTerms; amount: Amount; height: number }
   | { type: "expire_pending"; pending: PendingId }
   | { type: "run_schedule"; schedule: ScheduleId; version: number }
   | { type: "change_membership"; change: MembershipChange }
@@ -1349,7 +1453,16 @@ export type Operation =
   | { type: "request_payment"; token: TokenId; to: WalletId; amount: Amount; expires_ms: number; reference?: string }
   | { type: "pay_request"; request: PaymentRequestId; token: TokenId; from: WalletId; to: WalletId; amount: Amount }
   | { type: "cancel_request"; request: PaymentRequestId }
-  | { type: "expire_request"; request: PaymentRequestId };
+  | { type: "expire_request"; request: PaymentRequestId }
+  | { type: "open_books"; token: TokenId; time_zone: string; default_category: string }
+  | { type: "define_category"; token: TokenId; category: string; normal_side: Side }
+  | { type: "classify"; token: TokenId; wallet: WalletId; category: string; since?: Date | null }
+  | { type: "value_date"; date: Date }
+  | { type: "import_entries"; token: TokenId; wallet: WalletId; entries: ImportedEntry[] }
+  | { type: "set_interbank_terms"; token: TokenId; other: TokenId; terms: InterbankTerms }
+  | { type: "interbank_transfer"; token: TokenId; from: WalletId; payee_token: TokenId; to: WalletId; amount: Amount; reference?: string }
+  | { type: "net_interbank"; token: TokenId; settlement_token: TokenId }
+  | { type: "confirm_settlement"; token: TokenId; other: TokenId; settled: Amount };
 export const Operation: c.Codec<Operation> = c.tagged("type",
   ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
   ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
@@ -1376,7 +1489,7 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["reject_action", c.strict({ action: ActionId })],
   ["finish_action", c.strict({ action: ActionId })],
   ["settle_claim", c.strict({ claim: ClaimId })],
-  ["pay_interest", c.strict({ token: TokenId, from: WalletId, to: c.list(WalletId), rate_ppm: c.u32, days: c.u16, year: c.u16 })],
+  ["pay_interest", c.strict({ token: TokenId, wallet: WalletId, side: Side, counterparty: WalletId, terms: InterestTerms, amount: Amount, height: c.u64 })],
   ["expire_pending", c.strict({ pending: PendingId })],
   ["run_schedule", c.strict({ schedule: ScheduleId, version: c.u64 })],
   ["change_membership", c.strict({ change: MembershipChange })],
@@ -1418,7 +1531,16 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["request_payment", c.strict({ token: TokenId, to: WalletId, amount: Amount, expires_ms: c.u64, reference: c.or(c.string, "") })],
   ["pay_request", c.strict({ request: PaymentRequestId, token: TokenId, from: WalletId, to: WalletId, amount: Amount })],
   ["cancel_request", c.strict({ request: PaymentRequestId })],
-  ["expire_request", c.strict({ request: PaymentRequestId })]);
+  ["expire_request", c.strict({ request: PaymentRequestId })],
+  ["open_books", c.strict({ token: TokenId, time_zone: c.string, default_category: c.string })],
+  ["define_category", c.strict({ token: TokenId, category: c.string, normal_side: Side })],
+  ["classify", c.strict({ token: TokenId, wallet: WalletId, category: c.string, since: c.option(Date) })],
+  ["value_date", c.strict({ date: Date })],
+  ["import_entries", c.strict({ token: TokenId, wallet: WalletId, entries: c.list(ImportedEntry) })],
+  ["set_interbank_terms", c.strict({ token: TokenId, other: TokenId, terms: InterbankTerms })],
+  ["interbank_transfer", c.strict({ token: TokenId, from: WalletId, payee_token: TokenId, to: WalletId, amount: Amount, reference: c.or(c.string, "") })],
+  ["net_interbank", c.strict({ token: TokenId, settlement_token: TokenId })],
+  ["confirm_settlement", c.strict({ token: TokenId, other: TokenId, settled: Amount })]);
 
 /** The signed part of a transaction. */
 export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
@@ -1489,8 +1611,8 @@ export type MembershipProof = { at: SignedHeader; membership: Membership; index:
 export const MembershipProof: c.Codec<MembershipProof> = c.struct({ at: SignedHeader, membership: Membership, index: c.u32, path: c.list(Hash), receipt: ProvenReceipt });
 
 /** A table of the ledger that has a state tree. */
-export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests";
-export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null]);
+export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests" | "books" | "categories" | "classifications" | "accruals" | "closes" | "interbank_agreements";
+export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null], ["books", null], ["categories", null], ["classifications", null], ["accruals", null], ["closes", null], ["interbank_agreements", null]);
 
 /** The location of a leaf and the sibling digests on its path to the state root. */
 export type StatePath = { table: Table; partition: number; slot: number; leaves: number; siblings: Hash[]; partitions: Hash[] };
@@ -2004,6 +2126,15 @@ export type TermsView = {
 };
 export const TermsView: c.Codec<TermsView> = c.struct({ approved: c.bool, class: c.u8, credit: Amount, floor: Amount });
 
+/** A category of the chart. */
+export type CategoryView = {
+  /** The category with all its levels. */
+  category: string;
+  /** The side on which its balances normally are. */
+  normal_side: Side;
+};
+export const CategoryView: c.Codec<CategoryView> = c.struct({ category: c.string, normal_side: Side });
+
 /** A wallet's balance in one token. */
 export type BalanceView = {
   /** Token id. */
@@ -2030,12 +2161,14 @@ export type BalanceView = {
   freezes: FreezeView[];
   /** The terms that the approver set for this wallet, if any. */
   terms: TermsView | null;
+  /** The wallet's category in the token's chart, if it is classified. If its normal side is debit, `overdraft` is its ordinary balance, and it can pay more than is `available`. */
+  category: CategoryView | null;
   /** Version of the wallet state. */
   version: number;
   /** Hash of the wallet state. */
   state: Hash;
 };
-export const BalanceView: c.Codec<BalanceView> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: c.or(Amount, "0"), overdraft: c.or(Amount, "0"), booked: SignedAmount, claims: c.or(Amount, "0"), available: c.or(Amount, "0"), frozen: c.option(Direction), freezes: c.list(FreezeView), terms: c.option(TermsView), version: c.u64, state: Hash });
+export const BalanceView: c.Codec<BalanceView> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: c.or(Amount, "0"), overdraft: c.or(Amount, "0"), booked: SignedAmount, claims: c.or(Amount, "0"), available: c.or(Amount, "0"), frozen: c.option(Direction), freezes: c.list(FreezeView), terms: c.option(TermsView), category: c.option(CategoryView), version: c.u64, state: Hash });
 
 /** A wallet and its balances. */
 export type WalletView = {
@@ -2059,12 +2192,8 @@ export type WalletView = {
 export const WalletView: c.Codec<WalletView> = c.struct({ id: WalletId, owner: UserId, record: Hash, label: c.option(LabelView), closed: c.bool, balances: c.list(BalanceView), next_token: c.option(TokenId), height: c.u64 });
 
 /** The kind of an account. */
-export type AccountKind = "balance" | "reserved" | "issuance" | "netting" | "clearing";
-export const AccountKind: c.Codec<AccountKind> = c.union(["balance", null], ["reserved", null], ["issuance", null], ["netting", null], ["clearing", null]);
-
-/** The side of a posting that an account is on. */
-export type Side = "debit" | "credit";
-export const Side: c.Codec<Side> = c.union(["debit", null], ["credit", null]);
+export type AccountKind = "balance" | "reserved" | "issuance" | "netting" | "clearing" | "interbank";
+export const AccountKind: c.Codec<AccountKind> = c.union(["balance", null], ["reserved", null], ["issuance", null], ["netting", null], ["clearing", null], ["interbank", null]);
 
 /** The label that a transaction gave to one of its operations. */
 export type OperationLabel = {
@@ -2093,7 +2222,7 @@ export type JournalEntry = {
   posting: number;
   /** Time of the block, in milliseconds since 1970-01-01 UTC. */
   time_ms: number;
-  /** The date of `time_ms` in the statement's time zone, and elsewhere in UTC. */
+  /** The date for which the entry counts. Unless it was back-dated, that is the date of `time_ms`: in the time zone of the token's books, or else of the statement, or else in UTC. */
   value_date: string;
   /** The wallet; null unless the account is `balance` or `reserved`. */
   wallet: WalletId | null;
@@ -2113,6 +2242,10 @@ export type JournalEntry = {
   kind: PostingKind;
   /** The other side: a wallet id, a netting id, `issuance` or `clearing`. A hold and its release stay within the wallet. */
   counterparty: string;
+  /** The token of the counterparty's bank, if that is another one. */
+  counterparty_token: TokenId | null;
+  /** The payee name of the other side, if the node has one. Only the booked entries of a statement carry it. Proofs do not cover it. */
+  counterparty_name: string | null;
   /** The payment's reference, or empty. */
   reference: string;
   /** The id of the hold, bundle, schedule, action, claim or refunded payment behind the posting. */
@@ -2134,7 +2267,7 @@ export type JournalEntry = {
   /** The wallet's held funds after this entry; null without a wallet. */
   reserved: Amount | null;
 };
-export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(OperationLabel), label_unavailable: c.or(c.bool, false), is_booked: c.bool, booked: c.option(SignedAmount), balance: c.option(SignedAmount), reserved: c.option(Amount) });
+export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, counterparty_token: c.option(TokenId), counterparty_name: c.option(c.string), reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(OperationLabel), label_unavailable: c.or(c.bool, false), is_booked: c.bool, booked: c.option(SignedAmount), balance: c.option(SignedAmount), reserved: c.option(Amount) });
 
 /** A transaction in a final block. */
 export type TransactionView = {
@@ -2385,6 +2518,12 @@ export type PaymentView = {
   from: WalletId;
   /** The wallet that was paid. */
   to: WalletId;
+  /** The token of the payer's bank, if that is another one. */
+  payer_token: TokenId | null;
+  /** The token of the payee's bank, if that is another one. */
+  payee_token: TokenId | null;
+  /** The value date, if the payment names one. */
+  value_date: Date | null;
   /** The amount, without the fee. */
   amount: Amount;
   /** The fee that the payer paid on top. */
@@ -2408,7 +2547,7 @@ export type PaymentView = {
   /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, and for a failed payment. */
   evidence: string | null;
 };
-export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, amount: Amount, fee: Amount, refunded: Amount, refundable: Amount, reversed: Amount, reference: c.string, item: c.option(c.string), label: c.option(OperationLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
+export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, fee: Amount, refunded: Amount, refundable: Amount, reversed: Amount, reference: c.string, item: c.option(c.string), label: c.option(OperationLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
 
 /** A page of payments, or the result of a search by external id. */
 export type PaymentPage = {
@@ -2576,18 +2715,35 @@ export const PublishedName: c.Codec<PublishedName> = c.struct({ copies: c.u32, m
 export type TrialBalanceLine = {
   /** The kind of the accounts. */
   account: AccountKind;
-  /** The category of the wallets, or else of their owners; null if neither has one. */
+  /** The wallets' category in the chart. Without books, it is that of their labels, or else of their owners' labels; null if neither has one. */
   category: string | null;
+  /** For wallets that the books have not classified, the category of their labels, or else of their owners' labels. */
+  label: string | null;
   /** The number of accounts whose balance is not zero. */
   accounts: number;
-  /** The sum of the debit balances: overdrafts, or the supply for `issuance`. */
+  /** The sum of the debit balances: assets, expenses and overdrafts, or the supply for `issuance`. */
   debit: Amount;
   /** The sum of the credit balances: the money that the accounts hold. */
   credit: Amount;
 };
-export const TrialBalanceLine: c.Codec<TrialBalanceLine> = c.struct({ account: AccountKind, category: c.option(c.string), accounts: c.u64, debit: Amount, credit: Amount });
+export const TrialBalanceLine: c.Codec<TrialBalanceLine> = c.struct({ account: AccountKind, category: c.option(c.string), label: c.option(c.string), accounts: c.u64, debit: Amount, credit: Amount });
 
-/** The balances of all accounts of one token at one height, summed by category. */
+/** The balances of a category and all its descendants. */
+export type CategoryTotal = {
+  /** The category with all its levels. */
+  category: string;
+  /** Its normal side; `credit` without books. */
+  normal_side: Side;
+  /** The sum of the debit balances. */
+  debit: Amount;
+  /** The sum of the credit balances. */
+  credit: Amount;
+  /** Their difference, which is positive on the normal side. */
+  balance: SignedAmount;
+};
+export const CategoryTotal: c.Codec<CategoryTotal> = c.struct({ category: c.string, normal_side: Side, debit: Amount, credit: Amount, balance: SignedAmount });
+
+/** The balances of all accounts of one token as of a date or a height, summed by category. */
 export type TrialBalance = {
   /** Token id. */
   token: TokenId;
@@ -2595,18 +2751,128 @@ export type TrialBalance = {
   symbol: string;
   /** Decimal places of the token. */
   decimals: number;
-  /** The balances are those at the end of the block at this height. */
+  /** The entries up to this value date count; null if all do. */
+  date: Date | null;
+  /** Whether `date` had ended by the block at `height`, so that only back-dating can change the balances. */
+  is_over: boolean;
+  /** The entries up to the end of the block at this height count. */
   height: number;
   /** Time of that block, in milliseconds since 1970-01-01 UTC. */
   time_ms: number;
   /** The lines, by account and then by category. */
   lines: TrialBalanceLine[];
+  /** The categories with their descendants' balances, each parent before its children. */
+  categories: CategoryTotal[];
+  /** The digest to which the close of a period ending on `date` commits; null without a date or without books. It does not cover the division by `label`. */
+  digest: Hash | null;
+  /** The digest to which such a close has committed; null if there is none. If the two differ, the accountant has signed a wrong trial balance. */
+  closed_with: Hash | null;
   /** The sum of the debit balances. */
   total_debit: Amount;
   /** The sum of the credit balances, which equals `total_debit`. */
   total_credit: Amount;
 };
-export const TrialBalance: c.Codec<TrialBalance> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, height: c.u64, time_ms: c.u64, lines: c.list(TrialBalanceLine), total_debit: Amount, total_credit: Amount });
+export const TrialBalance: c.Codec<TrialBalance> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, date: c.option(Date), is_over: c.bool, height: c.u64, time_ms: c.u64, lines: c.list(TrialBalanceLine), categories: c.list(CategoryTotal), digest: c.option(Hash), closed_with: c.option(Hash), total_debit: Amount, total_credit: Amount });
+
+/** The close of a period. */
+export type CloseView = {
+  /** The last date of the period. */
+  through: Date;
+  /** The digest of the trial balance as of that date. */
+  trial_balance: Hash;
+  /** The action that closed it. */
+  action: ActionId;
+  /** Height of the block in which it was closed. */
+  height: number;
+};
+export const CloseView: c.Codec<CloseView> = c.struct({ through: Date, trial_balance: Hash, action: ActionId, height: c.u64 });
+
+/** The books of a token. */
+export type BooksView = {
+  /** Token id. */
+  token: TokenId;
+  /** Token symbol. */
+  symbol: string;
+  /** The POSIX TZ rule that decides when a day ends. */
+  time_zone: string;
+  /** The present date in that time zone. */
+  today: Date;
+  /** The category of the wallets that are not classified. */
+  default_category: string;
+  /** The last date of the last closed period. */
+  closed_through: Date | null;
+  /** The chart, each parent before its children. */
+  categories: CategoryView[];
+  /** The last 1,000 closes, newest first. */
+  closes: CloseView[];
+};
+export const BooksView: c.Codec<BooksView> = c.struct({ token: TokenId, symbol: c.string, time_zone: c.string, today: Date, default_category: c.string, closed_through: c.option(Date), categories: c.list(CategoryView), closes: c.list(CloseView) });
+
+/** The interest on one wallet. */
+export type Accrual = {
+  /** The wallet. */
+  wallet: WalletId;
+  /** The interest for the whole period, which can be zero. */
+  amount: Amount;
+  /** The last day for which interest on this side was already paid. If that is in the period or after it, the ledger refuses to pay it. */
+  accrued_through: Date | null;
+};
+export const Accrual: c.Codec<Accrual> = c.struct({ wallet: WalletId, amount: Amount, accrued_through: c.option(Date) });
+
+/** The interest on the end-of-day balances of some wallets. Each accrual and the other members are the fields of a `pay_interest` operation. */
+export type AccrualPage = {
+  /** Token id. */
+  token: TokenId;
+  /** The side whose balances bear the interest. */
+  side: Side;
+  /** The period, rate, day count and rounding rule. */
+  terms: InterestTerms;
+  /** The height at which it was computed. Paying a page with a value date makes this height out of date, so fetch the next page afterwards. */
+  height: number;
+  /** The wallets. A page of a category can be short or empty although more follow. */
+  accruals: Accrual[];
+  /** Pass as `cursor` to get the next page of a category; null on the last page. */
+  next_cursor: string | null;
+};
+export const AccrualPage: c.Codec<AccrualPage> = c.struct({ token: TokenId, side: Side, terms: InterestTerms, height: c.u64, accruals: c.list(Accrual), next_cursor: c.option(c.string) });
+
+/** A bank's agreement with another. */
+export type AgreementView = {
+  /** The other bank's token. */
+  other: TokenId;
+  /** Its symbol. */
+  other_symbol: string;
+  /** Whether payments can pass: both banks have enabled terms that fit together, and neither has revoked its authority since. */
+  is_active: boolean;
+  /** This bank's terms. */
+  terms: InterbankTerms;
+  /** The other bank's terms; null if it has set none. */
+  other_terms: InterbankTerms | null;
+  /** The payments to the other bank's customers. */
+  sent: InterbankFlow;
+  /** The payments from them. */
+  received: InterbankFlow;
+  /** What the other bank owes this one, net; negative if this one is the debtor. */
+  unsettled: SignedAmount;
+};
+export const AgreementView: c.Codec<AgreementView> = c.struct({ other: TokenId, other_symbol: c.string, is_active: c.bool, terms: InterbankTerms, other_terms: c.option(InterbankTerms), sent: InterbankFlow, received: InterbankFlow, unsettled: SignedAmount });
+
+/** The agreements of one bank, and their share of its token's supply. */
+export type InterbankPosition = {
+  /** The bank's token. */
+  token: TokenId;
+  /** Its symbol. */
+  symbol: string;
+  /** Its decimal places, which the other banks' tokens share. */
+  decimals: number;
+  /** Its supply: what the bank has issued against deposits, plus `net_position`. */
+  supply: Amount;
+  /** All that its customers have received from other banks, less all that they have sent. */
+  net_position: SignedAmount;
+  /** The banks for which it has set terms, in order of their tokens. */
+  agreements: AgreementView[];
+};
+export const InterbankPosition: c.Codec<InterbankPosition> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, supply: Amount, net_position: SignedAmount, agreements: c.list(AgreementView) });
 
 /** The type of an event: its object, a dot, and what has happened to it. */
 export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "payment.refund_reversed" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.declined" | "fee.charged" | "interest.paid" | "claim.created" | "claim.paid" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";

@@ -14,9 +14,9 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "not_approver", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty"]  # Result of a recorded transaction.
 
-Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
+Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
 ChainId: TypeAlias = Hash  # The digest of a genesis. It binds everything that is signed to one ledger.
 UserId: TypeAlias = str  # The id of a user: a person or company with keys and roles. Text form `kju1…`.
@@ -74,7 +74,7 @@ class Policy:
     seizable: bool = False  # Whether the reverser may seize an amount from any wallet, without naming a payment.
     limits_per_user: bool = False  # Whether the balance limit and the daily limit of a wallet's class count all wallets of its owner together. Requires `classes`.
 
-Role: TypeAlias = Literal["issuer", "freezer", "reverser", "approver", "auditor", "governor", "guardian"]  # A set of permissions over a token or over another user.
+Role: TypeAlias = Literal["issuer", "freezer", "reverser", "approver", "auditor", "governor", "guardian", "accountant"]  # A set of permissions over a token or over another user.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Grant:
@@ -212,6 +212,7 @@ FreezeTarget: TypeAlias = Literal["token"] | FreezeTargetWallet | FreezeTargetUs
 
 Direction: TypeAlias = Literal["incoming", "outgoing", "both"]  # The direction of the payments that a freeze blocks.
 TransactionId: TypeAlias = Hash  # The digest of a transaction's body, which its author signs.
+Date: TypeAlias = str  # A day without a time zone. Its text is `YYYY-MM-DD`, and its binary form the `u32` `YYYYMMDD`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionIssue:
@@ -300,7 +301,15 @@ class AdminActionReversePart:
     amount: Amount  # The amount.
     posting: int | None = None  # The number of the payment in the first transaction, as in its id. If absent, the amount is taken from that transaction's payments between the two wallets, in order.
 
-AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit | AdminActionSeize | AdminActionReversePart  # An administrative action, which requires a role.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionClosePeriod:
+    "Closes the books up to a date that is over, for good, and commits to their trial balance. Requires the accountant role."
+    token: TokenId  # The token.
+    through: Date  # The last date of the period.
+    height: int  # The height at which the trial balance was computed. The action fails if something was back-dated since.
+    trial_balance: Hash  # The digest of the trial balance as of that date.
+
+AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit | AdminActionSeize | AdminActionReversePart | AdminActionClosePeriod  # An administrative action, which requires a role.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Reason:
@@ -1417,8 +1426,8 @@ class ZonePermitRecord:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ZoneTotals:
     "All that entered and left a zone wallet other than by its zone's orders. Both sums are modulo 2¹²⁸, so that they can never stop a recall."
-    put_in: Amount  # Charges, interest, and what reversals and claims returned.
-    taken_out: Amount  # Recalls, and what reversals and claims took.
+    put_in: Amount  # Charges, interest, refunds, orders from other banks, and what reversals and claims returned.
+    taken_out: Amount  # Recalls, refunds, and what reversals and claims took.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SyncStatusDue:
@@ -1445,6 +1454,7 @@ class BindingRecord:
     status: SyncStatus  # How far the business zone is informed.
     failures: int  # Number of consecutive syncs that failed.
     error: ResultCode | None = None  # Why the last of them failed.
+    is_bound: bool  # False if the owner has unbound it. Money that still arrives, such as a refund, can only be recalled.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MirrorTokenRecord:
@@ -1464,6 +1474,7 @@ class MirrorBalance:
     sequence: int  # The sequence of the newest sync that was applied.
     totals: ZoneTotals  # The totals of that sync.
     shortfall: Amount  # What was taken out in the financial zone but was not in the mirror wallet's balance. The next money to arrive covers it, so if it is positive, the balance is zero.
+    is_bound: bool  # False if the owner has unbound the zone wallet.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MirrorRecord:
@@ -1654,9 +1665,91 @@ class PaymentRequestRecord:
     from_: WalletId | None = None  # The wallet that paid it.
     payment: PaymentId | None = None  # The payment that paid it.
 
-Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord | PaymentRequestRecord  # A version of a row of any table.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BooksRecord:
+    "The books of a token."
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    time_zone: str  # The POSIX TZ rule that decides when a day ends, such as `JST-9`. It is permanent.
+    default_category: str  # The category of the wallets that are not classified. It is permanent.
+    categories: int  # Number of categories in the chart.
+    closed_through: Date | None = None  # The last date of the last closed period.
+    backdated_height: int  # Height of the last block in which something was back-dated, or else the books were opened.
 
-PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure", "split"]  # The rule by which money moved.
+Side: TypeAlias = Literal["debit", "credit"]  # The side of a posting that an account is on.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CategoryRecord:
+    "A category of a token's chart. It never changes."
+    token: TokenId  # The token.
+    category: str  # The category with all its levels, such as `assets:loans`.
+    links: Links  # Version and hash links.
+    normal_side: Side  # The side on which its balances normally are: debit for assets and expenses.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClassificationRecord:
+    "The category of a wallet in one token, from a date on. Earlier versions have earlier dates."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    category: str  # The category.
+    normal_side: Side  # The category's normal side.
+    since: Date  # The first date on which it applies.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccrualRecord:
+    "How far interest has accrued on a wallet."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    paid_through: Date | None = None  # The last day for which its credit balance has earned interest.
+    charged_through: Date | None = None  # The last day for which its debit balance was charged interest.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CloseRecord:
+    "The close of a period. It never changes."
+    token: TokenId  # The token.
+    through: Date  # The last date of the period.
+    links: Links  # Version and hash links.
+    trial_balance: Hash  # The [digest](ClosingBalances::digest) of the trial balance as of that date.
+    action: ActionId  # The action that closed it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SettlementModeConfidential:
+    "In this confidential netting. The banks' terminals record the obligations, and the creditor confirms what a round has settled."
+    value: NettingId
+
+SettlementMode: TypeAlias = Literal["immediate", "netting"] | SettlementModeConfidential  # How one bank pays what it owes another.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class InterbankTerms:
+    "What a bank has agreed to with another. Payments need both banks' terms, with the same settlement token and mode."
+    enabled: bool  # If false, no payment passes in either direction. What is owed can still be settled.
+    limit: Amount  # The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement, it limits each payment.
+    settlement_token: TokenId  # The token in which the banks settle.
+    wallet: WalletId  # The wallet from and to which this bank settles.
+    mode: SettlementMode  # How the banks settle.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class InterbankFlow:
+    "All payments so far in one direction between two banks."
+    total: Amount  # Their sum.
+    settled: Amount  # The part of the sum that the banks have settled.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class InterbankRecord:
+    "One bank's side of its agreement with another."
+    token: TokenId  # This bank's token.
+    other: TokenId  # The other bank's token.
+    links: Links  # Version and hash links.
+    terms: InterbankTerms  # This bank's terms.
+    revocations: int  # How often the owner of the settlement wallet had revoked its standing authority when it signed the terms. A later revocation voids them.
+    sent: InterbankFlow  # The payments to the other bank's customers.
+    received: InterbankFlow  # The payments from them.
+
+Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord | PaymentRequestRecord | BooksRecord | CategoryRecord | ClassificationRecord | AccrualRecord | CloseRecord | InterbankRecord  # A version of a row of any table.
+
+PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure", "split", "import", "settlement"]  # The rule by which money moved.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccountBalance:
@@ -1673,8 +1766,20 @@ class AccountNetting:
     "The funds that a netting holds for its members."
     value: NettingId
 
-Account: TypeAlias = Literal["issuance", "clearing"] | AccountBalance | AccountReserved | AccountNetting  # An account of the journal, in one token.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccountInterbank:
+    "A wallet at another bank. Money that goes there is redeemed, and money that comes from there is issued, so this is part of the issuance account."
+    token: TokenId  # The other bank's token.
+    wallet: WalletId  # The wallet that pays or is paid in that token.
+
+Account: TypeAlias = Literal["issuance", "clearing"] | AccountBalance | AccountReserved | AccountNetting | AccountInterbank  # An account of the journal, in one token.
 OrderId: TypeAlias = str  # The id of a payment order in a business zone. Text form `kjo1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class InterestPeriod:
+    "The days for which interest accrues. Both are included."
+    first: Date  # The first day.
+    last: Date  # The last day.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ItemPending:
@@ -1726,7 +1831,12 @@ class ItemRequest:
     "A payment request."
     value: PaymentRequestId
 
-Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge | ItemRequest  # The object that caused a posting.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemPeriod:
+    "The period for which interest is paid."
+    value: InterestPeriod
+
+Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge | ItemRequest | ItemPeriod  # The object that caused a posting.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Posting:
@@ -1739,6 +1849,7 @@ class Posting:
     amount: Amount  # The amount; never zero.
     reference: str  # The payment's reference, or empty.
     item: Item | None = None  # The object that caused the posting, if any.
+    value_date: Date | None = None  # The date for which it counts in the books. If absent, that is the date of its block.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReversalEvidence:
@@ -1750,6 +1861,18 @@ class ReversalEvidence:
     rows: List[Record]  # All record versions that the transaction created, in order.
     before: List[Record]  # The previous versions of the wallet states, claims and refunds in `rows` that have one, in the same order.
     postings: List[Posting]  # All postings of the transaction, in order. The wallet states in `rows` commit to them.
+
+DayCount: TypeAlias = Literal["act_365", "act_360", "act_act", "thirty_e_360"]  # The fraction of a year that a day counts for.
+
+Rounding: TypeAlias = Literal["down", "half_up", "half_even", "up"]  # How interest is rounded to the token's smallest unit.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class InterestTerms:
+    "What determines the interest on a series of balances."
+    period: InterestPeriod  # The period, of 1 … `PERIOD_DAYS_MAX` days.
+    rate_ppm: int  # Annual rate, in parts per million.
+    day_count: DayCount  # The day count.
+    rounding: Rounding  # The rounding rule.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MembershipChangeAdmit:
@@ -1993,7 +2116,7 @@ class ZoneOperationBind:
     "Binds a wallet to a zone, and opens its owner's zone wallet if necessary. Signed by the owner, who thereby lets that zone spend whatever the zone wallet holds in this token."
     client: ClientId  # The client of the business zone.
     token: TokenId  # The token.
-    home: WalletId  # The wallet that charges will come from and recalls will go to. It is permanent.
+    home: WalletId  # The wallet that charges will come from and recalls will go to, until it is unbound.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ZoneOperationCharge:
@@ -2037,8 +2160,16 @@ class ZoneOperationOrder:
     max_fee: Amount = 0  # The greatest fee that the payer accepts. It is held with the amount.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent in both zones.
     goods: List[Leg] = ()  # At most `GOODS_MAX` payments in this ledger's own tokens, which are made if and only if the financial zone pays.
+    payee_token: TokenId | None = None  # The token of the payee's bank, by its id in the financial zone. By default it is the payer's, unless the payee is a user who has bound just one token, and not that one.
 
-ZoneOperation: TypeAlias = ZoneOperationAllow | ZoneOperationBind | ZoneOperationCharge | ZoneOperationRecall | ZoneOperationSync | ZoneOperationMirrorToken | ZoneOperationOrder  # An operation on zone money. `mirror_token` and `order` are for a business zone, the others for the financial zone.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneOperationUnbind:
+    "Recalls all that the zone wallet holds, and ends the zone's right to spend from it or pay to it. Signed by the owner, who can bind it again."
+    client: ClientId  # The client of the business zone.
+    token: TokenId  # The token.
+    owner: UserId  # The owner of both wallets.
+
+ZoneOperation: TypeAlias = ZoneOperationAllow | ZoneOperationBind | ZoneOperationCharge | ZoneOperationRecall | ZoneOperationSync | ZoneOperationMirrorToken | ZoneOperationOrder | ZoneOperationUnbind  # An operation on zone money. `mirror_token` and `order` are for a business zone, the others for the financial zone.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ContractOperationDeploy:
@@ -2168,6 +2299,14 @@ class SplitPart:
     "A payee of a split."
     to: WalletId  # Receiving wallet.
     portion: Portion  # How much it receives.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ImportedEntry:
+    "An entry of a wallet in the ledger from which it is moved in."
+    date: Date  # The value date.
+    side: Side  # `credit` if money arrived in the wallet, `debit` if it left.
+    amount: Amount  # The amount.
+    reference: str = ''  # Reference of at most 64 bytes. It is public and permanent.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationCreateUser:
@@ -2339,13 +2478,14 @@ class OperationSettleClaim:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationPayInterest:
-    "Pays each wallet `⌊balance × rate × days / (1,000,000 × year)⌋` in interest on its current balance. Signed by the issuer."
-    token: TokenId  # The token.
-    from_: WalletId  # Paying wallet, which a signer must own.
-    to: List[WalletId]  # The 1 … 1,000 distinct wallets that receive interest.
-    rate_ppm: int  # Annual rate, in parts per million.
-    days: int  # Length of the interest period, in days.
-    year: int  # Days per year: 360, 365 or 366.
+    "Pays the interest on a wallet's end-of-day balances, as a node has computed it. The period must be over, and begin after the wallet's last one. Signed by the issuer, and by the owner of the wallet that pays."
+    token: TokenId  # The token, which must have books.
+    wallet: WalletId  # The wallet whose balances bear the interest.
+    side: Side  # `credit` if the wallet earns interest on its credit balances, `debit` if it is charged on its debit balances.
+    counterparty: WalletId  # The wallet that pays or receives the interest.
+    terms: InterestTerms  # The period, rate, day count and rounding rule.
+    amount: Amount  # The interest.
+    height: int  # The height at which it was computed. The operation fails if something was back-dated since.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationExpirePending:
@@ -2624,7 +2764,71 @@ class OperationExpireRequest:
     "System operation: ends a payment request that nobody has paid in time."
     request: PaymentRequestId  # The request.
 
-Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount | OperationIncreaseHold | OperationDecreaseHold | OperationExtendHold | OperationSplit | OperationRequestPayment | OperationPayRequest | OperationCancelRequest | OperationExpireRequest  # One operation of a transaction.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationOpenBooks:
+    "Opens the books of a token (`docs/concepts/books.md`). Signed by its accountant."
+    token: TokenId  # The token.
+    time_zone: str  # The POSIX TZ rule that decides when a day ends, such as `JST-9`. It is permanent.
+    default_category: str  # The category of the wallets that are not classified, such as `liabilities:customers`. It is permanent. It and its ancestors are created with the normal side credit.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationDefineCategory:
+    "Adds a category to a token's chart, for good. Signed by the accountant."
+    token: TokenId  # The token.
+    category: str  # 1 to 8 names joined by `:`, in at most 128 bytes. Its parent must exist.
+    normal_side: Side  # The side on which its balances normally are. Debit needs a policy that permits credit.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationClassify:
+    "Puts a wallet into a category of the chart. Signed by the accountant. If the normal side is debit, the wallet can pay without having funds, so the token's approver must sign too."
+    token: TokenId  # The token.
+    wallet: WalletId  # The wallet.
+    category: str  # The category.
+    since: Date | None = None  # The first date on which it applies; today if absent. It must not be in a closed period, or before that of the wallet's present category.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationValueDate:
+    "Sets the value date of the operations that follow, which can be transfers, splits, issuances, redemptions and interest payments. A date before today needs the signature of the token's accountant."
+    date: Date  # The date, in the time zone of the token's books.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationImportEntries:
+    "Books a wallet's entries from another ledger against the issuance account, without fees or limits on payments. Signed by the issuer and the accountant. If the debits exceed the credits, the wallet's owner must sign too."
+    token: TokenId  # The token, which must have books.
+    wallet: WalletId  # The wallet.
+    entries: List[ImportedEntry]  # 1 … `crate::books::IMPORTED_ENTRIES_MAX` entries.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSetInterbankTerms:
+    "Sets one bank's terms for payments to and from another (`docs/concepts/interbank.md`). Signed by its token's issuer, and by the owner of its settlement wallet."
+    token: TokenId  # This bank's token.
+    other: TokenId  # The other bank's token. It and the settlement token must have the same decimal places.
+    terms: InterbankTerms  # The terms.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationInterbankTransfer:
+    "Pays a customer of another bank at par: redeems one token, issues the other, and makes the payer's bank owe the amount. Signed by the owner of the paying wallet."
+    token: TokenId  # The token of the payer's bank.
+    from_: WalletId  # Paying wallet.
+    payee_token: TokenId  # The token of the payee's bank.
+    to: WalletId  # Receiving wallet. It can be the paying one.
+    amount: Amount  # The amount.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationNetInterbank:
+    "Runs a netting round among a bank and all that have agreed with it on netting in one token. Each pays or receives only its net amount. Signed by the owner of its settlement wallet."
+    token: TokenId  # The bank's token.
+    settlement_token: TokenId  # The settlement token.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationConfirmSettlement:
+    "Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet."
+    token: TokenId  # The creditor's token.
+    other: TokenId  # The debtor's token.
+    settled: Amount  # The settled part of all that the creditor has ever received from the debtor. It is a running total, so a repeat cannot count twice.
+
+Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount | OperationIncreaseHold | OperationDecreaseHold | OperationExtendHold | OperationSplit | OperationRequestPayment | OperationPayRequest | OperationCancelRequest | OperationExpireRequest | OperationOpenBooks | OperationDefineCategory | OperationClassify | OperationValueDate | OperationImportEntries | OperationSetInterbankTerms | OperationInterbankTransfer | OperationNetInterbank | OperationConfirmSettlement  # One operation of a transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TransactionBody:
@@ -2762,7 +2966,7 @@ class MembershipProof:
     path: List[Hash]  # RFC 6962 path to the receipt's rows root, lowest first.
     receipt: ProvenReceipt  # Receipt of the transaction that created the row.
 
-Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations", "payment_requests"]  # A table of the ledger that has a state tree.
+Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations", "payment_requests", "books", "categories", "classifications", "accruals", "closes", "interbank_agreements"]  # A table of the ledger that has a state tree.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StatePath:
@@ -3274,6 +3478,12 @@ class TermsView:
     floor: Amount  # Minimum balance that must remain in the wallet.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class CategoryView:
+    "A category of the chart."
+    category: str  # The category with all its levels.
+    normal_side: Side  # The side on which its balances normally are.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class BalanceView:
     "A wallet's balance in one token."
     token: TokenId  # Token id.
@@ -3288,6 +3498,7 @@ class BalanceView:
     frozen: Direction | None = None  # Direction of the payments that active freezes of the wallet, its owner or the token block.
     freezes: List[FreezeView]  # Those freezes, each with its end.
     terms: TermsView | None = None  # The terms that the approver set for this wallet, if any.
+    category: CategoryView | None = None  # The wallet's category in the token's chart, if it is classified. If its normal side is debit, `overdraft` is its ordinary balance, and it can pay more than is `available`.
     version: int  # Version of the wallet state.
     state: Hash  # Hash of the wallet state.
 
@@ -3303,9 +3514,7 @@ class WalletView:
     next_token: TokenId | None = None  # If the wallet has further balances, pass this as `from_token` to get them.
     height: int  # The response reflects at least this block height.
 
-AccountKind: TypeAlias = Literal["balance", "reserved", "issuance", "netting", "clearing"]  # The kind of an account.
-
-Side: TypeAlias = Literal["debit", "credit"]  # The side of a posting that an account is on.
+AccountKind: TypeAlias = Literal["balance", "reserved", "issuance", "netting", "clearing", "interbank"]  # The kind of an account.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationLabel:
@@ -3324,7 +3533,7 @@ class JournalEntry:
     operation: int  # Zero-based index of the operation.
     posting: int  # Zero-based number of the posting in the transaction.
     time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
-    value_date: str  # The date of `time_ms` in the statement's time zone, and elsewhere in UTC.
+    value_date: str  # The date for which the entry counts. Unless it was back-dated, that is the date of `time_ms`: in the time zone of the token's books, or else of the statement, or else in UTC.
     wallet: WalletId | None = None  # The wallet; null unless the account is `balance` or `reserved`.
     token: TokenId  # Token id.
     symbol: str  # Token symbol.
@@ -3334,6 +3543,8 @@ class JournalEntry:
     amount: Amount  # The amount; never zero.
     kind: PostingKind  # The rule that moved the money.
     counterparty: str  # The other side: a wallet id, a netting id, `issuance` or `clearing`. A hold and its release stay within the wallet.
+    counterparty_token: TokenId | None = None  # The token of the counterparty's bank, if that is another one.
+    counterparty_name: str | None = None  # The payee name of the other side, if the node has one. Only the booked entries of a statement carry it. Proofs do not cover it.
     reference: str  # The payment's reference, or empty.
     item: str | None = None  # The id of the hold, bundle, schedule, action, claim or refunded payment behind the posting.
     payment_id: PaymentId | None = None  # The posting's id if it is a payment, which its receiver can refund.
@@ -3491,6 +3702,9 @@ class PaymentView:
     decimals: int  # Decimal places of the token.
     from_: WalletId  # The wallet that paid.
     to: WalletId  # The wallet that was paid.
+    payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
+    payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
+    value_date: Date | None = None  # The value date, if the payment names one.
     amount: Amount  # The amount, without the fee.
     fee: Amount  # The fee that the payer paid on top.
     refunded: Amount  # The sum of the refunds so far.
@@ -3600,22 +3814,96 @@ class PublishedName:
 class TrialBalanceLine:
     "The accounts of one kind and category."
     account: AccountKind  # The kind of the accounts.
-    category: str | None = None  # The category of the wallets, or else of their owners; null if neither has one.
+    category: str | None = None  # The wallets' category in the chart. Without books, it is that of their labels, or else of their owners' labels; null if neither has one.
+    label: str | None = None  # For wallets that the books have not classified, the category of their labels, or else of their owners' labels.
     accounts: int  # The number of accounts whose balance is not zero.
-    debit: Amount  # The sum of the debit balances: overdrafts, or the supply for `issuance`.
+    debit: Amount  # The sum of the debit balances: assets, expenses and overdrafts, or the supply for `issuance`.
     credit: Amount  # The sum of the credit balances: the money that the accounts hold.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class CategoryTotal:
+    "The balances of a category and all its descendants."
+    category: str  # The category with all its levels.
+    normal_side: Side  # Its normal side; `credit` without books.
+    debit: Amount  # The sum of the debit balances.
+    credit: Amount  # The sum of the credit balances.
+    balance: SignedAmount  # Their difference, which is positive on the normal side.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class TrialBalance:
-    "The balances of all accounts of one token at one height, summed by category."
+    "The balances of all accounts of one token as of a date or a height, summed by category."
     token: TokenId  # Token id.
     symbol: str  # Token symbol.
     decimals: int  # Decimal places of the token.
-    height: int  # The balances are those at the end of the block at this height.
+    date: Date | None = None  # The entries up to this value date count; null if all do.
+    is_over: bool  # Whether `date` had ended by the block at `height`, so that only back-dating can change the balances.
+    height: int  # The entries up to the end of the block at this height count.
     time_ms: int  # Time of that block, in milliseconds since 1970-01-01 UTC.
     lines: List[TrialBalanceLine]  # The lines, by account and then by category.
+    categories: List[CategoryTotal]  # The categories with their descendants' balances, each parent before its children.
+    digest: Hash | None = None  # The digest to which the close of a period ending on `date` commits; null without a date or without books. It does not cover the division by `label`.
+    closed_with: Hash | None = None  # The digest to which such a close has committed; null if there is none. If the two differ, the accountant has signed a wrong trial balance.
     total_debit: Amount  # The sum of the debit balances.
     total_credit: Amount  # The sum of the credit balances, which equals `total_debit`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CloseView:
+    "The close of a period."
+    through: Date  # The last date of the period.
+    trial_balance: Hash  # The digest of the trial balance as of that date.
+    action: ActionId  # The action that closed it.
+    height: int  # Height of the block in which it was closed.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BooksView:
+    "The books of a token."
+    token: TokenId  # Token id.
+    symbol: str  # Token symbol.
+    time_zone: str  # The POSIX TZ rule that decides when a day ends.
+    today: Date  # The present date in that time zone.
+    default_category: str  # The category of the wallets that are not classified.
+    closed_through: Date | None = None  # The last date of the last closed period.
+    categories: List[CategoryView]  # The chart, each parent before its children.
+    closes: List[CloseView]  # The last 1,000 closes, newest first.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Accrual:
+    "The interest on one wallet."
+    wallet: WalletId  # The wallet.
+    amount: Amount  # The interest for the whole period, which can be zero.
+    accrued_through: Date | None = None  # The last day for which interest on this side was already paid. If that is in the period or after it, the ledger refuses to pay it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccrualPage:
+    "The interest on the end-of-day balances of some wallets. Each accrual and the other members are the fields of a `pay_interest` operation."
+    token: TokenId  # Token id.
+    side: Side  # The side whose balances bear the interest.
+    terms: InterestTerms  # The period, rate, day count and rounding rule.
+    height: int  # The height at which it was computed. Paying a page with a value date makes this height out of date, so fetch the next page afterwards.
+    accruals: List[Accrual]  # The wallets. A page of a category can be short or empty although more follow.
+    next_cursor: str | None = None  # Pass as `cursor` to get the next page of a category; null on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AgreementView:
+    "A bank's agreement with another."
+    other: TokenId  # The other bank's token.
+    other_symbol: str  # Its symbol.
+    is_active: bool  # Whether payments can pass: both banks have enabled terms that fit together, and neither has revoked its authority since.
+    terms: InterbankTerms  # This bank's terms.
+    other_terms: InterbankTerms | None = None  # The other bank's terms; null if it has set none.
+    sent: InterbankFlow  # The payments to the other bank's customers.
+    received: InterbankFlow  # The payments from them.
+    unsettled: SignedAmount  # What the other bank owes this one, net; negative if this one is the debtor.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class InterbankPosition:
+    "The agreements of one bank, and their share of its token's supply."
+    token: TokenId  # The bank's token.
+    symbol: str  # Its symbol.
+    decimals: int  # Its decimal places, which the other banks' tokens share.
+    supply: Amount  # Its supply: what the bank has issued against deposits, plus `net_position`.
+    net_position: SignedAmount  # All that its customers have received from other banks, less all that they have sent.
+    agreements: List[AgreementView]  # The banks for which it has set terms, in order of their tokens.
 
 EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "payment.refund_reversed", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.declined", "fee.charged", "interest.paid", "claim.created", "claim.paid", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
 

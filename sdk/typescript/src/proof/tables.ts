@@ -49,10 +49,16 @@ export const TABLES = {
   bridge_transfer: "bridge_transfers",
   revocation: "revocations",
   payment_request: "payment_requests",
+  books: "books",
+  category: "categories",
+  classification: "classifications",
+  accrual: "accruals",
+  close: "closes",
+  interbank: "interbank_agreements",
 } as const;
 
 /** Returns the parts of a key that is a concatenation of fields, in hexadecimal. */
-export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet" | "token" | "wallet_state" | "pending" | "bundle" | "schedule" | "action" | "terms" | "claim" | "membership" | "relation" | "row" | "netting" | "netting_account" | "quota" | "suspension" | "closure" | "zone_client" | "zone_packet" | "zone_receipt" | "zone_permit" | "mirror_token" | "mirror" | "evm_code" | "evm_receipt" | "bridge" | "bridge_token" | "bridge_transfer" | "revocation" | "payment_request" }>): string[] {
+export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet" | "token" | "wallet_state" | "pending" | "bundle" | "schedule" | "action" | "terms" | "claim" | "membership" | "relation" | "row" | "netting" | "netting_account" | "quota" | "suspension" | "closure" | "zone_client" | "zone_packet" | "zone_receipt" | "zone_permit" | "mirror_token" | "mirror" | "evm_code" | "evm_receipt" | "bridge" | "bridge_token" | "bridge_transfer" | "revocation" | "payment_request" | "books" | "classification" | "accrual" | "interbank" }>): string[] {
   switch (row.table) {
     case "user": return [bytesToHex(encode(ledger.UserId, row.id))];
     case "wallet": return [bytesToHex(encode(ledger.WalletId, row.id))];
@@ -85,5 +91,9 @@ export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet"
     case "bridge_transfer": return [bytesToHex(encode(ledger.BridgeId, row.bridge)), bytesToHex(encode(ledger.BridgeDirection, row.direction)), bigEndian(row.sequence, 8)];
     case "revocation": return [bytesToHex(encode(ledger.UserId, row.user))];
     case "payment_request": return [bytesToHex(encode(ledger.PaymentRequestId, row.id))];
+    case "books": return [bigEndian(row.token, 4)];
+    case "classification": return [bytesToHex(encode(ledger.WalletId, row.wallet)), bigEndian(row.token, 4)];
+    case "accrual": return [bytesToHex(encode(ledger.WalletId, row.wallet)), bigEndian(row.token, 4)];
+    case "interbank": return [bigEndian(row.token, 4), bigEndian(row.other, 4)];
   }
 }
