@@ -8,7 +8,7 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use kanjo_api::journal::{JournalEntry, Period, Statement};
 use kanjo_types::journal::{PostingKind, Side};
-use kanjo_types::{TransactionId, WalletId};
+use kanjo_types::{TokenId, TransactionId, WalletId};
 use std::collections::HashMap;
 
 /// The holder of a wallet, as the reader of a statement knows it.
@@ -36,8 +36,12 @@ pub struct PaidTransfer {
 pub struct OffLedger {
     /// The holder of the statement's wallet.
     pub owner: Holder,
-    /// The holders of other wallets.
+    /// The holders of other wallets, with their accounts at this bank.
     pub holders: HashMap<WalletId, Holder>,
+    /// The accounts of wallets at other banks, by the bank's token. A wallet can have one at each.
+    pub accounts_elsewhere: HashMap<(TokenId, WalletId), String>,
+    /// The symbols of the other banks' tokens.
+    pub banks: HashMap<TokenId, String>,
     /// The transfers of payment files, by the transaction that paid each.
     pub transfers: HashMap<TransactionId, PaidTransfer>,
 }
@@ -58,12 +62,22 @@ impl OffLedger {
         });
         let Holder { mut account, mut names } = stated.unwrap_or_default();
         names.extend(entry.counterparty_name.clone());
-        if let Some(known) = entry.counterparty_wallet().and_then(|it| self.holders.get(&it)) {
-            account = account.or_else(|| known.account.clone());
-            names.extend_from_slice(&known.names);
+        if let Some(wallet) = entry.counterparty_wallet() {
+            let known = self.holders.get(&wallet);
+            account = account.or_else(|| match entry.counterparty_token {
+                Some(token) => self.accounts_elsewhere.get(&(token, wallet)).cloned(),
+                None => known?.account.clone(),
+            });
+            names.extend(known.into_iter().flat_map(|it| it.names.clone()));
         }
         names.retain(|name| !name.is_empty());
         Holder { account, names }
+    }
+
+    /// Returns the symbol, or else the number, of the token of an entry's other bank.
+    pub(crate) fn other_bank(&self, entry: &JournalEntry) -> Option<String> {
+        let token = entry.counterparty_token?;
+        Some(self.banks.get(&token).cloned().unwrap_or_else(|| token.0.to_string()))
     }
 
     /// Returns the references of an entry's payment file, or else its reference and external id.

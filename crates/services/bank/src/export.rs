@@ -110,7 +110,7 @@ impl Bank {
         let book = shared.journal.state()?;
         let ids = statement.entries.iter().map(|entry| entry.transaction_id);
         let transfers = ids.filter_map(|id| Some((id, paid_transfer(book.paid_by(id)?)?)));
-        Ok(OffLedger { owner, holders, transfers: transfers.collect() })
+        Ok(OffLedger { owner, holders, transfers: transfers.collect(), ..OffLedger::default() })
     }
 
     pub(crate) fn status_report(&self, person: &str, id: &str) -> Result<String> {

@@ -22,6 +22,7 @@ use kanjo_cli_kit::say;
 use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, Proof, ProofFile, Subject, VerifiedStatement};
 use kanjo_types::journal::Side;
+use kanjo_types::record::{self, Record, RowKey};
 use kanjo_types::{Amount, SignedAmount, WalletId};
 use std::path::PathBuf;
 
@@ -142,7 +143,11 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     let session = ctx.session()?;
     let (wallet, token) = (lookup::wallet(&session, &args.wallet)?, session.token(&args.token)?);
     let symbol = args.currency.clone().unwrap_or(token.symbol);
-    let unit = TokenUnit { id: token.id, symbol, decimals: token.decimals, books_zone: None };
+    let books_zone = match session.proven.record(record::Table::Books, RowKey::token(token.id))? {
+        Some(Record::Books(books)) => Some(books.zone()),
+        _ => None,
+    };
+    let unit = TokenUnit { id: token.id, symbol, decimals: token.decimals, books_zone };
     let fetch = |after| ProvenPage::fetch(&session, (wallet, &unit, &period), after);
     let mut whole = fetch(None)?;
     while let Some(after) = whole.statement.next {
@@ -202,6 +207,9 @@ fn file(
         }
         return Ok(statement.to_csv(&period.zone));
     };
+    for token in statement.entries.iter().filter_map(|entry| entry.counterparty_token) {
+        known.banks.insert(token, session.proven.token(token)?.symbol);
+    }
     let attested = session.client.payee_name(statement.wallet)?.name;
     known.owner.names = attested.into_iter().chain(local(statement.wallet)).collect();
     let file = bank_file(format, args, (&statement, &known), as_of_ms).map_err(|error| {

@@ -122,6 +122,37 @@ fn related_party(entry: &JournalEntry, known: &OffLedger) -> Markup {
     Markup::nest("RltdPties", [name, Markup::nest(&format!("{role}Acct"), account)])
 }
 
+/// Identifies the bank of the other side by its token, if that is another bank.
+fn related_agent(entry: &JournalEntry, known: &OffLedger) -> Markup {
+    let Some(bank) = known.other_bank(entry) else { return Markup::default() };
+    let role = if entry.direction == Side::Debit { "Cdtr" } else { "Dbtr" };
+    let id = [Markup::text("Id", &bank, ID_CHARS_MAX), Markup::value("Issr", "Kanjo")];
+    Markup::nest(&format!("RltdAgts/{role}Agt/FinInstnId/Othr"), id)
+}
+
+/// Returns the ISO 20022 bank transaction code, and the kind of the entry as a proprietary one.
+fn transaction_code(entry: &JournalEntry) -> Markup {
+    let (transfer, returned, other) = match entry.direction {
+        Side::Debit => ("ICDT", "RCDT", "MDOP"),
+        Side::Credit => ("RCDT", "ICDT", "MCOP"),
+    };
+    let (domain, family, sub_family) = match entry.kind {
+        PostingKind::Refund => ("PMNT", returned, "RRTN"),
+        PostingKind::Settlement => ("PMNT", transfer, "FICT"),
+        PostingKind::Fee => ("ACMT", other, "CHRG"),
+        PostingKind::Interest => ("ACMT", other, "INTR"),
+        PostingKind::Reversal | PostingKind::Claim => ("ACMT", other, "ADJT"),
+        kind if !kind.is_payment() => ("ACMT", other, "OTHR"),
+        _ if entry.counterparty_token.is_some() => ("PMNT", transfer, "DMCT"),
+        _ => ("PMNT", transfer, "BOOK"),
+    };
+    let family = [Markup::value("Cd", family), Markup::value("SubFmlyCd", sub_family)];
+    let domain = [Markup::value("Cd", domain), Markup::nest("Fmly", family)];
+    let kind =
+        [Markup::text("Cd", entry.kind.name(), ID_CHARS_MAX), Markup::value("Issr", "Kanjo")];
+    Markup::nest("BkTxCd", [Markup::nest("Domn", domain), Markup::nest("Prtry", kind)])
+}
+
 fn time(path: &str, time: &ZonedDateTime) -> Markup {
     Markup::value(path, format!("{:.3}", time.timestamp().display_with_offset(time.offset())))
 }
@@ -190,12 +221,11 @@ fn entry(
         currency.amount("Amt", entry.amount.0)?,
         indicator(entry.direction),
         related_party(entry, known),
+        related_agent(entry, known),
         write_optional_id("Purp/Cd", purpose)?,
         remittance(&references),
         Markup::value("AddtlTxInf", entry.transaction_id),
     ];
-    let kind =
-        [Markup::text("Cd", entry.kind.name(), ID_CHARS_MAX), Markup::value("Issr", "Kanjo")];
     let if_booked = |date| if entry.is_booked { date } else { Markup::default() };
     let parts = [
         write_id("NtryRef", &id)?,
@@ -206,7 +236,7 @@ fn entry(
         if_booked(time("BookgDt/DtTm", booked)),
         if_booked(Markup::value("ValDt/Dt", value_date(entry)?)),
         write_id("AcctSvcrRef", &id)?,
-        Markup::nest("BkTxCd/Prtry", kind),
+        transaction_code(entry),
         Markup::nest("NtryDtls/TxDtls", details),
     ];
     Ok(Markup::nest("Ntry", parts).line())

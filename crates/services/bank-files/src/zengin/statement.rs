@@ -13,6 +13,8 @@ use std::str::FromStr;
 const RECORD_BYTES: usize = 200;
 /// The first day of the Reiwa era, in which dates are counted.
 const REIWA: Date = date(2019, 5, 1);
+/// The year before the first of the Heisei era, which precedes Reiwa.
+const HEISEI_YEAR_ZERO: i16 = 1988;
 /// The width of the EDI information and of the description of an entry.
 const REFERENCE_BYTES: usize = 20;
 
@@ -57,9 +59,15 @@ enum Field<'a> {
     Text(&'a str, usize),
     /// A date as `YYMMDD`, with the year of the era.
     Day(Date),
+    /// A value date, with its booking date. It can be in the Heisei era.
+    ValueDay(Date, Date),
 }
 
-use Field::{Day, Number, Text, Yen};
+use Field::{Day, Number, Text, ValueDay, Yen};
+
+fn reiwa_year(day: Date) -> i16 {
+    day.year() - REIWA.year() + 1
+}
 
 /// Returns the first name that the character set can spell, or the empty text.
 fn first_name(names: &[String]) -> String {
@@ -128,15 +136,27 @@ impl Writer {
                 let letters = charset::encode(text).chain(std::iter::repeat(b' '));
                 self.bytes.extend(letters.take(width));
             }
-            Day(day) => {
-                let year = day.year() - REIWA.year() + 1;
-                if day < REIWA || year > 99 {
-                    return Err(WriteError::value("date", day, "the Reiwa era, from 2019-05-01"));
+            Day(day) if day < REIWA || reiwa_year(day) > 99 => {
+                return Err(WriteError::value("date", day, "the Reiwa era, from 2019-05-01"));
+            }
+            Day(day) => self.day(reiwa_year(day), day),
+            ValueDay(day, _) if day >= REIWA => self.field(&Day(day))?,
+            ValueDay(day, booked) => {
+                // The file does not name the era. A reader can tell it only because a value date
+                // is never in a year after its booking.
+                let year = day.year() - HEISEI_YEAR_ZERO;
+                if year <= reiwa_year(booked) {
+                    let expected = "dates that cannot be mistaken for one of the Reiwa era";
+                    return Err(WriteError::value("value date", day, expected));
                 }
-                self.bytes.extend(format!("{year:02}{:02}{:02}", day.month(), day.day()).bytes());
+                self.day(year, day);
             }
         }
         Ok(())
+    }
+
+    fn day(&mut self, year: i16, day: Date) {
+        self.bytes.extend(format!("{year:02}{:02}{:02}", day.month(), day.day()).bytes());
     }
 
     fn entry(
@@ -151,14 +171,16 @@ impl Writer {
         let kind = match entry.kind {
             PostingKind::Reversal => 19,
             PostingKind::Fee | PostingKind::Interest => 18,
-            kind if kind.is_payment() || kind == PostingKind::Refund => 11,
+            PostingKind::Refund | PostingKind::Settlement => 11,
+            kind if kind.is_payment() => 11,
             _ => 14,
         };
+        let sending_bank = known.other_bank(entry).filter(|_| entry.direction == Side::Credit);
         self.record(&[
             Number(2, 1),
             Number(number, 8),
             Day(booked),
-            Day(value_date(entry)?),
+            ValueDay(value_date(entry)?, booked),
             Number(if entry.direction == Side::Credit { 1 } else { 2 }, 1),
             Number(kind, 2),
             Yen(entry.amount.0, 12),
@@ -166,8 +188,9 @@ impl Writer {
             Number(0, 12),
             Text("", 6 + 6 + 1 + 7 + 3 + 10),
             Text(&name.unwrap_or_default(), 48),
-            // The sending bank and branch.
-            Text("", 15 + 15),
+            Text(&sending_bank.unwrap_or_default(), 15),
+            // Its branch.
+            Text("", 15),
             Text(&description, REFERENCE_BYTES),
             Text(&edi, REFERENCE_BYTES),
         ])

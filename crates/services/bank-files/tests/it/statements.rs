@@ -45,7 +45,9 @@ fn statement_of(symbol: &str, decimals: u8, reference: &str, postings: &[Step]) 
         let posting = Posting::new(kind, unit.id, accounts, Amount(amount));
         let item = hold.map(|id| Item::Pending(PendingId([id; 16])));
         let posting = Posting { item, ..posting.with_reference(reference) };
-        for (side, account) in posting.sides().into_iter().filter(|(_, it)| *it != OTHER) {
+        for (side, account) in
+            posting.sides().into_iter().filter(|(_, it)| [OWN, HELD].contains(it))
+        {
             after = after.apply(account, side, posting.amount).expect("small");
             let line = JournalLine {
                 transaction: TransactionId(Hash([1; 32])),
@@ -287,5 +289,63 @@ fn a_zengin_statement_has_names_that_it_can_spell_and_never_a_wallet_id() {
         let statement = receipt(reference, Some(external_id), None);
         assert_eq!(fields(&statement, Holder::default())[1..], expected);
         assert_eq!(zengin::statement::count_unnamed(&statement, &OffLedger::default()), 1);
+    }
+}
+
+#[test]
+fn each_kind_of_entry_has_its_code_and_one_with_another_bank_names_that_bank() {
+    let (token, wallet) = (TokenId(2), WalletId([8; 16]));
+    let elsewhere = Account::Interbank { token, wallet };
+    let cases = [
+        (PostingKind::Import, (Account::Issuance, OWN), "ACMT MCOP OTHR", "114"),
+        (PostingKind::Payment, (OTHER, OWN), "PMNT RCDT BOOK", "111"),
+        (PostingKind::Payment, (elsewhere, OWN), "PMNT RCDT DMCT", "111BJPY"),
+        (PostingKind::Refund, (OWN, elsewhere), "PMNT RCDT RRTN", "211"),
+        (PostingKind::Settlement, (OWN, OTHER), "PMNT ICDT FICT", "211"),
+        (PostingKind::Interest, (OTHER, OWN), "ACMT MCOP INTR", "118"),
+    ];
+    let postings = cases.map(|(kind, accounts, ..)| (kind, accounts, 5, None));
+    let statement = statement_of("JPY", 0, "", &postings);
+    let known = OffLedger {
+        holders: [(wallet, holder(Some("here"), &[]))].into(),
+        accounts_elsewhere: [((token, wallet), "there".to_owned())].into(),
+        banks: [(token, "BJPY".to_owned())].into(),
+        ..OffLedger::default()
+    };
+    let text = camt::write(Report::Statement, HEADER, &statement, &known, TIME_MS).expect("valid");
+    assert_valid(&text, "camt053/xsd/camt.053.001.08");
+    let entries: Vec<&str> = text.split("<Ntry>").skip(1).collect();
+    let bytes = zengin::statement::write(&statement, Default::default(), &known, TIME_MS);
+    let records = String::from_utf8(bytes.expect("valid")).expect("ASCII");
+    assert_eq!(entries.len(), cases.len());
+    for ((entry, record), (.., code, fields)) in
+        entries.iter().zip(records.lines().skip(1)).zip(cases)
+    {
+        let code = code.replacen(' ', "</Cd><Fmly><Cd>", 1).replace(' ', "</Cd><SubFmlyCd>");
+        assert!(entry.contains(&code), "{code}: {entry}");
+        assert_eq!([&record[21..24], record[129..159].trim_end()].concat(), fields);
+    }
+    assert!(entries[1].contains("<Id>here<") && !entries[1].contains("Agt>"), "{text}");
+    for (entry, role) in [(entries[2], "Dbtr"), (entries[3], "Cdtr")] {
+        assert!(entry.contains(&format!("<{role}Acct><Id><Othr><Id>there<")), "{entry}");
+        assert!(entry.contains(&format!("<{role}Agt><FinInstnId><Othr><Id>BJPY<")), "{entry}");
+    }
+}
+
+#[test]
+fn a_zengin_value_date_is_in_the_heisei_era_only_if_it_cannot_be_misread() {
+    for (date, expected) in [
+        ("2019-05-01", Some("010501")),
+        ("2019-04-30", Some("310430")),
+        ("1997-01-01", Some("090101")),
+        // Heisei 8, in a file of Reiwa 8.
+        ("1996-12-31", None),
+        ("1985-04-01", None),
+    ] {
+        let mut statement = receipt("", None, None);
+        statement.entries[0].value_date = date.to_owned();
+        let known = OffLedger::default();
+        let bytes = zengin::statement::write(&statement, Default::default(), &known, TIME_MS).ok();
+        assert_eq!(bytes.as_ref().map(|it| &it[217..223]), expected.map(str::as_bytes), "{date}");
     }
 }
