@@ -24,7 +24,8 @@ pub enum CoreCommand {
     /// Create its directory, with opening balances and API keys.
     #[command(after_help = "Example:\n  \
         kanjo bank core init --data ./core --currency JPY --account 0001-001-1234567=5000000\n\n\
-        It also has the accounts 'control' and 'suspense', which are empty unless you list them.")]
+        It also has the accounts 'control', 'suspense' and 'interbank', which are empty unless\n\
+        you list them. Only 'interbank' can be overdrawn.")]
     Init {
         /// Directory to create.
         #[arg(long, value_name = "DIR")]

@@ -17,13 +17,13 @@ fn assert_refused((exit, output): (i32, Value), code: &str) {
 }
 
 #[track_caller]
-fn assert_ends((exit, request): (i32, Value), state: &str, reason: Option<&str>) {
+pub fn assert_ends((exit, request): (i32, Value), state: &str, reason: Option<&str>) {
     let found = (exit, request["state"].as_str(), request["items"][0]["reason"].as_str());
     assert_eq!(found, (reason.is_some().into(), Some(state), reason), "{request}");
 }
 
 /// Runs a command that writes an ISO 20022 message, and validates that against its schema.
-fn valid_xml(rig: &Rig, line: &str, schema: &str) -> String {
+pub fn valid_xml(rig: &Rig, line: &str, schema: &str) -> String {
     let output = rig.command(&format!("bank {line} --api-key-file aiko.key")).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     std::fs::write(rig.path("out.xml"), &output.stdout).unwrap();

@@ -209,7 +209,7 @@ impl Rig {
         held.into_iter().map(|it| String::from_utf8_lossy(&deliver(it)).into_owned()).collect()
     }
 
-    fn auth(&self, file: &str) -> ClientAuth {
+    pub fn auth(&self, file: &str) -> ClientAuth {
         ClientAuth { api_key: Some(ApiKey::read(&self.path(file)).unwrap()), ..Default::default() }
     }
 

@@ -11,6 +11,7 @@
 mod accounting;
 mod attestor;
 mod bank;
+mod bank_interbank;
 mod bank_rig;
 mod clock;
 mod cluster;

@@ -4,7 +4,7 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_api::schema;
 use kanjo_bank_files::Decimal;
-use kanjo_types::{TransactionId, WalletId};
+use kanjo_types::{TokenId, TransactionId, WalletId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -148,6 +148,9 @@ pub struct ItemView {
     /// The payee's wallet.
     #[schema(value_type = Option<schema::WalletId>)]
     pub payee_wallet: Option<WalletId>,
+    /// The token of the payee's bank, if that is another one.
+    #[schema(value_type = Option<schema::TokenId>)]
+    pub payee_token: Option<TokenId>,
     /// The amount.
     pub amount: String,
     /// The execution date.
@@ -306,18 +309,40 @@ pub struct Reconciliation {
     pub supply: String,
     /// The block at which the supply is proven.
     pub height: u64,
+    /// All that has come from other banks, less all that has gone to them, at the same block.
+    pub net_position: String,
+    /// The part of the net position that is not in the control account yet.
+    pub unbooked: String,
+    /// The code with which the core banking system has refused to book it, if it has.
+    pub unbooked_reason: Option<String>,
+    /// What the other banks owe this one, net; negative if this one is the debtor.
+    pub unsettled: String,
+    /// The banks for which this one has set terms.
+    pub banks: Vec<BankPosition>,
     /// The sum of the open items: money in the control account for which no tokens exist.
     pub in_transit: String,
-    /// The control account, less the supply and the money in transit.
+    /// The control account and `unbooked`, less the supply and the money in transit.
     pub difference: String,
     /// How much the control account holds beyond what the bank link's own bookings explain.
     pub unexplained_in_core: String,
-    /// How much the supply exceeds what the bank link's own transactions explain.
+    /// How much the supply exceeds what the bank link's own transactions and the net position
+    /// explain.
     pub unexplained_on_ledger: String,
     /// The balance of the suspense account.
     pub suspense_account: String,
     /// The issues and redemptions whose money is in transit.
     pub open_items: Vec<OpenItem>,
+}
+
+/// The position towards one other bank.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BankPosition {
+    /// The symbol of its token.
+    pub token: String,
+    /// All that has come from its customers, less all that has gone to them.
+    pub net_position: String,
+    /// What it owes this bank, net; negative if this one is the debtor.
+    pub unsettled: String,
 }
 
 /// An issue or a redemption whose money is in transit.

@@ -80,6 +80,8 @@ pub(crate) struct Bank {
     pub changed: Condvar,
     /// Each step holds this for reading, so that a reconciliation can pause them all.
     pub steps: RwLock<()>,
+    /// Held while the net position is being booked. It is locked after `steps` and before `shared`.
+    pub position: Mutex<()>,
 }
 
 impl Bank {

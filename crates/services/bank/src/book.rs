@@ -11,7 +11,7 @@ use crate::journal::StateMachine;
 use crate::request::{Case, Item, Request, total};
 use crate::saga::{Input, Step};
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_types::{Amount, TokenId, TransactionId};
+use kanjo_types::{Amount, SignedAmount, TokenId, TransactionId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The token, as it was proven when the journal was created.
@@ -20,6 +20,19 @@ pub(crate) struct Opening {
     pub token: TokenId,
     pub decimals: u8,
     pub supply: Amount,
+    /// The part of the supply that had come from other banks. It counts as booked.
+    pub position: i128,
+    pub height: u64,
+}
+
+/// A booking between the interbank account and the control account.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct PositionBooking {
+    /// Random, like the id of a request.
+    pub id: u64,
+    /// What it adds to the control account.
+    pub change: i128,
+    /// The block at which the net position was proven.
     pub height: u64,
 }
 
@@ -34,6 +47,8 @@ pub(crate) enum Event {
     Approved { request: usize, person: String, time_ms: u64 },
     Cancelled { request: usize, person: String, time_ms: u64 },
     Stepped { item: ItemId, input: Input, time_ms: u64 },
+    PositionChanged(PositionBooking),
+    PositionBooked { rejection: Option<String> },
 }
 
 /// The indexes of one company's requests.
@@ -62,13 +77,25 @@ pub(crate) struct Book {
     /// What all sagas are known to have added to the control account, and to the supply.
     pub booked: i128,
     pub issued: i128,
-    /// The highest block of any of their transactions.
+    /// The net position that is known to be in the control account.
+    pub position: i128,
+    /// The booking of the net position that has no result yet.
+    pub position_booking: Option<PositionBooking>,
+    /// The code with which the last such booking was rejected, if it was.
+    pub position_rejection: Option<String>,
+    /// The highest block of any transaction of a saga, or of any booking of the net position.
     pub height: u64,
 }
 
 /// Multiplies an amount by one of the factors of an [`Effect`](crate::saga::Effect).
 pub(crate) fn scaled(amount: Amount, factor: i8) -> i128 {
     i128::try_from(amount.0).unwrap_or(i128::MAX).saturating_mul(factor.into())
+}
+
+/// Sums signed amounts.
+pub(crate) fn signed_sum(amounts: impl IntoIterator<Item = SignedAmount>) -> i128 {
+    let units = |it: SignedAmount| scaled(Amount(it.gain()), 1) + scaled(Amount(it.loss()), -1);
+    amounts.into_iter().map(units).fold(0, i128::saturating_add)
 }
 
 impl Book {
@@ -199,11 +226,22 @@ impl StateMachine for Book {
         match event {
             Event::Opened(opening) => self.opening.is_none().then(|| {
                 (self.opening, self.height) = (Some(opening), opening.height);
+                self.position = opening.position;
             }),
             Event::Requested(request) => self.add(request),
             Event::Approved { request, person, time_ms } => self.approve(request, person, time_ms),
             Event::Cancelled { request, person, time_ms } => self.cancel(request, person, time_ms),
             Event::Stepped { item, input, time_ms } => self.step(item, input, time_ms),
+            Event::PositionChanged(booking) => self.position_booking.is_none().then(|| {
+                self.position_booking = Some(booking);
+                self.height = self.height.max(booking.height);
+            }),
+            Event::PositionBooked { rejection } => self.position_booking.take().map(|booking| {
+                if rejection.is_none() {
+                    self.position = self.position.saturating_add(booking.change);
+                }
+                self.position_rejection = rejection;
+            }),
         }
     }
 }
@@ -219,7 +257,8 @@ mod tests {
     const THRESHOLDS: [(u128, u8); 2] = [(100, 1), (250, 2)];
 
     fn opened() -> Book {
-        let opening = Opening { token: TokenId(1), decimals: 0, supply: Amount(0), height: 0 };
+        let opening =
+            Opening { token: TokenId(1), decimals: 0, supply: Amount(0), position: 0, height: 0 };
         Book { opening: Some(opening), ..Book::default() }
     }
 

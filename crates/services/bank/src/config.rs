@@ -6,7 +6,7 @@
 use kanjo_api::payee_name::is_valid_payee_name;
 use kanjo_bank_files::Decimal;
 use kanjo_bank_files::iso20022::{Currency, is_bic};
-use kanjo_types::{UserId, WalletId};
+use kanjo_types::{TokenId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -98,15 +98,28 @@ pub struct CoreSettings {
     /// The account for money that neither a deposit account nor a wallet accepts.
     #[serde(default = "suspense")]
     pub suspense_account: String,
+    /// The account against which the net position towards other banks is booked. It must be able to
+    /// have a debit balance.
+    #[serde(default = "interbank")]
+    pub interbank_account: String,
     /// How long a debit is repeated without an answer before it is cancelled.
     #[serde(default = "debit_timeout_seconds")]
     pub debit_timeout_seconds: u32,
+}
+
+impl CoreSettings {
+    /// Returns the bank's own accounts.
+    pub(crate) fn own_accounts(&self) -> [&String; 3] {
+        [&self.control_account, &self.suspense_account, &self.interbank_account]
+    }
 }
 
 /// The default name of the control account.
 pub const CONTROL_ACCOUNT: &str = "control";
 /// The default name of the suspense account.
 pub const SUSPENSE_ACCOUNT: &str = "suspense";
+/// The default name of the interbank account.
+pub const INTERBANK_ACCOUNT: &str = "interbank";
 
 fn utc() -> String {
     "UTC".to_owned()
@@ -118,6 +131,10 @@ fn control() -> String {
 
 fn suspense() -> String {
     SUSPENSE_ACCOUNT.to_owned()
+}
+
+fn interbank() -> String {
+    INTERBANK_ACCOUNT.to_owned()
 }
 
 fn validity_seconds() -> u32 {
@@ -149,6 +166,7 @@ impl Settings {
                 ca: None,
                 control_account: control(),
                 suspense_account: suspense(),
+                interbank_account: interbank(),
                 debit_timeout_seconds: debit_timeout_seconds(),
             },
         }
@@ -166,8 +184,9 @@ impl Settings {
         require(!core.url.contains(','), "core.url", "it must be one URL")?;
         check_account("core.control_account", &core.control_account)?;
         check_account("core.suspense_account", &core.suspense_account)?;
-        let differ = core.control_account != core.suspense_account;
-        require(differ, "core.suspense_account", "it must not be the control account")
+        check_account("core.interbank_account", &core.interbank_account)?;
+        let differ = BTreeSet::from(core.own_accounts()).len() == core.own_accounts().len();
+        require(differ, "core", "the control, suspense and interbank accounts must differ")
     }
 
     pub(crate) fn zone(&self) -> Result<jiff::tz::TimeZone, SettingError> {
@@ -219,6 +238,9 @@ pub struct Mapping {
     pub account_type: Option<String>,
     /// The wallet.
     pub wallet: WalletId,
+    /// The number of the token in which a payee at another bank is paid.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<TokenId>,
     /// The holder's name for statements. For Zengin it must be in kana or Latin letters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -228,7 +250,7 @@ impl Mapping {
     /// Maps an account of any kind.
     #[must_use]
     pub fn new(account: &str, wallet: WalletId) -> Self {
-        Self { account: account.to_owned(), account_type: None, wallet, name: None }
+        Self { account: account.to_owned(), account_type: None, wallet, token: None, name: None }
     }
 }
 
@@ -282,6 +304,8 @@ impl ZoneRule {
 impl Company {
     pub(crate) fn check(&self) -> Result<(), SettingError> {
         require(!self.accounts.is_empty(), "accounts", "a company needs at least one")?;
+        let are_here = self.accounts.iter().all(|it| it.token.is_none());
+        require(are_here, "accounts", "only a payee can have the token of another bank")?;
         let mut seen = BTreeSet::new();
         for (setting, mappings) in [("accounts", &self.accounts), ("payees", &self.payees)] {
             for Mapping { account, name, .. } in mappings {

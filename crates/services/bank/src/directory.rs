@@ -69,13 +69,16 @@ impl Configuration {
         }
         let core = &self.settings.core;
         for account in company.accounts.iter().map(|it| &it.account) {
-            let is_free = ![&core.control_account, &core.suspense_account].contains(&account);
+            let is_free = !core.own_accounts().contains(&account);
             require(is_free, "accounts", format!("{account} is the bank's own account"))?;
         }
         for (other_name, other) in &self.companies {
             for (own, theirs) in [(&company, other), (other, &company)] {
                 for mapping in &own.accounts {
-                    let mut payees = theirs.payees.iter().filter(|it| it.wallet != mapping.wallet);
+                    let mut payees = theirs
+                        .payees
+                        .iter()
+                        .filter(|it| it.wallet != mapping.wallet || it.token.is_some());
                     let clashes = theirs.accounts.iter().any(|it| it.account == mapping.account)
                         || payees.any(|it| it.account == mapping.account);
                     let problem = format!("{other_name} also maps {}", mapping.account);

@@ -5,6 +5,7 @@ use crate::bank::{Bank, mapping};
 use crate::config::{Company, Mapping};
 use crate::ledger::LedgerError;
 use crate::problem::{self, Result, problem};
+use crate::reconciliation::ledger_error;
 use crate::request::Item;
 use crate::saga::{Saga, Step};
 use jiff::Timestamp;
@@ -14,8 +15,6 @@ use kanjo_bank_files::iso20022::{MessageHeader, camt};
 use kanjo_bank_files::statement::{Holder, OffLedger, PaidTransfer};
 use kanjo_bank_files::zengin::{self, statement::Account};
 use kanjo_http::ApiError;
-use kanjo_types::WalletId;
-use std::collections::HashMap;
 
 /// What a status report calls a Zengin file, which has no message definition.
 const ZENGIN_DEFINITION: &str = "zengin";
@@ -39,6 +38,9 @@ fn iso_reason(code: &str) -> &'static str {
         "wallet_closed" => "AC04",
         "unknown_source_wallet" | "unknown_target_wallet" => "AC01",
         "not_approved" | "not_wallet_owner" | "signer_suspended" => "AG01",
+        "no_interbank_agreement" => "CNOR",
+        "interbank_limit" => "AM23",
+        "settlement_failed" => "ED05",
         _ => "NARR",
     }
 }
@@ -73,19 +75,25 @@ fn paid_transfer(item: &Item) -> Option<PaidTransfer> {
 
 impl Bank {
     /// Returns the holders of the wallets that a company's files can pay. The first mapping of a
-    /// wallet gives its account, and a company's name in the settings is its last resort.
-    fn holders(&self, company: &Company) -> HashMap<WalletId, Holder> {
+    /// wallet at a bank gives its account, and a company's name in the settings is its last resort.
+    fn holders(&self, company: &Company) -> OffLedger {
         let own = company.accounts.iter().chain(&company.payees).map(|it| (it, None));
         let all = self.config.companies.iter().flat_map(|(name, other)| {
             other.accounts.iter().map(move |mapping| (mapping, Some(name)))
         });
-        let mut holders = HashMap::<_, Holder>::new();
+        let mut known = OffLedger::default();
         for (mapping, company) in own.chain(all) {
-            let holder = holders.entry(mapping.wallet).or_default();
-            holder.account.get_or_insert_with(|| mapping.account.clone());
+            let holder = known.holders.entry(mapping.wallet).or_default();
             holder.names.extend(mapping.name.iter().chain(company).cloned());
+            let account = || mapping.account.clone();
+            match mapping.token.filter(|token| *token != self.ledger.token) {
+                Some(token) => {
+                    known.accounts_elsewhere.entry((token, mapping.wallet)).or_insert_with(account)
+                }
+                None => holder.account.get_or_insert_with(account),
+            };
         }
-        holders
+        known
     }
 
     /// Adds the payee names and the company's own labels to a proven statement, and returns what
@@ -96,21 +104,23 @@ impl Bank {
         (name, company): (&str, &Company),
         mapping: &Mapping,
     ) -> Result<OffLedger> {
-        let unavailable = |error| problem::unavailable(problem::LEDGER_UNAVAILABLE, error);
-        self.ledger.client.annotate_statement(statement).map_err(unavailable)?;
+        self.ledger.client.annotate_statement(statement).map_err(ledger_error)?;
         for entry in statement.entries.iter_mut().chain(&mut statement.hold_entries) {
             // The link may read every label, but a company only those that it gave.
             entry.label.take_if(|label| label.namespace != company.user);
         }
-        let attested = self.ledger.client.payee_name(mapping.wallet).map_err(unavailable)?.name;
+        let attested = self.ledger.client.payee_name(mapping.wallet).map_err(ledger_error)?.name;
         let names = [attested, mapping.name.clone(), Some(name.to_owned())].into_iter().flatten();
         let owner = Holder { account: Some(mapping.account.clone()), names: names.collect() };
-        let holders = self.holders(company);
+        let mut known = self.holders(company);
+        for token in statement.entries.iter().filter_map(|entry| entry.counterparty_token) {
+            known.banks.insert(token, self.ledger.symbol(token).map_err(ledger_error)?);
+        }
         let shared = self.shared.lock();
         let book = shared.journal.state()?;
         let ids = statement.entries.iter().map(|entry| entry.transaction_id);
         let transfers = ids.filter_map(|id| Some((id, paid_transfer(book.paid_by(id)?)?)));
-        Ok(OffLedger { owner, holders, transfers: transfers.collect(), ..OffLedger::default() })
+        Ok(OffLedger { owner, transfers: transfers.collect(), ..known })
     }
 
     pub(crate) fn status_report(&self, person: &str, id: &str) -> Result<String> {
@@ -146,13 +156,13 @@ impl Bank {
         let proven = self.ledger.statement(wallet, period.from_ms..period.to_ms, |_| true);
         let (proven, at) = proven.map_err(|error| match error {
             LedgerError::TooLong => unwritable(error),
-            error => problem::unavailable(problem::LEDGER_UNAVAILABLE, error),
+            error => ledger_error(error),
         })?;
         let unit = TokenUnit {
             id: self.ledger.token,
             symbol: settings.currency.clone(),
             decimals: self.decimals,
-            books_zone: None,
+            books_zone: self.ledger.books_zone().map_err(ledger_error)?,
         };
         let mut statement = Statement::new(wallet, &unit, &period, proven.opening);
         for line in proven.lines {

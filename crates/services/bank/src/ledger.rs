@@ -6,9 +6,10 @@
 //! - The issuer's key signs only issues, redemptions and time checks. Money leaves a company's
 //!   wallet only with that company's key.
 
-use crate::book::Opening;
+use crate::book::signed_sum;
 use crate::request::{Item, Movement};
 use crate::saga::Input;
+use jiff::tz::TimeZone;
 use kanjo_api::SubmitOutcome;
 use kanjo_client::{
     BuildError, Client, ClientError, ProveError, Prover, TransactionBuilder, now_ms,
@@ -16,6 +17,7 @@ use kanjo_client::{
 use kanjo_custody::{Custodian, CustodyError, Limits, Role, SigningKey};
 use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, Subject, VerifiedStatement};
+use kanjo_types::interbank::InterbankRecord;
 use kanjo_types::journal::JournalLine;
 use kanjo_types::money::Condition;
 use kanjo_types::record::{RowKey, Table};
@@ -24,6 +26,7 @@ use kanjo_types::{
     Access, Amount, KeySignature, Operation, Record, Refusal, SignedTransaction, TokenId,
     TransactionId, UserId, WalletId,
 };
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,17 +82,44 @@ pub(crate) struct Ledger {
     pub token: TokenId,
 }
 
-/// Returns a token's decimals and supply, and the block at which they are proven.
-pub(crate) fn prove_token(
-    client: &Client,
-    prover: &Prover,
-    token: TokenId,
-) -> std::result::Result<Opening, ProveError> {
-    let subject = Subject::Row { table: Table::Tokens, key: RowKey::token(token) };
-    let proven = prover.verify(&client.proof_of_token(token)?, subject)?;
-    let Fact::State { record: Record::Token(record) } = proven.fact else { return Err(mismatch()) };
-    let supply = record.issued.checked_sub(record.redeemed).ok_or_else(mismatch)?;
-    Ok(Opening { token, decimals: record.decimals, supply, height: proven.at.height })
+/// A token's supply and its bank's agreements with other banks, proven at one block.
+pub(crate) struct ProvenSupply {
+    pub decimals: u8,
+    pub supply: Amount,
+    /// By the other bank's token.
+    pub agreements: BTreeMap<TokenId, InterbankRecord>,
+    pub height: u64,
+}
+
+impl ProvenSupply {
+    pub(crate) fn fetch(
+        client: &Client,
+        prover: &Prover,
+        token: TokenId,
+    ) -> std::result::Result<Self, ProveError> {
+        let (table, (from, to)) = (Table::InterbankAgreements, RowKey::range_of_token(token));
+        let key = RowKey::token(token);
+        let proof = client.proof_of_ranges(&[(Table::Tokens, key, key), (table, from, to)])?;
+        let proven = prover.verify(&proof, Subject::Range { table, from, to })?;
+        let Fact::Ranges { ranges } = proven.fact else { return Err(mismatch()) };
+        // The proof can have further ranges, and the same one twice.
+        let (mut own, mut agreements) = (None, BTreeMap::new());
+        for record in ranges.into_iter().flat_map(|range| range.records) {
+            match record {
+                Record::Token(it) if it.id == token => own = Some(it),
+                Record::Interbank(it) if it.token == token => _ = agreements.insert(it.other, *it),
+                _ => {}
+            }
+        }
+        let own = own.ok_or_else(mismatch)?;
+        let supply = own.issued.checked_sub(own.redeemed).ok_or_else(mismatch)?;
+        Ok(Self { decimals: own.decimals, supply, agreements, height: proven.at.height })
+    }
+
+    /// Returns all that has come from other banks, less all that has gone to them.
+    pub(crate) fn net_position(&self) -> i128 {
+        signed_sum(self.agreements.values().map(InterbankRecord::net_position))
+    }
 }
 
 impl Ledger {
@@ -144,7 +174,18 @@ impl Ledger {
             }
             Movement::Transfer(it) => {
                 let (to, reference) = (it.to, it.ledger_reference());
-                self.sign(&[company], Operation::Transfer { token, from, to, amount, reference })
+                let transfer = match it.payee_token {
+                    Some(payee_token) => Operation::InterbankTransfer {
+                        token,
+                        from,
+                        payee_token,
+                        to,
+                        amount,
+                        reference,
+                    },
+                    None => Operation::Transfer { token, from, to, amount, reference },
+                };
+                self.sign(&[company], transfer)
             }
             &Movement::Charge(client) => {
                 zone(ZoneOperation::Charge { client, token, owner, amount })
@@ -227,13 +268,24 @@ impl Ledger {
     }
 
     /// Returns the supply, proven at a block that is at least `height`.
-    pub(crate) fn supply(&self, height: u64) -> Result<(Amount, u64)> {
+    pub(crate) fn supply(&self, height: u64) -> Result<ProvenSupply> {
         self.client.require_height(height);
-        let proven = prove_token(&self.client, &self.prover, self.token)?;
+        let proven = ProvenSupply::fetch(&self.client, &self.prover, self.token)?;
         self.client.require_height(proven.height);
-        (proven.height >= height)
-            .then_some((proven.supply, proven.height))
-            .ok_or(LedgerError::Behind)
+        (proven.height >= height).then_some(proven).ok_or(LedgerError::Behind)
+    }
+
+    /// Returns the proven symbol of a token.
+    pub(crate) fn symbol(&self, token: TokenId) -> Result<String> {
+        Ok(self.prover.token(&token.0.to_string())?.symbol)
+    }
+
+    /// Returns the time zone of the token's books, if it has any.
+    pub(crate) fn books_zone(&self) -> Result<Option<TimeZone>> {
+        Ok(match self.prover.record(Table::Books, RowKey::token(self.token))? {
+            Some(Record::Books(books)) => Some(books.zone()),
+            _ => None,
+        })
     }
 
     /// Returns the wanted lines of all pages of a statement.

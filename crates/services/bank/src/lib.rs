@@ -9,7 +9,8 @@
 //! # Invariants
 //! - Every step is in the journal before its successor starts, so each movement happens exactly
 //!   once, whichever process is killed and whichever answer is lost.
-//! - The control account equals the token's supply plus the money in transit.
+//! - The control account, with what is not booked yet of the net position towards other banks,
+//!   equals the token's supply plus the money in transit.
 //! - The issuer's key creates and destroys tokens, but cannot take any from a company.
 #![forbid(unsafe_code)]
 
@@ -25,6 +26,7 @@ mod http;
 mod import;
 mod journal;
 mod ledger;
+mod position;
 mod problem;
 mod reconciliation;
 pub mod reference;

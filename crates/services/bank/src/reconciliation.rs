@@ -1,14 +1,16 @@
-//! Reconciliation: the control account must equal the supply plus the money in transit.
+//! Reconciliation: the control account must equal the supply plus the money in transit, once the
+//! [net position](crate::position) towards other banks is booked.
 //!
 //! The workers pause while both balances and the open sagas are read. A booking or transaction that
 //! was sent earlier can still arrive, so each saga's pending action is then looked up, and counts
 //! only if it precedes the balance that was read. The result is exact under load.
 
-use crate::api::{OpenItem, Reconciliation, RequestKind};
+use crate::api::{BankPosition, OpenItem, Reconciliation, RequestKind};
 use crate::bank::Bank;
-use crate::book::scaled;
+use crate::book::{PositionBooking, scaled, signed_sum};
 use crate::core_bank::{Balance, BookingResult};
 use crate::directory::{read_json, write_json};
+use crate::ledger::ProvenSupply;
 use crate::problem::{self, Result, plain, unavailable};
 use crate::saga::{Flow, Step};
 use crate::worker::Job;
@@ -19,18 +21,20 @@ use kanjo_bank_files::Decimal;
 use kanjo_client::now_ms;
 use kanjo_http::ApiError;
 use kanjo_types::Amount;
+use kanjo_types::interbank::InterbankRecord;
 use std::fmt::{self, Display};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How often the date is checked, and a daily report that has failed is tried again.
+/// How often the net position is booked, the date is checked, and a daily report that has failed is
+/// tried again.
 const DAILY_POLL: Duration = Duration::from_secs(30);
 
 fn core_error(cause: impl Display) -> ApiError {
     unavailable(problem::CORE_UNAVAILABLE, cause)
 }
 
-fn ledger_error(cause: impl Display) -> ApiError {
+pub(crate) fn ledger_error(cause: impl Display) -> ApiError {
     unavailable(problem::LEDGER_UNAVAILABLE, cause)
 }
 
@@ -38,12 +42,15 @@ fn ledger_error(cause: impl Display) -> ApiError {
 struct Snapshot {
     control: i128,
     sequence: u64,
-    supply: i128,
-    height: u64,
-    /// What the journal expects of both.
+    ledger: ProvenSupply,
+    /// What the journal expects of both, apart from the net position.
     booked: i128,
     issued: i128,
     started: Vec<Job>,
+    /// The net position that the journal knows to be booked, and the booking without a result.
+    position: i128,
+    position_booking: Option<PositionBooking>,
+    position_rejection: Option<String>,
 }
 
 impl Bank {
@@ -69,21 +76,25 @@ impl Bank {
         let jobs = single.filter_map(|(position, case)| Job::new(case, (position, 0)));
         let started =
             jobs.filter(|it| it.item.flow() != Flow::LedgerOnly && it.saga.step != Step::Queued);
-        let opening = book.opening.map_or(0, |opening| scaled(opening.supply, 1));
+        let opening = book.opening.map_or(0, |it| scaled(it.supply, 1).saturating_sub(it.position));
         let (booked, issued) =
             (opening.saturating_add(book.booked), opening.saturating_add(book.issued));
         let (started, height) = (started.collect(), book.height);
+        let (position, position_booking) = (book.position, book.position_booking);
+        let position_rejection = book.position_rejection.clone();
         drop(shared);
         let (control, sequence) = self.core_balance(&self.config.settings.core.control_account)?;
-        let (supply, height) = self.ledger.supply(height).map_err(ledger_error)?;
+        let ledger = self.ledger.supply(height).map_err(ledger_error)?;
         Ok(Snapshot {
             control,
             sequence,
-            supply: scaled(supply, 1),
-            height,
+            ledger,
             booked,
             issued,
             started,
+            position,
+            position_booking,
+            position_rejection,
         })
     }
 
@@ -92,19 +103,48 @@ impl Bank {
         if let Step::Submit(sent) = &job.saga.step {
             return self
                 .ledger
-                .had_succeeded(sent, job.item.wallet, snapshot.height)
+                .had_succeeded(sent, job.item.wallet, snapshot.ledger.height)
                 .map_err(ledger_error);
         }
-        let Some(key) = job.booking_key() else { return Ok(false) };
-        let booking = self.core.status(&key).map_err(core_error)?;
+        job.booking_key().map_or(Ok(false), |key| self.is_booked(&key, snapshot))
+    }
+
+    fn is_booked(&self, key: &str, snapshot: &Snapshot) -> Result<bool> {
+        let booking = self.core.status(key).map_err(core_error)?;
         Ok(booking.is_some_and(|it| {
             it.result == BookingResult::Booked && it.sequence <= snapshot.sequence
         }))
     }
 
+    /// Returns the net position that is part of the control account in `snapshot`.
+    fn booked_position(&self, snapshot: &Snapshot) -> Result<i128> {
+        Ok(match snapshot.position_booking {
+            Some(late) if self.is_booked(&late.key(), snapshot)? => {
+                snapshot.position.saturating_add(late.change)
+            }
+            _ => snapshot.position,
+        })
+    }
+
+    fn bank_position(&self, agreement: &InterbankRecord) -> Result<BankPosition> {
+        Ok(BankPosition {
+            token: self.ledger.symbol(agreement.other).map_err(ledger_error)?,
+            net_position: agreement.net_position().to_decimal(self.decimals),
+            unsettled: agreement.unsettled().to_decimal(self.decimals),
+        })
+    }
+
+    fn try_booking_position(&self) {
+        let _running = self.steps.read();
+        if let Err(error) = self.book_position() {
+            tracing::warn!(%error, "the booking of the net position is delayed");
+        }
+    }
+
     pub(crate) fn reconcile(&self) -> Result<Reconciliation> {
+        self.try_booking_position();
         let (snapshot, settings) = (self.snapshot()?, &self.config.settings);
-        let Snapshot { control, supply, mut booked, mut issued, .. } = snapshot;
+        let Snapshot { control, ref ledger, mut booked, mut issued, .. } = snapshot;
         let text = |units: i128| {
             let sign = if units < 0 { "-" } else { "" };
             format!("{sign}{}", Amount(units.unsigned_abs()).to_decimal(self.decimals))
@@ -130,7 +170,11 @@ impl Bank {
                 });
             }
         }
-        let (in_core, on_ledger) = (control.saturating_sub(booked), supply.saturating_sub(issued));
+        let (supply, position) = (scaled(ledger.supply, 1), ledger.net_position());
+        let booked_position = self.booked_position(&snapshot)?;
+        let in_core = control.saturating_sub(booked).saturating_sub(booked_position);
+        let on_ledger = supply.saturating_sub(issued).saturating_sub(position);
+        let agreements = || ledger.agreements.values();
         let report = Reconciliation {
             balanced: in_core == on_ledger,
             date: self.today().to_string(),
@@ -140,7 +184,12 @@ impl Bank {
             control_account: text(control),
             core_sequence: snapshot.sequence,
             supply: text(supply),
-            height: snapshot.height,
+            height: ledger.height,
+            net_position: text(position),
+            unbooked: text(position.saturating_sub(booked_position)),
+            unbooked_reason: snapshot.position_rejection.filter(|_| position != booked_position),
+            unsettled: text(signed_sum(agreements().map(InterbankRecord::unsettled))),
+            banks: agreements().map(|it| self.bank_position(it)).collect::<Result<_>>()?,
             in_transit: text(booked.saturating_sub(issued)),
             difference: text(in_core.saturating_sub(on_ledger)),
             unexplained_in_core: text(in_core),
@@ -174,14 +223,15 @@ impl Bank {
         write_json(&path.with_extension("json"), report)
     }
 
-    /// Reconciles at the start and on each new date, and keeps the first report of each date.
+    /// Reconciles at the start and on each new date, and keeps the first report of each date. In
+    /// between, it keeps the net position booked.
     pub(crate) fn reconcile_daily(&self) {
         let mut done = None;
         loop {
             let today = self.today();
-            if done != Some(today)
-                && let Ok(report) = self.reconcile()
-            {
+            if done == Some(today) {
+                self.try_booking_position();
+            } else if let Ok(report) = self.reconcile() {
                 let is_saved = self.daily_report(today).is_ok();
                 match if is_saved { Ok(()) } else { self.save(&report) } {
                     Ok(()) => done = Some(today),
@@ -199,7 +249,7 @@ impl Display for Reconciliation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { token, currency, date, height, .. } = self;
         writeln!(f, "Reconciliation of {token} in {currency} on {date}, at block {height}")?;
-        let lines = [
+        let mut lines = vec![
             ("control account", &self.control_account),
             ("supply", &self.supply),
             ("in transit", &self.in_transit),
@@ -208,14 +258,32 @@ impl Display for Reconciliation {
             ("unexplained on the ledger", &self.unexplained_on_ledger),
             ("suspense account", &self.suspense_account),
         ];
+        if !self.banks.is_empty() {
+            lines.extend([
+                ("net position", &self.net_position),
+                ("  not booked yet", &self.unbooked),
+                ("  unsettled", &self.unsettled),
+            ]);
+        }
         let width = lines.iter().map(|(_, amount)| amount.len()).max().unwrap_or(0);
         for (name, amount) in lines {
             writeln!(f, "  {name:30}  {amount:>width$}")?;
+        }
+        for BankPosition { token, net_position, unsettled } in &self.banks {
+            writeln!(f, "  with {token}: net position {net_position}, unsettled {unsettled}")?;
+        }
+        if let Some(code) = &self.unbooked_reason {
+            writeln!(f, "  The core banking system refuses to book the net position: {code}.")?;
         }
         for OpenItem { request, company, kind, step, amount } in &self.open_items {
             writeln!(f, "  open: {} {request} of {company}, {amount}, at {step}", kind.name())?;
         }
         match self.balanced {
+            true if Decimal::parse(&self.unbooked) != Some(Decimal::default()) => writeln!(
+                f,
+                "✓ The control account and the unbooked net position equal the supply plus the \
+                 money in transit."
+            ),
             true => {
                 writeln!(f, "✓ The control account equals the supply plus the money in transit.")
             }

@@ -6,7 +6,7 @@ use crate::core_bank::CoreClient;
 use crate::directory::{Configuration, Directory, DirectoryError};
 use crate::http;
 use crate::journal::{DurableState, JournalError};
-use crate::ledger::{Ledger, Signer, prove_token};
+use crate::ledger::{Ledger, ProvenSupply, Signer};
 use kanjo_auth::audit::writer::Durability;
 use kanjo_auth::{AccessConfig, ApiKey, AuthError, ClientAuth, Gate};
 use kanjo_client::{Client, ClientError, ProveError, Prover};
@@ -99,7 +99,10 @@ fn opening(
     if let Some(opening) = journal.state()?.opening {
         return Ok(opening);
     }
-    let opening = prove_token(client, prover, prover.token(symbol)?.id)?;
+    let token = prover.token(symbol)?.id;
+    let proven = ProvenSupply::fetch(client, prover, token)?;
+    let ProvenSupply { decimals, supply, height, .. } = proven;
+    let opening = Opening { token, decimals, supply, position: proven.net_position(), height };
     if opening.decimals > DECIMALS_MAX {
         return Err(StartError::Decimals(opening.decimals));
     }
@@ -155,6 +158,7 @@ impl Bank {
             shared: Shared::new(journal).into(),
             changed: Default::default(),
             steps: Default::default(),
+            position: Default::default(),
             directory,
             config: configuration,
         })

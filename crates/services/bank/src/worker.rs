@@ -6,13 +6,14 @@
 use crate::bank::{Bank, Shared};
 use crate::book::{Book, Event, ItemId};
 use crate::core_bank::{Booking, BookingRequest, BookingResult};
+use crate::journal::JournalError;
 use crate::ledger::LedgerError;
 use crate::problem::NO_COMPANY_KEY;
 use crate::request::{Case, Item};
 use crate::saga::{Flow, Input, Saga, Step};
 use kanjo_backoff::Backoff;
 use kanjo_client::{ClientError, now_ms};
-use kanjo_types::{Refusal, UserId};
+use kanjo_types::{Amount, Refusal, UserId};
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
@@ -38,13 +39,17 @@ pub(crate) struct Delay {
 
 /// A step has no result yet.
 #[derive(Debug, thiserror::Error)]
-enum StepError {
+pub(crate) enum StepError {
     #[error(transparent)]
     Ledger(#[from] LedgerError),
     #[error("the core banking system: {0}")]
     Core(#[from] ClientError),
     #[error("the core banking system has answered about another key")]
     WrongKey,
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    #[error("the random number generator: {0}")]
+    Random(#[from] getrandom::Error),
 }
 
 impl StepError {
@@ -61,6 +66,7 @@ impl StepError {
             Self::Core(_) | Self::WrongKey => {
                 "the core banking system has given no usable answer".into()
             }
+            Self::Journal(_) | Self::Random(_) => "the bank link has a fault".into(),
         }
     }
 }
@@ -172,14 +178,23 @@ impl Bank {
         let _ = self.record(shared, Event::Stepped { item: job.id, input, time_ms: now_ms() });
     }
 
-    fn act(&self, job: &Job, refusal: Option<Refusal>) -> Result<Input, StepError> {
-        let (settings, key) = (&self.config.settings, job.booking_key().unwrap_or_default());
-        let booking = |account: &str| BookingRequest {
+    pub(crate) fn booking_request(&self, account: &str, amount: Amount) -> BookingRequest {
+        let settings = &self.config.settings;
+        BookingRequest {
             account: account.to_owned(),
             control_account: settings.core.control_account.clone(),
-            amount: job.item.amount.to_decimal(self.decimals),
+            amount: amount.to_decimal(self.decimals),
             currency: settings.currency.clone(),
-        };
+        }
+    }
+
+    fn act(&self, job: &Job, refusal: Option<Refusal>) -> Result<Input, StepError> {
+        let (settings, key) = (&self.config.settings, job.booking_key().unwrap_or_default());
+        let booking = |account: &str| self.booking_request(account, job.item.amount);
+        if job.saga.step == Step::Credit && job.item.flow() == Flow::Redemption {
+            // The tokens may have come from another bank since the last booking.
+            self.book_position()?;
+        }
         let timeout_ms = u64::from(settings.core.debit_timeout_seconds) * 1_000;
         let answer = match &job.saga.step {
             Step::Queued | Step::Done(_) => return Ok(Input::Start(now_ms())),
@@ -191,7 +206,7 @@ impl Bank {
             Step::Credit => self.core.credit(&key, &booking(&job.item.account))?,
             Step::Suspend => self.core.credit(&key, &booking(&settings.core.suspense_account))?,
         };
-        (answer.key == key).then(|| input_of(answer)).ok_or(StepError::WrongKey)
+        input_of(&key, answer)
     }
 
     fn sign(&self, job: &Job) -> Result<Input, StepError> {
@@ -212,12 +227,14 @@ impl Bank {
     }
 }
 
-fn input_of(booking: Booking) -> Input {
+/// Returns the result of the booking with this key.
+pub(crate) fn input_of(key: &str, booking: Booking) -> Result<Input, StepError> {
     let reason = booking.reason.as_deref().unwrap_or("rejected").chars();
     match booking.result {
-        BookingResult::Booked => Input::Booked,
-        BookingResult::Rejected => {
-            Input::Refused(reason.filter(|it| !it.is_control()).take(REASON_CHARS_MAX).collect())
-        }
+        _ if booking.key != key => Err(StepError::WrongKey),
+        BookingResult::Booked => Ok(Input::Booked),
+        BookingResult::Rejected => Ok(Input::Refused(
+            reason.filter(|it| !it.is_control()).take(REASON_CHARS_MAX).collect(),
+        )),
     }
 }

@@ -14,7 +14,7 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use std::sync::Arc;
 
-/// Compares the control account with the supply now. Only an operator may.
+/// Books the net position, and compares the control account with the supply. Only an operator may.
 #[utoipa::path(post, path = "/v1/reconciliations", tag = "monitoring", operation_id = "reconcile",
     responses((status = 200, description = "The report.", body = Reconciliation)))]
 pub(super) async fn reconcile(caller: Caller) -> Result<Json<Reconciliation>> {
@@ -99,6 +99,11 @@ impl Api {
                 "zone_rule_problems",
                 "Zone rules that cannot be applied",
                 shared.zone_problems.len() as u64,
+            ),
+            (
+                "position_rejected",
+                "1 if the core banking system rejected the last booking of the net position",
+                shared.journal.state()?.position_rejection.is_some().into(),
             ),
             (
                 "reconciled",

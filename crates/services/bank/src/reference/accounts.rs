@@ -2,13 +2,14 @@
 //!
 //! # Invariants
 //! - A key gets one result, and keeps it for ever.
-//! - A booking makes both of its entries or neither, and overdraws no account.
+//! - A booking makes both of its entries or neither, and overdraws only the interbank account.
 
+use crate::config::INTERBANK_ACCOUNT;
 use crate::core_bank::{Balance, Booking, BookingRequest, BookingResult};
 use crate::journal::StateMachine;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_bank_files::Decimal;
-use kanjo_types::Amount;
+use kanjo_types::{Amount, SignedAmount};
 use std::collections::{BTreeMap, HashMap};
 
 /// What a booking does to the deposit account.
@@ -29,7 +30,7 @@ pub(super) enum Event {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Account {
-    balance: u128,
+    balance: SignedAmount,
     is_closed: bool,
 }
 
@@ -43,7 +44,8 @@ pub(super) struct Accounts {
 
 impl Accounts {
     pub(super) fn new(currency: String, decimals: u8, balances: BTreeMap<String, u128>) -> Self {
-        let open = |(name, balance)| (name, Account { balance, is_closed: false });
+        let open =
+            |(name, balance)| (name, Account { balance: Amount(balance).into(), is_closed: false });
         Self {
             currency,
             decimals,
@@ -55,7 +57,7 @@ impl Accounts {
     pub(super) fn balance(&self, name: &str) -> Option<Balance> {
         self.accounts.get(name).map(|account| Balance {
             account: name.to_owned(),
-            balance: Amount(account.balance).to_decimal(self.decimals),
+            balance: account.balance.to_decimal(self.decimals),
             currency: self.currency.clone(),
             closed: account.is_closed,
             sequence: self.bookings.len() as u64,
@@ -80,7 +82,10 @@ impl Accounts {
             Some(account) => Ok(account.balance),
         };
         let (payer, payee) = (balance(from)?, balance(to)?);
-        let payer = payer.checked_sub(amount).ok_or("insufficient_funds")?;
+        let amount = SignedAmount::from(Amount(amount));
+        let payer =
+            payer.checked_sub(amount).filter(|it| it.loss() == 0 || from == INTERBANK_ACCOUNT);
+        let payer = payer.ok_or("insufficient_funds")?;
         let payee = payee.checked_add(amount).ok_or("invalid_amount")?;
         for (name, balance) in [(from, payer), (to, payee)] {
             self.accounts.insert(name.clone(), Account { balance, is_closed: false });
@@ -112,7 +117,7 @@ impl StateMachine for Accounts {
             }
             Event::Changed(name, balance, is_closed) => {
                 let account = self.accounts.entry(name).or_default();
-                account.balance = balance.unwrap_or(account.balance);
+                account.balance = balance.map_or(account.balance, |it| Amount(it).into());
                 account.is_closed = is_closed.unwrap_or(account.is_closed);
             }
         }

@@ -12,7 +12,7 @@
 mod accounts;
 pub(crate) mod http;
 
-use crate::config::{CONTROL_ACCOUNT, SUSPENSE_ACCOUNT, SettingError};
+use crate::config::{CONTROL_ACCOUNT, INTERBANK_ACCOUNT, SUSPENSE_ACCOUNT, SettingError};
 use crate::config::{check_account, check_currency, require};
 use crate::directory::{DirectoryError, create_empty, read_json, write_json};
 use crate::journal::DurableState;
@@ -48,14 +48,15 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns settings with these accounts, and with a control and a suspense account, which are
-    /// empty unless they are listed.
+    /// Returns settings with these accounts, and with a control, a suspense and an interbank
+    /// account, which are empty unless they are listed.
     pub fn new<'a>(
         currency: &str,
         decimals: u8,
         accounts: impl IntoIterator<Item = (&'a str, Decimal)>,
     ) -> Self {
-        let own = [CONTROL_ACCOUNT, SUSPENSE_ACCOUNT].map(|name| (name, Decimal::default()));
+        let own = [CONTROL_ACCOUNT, SUSPENSE_ACCOUNT, INTERBANK_ACCOUNT]
+            .map(|name| (name, Decimal::default()));
         let accounts =
             own.into_iter().chain(accounts).map(|(name, balance)| (name.to_owned(), balance));
         Self { currency: currency.to_owned(), decimals, accounts: accounts.collect() }
