@@ -17,6 +17,7 @@ use kanjo_cli_kit::parse::millis;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::log_to_stderr;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_client::api::TokenRef;
 use kanjo_client::keys::KeyFile;
 use kanjo_client::now_ms;
 use kanjo_settings::ConfigArg;
@@ -24,6 +25,7 @@ use kanjo_terminal::config::{self, Arrangement, LedgerConfig, PeerInfo, SetupErr
 use kanjo_terminal::control::{
     self, BilateralPosition, ControlError, Instruction, Request, Response, send_request,
 };
+use kanjo_terminal::interbank::InterbankStatus;
 use kanjo_terminal::limits::{PreferenceChange, PreferencesFile};
 use kanjo_terminal::rings::JoinPolicy;
 use kanjo_terminal::service;
@@ -218,6 +220,11 @@ pub struct RunArgs {
     #[arg(long, value_name = "MODE", value_enum, num_args = 0..=1, require_equals = true,
         default_missing_value = "masked")]
     ring: Option<RingParticipation>,
+    /// The bank's deposit token. The terminal then records what the bank owes for its customers'
+    /// payments to other banks, and confirms what rounds have paid to it. This needs the scope
+    /// read-all.
+    #[arg(long, value_name = "SYMBOL")]
+    deposit_token: Option<TokenRef>,
     #[command(flatten)]
     config: ConfigArg,
     /// Stop when standard input closes. For programs that run the terminal as a child process.
@@ -392,6 +399,11 @@ fn run(ctx: &Context, args: &RunArgs) -> CliResult {
         let node = ctx.client()?;
         let started = service::start(&args.at.data, args.listen.as_deref(), Some(node)).await;
         let running = started.map_err(|error| CliError::new("start", error))?;
+        if let Some(token) = &args.deposit_token {
+            let why = "--deposit-token needs an arrangement that settles on a ledger";
+            let rounds = running.service.rounds().ok_or_else(|| CliError::usage(why))?;
+            rounds.set_deposit_token(token.clone());
+        }
         match args.ring {
             Some(RingParticipation::Masked) => running.service.join_rings(JoinPolicy::Masked),
             Some(RingParticipation::Any) => running.service.join_rings(JoinPolicy::Any),
@@ -563,6 +575,14 @@ fn print_ledger_status(ledger: &control::LedgerStatus, position: i128, all: &Arr
     }
     if let Some(problem) = &ledger.error {
         say!("  {} {problem}", red("No rounds:"));
+    }
+    if let Some(InterbankStatus { token, agreements, problems }) = &ledger.interbank {
+        if !agreements.is_empty() {
+            say!("  settles the payments between {token} and {}", agreements.join(", "));
+        } else if problems.is_empty() {
+            say!("  no agreement of {token} names this netting, {}", ledger.netting);
+        }
+        problems.iter().for_each(|why| say!("  {} {why}", red("Payments are not settled:")));
     }
     print_preferences(&ledger.preferences, all);
 }

@@ -6,7 +6,8 @@
 //! the running terminal may still use an older `arrangement.json`.
 
 use crate::config::PeerInfo;
-use crate::files::{EntryError, named_bank};
+use crate::files::{EntryError, check_unreserved, named_bank};
+use crate::interbank::InterbankStatus;
 use crate::ledger::LedgerError;
 use crate::limits::{PreferenceChange, PreferencesFile};
 use crate::rings::{RingRequest, RingStatus};
@@ -114,6 +115,8 @@ pub struct LedgerStatus {
     pub exclusion: Option<String>,
     /// Whether the issuer has wound the netting down.
     pub wound_down: bool,
+    /// The settlement of the payments of the bank's customers, if it has a deposit token.
+    pub interbank: Option<InterbankStatus>,
     /// The bank's limits and priorities.
     pub preferences: PreferencesFile,
 }
@@ -446,6 +449,7 @@ fn ledger_status(service: &Service) -> Option<Box<LedgerStatus>> {
         last_round: status.last,
         error: status.error,
         exclusion: status.exclusion,
+        interbank: status.interbank,
         wound_down: rounds.is_wound_down(),
         preferences: service.preferences(),
     }))
@@ -484,6 +488,7 @@ fn booking(service: &Service, one: Instruction, today: &str) -> Result<Booking, 
     if reference.is_empty() {
         return Err(EntryError::NoReference);
     }
+    check_unreserved(&reference)?;
     let payee = named_bank(&to, service.arrangement())?;
     let obligation = Obligation { payer: service.me(), payee, amount, reference };
     Ok(Booking { obligation, held_until })

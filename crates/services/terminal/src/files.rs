@@ -4,6 +4,7 @@
 use crate::agents;
 use crate::config::Arrangement;
 use crate::control::{Instruction, ListedObligation};
+use crate::interbank::REFERENCE_PREFIX;
 use crate::state_machine::identity;
 use kanjo_bank_files::interbank::{self, Payment, Route};
 use kanjo_bank_files::iso20022::{Currency, MessageHeader, pacs009};
@@ -26,6 +27,11 @@ pub enum EntryError {
     /// The reference is empty.
     #[error("it has no reference, which is needed to detect duplicates")]
     NoReference,
+    /// The reference is of the kind that the terminal writes itself.
+    #[error(
+        "a reference that starts with '{REFERENCE_PREFIX}' is reserved for customers' payments"
+    )]
+    ReservedReference,
     /// The payment on this earlier line has the same identity.
     #[error("it has the same reference as the payment on line {0}")]
     Duplicate(usize),
@@ -62,6 +68,15 @@ pub enum EntryError {
     /// The bank's name is not among those listed.
     #[error("there is no bank '{}'; the banks are {}", .0, .1.join(", "))]
     UnknownBank(String, Vec<String>),
+}
+
+/// Refuses a reference that would pass for the settlement of customers' payments.
+pub(crate) fn check_unreserved(reference: &str) -> Result<(), EntryError> {
+    if reference.starts_with(REFERENCE_PREFIX) {
+        Err(EntryError::ReservedReference)
+    } else {
+        Ok(())
+    }
 }
 
 /// Finds a bank by its name, BIC or member id.
@@ -125,6 +140,7 @@ fn obligation(payment: &Payment, all: &Arrangement, me: Party) -> Result<Obligat
     let amount = u64::try_from(units).map_err(|_| EntryError::TooLarge(payment.amount))?;
     let owed = Obligation { payer, payee, amount, reference: payment.reference.trim().to_owned() };
     owed.check()?;
+    check_unreserved(&owed.reference)?;
     Ok(owed)
 }
 

@@ -6,7 +6,8 @@
 
 use crate::config::LedgerConfig;
 use crate::state_machine::AccountSnapshot;
-use kanjo_client::api::{RecordView, SubmitOutcome};
+use kanjo_client::api::interbank::InterbankPosition;
+use kanjo_client::api::{RecordView, SubmitOutcome, TokenRef};
 use kanjo_client::{BuildError, Client, ClientError, Page, TransactionBuilder, VALID_FOR_DEFAULT};
 use kanjo_netting::settlement::{Books, Pair, Payout, SettledPrefix, Settlement};
 use kanjo_netting::{Party, Roster};
@@ -14,7 +15,8 @@ use kanjo_types::netting::{NettingAccount, NettingRecord};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::SecretKey;
 use kanjo_types::{
-    Access, Amount, Hash, NettingId, Operation, ResultCode, TransactionId, UserId, WalletId, codec,
+    Access, Amount, Hash, NettingId, Operation, ResultCode, TokenId, TransactionId, UserId,
+    WalletId, codec,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -355,6 +357,28 @@ impl LedgerClient {
             Some(Record::NettingAccount(account)) => Ok(*account),
             _ => Err(LedgerError::UnexpectedResponse("a netting account")),
         }
+    }
+
+    /// Returns the agreements of the bank that issues `token`.
+    pub(crate) fn interbank_position(
+        &self,
+        token: &TokenRef,
+    ) -> Result<InterbankPosition, LedgerError> {
+        Ok(self.client.interbank_position(token)?)
+    }
+
+    pub(crate) fn owner_of(&self, wallet: WalletId) -> Result<UserId, LedgerError> {
+        Ok(self.client.wallet(wallet)?.owner)
+    }
+
+    /// Confirms that `settled` is paid of all that the bank of `token` has received from `other`.
+    pub(crate) fn confirm_settlement(
+        &self,
+        token: TokenId,
+        other: TokenId,
+        settled: Amount,
+    ) -> Result<(), LedgerError> {
+        self.submit(vec![Operation::ConfirmSettlement { token, other, settled }]).map(drop)
     }
 
     /// Opens a round.

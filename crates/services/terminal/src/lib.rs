@@ -13,6 +13,7 @@
 //! - [`journal`]: the write-ahead log of its events.
 //! - [`rounds`]: participation in netting rounds on a [`ledger`], subject to the bank's limits
 //!   ([`limits`]).
+//! - [`interbank`]: the obligations that payments between the banks' customers create.
 //! - [`rings`]: the older ring protocol, which needs no ledger.
 //! - [`service`]: the running terminal.
 //! - [`recovery`]: the restoration of lost obligations from the other banks.
@@ -36,6 +37,7 @@ mod agents;
 pub mod config;
 pub mod control;
 pub mod files;
+pub mod interbank;
 pub mod journal;
 pub mod ledger;
 pub mod limits;

@@ -11,10 +11,12 @@
 //! leaves it; once all participants have, the ledger lets the next one open. After a
 //! wind-down, the terminal closes the bank's account.
 
+use crate::interbank::{InterbankDriver, InterbankStatus};
 use crate::ledger::{BoardEntry, BoardEvent, LedgerClient, LedgerError};
 use crate::limits::PreferenceChange;
 use crate::service::{Service, TerminalError};
 use crate::state_machine::BalanceChange;
+use kanjo_client::api::TokenRef;
 use kanjo_netting::round::{Message, MessageError, Phase, Round, Timeouts};
 use kanjo_netting::settlement::{Books, SettledChain, Settlement};
 use kanjo_netting::{LEAVE_MESSAGE, Party, RECHECK_MESSAGE};
@@ -87,6 +89,8 @@ pub struct RoundStatus {
     pub error: Option<String>,
     /// Why the token's rules exclude this bank from the latest round, if they do.
     pub exclusion: Option<String>,
+    /// The settlement of the payments of the bank's customers, if it has a deposit token.
+    pub interbank: Option<InterbankStatus>,
     /// The latest time at which the current round ends.
     until: Option<Instant>,
     /// Whether the latest round has ended, but not all participants have left it.
@@ -99,6 +103,7 @@ pub struct RoundDriver {
     status: Mutex<RoundStatus>,
     /// Whether the state machine has caught up with the ledger since the terminal started.
     has_caught_up: AtomicBool,
+    deposit_token: Mutex<Option<TokenRef>>,
     stop: AtomicBool,
 }
 
@@ -152,7 +157,19 @@ impl RoundDriver {
     #[must_use]
     pub fn new(ledger: LedgerClient) -> Self {
         let (has_caught_up, stop) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { ledger, status: Mutex::default(), has_caught_up, stop }
+        Self {
+            ledger,
+            status: Mutex::default(),
+            has_caught_up,
+            deposit_token: Mutex::default(),
+            stop,
+        }
+    }
+
+    /// Makes the terminal [settle](crate::interbank) the payments in the bank's deposit token,
+    /// under the agreements that name this netting.
+    pub fn set_deposit_token(&self, token: TokenRef) {
+        *self.deposit_token.lock() = Some(token);
     }
 
     /// Returns whether the terminal has learnt what the ledger settled before it started.
@@ -185,12 +202,17 @@ impl RoundDriver {
 
     /// Polls the ledger until the terminal stops.
     pub(crate) fn run(&self, service: &Weak<Service>) {
-        let mut state = State::default();
+        let (mut state, mut interbank) = (State::default(), InterbankDriver::default());
         while !self.stop.load(Ordering::Relaxed) {
             let Some(service) = service.upgrade() else { return };
             let polled = self.poll(&service, &mut state);
             if matches!(polled, Err(RoundError::Ledger(LedgerError::NettingNotFound))) {
                 self.set_caught_up(&service);
+            }
+            // A fault in the round must not keep the bank from confirming what it was paid.
+            let token = self.deposit_token.lock().clone().filter(|_| self.has_caught_up());
+            if let Some(status) = token.and_then(|it| interbank.poll(&service, &self.ledger, &it)) {
+                self.status.lock().interbank = Some(status);
             }
             drop(service);
             let pause = if polled.is_ok() { POLL_INTERVAL } else { RETRY_DELAY };

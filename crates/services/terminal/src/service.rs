@@ -253,6 +253,14 @@ impl Service {
         Ok(self.durable.lock().state()?.check(all))
     }
 
+    /// Reads the state, which is durable.
+    pub(crate) fn inspect<T>(
+        &self,
+        read: impl FnOnce(&StateMachine) -> T,
+    ) -> Result<T, TerminalError> {
+        Ok(read(self.durable.lock().state()?))
+    }
+
     /// Journals a change to the queues of instructions, and wakes the tasks that deliver them.
     fn queue(
         &self,

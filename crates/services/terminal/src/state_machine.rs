@@ -233,6 +233,13 @@ impl StateMachine {
         (0..).zip(all).filter_map(|(at, one)| Some((at, check(&one.obligation).err()?))).collect()
     }
 
+    /// Returns the largest amount that can still be instructed for `payee`.
+    pub(crate) fn capacity(&self, payee: Party) -> u64 {
+        let instructed = self.instructed.get(&payee).map_or(0, |sum| *sum);
+        let instructed = u64::try_from(instructed).unwrap_or(u64::MAX);
+        self.terminal.roster().unsettled_max().saturating_sub(instructed)
+    }
+
     /// Queues or holds instructions atomically.
     ///
     /// # Errors

@@ -6,6 +6,7 @@ mod banks;
 mod config;
 mod files;
 mod hostile;
+mod interbank;
 mod journals;
 mod recovery;
 mod restrictions;

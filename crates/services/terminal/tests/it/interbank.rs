@@ -1,0 +1,170 @@
+//! Payments between the customers of banks that settle in a confidential netting.
+
+use crate::banks::NAMES;
+use crate::recovery::copy_dir;
+use crate::rounds::{EUR, Network, done, on_ledger, until};
+use kanjo_client::TransactionBuilder;
+use kanjo_client::api::{SubmitOutcome, TokenRef};
+use kanjo_terminal::config::secret;
+use kanjo_terminal::control::{Request, Response};
+use kanjo_terminal::service::RunningTerminal;
+use kanjo_types::interbank::{InterbankTerms, SettlementMode};
+use kanjo_types::{Amount, Operation, ResultCode, TokenId};
+use std::fs;
+use std::time::Duration;
+
+const ASA: usize = 0;
+const BOTAN: usize = 1;
+const CHA: usize = 2;
+const TOKENS: [TokenId; 3] = [TokenId(2), TokenId(3), TokenId(4)];
+
+fn set_token(terminal: &RunningTerminal, bank: usize) {
+    terminal.service.rounds().expect("a ledger").set_deposit_token(TokenRef::Number(TOKENS[bank]));
+}
+
+impl Network {
+    /// Gives each bank a deposit token, of which its wallet holds 1,000, and limits of 100.
+    async fn with_deposit_tokens() -> Self {
+        let network = Self::start().await;
+        for (bank, token) in TOKENS.into_iter().enumerate() {
+            let (name, to) = (NAMES[bank], network.wallets[bank]);
+            network.as_issuer(Operation::CreateToken {
+                symbol: name.to_uppercase(),
+                name: name.to_owned(),
+                decimals: 2,
+                issuer: on_ledger(&network.banks, name).user,
+                policy: Box::default(),
+                grants: Vec::new(),
+            });
+            let issue = Operation::Issue { token, to, amount: Amount(1_000) };
+            assert_eq!(network.as_bank(bank, issue), ResultCode::Ok);
+        }
+        let mode = SettlementMode::Confidential(on_ledger(&network.banks, "Asa").netting);
+        for (bank, token) in TOKENS.into_iter().enumerate() {
+            let (wallet, limit) = (network.wallets[bank], Amount(100));
+            let terms =
+                InterbankTerms { enabled: true, limit, settlement_token: EUR, wallet, mode };
+            for other in TOKENS.into_iter().filter(|other| *other != token) {
+                let agree = Operation::SetInterbankTerms { token, other, terms };
+                assert_eq!(network.as_bank(bank, agree), ResultCode::Ok);
+            }
+            set_token(&network.running[bank], bank);
+        }
+        network
+    }
+
+    fn as_bank(&self, bank: usize, operation: Operation) -> ResultCode {
+        let key = secret(&self.banks.path(NAMES[bank])).and_then(|it| it.signing()).expect("a key");
+        let user = self.banks.all.members()[bank].user;
+        let draft = TransactionBuilder::new(self.genesis.chain_id(), user).operation(operation);
+        let signed = draft.valid_for(Duration::from_secs(60)).sign(&key).expect("a transaction");
+        match self.client.submit_for_outcome(&signed).expect("an answer") {
+            SubmitOutcome::Recorded { result, .. } => result,
+            refused @ SubmitOutcome::Refused { .. } => panic!("{refused:?}"),
+        }
+    }
+
+    fn pay(&self, payer: usize, payee: usize, amount: u128) -> ResultCode {
+        let transfer = Operation::InterbankTransfer {
+            token: TOKENS[payer],
+            from: self.wallets[payer],
+            payee_token: TOKENS[payee],
+            to: self.wallets[payee],
+            amount: Amount(amount),
+            reference: String::new(),
+        };
+        self.as_bank(payer, transfer)
+    }
+
+    /// Returns what the ledger counts as settled of a bank's payments to each of the others.
+    fn settled(&self, bank: usize) -> Vec<u128> {
+        let position = self.client.interbank_position(&TokenRef::Number(TOKENS[bank]));
+        position.expect("read").agreements.iter().map(|it| it.sent.settled.0).collect()
+    }
+
+    async fn until_positions(&self, expected: [i128; 3]) {
+        let positions = || NAMES.map(|name| self.banks.status(name).0);
+        until(&format!("the positions are {expected:?}"), || positions() == expected).await;
+    }
+
+    async fn stop(&mut self, bank: usize) {
+        let is_it = |it: &RunningTerminal| usize::from(it.service.me().0) == bank;
+        let at = self.running.iter().position(is_it).expect("it runs");
+        self.running.remove(at).stop().await;
+    }
+
+    /// Starts a terminal that settles the payments of the bank `token_of`.
+    async fn resume(&mut self, bank: usize, token_of: Option<usize>) {
+        let terminal = self.banks.run(NAMES[bank]).await;
+        token_of.inspect(|other| set_token(&terminal, *other));
+        self.running.push(terminal);
+    }
+
+    async fn until_problem(&self, name: &str, part: &str) {
+        let problems = || on_ledger(&self.banks, name).interbank.unwrap_or_default().problems;
+        until(part, || problems().iter().any(|it| it.contains(part))).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hidden_round_settles_the_payments_of_customers_and_frees_the_limit() {
+    let mut network = Network::with_deposit_tokens().await;
+    done(&network.banks, "Asa", &Request::PayIn(60, false));
+    for (payer, payee, amount) in [(ASA, BOTAN, 100), (BOTAN, CHA, 70), (CHA, ASA, 40)] {
+        assert_eq!(network.pay(payer, payee, amount), ResultCode::Ok);
+    }
+    assert_eq!(network.pay(ASA, BOTAN, 1), ResultCode::InterbankLimit);
+    network.until_positions([-60, 30, 30]).await;
+    let forged = network.banks.owe("Asa", "Botan", 1, " interbank:2:3:100");
+    assert!(matches!(&forged, Response::Refused(why) if why.contains("reserved")), "{forged:?}");
+    assert_eq!(network.settled(ASA), [0, 0], "a signed obligation has paid nothing yet");
+
+    // Botan does not confirm, and then loses its journal.
+    network.stop(BOTAN).await;
+    network.resume(BOTAN, None).await;
+    let banks = &network.banks;
+    banks.wait_until("Botan", |others| others.iter().all(|it| it.reconciled)).await;
+    done(banks, "Cha", &Request::OpenRound);
+    until("the round", || NAMES.map(|it| on_ledger(banks, it).balance) == [0, 30, 30]).await;
+    let settled = |network: &Network| [ASA, BOTAN, CHA].map(|bank| network.settled(bank));
+    until("two confirm", || settled(&network) == [[0, 0], [0, 70], [40, 0]]).await;
+    network.stop(BOTAN).await;
+    fs::remove_dir_all(network.banks.path("Botan").join("journal")).expect("removed");
+    network.resume(BOTAN, Some(BOTAN)).await;
+    until("Botan confirms", || network.settled(ASA) == [100, 0]).await;
+    assert_eq!(network.pay(ASA, BOTAN, 100), ResultCode::Ok);
+    network.until_positions([-100, 100, 0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_lost_journal_nor_a_backup_nor_another_terminal_owes_a_payment_twice() {
+    let mut network = Network::with_deposit_tokens().await;
+    let (journal, backup) = (network.banks.path("Asa").join("journal"), network.banks.path("old"));
+    assert_eq!(network.pay(ASA, BOTAN, 1), ResultCode::Ok);
+    network.until_positions([-1, 1, 0]).await;
+    network.stop(ASA).await;
+    copy_dir(&journal, &backup);
+    assert_eq!(network.pay(ASA, BOTAN, 2), ResultCode::Ok);
+    network.stop(CHA).await;
+    network.resume(CHA, Some(ASA)).await;
+    network.until_problem("Cha", "does not belong to this terminal").await;
+    network.resume(ASA, Some(ASA)).await;
+    network.until_positions([-3, 3, 0]).await;
+
+    for (amount, total, has_backup) in [(4, 7, true), (8, 15, false)] {
+        network.stop(ASA).await;
+        network.stop(BOTAN).await;
+        fs::remove_dir_all(&journal).expect("removed");
+        if has_backup {
+            copy_dir(&backup, &journal);
+        }
+        assert_eq!(network.pay(ASA, BOTAN, amount), ResultCode::Ok);
+        network.resume(ASA, Some(ASA)).await;
+        network.until_problem("Asa", "Botan are not reconciled").await;
+        network.resume(BOTAN, Some(BOTAN)).await;
+        network.until_positions([-total, total, 0]).await;
+    }
+    let owed = network.banks.list("Asa").into_iter().map(|it| (it.reference, it.amount));
+    let expected = [1, 2, 4, 8].map(|amount| (format!("interbank:2:3:{}", amount - 1), amount));
+    assert_eq!(Vec::from_iter(owed), expected);
+}
