@@ -18,8 +18,9 @@ pub struct DryRunRequest {
     /// The user who would sign. The client must be able to read it, and any other party.
     #[schema(value_type = schema::UserId)]
     pub author: UserId,
-    /// 1 to 256 operations: transfers, splits, payments of requests, refunds, operations on holds,
-    /// issuance and redemption, with their parties, conditions and labels.
+    /// 1 to 256 operations: transfers, also between banks, splits, payments of requests, refunds,
+    /// operations on holds, issuance and redemption, with their parties, conditions, value dates
+    /// and labels.
     #[schema(value_type = Vec<schema::Operation>)]
     pub operations: Vec<Operation>,
 }
@@ -41,6 +42,10 @@ pub struct DryRunMovement {
     /// Receiving wallet; null for a redemption.
     #[schema(value_type = Option<schema::WalletId>)]
     pub to: Option<WalletId>,
+    /// The token of the payee's bank, if that is another one.
+    #[schema(value_type = Option<schema::TokenId>)]
+    #[serde(default)]
+    pub payee_token: Option<TokenId>,
     /// The amount, without the fee. That of a release includes the fee that returns with it.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,

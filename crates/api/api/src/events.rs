@@ -13,8 +13,8 @@
 mod details;
 
 pub use details::{
-    EventFreeze, EventHold, EventHoldChange, EventMovement, EventPayment, EventPaymentRequest,
-    EventSchedule, EventType, EventWallet,
+    EventClose, EventFreeze, EventHold, EventHoldChange, EventMovement, EventPayment,
+    EventPaymentRequest, EventSchedule, EventType, EventWallet,
 };
 
 use crate::journal::JournalEntry;
@@ -205,6 +205,9 @@ pub struct Event {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::Reason>)]
     pub justification: Option<Box<Reason>>,
+    /// The close, in `period.closed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub close: Option<Box<EventClose>>,
     /// The order, in `order.updated`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<Box<OrderUpdate>>,
@@ -215,7 +218,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// Returns the token of the event's payment, movement, hold, request, schedule or freeze.
+    /// Returns the token of the payment, movement, hold, request, schedule, freeze or close.
     #[must_use]
     pub fn token(&self) -> Option<TokenId> {
         (self.payment.as_ref().map(|it| it.token))
@@ -224,6 +227,30 @@ impl Event {
             .or(self.payment_request.as_ref().map(|it| it.token))
             .or(self.schedule.as_ref().map(|it| it.token))
             .or(self.freeze.as_ref().map(|it| it.token))
+            .or(self.close.as_ref().map(|it| it.token))
+    }
+
+    /// For money that moved between two banks, returns the wallet that received the payment, and
+    /// the token of the payer's bank. The event then describes it in the token of the former.
+    #[must_use]
+    pub fn between_banks(&self) -> Option<(WalletId, TokenId)> {
+        let paid = self.payment.as_ref().and_then(|it| Some((it.to, it.payer_token?)));
+        paid.or_else(|| self.movement.as_ref().and_then(|it| it.from.zip(it.payee_token)))
+    }
+
+    /// Describes such money in the token of the payer's bank instead.
+    pub fn switch_to_payers_bank(&mut self) {
+        if let Some(it) = &mut self.payment
+            && let Some(token) = it.payer_token.take()
+        {
+            it.payee_token = Some(std::mem::replace(&mut it.token, token));
+            it.id.iter_mut().for_each(|id| id.posting = id.posting.saturating_add(1));
+        }
+        if let Some(it) = &mut self.movement
+            && let Some(token) = it.payee_token.take()
+        {
+            it.payer_token = Some(std::mem::replace(&mut it.token, token));
+        }
     }
 
     /// Hides why a scheduled payment bounced, unless the reader of the event reads its payer.

@@ -286,7 +286,8 @@ pub struct JournalPage {
 }
 
 /// A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can
-/// also be a refund, or a payment or hold that failed.
+/// also be a refund, or a payment or hold that failed. A payment between banks has an id in each
+/// bank's token. That in the payee's token, which has `payer_token`, is the one to refund.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PaymentView {
     /// Payment id.
@@ -338,7 +339,7 @@ pub struct PaymentView {
     /// The amount, without the fee.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,
-    /// The fee that the payer paid on top.
+    /// The fee that the payer paid on top, in its own token.
     #[schema(value_type = schema::Amount)]
     pub fee: Amount,
     /// The sum of the refunds so far.
@@ -364,7 +365,7 @@ pub struct PaymentView {
     pub is_complete: bool,
     /// The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the
     /// receiver's balance, so it is null for a client that may not read the wallet `to`. It is also
-    /// null in a list, and for a failed payment.
+    /// null in a list, for a failed payment, and with a `payee_token`.
     #[schema(examples("00"))]
     pub evidence: Option<String>,
 }

@@ -171,7 +171,8 @@ impl Caller {
 
     /// Checks that the client may get a proof of the state of `table`, which shows the keys of
     /// neighbouring rows. Those of some tables say who is frozen or suspended, had its keys stolen,
-    /// or has an attribute, and the key of a payment request is the right to read it.
+    /// has an attribute or an agreement with a bank, and the key of a payment request is the right
+    /// to read it.
     pub(super) fn check_neighbours(&self, table: Table) -> Result<(), ApiError> {
         let has_secret_keys = matches!(
             table,
@@ -180,6 +181,7 @@ impl Caller {
                 | Table::Revocations
                 | Table::Attributes
                 | Table::PaymentRequests
+                | Table::InterbankAgreements
         );
         if has_secret_keys && !self.reads_ledger() {
             return Err(forbidden(

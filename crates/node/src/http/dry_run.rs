@@ -19,7 +19,7 @@ use kanjo_auth::policy::Viewer;
 use kanjo_ledger::admission::required_header_heights;
 use kanjo_ledger::{BlockContext, DryRunOutcome, Ledger, PlannedMovement};
 use kanjo_limits::FairSemaphore;
-use kanjo_types::journal::PostingKind;
+use kanjo_types::journal::{Account, PostingKind};
 use kanjo_types::money::Condition;
 use kanjo_types::transaction::BODY_VERSION;
 use kanjo_types::{Operation, ResultCode, TransactionBody};
@@ -100,6 +100,24 @@ fn authorize(ledger: &Ledger, viewer: Viewer<'_>, body: &TransactionBody) -> Res
     }
 }
 
+/// Leaves one movement for each payment between banks: its payer's.
+fn join_legs(movements: &mut Vec<PlannedMovement>) {
+    // The payee's leg comes first, and is the only one if it fails.
+    for PlannedMovement { posting, .. } in movements.iter_mut() {
+        if let (Account::Interbank { token, wallet: payer }, Some(wallet)) =
+            (posting.from, posting.to.wallet())
+        {
+            posting.to = Account::Interbank { token: posting.token, wallet };
+            (posting.token, posting.from) = (token, Account::Balance(payer));
+        }
+    }
+    movements.dedup_by(|debit, credit| {
+        let is_pair = debit.posting.is_interbank() && debit.posting == credit.posting;
+        credit.fee = if is_pair { debit.fee } else { credit.fee };
+        is_pair
+    });
+}
+
 fn run(
     reader: &Reader,
     viewer: Viewer<'_>,
@@ -121,6 +139,7 @@ fn run(
     let block = BlockContext { height: height + 1, time_ms };
     let DryRunOutcome { failure, mut movements, has_skipped_rules } =
         ledger.dry_run(block, (body, &headers), is_restricted || !viewer.reads_ledger())?;
+    join_legs(&mut movements);
     movements.retain(|PlannedMovement { posting, .. }| {
         // What a capture above a hold sets aside first is part of that capture.
         let cause = body.operations.get(posting.operation as usize);
@@ -132,7 +151,8 @@ fn run(
         kind: posting.kind,
         token: posting.token,
         from: posting.from.wallet(),
-        to: posting.to.wallet(),
+        to: posting.to.party(),
+        payee_token: posting.to.other_token(),
         amount: posting.amount,
         fee,
     };

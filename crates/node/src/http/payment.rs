@@ -74,6 +74,7 @@ fn evidence(
 ) -> Result<Option<String>, ApiError> {
     let (reader, PaymentDraft { view, transaction, .. }) = (history.reader, draft);
     if view.failure.is_some()
+        || view.payee_token.is_some()
         || !history.viewer.may_read_wallet(&LedgerRows(&reader.ledger.read()), view.to)
     {
         return Ok(None);
@@ -125,8 +126,11 @@ pub(super) async fn payment(
         let takes_refunds = transaction.failure.is_none()
             && (number.is_some() || transaction.payments().next().is_none());
         let refunds = refunds.filter(|(_, it)| takes_refunds && it.kind == PostingKind::Refund);
-        let is_wanted = |(found, posting): &(u32, &Posting)| {
-            number.is_none_or(|it| it == *found) && history.may_read_posting(&transaction, posting)
+        let is_wanted = |&(found, posting): &(u32, &Posting)| {
+            let is_chosen =
+                || !history.yields_to_other_leg(&transaction, (found, posting), |_| true);
+            number.map_or_else(is_chosen, |it| it == found)
+                && history.may_read_posting(&transaction, posting)
         };
         let found: Vec<_> =
             transaction.payments().chain(refunds).filter(is_wanted).take(2).collect();

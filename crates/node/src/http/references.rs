@@ -15,7 +15,7 @@ use crate::query::journal::unlabelled_entries;
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::PAGE_MAX;
-use kanjo_api::journal::{JournalEntry, JournalPage};
+use kanjo_api::journal::{AccountKind, JournalEntry, JournalPage};
 use kanjo_store::log::ReadError;
 use kanjo_types::journal::Side;
 use serde::Deserialize;
@@ -66,6 +66,7 @@ pub(super) async fn references(
             };
             let is_match = |it: &JournalEntry| {
                 it.direction == Side::Debit
+                    && it.account != AccountKind::Interbank
                     && it.reference == query.reference
                     && operations.iter().any(|at| at.row == it.operation)
             };

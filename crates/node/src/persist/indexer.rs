@@ -76,8 +76,9 @@ pub(crate) fn add_index_entries(entries: &[Entry], index_items: &mut Vec<IndexEn
     payments
 }
 
-/// Calls `visit` with the operation, kind and reference of each transfer and stored posting. Unlike
-/// [`Entry::postings`], it allocates nothing but references, because the sealer runs it.
+/// Calls `visit` with the operation, kind and reference of each transfer and stored posting, and
+/// once for the two legs between banks. Unlike [`Entry::postings`], it allocates nothing but
+/// references, because the sealer runs it.
 fn for_each_posting(entry: &Entry, mut visit: impl FnMut(u32, PostingKind, &str)) {
     if !entry.rows.iter().any(|row| row.state().is_some()) {
         return;
@@ -89,7 +90,8 @@ fn for_each_posting(entry: &Entry, mut visit: impl FnMut(u32, PostingKind, &str)
             visit(index, PostingKind::Payment, &reference);
         }
     }
-    entry.stored_postings.iter().for_each(|it| visit(it.operation, it.kind, &it.reference));
+    let stored = entry.stored_postings.iter().filter(|it| it.to.other_token().is_none());
+    stored.for_each(|it| visit(it.operation, it.kind, &it.reference));
 }
 
 fn add_row_index_entries(rows: &[Row], position: u32, index_items: &mut Vec<IndexEntry>) {

@@ -226,6 +226,11 @@ impl EventScan<'_> {
                 facts.push(source.outcome());
             }
         }
+        for Fact { event, .. } in &mut facts {
+            if event.between_banks().is_some_and(|(payee, _)| !event.wallets.contains(&payee)) {
+                event.switch_to_payers_bank();
+            }
+        }
         if self.is_summary {
             let pays =
                 |it: &Fact| !it.postings.is_empty() && it.event.kind != EventType::FeeCharged;
@@ -256,10 +261,14 @@ impl EventScan<'_> {
             return Err(EventScanError::NotIndexed(height));
         }
         let mut history = TransactionReader::new(self.reader, self.viewer);
-        for Fact { event, labelled_posting, operation, original, item, .. } in facts {
+        for Fact { event, postings, labelled_posting, operation, original, item, .. } in facts {
             let of_entries = labelled_posting.and_then(|number| {
-                let entry = entries.get(entries.partition_point(|it| it.posting < number))?;
-                external_id_of(entry.label.as_ref().filter(|_| entry.posting == number)?)
+                // The client may read only the other leg of a payment between banks.
+                let numbers =
+                    if postings.contains(&number) { postings.clone() } else { number..number + 1 };
+                let entry =
+                    entries.get(entries.partition_point(|it| it.posting < numbers.start))?;
+                external_id_of(entry.label.as_ref().filter(|_| numbers.contains(&entry.posting))?)
             });
             let of_operation =
                 || Some((of_operations.get(operation.as_ref()?)?.to_string(), event.author));

@@ -10,13 +10,14 @@
 
 use crate::query::rows::newest_location;
 use kanjo_api::events::{
-    Event, EventFreeze, EventHold, EventHoldChange, EventId, EventMovement, EventPayment,
-    EventPaymentRequest, EventSchedule, EventType, EventWallet,
+    Event, EventClose, EventFreeze, EventHold, EventHoldChange, EventId, EventMovement,
+    EventPayment, EventPaymentRequest, EventSchedule, EventType, EventWallet,
 };
-use kanjo_api::payments::attempts;
+use kanjo_api::payments::all_attempts;
 use kanjo_api::zones::Order;
 use kanjo_ledger::Ledger;
-use kanjo_types::journal::{Item, Posting, PostingKind, all_postings};
+use kanjo_types::books::CloseRecord;
+use kanjo_types::journal::{Account, Item, Posting, PostingKind, all_postings};
 use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{AdminAction, FreezeTarget, Reason, ReversalEvidence, Scope};
 use kanjo_types::record::RowKey;
@@ -135,6 +136,7 @@ impl<'a> Source<'a> {
             user: None,
             freeze: None,
             justification: None,
+            close: None,
             order: None,
             entries: Vec::new(),
             continued: false,
@@ -186,8 +188,8 @@ impl<'a> Source<'a> {
     }
 }
 
-fn wallets_of(posting: &Posting) -> impl Iterator<Item = WalletId> + use<> {
-    posting.states().map(|(wallet, _)| wallet)
+fn parties_of(posting: &Posting) -> impl Iterator<Item = WalletId> + use<> {
+    [posting.from.party(), posting.to.party()].into_iter().flatten()
 }
 
 /// Describes a posting between two wallets as a payment.
@@ -197,6 +199,9 @@ fn payment(id: Option<PaymentId>, posting: &Posting) -> Option<Box<EventPayment>
         token: posting.token,
         from: posting.from.party()?,
         to: posting.to.party()?,
+        payer_token: posting.from.other_token(),
+        payee_token: posting.to.other_token(),
+        value_date: posting.value_date,
         amount: posting.amount,
         reference: Some(posting.reference.clone()),
         item: posting.item.map(|item| item.to_string()),
@@ -208,8 +213,11 @@ fn movement(posting: &Posting) -> Box<EventMovement> {
     Box::new(EventMovement {
         kind: posting.kind,
         token: posting.token,
-        from: posting.from.wallet(),
-        to: posting.to.wallet(),
+        from: posting.from.party(),
+        to: posting.to.party(),
+        payer_token: posting.from.other_token(),
+        payee_token: posting.to.other_token(),
+        value_date: posting.value_date,
         amount: posting.amount,
         reference: posting.reference.clone(),
         item: posting.item.map(|item| item.to_string()),
@@ -233,12 +241,17 @@ fn hold(record: &PendingRecord) -> Box<EventHold> {
     })
 }
 
-fn refunded_payment(record: &RefundRecord) -> Box<EventPayment> {
+/// Describes the payment that the posting `refund` has refunded.
+fn refunded_payment(record: &RefundRecord, refund: &Posting) -> Box<EventPayment> {
+    let tokens = [Some(refund.token), refund.from.other_token(), refund.to.other_token()];
     Box::new(EventPayment {
         id: Some(record.payment),
         token: record.token,
         from: record.payer,
         to: record.payee,
+        payer_token: tokens.into_iter().flatten().find(|it| *it != record.token),
+        payee_token: None,
+        value_date: None,
         amount: record.paid,
         reference: None,
         item: None,
@@ -279,6 +292,7 @@ fn type_of(posting: &Posting, body: &TransactionBody) -> EventType {
         PostingKind::Fee => EventType::FeeCharged,
         PostingKind::Interest => EventType::InterestPaid,
         PostingKind::Claim => EventType::ClaimPaid,
+        PostingKind::Settlement => EventType::InterbankSettled,
         PostingKind::Hold
         | PostingKind::Release
         | PostingKind::PayIn
@@ -287,7 +301,6 @@ fn type_of(posting: &Posting, body: &TransactionBody) -> EventType {
         | PostingKind::Recall
         | PostingKind::Sync
         | PostingKind::Import
-        | PostingKind::Settlement
         | PostingKind::Bridge => EventType::FundsMoved,
     }
 }
@@ -357,17 +370,22 @@ impl<'a> FactList<'a> {
                 (next.kind, next.operation, next.item)
                     == (PostingKind::Capture, posting.operation, posting.item)
             };
-            if posting.kind != PostingKind::Release || !numbered.peek().is_some_and(is_captured) {
-                self.add_posting(first..number + 1, posting);
-                first = number + 1;
+            if posting.kind == PostingKind::Release && numbered.peek().is_some_and(is_captured) {
+                continue;
             }
+            // Both legs between banks are one fact, in the token in which the payment arrived.
+            let debit = numbered.next_if(|_| posting.from.other_token().is_some());
+            let end = debit.map_or(number, |(number, _)| number) + 1;
+            let described = debit.filter(|_| !posting.kind.is_payment());
+            self.add_posting(first..end, described.unwrap_or((number, posting)));
+            first = end;
         }
     }
 
-    /// Adds the fact that carries `numbers`, of which `posting` is the last. For a payment, also
-    /// adds that of its hold or schedule.
-    fn add_posting(&mut self, numbers: Range<u32>, posting: &Posting) {
-        let (kind, number) = (type_of(posting, self.source.body), numbers.end - 1);
+    /// Adds the fact that carries `numbers` and describes `posting`, which is among them. For a
+    /// payment, also adds that of its hold or schedule.
+    fn add_posting(&mut self, numbers: Range<u32>, (number, posting): (u32, &Posting)) {
+        let kind = type_of(posting, self.source.body);
         let id = PaymentId { transaction: self.source.entry.record.id, posting: number };
         let (row, refunds) = match posting.item {
             Some(Item::Pending(id)) => {
@@ -395,11 +413,11 @@ impl<'a> FactList<'a> {
             _ => {
                 let fact = self.add(kind, None);
                 fact.event.movement = Some(movement(posting));
-                fact.event.payment = refunds.map(refunded_payment);
+                fact.event.payment = refunds.map(|it| refunded_payment(it, posting));
                 fact
             }
         };
-        fact.concerns(wallets_of(posting)).follows(number, posting).postings = numbers;
+        fact.concerns(parties_of(posting)).follows(number, posting).postings = numbers;
         let cause = match row.filter(|_| kind == EventType::PaymentSucceeded) {
             Some(row @ Record::Pending(it)) => self.add_hold(EventType::HoldCaptured, row, it),
             Some(row @ Record::Schedule(it)) => self.add_schedule(EventType::SchedulePaid, row, it),
@@ -470,7 +488,7 @@ impl<'a> FactList<'a> {
                 {
                     let fact = self.add(EventType::PaymentRefundReversed, None);
                     fact.concerns([refunds.payer, refunds.payee]).original = Some((at, number));
-                    fact.event.payment = Some(refunded_payment(refunds));
+                    fact.event.payment = Some(refunded_payment(refunds, posting));
                 }
             }
             for payment in self.reversed_payments(record, &evidence.postings) {
@@ -517,7 +535,7 @@ impl<'a> FactList<'a> {
             };
             Some(EventPayment { returned: Some(returned), ..payment })
         };
-        let numbered = (0..).zip(postings);
+        let numbered = (0..).zip(postings).filter(|(_, it)| it.to.other_token().is_none());
         let payments = numbered.filter(|(_, it)| it.kind.is_payment() && it.token == record.token);
         payments.filter_map(reverse).collect()
     }
@@ -576,7 +594,7 @@ impl<'a> FactList<'a> {
         fact.concerns([from, to])
     }
 
-    /// Adds the fact of a row that changes an existing user or wallet, or that is a new claim.
+    /// Adds the fact of a row that changes an existing user or wallet, or is a new claim or close.
     fn add_change(&mut self, row: &'a Record) -> Option<&mut Fact<'a>> {
         use EventType as Type;
         Some(match row {
@@ -612,6 +630,7 @@ impl<'a> FactList<'a> {
             Record::Closure(it) => self.add_wallet(Type::WalletReopened, row, it.wallet),
             Record::Terms(it) => self.add_wallet(Type::WalletTermsChanged, row, it.wallet),
             Record::Freeze(it) => self.add_freeze(row, it),
+            Record::Close(it) => self.add_close(row, it),
             Record::Claim(it) if row.version() == 1 => self.add_claim(row, it),
             _ => return None,
         })
@@ -652,6 +671,13 @@ impl<'a> FactList<'a> {
         fact.justified_by(&record.reason)
     }
 
+    fn add_close(&mut self, row: &'a Record, record: &CloseRecord) -> &mut Fact<'a> {
+        let CloseRecord { token, through, trial_balance, .. } = *record;
+        let fact = self.add(EventType::PeriodClosed, Some(row));
+        fact.event.close = Some(Box::new(EventClose { token, through, trial_balance }));
+        fact
+    }
+
     fn add_claim(&mut self, row: &'a Record, claim: &ClaimRecord) -> &mut Fact<'a> {
         // The claim has the label of the debtor's reversed payment, if there is only one.
         let is_debtors = |it: &&Fact<'_>| {
@@ -663,15 +689,9 @@ impl<'a> FactList<'a> {
             reversed.next().filter(|_| reversed.next().is_none()).and_then(|it| it.original);
         let fact = self.add(EventType::ClaimCreated, Some(row));
         fact.original = original;
-        fact.event.movement = Some(Box::new(EventMovement {
-            kind: PostingKind::Claim,
-            token: claim.token,
-            from: Some(claim.debtor),
-            to: Some(claim.creditor),
-            amount: claim.amount,
-            reference: String::new(),
-            item: Some(claim.id.to_string()),
-        }));
+        let accounts = (Account::Balance(claim.debtor), Account::Balance(claim.creditor));
+        let owed = Posting::new(PostingKind::Claim, claim.token, accounts, claim.amount);
+        fact.event.movement = Some(movement(&owed.with_item(Item::Claim(claim.id))));
         fact.concerns([claim.debtor, claim.creditor])
     }
 
@@ -680,7 +700,7 @@ impl<'a> FactList<'a> {
         let mut wallets = BTreeMap::<OrderId, Vec<WalletId>>::new();
         for posting in postings.iter().filter(|it| it.kind != PostingKind::Fee) {
             if let Some(Item::Order(id)) = posting.item {
-                wallets.entry(id).or_default().extend(wallets_of(posting));
+                wallets.entry(id).or_default().extend(parties_of(posting));
             }
         }
         for (row, order) in self.source.rows().filter_map(|row| Some((row, Order::of(row)?))) {
@@ -693,11 +713,13 @@ impl<'a> FactList<'a> {
     /// Adds a fact for each request to pay in a failed transaction. All of them are declined,
     /// whichever operation failed.
     fn add_requests(&mut self) {
+        let attempts = all_attempts(&self.source.body.operations);
+        let mut payments = attempts.iter().filter(|it| it.kind.is_payment()).peekable();
         for (index, operation) in self.source.operations() {
             if let Some(fact) = self.add_request(index, operation) {
                 fact.operation = Some(index);
             }
-            for posting in attempts((index, operation)).iter().filter(|it| it.kind.is_payment()) {
+            while let Some(posting) = payments.next_if(|it| it.operation == index) {
                 let payer = posting.from.wallet();
                 if let Some(fact) =
                     payer.and_then(|it| self.add_declined(EventType::PaymentDeclined, it))
@@ -717,15 +739,10 @@ impl<'a> FactList<'a> {
             }
             Operation::Refund { payment, token, from, to, amount, ref reference, .. } => {
                 fact = self.add_declined(EventType::RefundDeclined, from)?;
-                fact.event.movement = Some(Box::new(EventMovement {
-                    kind: PostingKind::Refund,
-                    token,
-                    from: Some(from),
-                    to: Some(to),
-                    amount,
-                    reference: reference.clone(),
-                    item: Some(payment.to_string()),
-                }));
+                let accounts = (Account::Balance(from), Account::Balance(to));
+                let refund = Posting::new(PostingKind::Refund, token, accounts, amount);
+                let refund = refund.with_reference(reference).with_item(Item::Payment(payment));
+                fact.event.movement = Some(movement(&refund));
             }
             Operation::Reserve {
                 token,

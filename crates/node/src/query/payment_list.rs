@@ -388,14 +388,17 @@ impl TransactionReader<'_> {
         transaction: &Arc<StoredTransaction>,
         (number, posting): (u32, &Posting),
     ) -> Result<Option<PaymentDraft>, HistoryError> {
-        let (wallets, time_ms) =
-            ([posting.from.wallet(), posting.to.wallet()], transaction.entry.record.time_ms);
+        let has_terms = |it: &Posting| {
+            let wallets = [it.from.wallet(), it.to.wallet()];
+            filter.has_terms(wallets, (it.token, it.amount), transaction.entry.record.time_ms)
+        };
         // A run of a schedule has no author of its own.
         let author = match transaction.entry.rows.first().map(|row| &row.record) {
             Some(Record::Schedule(schedule)) => schedule.payer,
             _ => transaction.body.author,
         };
-        if !filter.has_terms(wallets, (posting.token, posting.amount), time_ms)
+        if !has_terms(posting)
+            || self.yields_to_other_leg(transaction, (number, posting), has_terms)
             || transaction.failure.is_some() != (filter.status == Some(PaymentStatus::Failed))
             || filter.author.is_some_and(|it| it != author)
             || filter.item.is_some_and(|it| Some(it) != posting.item)

@@ -101,6 +101,24 @@ impl TransactionReader<'_> {
             || (transaction.entry.result.is_ok() && is_party())
     }
 
+    /// Returns whether a posting is one leg of a payment between banks, and the client gets the
+    /// other one instead. If both are `wanted`, it gets the payee's only if it reads the payee.
+    pub(crate) fn yields_to_other_leg(
+        &self,
+        transaction: &StoredTransaction,
+        (number, leg): (u32, &Posting),
+        is_wanted: impl FnOnce(&Posting) -> bool,
+    ) -> bool {
+        let Some((other, payee)) = transaction.other_leg(number).zip(leg.to.party()) else {
+            return false;
+        };
+        let reads_payee =
+            self.viewer.may_read_wallet(&LedgerRows(&self.reader.ledger.read()), payee);
+        leg.to.wallet().is_some() != reads_payee
+            && is_wanted(other)
+            && self.may_read_posting(transaction, other)
+    }
+
     fn may_read(&self, record: &Record) -> bool {
         self.viewer.may_read(&LedgerRows(&self.reader.ledger.read()), record)
     }

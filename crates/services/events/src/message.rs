@@ -97,12 +97,25 @@ fn for_wallet(mut event: Event, wallet: WalletId) -> Event {
     event.entries.retain(|entry| entry.wallet == Some(wallet));
     event.entries.iter_mut().for_each(|entry| entry.label = None);
     event.withhold_reason(|payer| payer == wallet);
+    if event.between_banks().is_some_and(|(payee, _)| payee != wallet) {
+        event.switch_to_payers_bank();
+    }
     Event { wallets: vec![wallet], ..event }
 }
 
 impl Selection {
     /// Returns the messages for an event. The node has already applied the wallet filter.
-    pub(crate) fn messages(&self, event: Event) -> Vec<Message> {
+    pub(crate) fn messages(&self, mut event: Event) -> Vec<Message> {
+        let between_banks = event.between_banks();
+        if let (Some((payee, payer_token)), Some(token)) = (between_banks, self.token) {
+            // Each bank gets the event in its own token, for its own customer.
+            if token == payer_token {
+                event.switch_to_payers_bank();
+            }
+            if event.wallets.len() > 1 {
+                event.wallets.retain(|it| (*it == payee) != (token == payer_token));
+            }
+        }
         let name = event.kind.to_string();
         let has_type = self.types.is_empty() || self.types.iter().any(|it| it.matches(&name));
         if !has_type || self.token.is_some_and(|token| event.token() != Some(token)) {
@@ -144,6 +157,34 @@ mod tests {
                 (Some(to), ResultCode::ReasonWithheld, None)
             ]
         );
+    }
+
+    #[test]
+    fn each_bank_and_each_party_gets_a_payment_between_banks_in_its_own_token() {
+        let [from, to] = [1, 2].map(|n| WalletId([n; 16]));
+        let paid = json!({
+            "id": "1-0-0", "type": "payment.succeeded", "transaction_id": Hash::ZERO, "height": 1,
+            "time_ms": 1, "author": UserId([3; 16]), "result": "ok", "wallets": [from, to],
+            "entries": [], "continued": false,
+            "payment": { "token": 2, "payer_token": 1, "from": from, "to": to, "amount": "5" },
+        });
+        let selected = |token: Option<u32>, per_wallet| {
+            let selection =
+                Selection { token: token.map(TokenId), per_wallet, ..Selection::default() };
+            let read = |message: Message| {
+                let event = serde_json::from_slice::<Notification>(&message.body).unwrap().data;
+                (event.token().unwrap().0, event.wallets)
+            };
+            let messages = selection.messages(serde_json::from_value(paid.clone()).unwrap());
+            messages.into_iter().map(read).collect::<Vec<_>>()
+        };
+        assert_eq!(selected(None, false), [(2, vec![from, to])]);
+        assert_eq!(selected(None, true), [(1, vec![from]), (2, vec![to])]);
+        for per_wallet in [false, true] {
+            assert_eq!(selected(Some(1), per_wallet), [(1, vec![from])]);
+            assert_eq!(selected(Some(2), per_wallet), [(2, vec![to])]);
+            assert_eq!(selected(Some(3), per_wallet), []);
+        }
     }
 
     #[test]

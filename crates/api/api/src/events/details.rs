@@ -6,7 +6,8 @@ use kanjo_types::journal::PostingKind;
 use kanjo_types::money::Direction;
 use kanjo_types::record::auxiliary::ScheduleStatus;
 use kanjo_types::{
-    Amount, PaymentId, PaymentRequestId, PendingId, ScheduleId, TokenId, UserId, WalletId,
+    Amount, Date, Hash, PaymentId, PaymentRequestId, PendingId, ScheduleId, TokenId, UserId,
+    WalletId,
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -113,7 +114,7 @@ pub enum EventType {
     /// A reversal moved money back.
     #[serde(rename = "funds.reversed")]
     FundsReversed,
-    /// Money moved for a netting, a zone or a bridge.
+    /// Money moved for a netting, a zone or a bridge, or an entry was imported.
     #[serde(rename = "funds.moved")]
     FundsMoved,
     /// A redemption that the wallet's owner signed was not made.
@@ -122,9 +123,15 @@ pub enum EventType {
     /// A fee was paid.
     #[serde(rename = "fee.charged")]
     FeeCharged,
-    /// Interest was paid.
+    /// Interest was paid or charged.
     #[serde(rename = "interest.paid")]
     InterestPaid,
+    /// A bank paid what it owed another.
+    #[serde(rename = "interbank.settled")]
+    InterbankSettled,
+    /// A period of a token's books was closed.
+    #[serde(rename = "period.closed")]
+    PeriodClosed,
     /// A reversal left a debt.
     #[serde(rename = "claim.created")]
     ClaimCreated,
@@ -233,6 +240,18 @@ pub struct EventPayment {
     /// Receiving wallet.
     #[schema(value_type = schema::WalletId)]
     pub to: WalletId,
+    /// The token of the payer's bank, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::TokenId>)]
+    pub payer_token: Option<TokenId>,
+    /// The token of the payee's bank, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::TokenId>)]
+    pub payee_token: Option<TokenId>,
+    /// The value date, if the transaction names one; absent in `payment.refunded`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::Date>)]
+    pub value_date: Option<Date>,
     /// The amount, without its fee.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,
@@ -264,6 +283,18 @@ pub struct EventMovement {
     /// Receiving wallet; null if the money goes to no wallet.
     #[schema(value_type = Option<schema::WalletId>)]
     pub to: Option<WalletId>,
+    /// The token of the payer's bank, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::TokenId>)]
+    pub payer_token: Option<TokenId>,
+    /// The token of the payee's bank, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::TokenId>)]
+    pub payee_token: Option<TokenId>,
+    /// The value date, if the transaction names one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::Date>)]
+    pub value_date: Option<Date>,
     /// The amount.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,
@@ -393,6 +424,20 @@ pub struct EventFreeze {
     pub direction: Option<Direction>,
     /// Last time at which the freeze applies. It then lapses without an event.
     pub until_ms: Option<u64>,
+}
+
+/// The close of a period.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventClose {
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// The last date of the period.
+    #[schema(value_type = schema::Date)]
+    pub through: Date,
+    /// The digest of the trial balance as of that date.
+    #[schema(value_type = schema::Hash)]
+    pub trial_balance: Hash,
 }
 
 #[cfg(test)]

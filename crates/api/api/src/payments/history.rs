@@ -61,8 +61,7 @@ pub struct StoredTransaction {
 
 /// Returns the payments, the refund or the hold that an operation asks for. If a split of all that
 /// is there fails, the amounts that depend on its total are unknown, and are given as zero.
-#[must_use]
-pub fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
+fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
     let attempt =
         |kind, token: &TokenId, (from, to): (&WalletId, &WalletId), amount, reference: &str| {
             let accounts = (Account::Balance(*from), Account::Balance(*to));
@@ -113,6 +112,19 @@ pub fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
     }
 }
 
+/// Returns the payments, refunds and holds that operations ask for, with their value dates.
+#[must_use]
+pub fn all_attempts(operations: &[Operation]) -> Postings {
+    let (mut all, mut value_date) = (Postings::new(), None);
+    for numbered @ (_, operation) in (0..).zip(operations) {
+        if let Operation::ValueDate { date } = operation {
+            value_date = Some(*date);
+        }
+        all.extend(attempts(numbered).into_iter().map(|it| Posting { value_date, ..it }));
+    }
+    all
+}
+
 /// Returns the scheduled payment that a transaction could not make, and the reason.
 fn bounced(entry: &Entry, body: &TransactionBody) -> Option<(Posting, ResultCode)> {
     let [Operation::RunSchedule { .. }] = body.operations.as_slice() else { return None };
@@ -132,7 +144,7 @@ impl StoredTransaction {
     pub fn new(entry: Entry) -> Result<Self, DecodeError> {
         let body = decode_signed(&entry.raw)?.0.body;
         let (postings, failure) = if !entry.result.is_ok() {
-            ((0..).zip(&body.operations).flat_map(attempts).collect(), Some(entry.result))
+            (all_attempts(&body.operations), Some(entry.result))
         } else if let Some((posting, result)) = bounced(&entry, &body) {
             ([posting].into(), Some(result))
         } else {
@@ -160,10 +172,24 @@ impl StoredTransaction {
             || owner.is_some_and(|it| it == self.body.author || self.body.parties().contains(&it))
     }
 
-    /// Returns the fee of the posting with this number.
+    /// Returns the other leg of a payment or refund between two banks. One that failed has only the
+    /// payer's.
+    #[must_use]
+    pub fn other_leg(&self, number: u32) -> Option<&Posting> {
+        let leg = self.postings.get(number as usize).filter(|_| self.failure.is_none())?;
+        let other = match (leg.from.other_token(), leg.to.other_token()) {
+            (Some(_), _) => number.checked_add(1),
+            (_, Some(_)) => number.checked_sub(1),
+            (None, None) => None,
+        };
+        self.postings.get(other? as usize)
+    }
+
+    /// Returns the fee of the posting with this number. Between banks, it follows the payer's leg.
     #[must_use]
     pub fn fee(&self, number: u32) -> Amount {
-        let next = self.postings.get(number as usize + 1);
+        let skipped = self.other_leg(number).is_some_and(|it| it.to.other_token().is_some());
+        let next = self.postings.get(number as usize + 1 + usize::from(skipped));
         next.filter(|next| next.kind == PostingKind::Fee).map_or(Amount::ZERO, |fee| fee.amount)
     }
 

@@ -216,6 +216,7 @@ fn of_reversed<H: History>(
     let is_undone = |it: &Posting| {
         let (from, to) = (it.from.wallet(), it.to.wallet());
         let is_mirror = match reversal.from.wallet() {
+            _ if reversal.is_interbank() => (it.from, it.to) == (reversal.to, reversal.from),
             None => from == reversal.to.wallet(),
             debited => to == debited,
         };
