@@ -3,11 +3,10 @@
 use super::error::ApiError;
 use super::extract::Query;
 use super::journal::{STATE_SCANS, too_large, unit_of};
-use super::limits::run_blocking;
-use super::lookup::{blocking, parse, unknown_cursor, unknown_wallet, wait_final, wait_indexed};
+use super::limits::{CancelOnDrop, caller, run_blocking};
+use super::lookup::{blocking, parse, unknown_cursor, unknown_wallet, wait_final};
 use super::responses::TrackedReader;
 use super::{Api, ApiResult};
-use crate::persist::index_keys::VERSION_STRIDE;
 use crate::query::accruals::{AccrualError, Accruer, NewestState, wallets_in};
 use crate::query::payment_list::first_height_from;
 use crate::query::reader::Reader;
@@ -22,16 +21,21 @@ use kanjo_api::books::{
 use kanjo_api::journal::{Period, TokenUnit, TotalTooLarge};
 use kanjo_api::{PAGE_MAX, TokenRef, schema};
 use kanjo_ledger::state::table::Slot;
+use kanjo_limits::FairSemaphore;
 use kanjo_types::books::{AccrualRecord, BooksRecord, CategoryRecord, CloseRecord, lineage};
 use kanjo_types::journal::Side;
 use kanjo_types::record::RowKey;
 use kanjo_types::{Amount, Date, Refusal, TokenId, WalletId};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// Number of wallets that a request for accruals can name.
 const NAMED_WALLETS_MAX: usize = 100;
+
+/// Lets only one query at a time read all blocks since a point in the past, which can take minutes.
+/// Other queries do not wait for it.
+static HISTORY_SCANS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
 
 impl From<AccrualError> for ApiError {
     fn from(error: AccrualError) -> Self {
@@ -161,11 +165,18 @@ pub(super) async fn trial_balance(
     let read =
         |rows: &mut TrackedReader<'_>| Ok(rows.get::<BooksRecord>(RowKey::token(token)).cloned());
     let books = read_final(&api, read).await?;
-    let default_category = books.as_ref().map(|it| it.default_category.clone());
+    let (has_books, request) = (books.is_some(), CancelOnDrop::default());
+    // The permit also bounds the memory of the scans that wait to be rolled back.
+    let permit = match date.is_some() || query.height.is_some() {
+        true => Some(HISTORY_SCANS.acquire(&caller()).await),
+        false => None,
+    };
     let start = move || {
         let (cutoff, time_ms) = cutoff(&reader, &query, books.as_ref())?;
         let is_over = date.is_some_and(|date| time_ms >= date.end_ms(&cutoff.zone));
-        Ok(((cutoff.height, time_ms, is_over), TrialScan::new(&reader, token, cutoff)))
+        let (point, default) =
+            ((cutoff.height, time_ms, is_over), books.map(|it| it.default_category));
+        Ok((point, TrialScan::new(&reader, token, cutoff, default)))
     };
     let ((height, time_ms, is_over), mut scan) = run_blocking(&STATE_SCANS, start).await?;
     wait_final(&api, scan.newest_height).await?;
@@ -175,9 +186,11 @@ pub(super) async fn trial_balance(
         Ok((chart(rows, token), closes.next().map(|(it, _)| it.trial_balance)))
     };
     let (chart, closed_with) = read_final(&api, read).await?;
+    let cancellation = request.0.clone();
     let finish = move || {
-        scan.roll_back(&api.reader)?;
-        let lines = scan.finish(default_category.as_deref()).map_err(too_large)?;
+        let _permit = permit;
+        scan.roll_back(&api.reader, &cancellation)?;
+        let lines = scan.finish().map_err(too_large)?;
         let sides: BTreeMap<_, _> =
             chart.iter().map(|it| (&*it.category, it.normal_side)).collect();
         let total = |side: fn(&TrialBalanceLine) -> Amount| {
@@ -187,8 +200,7 @@ pub(super) async fn trial_balance(
         let categories = roll_up(&lines, |it| sides.get(it).copied().unwrap_or(Side::Credit));
         let ((total_debit, total_credit), categories) =
             totals.zip(categories).ok_or_else(|| too_large(TotalTooLarge))?;
-        let digest =
-            date.filter(|_| default_category.is_some()).and_then(|it| digest_of(&lines, token, it));
+        let digest = date.filter(|_| has_books).and_then(|it| digest_of(&lines, token, it));
         Ok(Json(TrialBalance {
             token,
             symbol,
@@ -205,7 +217,7 @@ pub(super) async fn trial_balance(
             total_credit,
         }))
     };
-    run_blocking(&STATE_SCANS, finish).await
+    blocking(finish).await
 }
 
 /// Returns the wallets of a page of accruals, and the cursor of the next one.
@@ -227,7 +239,7 @@ fn select_wallets(
                 ));
             }
             let are_known = wallets.iter().all(|it| rows.ledger.wallets().get(it).is_some());
-            if are_known { Ok((wallets, None)) } else { Err(unknown_wallet()) }
+            if are_known { Ok((wallets, None)) } else { Err(unknown_wallet().field("wallets")) }
         }
         (None, Some(category), cursor) => {
             let message = "The token's chart has no such category.";
@@ -265,7 +277,8 @@ fn select_wallets(
         ("day_count" = schema::DayCount, Query, description = "The day count."),
         ("rounding" = schema::Rounding, Query, description = "The rounding rule."),
         ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+$", description = "The previous page's `next_cursor`.")),
-    responses((status = 200, body = AccrualPage, description = "A page of accruals."), (status = 404), (status = 409), (status = 410), (status = 422)))]
+    responses((status = 200, body = AccrualPage, description = "A page of accruals."),
+        (status = 404), (status = 409), (status = 410), (status = 422)))]
 pub(super) async fn accruals(
     State(api): State<Arc<Api>>,
     Query(query): Query<AccrualQuery>,
@@ -295,15 +308,23 @@ pub(super) async fn accruals(
             ended; if the ledger is idle, submit any transaction.";
         return Err(ApiError::new(StatusCode::CONFLICT, "period_not_over", message).field("to"));
     }
-    if wallets.iter().any(|(_, state, _)| state.is_some_and(|it| it.version > VERSION_STRIDE)) {
-        wait_indexed(&api).await?;
-    }
-    blocking(move || {
+    let request = CancelOnDrop::default();
+    let cancellation = request.0.clone();
+    run_blocking(&HISTORY_SCANS, move || {
         let (reader, height) = (&*api.reader, tip.height);
         let (first, is_exact) = first_height_from(reader, terms.period.first.start_ms(&zone))?;
         let first_height = if is_exact { first } else { 0 };
-        let mut accruer =
-            Accruer { reader, token, zone, terms, side, height, first_height, entries_read: 0 };
+        let mut accruer = Accruer {
+            reader,
+            token,
+            zone,
+            terms,
+            side,
+            height,
+            first_height,
+            entries_read: 0,
+            cancellation,
+        };
         let accrue = |(wallet, state, accrued_through): (_, Option<NewestState>, _)| {
             let amount = state.map_or(Ok(Amount::ZERO), |it| accruer.interest(wallet, it))?;
             Ok(Accrual { wallet, amount, accrued_through })

@@ -44,6 +44,7 @@ pub(super) static STATE_SCANS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSe
 impl From<ScanError> for ApiError {
     fn from(error: ScanError) -> Self {
         match error {
+            ScanError::Cancelled => Self::stopped(),
             ScanError::History(error) => error.into(),
             ScanError::Index(error) => index_error(&error),
             ScanError::NotIndexedYet => super::coverage::still_indexing(),

@@ -7,6 +7,7 @@
 use super::Api;
 use super::error::ApiError;
 use crate::priority::lower_priority;
+use crate::query::state_history::Cancellation;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::Method;
@@ -85,6 +86,16 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     run_on(Handle::current(), permits, work).await
+}
+
+/// Cancels a scan when it is dropped, as the future of a request is when its client disconnects.
+#[derive(Default)]
+pub(super) struct CancelOnDrop(pub Cancellation);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
 }
 
 /// Works like [`run_blocking`], but at the priority of queries even for an urgent request.

@@ -1,17 +1,18 @@
 //! Interest on the end-of-day balances of wallets, from the history of their states.
 //!
-//! Nothing is dated into the future, so a wallet's balance before the period and its entries since
-//! then determine every day of the period.
+//! Nothing is dated into the future, so a wallet's present balance and its entries since the period
+//! began determine every day of the period. No earlier block is read, so those can be pruned.
 
 use crate::persist::blocks::HistoryError;
 use crate::query::reader::Reader;
-use crate::query::state_history::{ScanError, Start, StateHistory};
+use crate::query::state_history::{Cancellation, ScanError, StateHistory};
 use jiff::tz::TimeZone;
 use kanjo_api::PAGE_MAX;
 use kanjo_api::journal::booked_balance;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::rows::StateRow;
 use kanjo_ledger::state::table::{Row as _, Slot};
+use kanjo_proof::account_statement::StatementVersion;
 use kanjo_types::books::{ClassificationRecord, lineage};
 use kanjo_types::interest::InterestTerms;
 use kanjo_types::journal::{Balances, Side};
@@ -39,7 +40,7 @@ pub(crate) enum AccrualError {
 /// The current version of a wallet's state.
 #[derive(Clone, Copy)]
 pub(crate) struct NewestState {
-    pub version: u64,
+    version: u64,
     pub at: Location,
     booked: SignedAmount,
 }
@@ -96,20 +97,17 @@ pub(crate) struct Accruer<'a> {
     /// All blocks below this height are from before the period.
     pub first_height: u64,
     pub entries_read: usize,
+    pub cancellation: Cancellation,
 }
 
 impl Accruer<'_> {
-    /// Returns the interest on a wallet. The index must cover all but its newest version.
+    /// Returns the interest on a wallet whose newest version is final.
     pub(crate) fn interest(
         &mut self,
         wallet: WalletId,
         newest: NewestState,
     ) -> Result<Amount, AccrualError> {
-        let (opening, mut changes) = if newest.at.height < self.first_height {
-            (newest.booked, BTreeMap::new())
-        } else {
-            self.read_history(wallet, newest)?
-        };
+        let (opening, mut changes) = self.read_history(wallet, newest)?;
         let on_side = |it: SignedAmount| if self.side == Side::Debit { it.negated() } else { it };
         changes.values_mut().for_each(|change| *change = on_side(*change));
         self.terms.interest(on_side(opening), &changes).ok_or(AccrualError::TooLarge)
@@ -122,43 +120,30 @@ impl Accruer<'_> {
         newest: NewestState,
     ) -> Result<(SignedAmount, BTreeMap<Date, SignedAmount>), AccrualError> {
         let (key, period) = ((wallet, self.token), self.terms.period);
-        let (mut opening, mut changes) = (SignedAmount::default(), BTreeMap::new());
-        let mut start = Start::Time(period.first.start_ms(&self.zone));
-        loop {
-            let mut history =
-                StateHistory::new(self.reader, key, (newest.version, newest.at), None);
-            let mut last = newest.version;
-            for version in history.page(start, u64::MAX, PAGE_MAX)?.into_iter().map(|it| it.version)
-            {
-                let (journal, height) = (&version.journal, version.journal.height);
-                last = version.state.version;
-                if height > self.height {
-                    return Ok((opening, changes));
-                }
-                if start.is_after(&version) {
-                    if matches!(start, Start::Time(_)) {
-                        opening = booked_balance(Balances::of(&version.state));
-                    }
-                    continue;
-                }
-                let damaged = |_| ScanError::from(HistoryError::NoSuchVersion { height });
-                for line in journal.lines(&version.state).map_err(damaged)?.1 {
-                    self.entries_read += 1;
-                    let day = line.posting.bears_interest_from(line.value_date(&self.zone));
-                    if day <= period.last {
-                        let sum: &mut SignedAmount =
-                            changes.entry(day.max(period.first)).or_default();
-                        *sum = sum.checked_add(line.change()).ok_or(AccrualError::TooLarge)?;
-                    }
-                }
-            }
-            if last == newest.version {
-                return Ok((opening, changes));
-            }
+        let (mut opening, mut changes) = (newest.booked, BTreeMap::<Date, SignedAmount>::new());
+        let mut history = StateHistory::new(self.reader, key, (newest.version, newest.at), None);
+        let mut next = Some(newest.at);
+        while let Some(at) = next.filter(|at| at.height >= self.first_height) {
+            self.cancellation.check()?;
+            let damaged = || ScanError::from(HistoryError::NoSuchVersion { height: at.height });
+            let (stored, previous_at) =
+                history.read(at).map_err(ScanError::from)?.ok_or_else(damaged)?;
+            let StatementVersion { state, journal } = stored.version;
+            let lines = journal.lines(&state).map_err(|_| damaged())?.1;
+            self.entries_read += lines.len().max(1);
             if self.entries_read > ENTRIES_MAX {
                 return Err(AccrualError::TooManyEntries);
             }
-            start = Start::After(last);
+            for line in lines.iter().rev() {
+                opening = opening.checked_sub(line.change()).ok_or(AccrualError::TooLarge)?;
+                let day = line.posting.bears_interest_from(line.value_date(&self.zone));
+                if at.height <= self.height && day <= period.last {
+                    let sum = changes.entry(day.max(period.first)).or_default();
+                    *sum = sum.checked_add(line.change()).ok_or(AccrualError::TooLarge)?;
+                }
+            }
+            next = (state.version > 1).then_some(previous_at);
         }
+        Ok((opening, changes))
     }
 }

@@ -20,6 +20,8 @@ use kanjo_types::journal::{PostingIndex, StateJournal, all_postings};
 use kanjo_types::stored::{Entry, IndexedBlock, Location, Row, decode_signed};
 use kanjo_types::{TokenId, WalletId};
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Bytes of blocks after which a page starts no further stride.
 const READ_BYTES_MAX: usize = 256 << 20;
@@ -38,6 +40,22 @@ pub(crate) enum ScanError {
     NotIndexed(u64),
     #[error("old blocks are still being indexed")]
     NotIndexedYet,
+    #[error("the client has disconnected")]
+    Cancelled,
+}
+
+/// The signal with which a long scan is ended early, because nobody waits for its result.
+#[derive(Clone, Default)]
+pub(crate) struct Cancellation(Arc<AtomicBool>);
+
+impl Cancellation {
+    pub(crate) fn cancel(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn check(&self) -> Result<(), ScanError> {
+        if self.0.load(Ordering::Relaxed) { Err(ScanError::Cancelled) } else { Ok(()) }
+    }
 }
 
 /// Where a page starts. Its *base* is the last version before that, if there is one.
@@ -188,7 +206,10 @@ impl<'a> StateHistory<'a> {
     }
 
     /// Returns the version that was written at `at`, and the location of the previous one.
-    fn read(&mut self, at: Location) -> Result<Option<(StoredVersion, Location)>, HistoryError> {
+    pub(crate) fn read(
+        &mut self,
+        at: Location,
+    ) -> Result<Option<(StoredVersion, Location)>, HistoryError> {
         let (key, height) = (self.key, at.height);
         let is_own = |row: &Row| row.state().is_some_and(|state| state.key() == key);
         let stored = |row: &Row, journal, labels| {

@@ -13,6 +13,7 @@
 use crate::persist::blocks::HistoryError;
 use crate::query::categories::{Categories, Category, Lookup};
 use crate::query::reader::Reader;
+use crate::query::state_history::{Cancellation, ScanError};
 use jiff::tz::TimeZone;
 use kanjo_api::books::TrialBalanceLine;
 use kanjo_api::journal::{AccountKind, TotalTooLarge};
@@ -55,6 +56,8 @@ pub(crate) struct TrialScan {
     /// The greatest height of a version that the scan has seen.
     pub newest_height: u64,
     categories: Categories,
+    /// That of the token's books, if it has any.
+    default_category: Option<String>,
     /// The number of accounts, and the sums of the debit and of the credit balances.
     sums: BTreeMap<(AccountKind, Category), (u64, Amount, Amount)>,
     is_too_large: bool,
@@ -110,9 +113,15 @@ pub(super) fn balances_before(line: &JournalLine) -> Option<Balances> {
 impl TrialScan {
     /// Scans the current rows. Wait until `newest_height` is final, and then call
     /// [`TrialScan::roll_back`].
-    pub(crate) fn new(reader: &Reader, token: TokenId, cutoff: Cutoff) -> Self {
+    pub(crate) fn new(
+        reader: &Reader,
+        token: TokenId,
+        cutoff: Cutoff,
+        default_category: Option<String>,
+    ) -> Self {
         let mut it = Self {
             token,
+            default_category,
             newest_height: cutoff.height,
             categories: Categories::new(token, (cutoff.height, cutoff.date), cutoff.first_undone),
             cutoff,
@@ -172,7 +181,10 @@ impl TrialScan {
         if balance.is_zero() {
             return;
         }
-        let (accounts, debit, credit) = self.sums.entry((account, category.clone())).or_default();
+        let classified = category.classified.as_ref();
+        let classified = classified.filter(|it| Some(&***it) != self.default_category.as_deref());
+        let category = Category { classified: classified.cloned(), label: category.label.clone() };
+        let (accounts, debit, credit) = self.sums.entry((account, category)).or_default();
         *accounts += 1;
         match debit
             .checked_add(Amount(balance.loss()))
@@ -211,14 +223,21 @@ impl TrialScan {
     }
 
     /// Undoes what does not count, as far as the scan has seen it.
-    pub(crate) fn roll_back(&mut self, reader: &Reader) -> Result<(), HistoryError> {
-        let heights = self.cutoff.first_undone..=self.newest_height;
-        visit_lines(reader, self.token, heights, |line| {
-            self.undo(line);
-            Some(())
-        })?;
+    pub(crate) fn roll_back(
+        &mut self,
+        reader: &Reader,
+        cancellation: &Cancellation,
+    ) -> Result<(), ScanError> {
+        for height in self.cutoff.first_undone..=self.newest_height {
+            cancellation.check()?;
+            visit_lines(reader, self.token, height..=height, |line| {
+                self.undo(line);
+                Some(())
+            })?;
+        }
         let mut cursor = reader.cursor();
         for wallet in std::mem::take(&mut self.changed).into_values() {
+            cancellation.check()?;
             if !wallet.accounts.iter().all(|it| it.is_zero()) {
                 let category = self.categories.resolve(&mut cursor, wallet.category)?;
                 self.add_wallet(&category, wallet.accounts);
@@ -227,16 +246,13 @@ impl TrialScan {
         Ok(())
     }
 
-    /// Returns the lines in order. Call [`TrialScan::roll_back`] first. `default_category` is that
-    /// of the token's books, if it has any.
-    pub(crate) fn finish(
-        mut self,
-        default_category: Option<&str>,
-    ) -> Result<Vec<TrialBalanceLine>, TotalTooLarge> {
+    /// Returns the lines in order. Call [`TrialScan::roll_back`] first.
+    pub(crate) fn finish(mut self) -> Result<Vec<TrialBalanceLine>, TotalTooLarge> {
         for (pool, (funds, _)) in std::mem::take(&mut self.pools) {
             let account = pool.map_or(AccountKind::Issuance, |_| AccountKind::Netting);
             self.add(account, &Category::default(), funds);
         }
+        let default_category = self.default_category.as_deref();
         let line = |((account, it), (accounts, debit, credit)): ((AccountKind, Category), _)| {
             let is_wallet = matches!(account, AccountKind::Balance | AccountKind::Reserved);
             let label = it.label.as_deref();
