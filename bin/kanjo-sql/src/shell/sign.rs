@@ -114,14 +114,20 @@ fn possible_kinds(sql: &str) -> BTreeSet<Kind> {
         kinds.extend(parser.choose(&defines));
         kinds.extend(parser.choose(&[("grant", Kind::Grant), ("revoke", Kind::Grant)]));
         while !parser.is_at_end() {
+            if parser.eat("pay_dated (") {
+                kinds.extend([Kind::Pay, Kind::Other]);
+                continue;
+            }
             let found = parser.choose(&[
                 ("pay (", Kind::Pay),
+                ("pay_interbank (", Kind::Pay),
                 ("pay_in_zone (", Kind::Pay),
                 ("register_zone (", Kind::Other),
                 ("revive_zone (", Kind::Other),
                 ("allow_zone (", Kind::Other),
                 ("mirror_token (", Kind::Other),
                 ("bind (", Kind::Other),
+                ("unbind (", Kind::Other),
                 ("charge (", Kind::Other),
                 ("recall (", Kind::Other),
                 ("owner to", Kind::Grant),

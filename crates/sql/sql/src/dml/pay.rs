@@ -1,6 +1,6 @@
 //! Payments: `SELECT kanjo.pay(from, to, token, amount [, reference]) [FROM …]`. The money moves at
-//! commit, atomically with the transaction's row changes. The [functions of zones](super::zones)
-//! follow the same rules.
+//! commit, atomically with the transaction's row changes. `kanjo.pay_dated`, `kanjo.pay_interbank`
+//! and the [functions of zones](super::zones) follow the same rules.
 //!
 //! # Invariants
 //! - The function that names resolve to only fails. [`check_statement`] replaces it with the one
@@ -11,26 +11,40 @@
 
 use super::Store;
 use crate::error::{Result, SqlError, code};
+use crate::providers::values::ledger_date;
 use crate::values;
 use kanjo_sql_engine::bound::{Action, ColumnId, Expr, ExprKind, Node, Statement, StatementKind};
 use kanjo_sql_types::function::{Body, Call, Function, ScalarFn};
 use kanjo_sql_types::{Datum, Type};
 use kanjo_types::record::TokenRecord;
-use kanjo_types::{Amount, Operation, UserId};
+use kanjo_types::{Amount, Date, Operation, TokenId, UserId};
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::LazyLock;
 
 const PAY: &str = "kanjo.pay";
+const PAY_DATED: &str = "kanjo.pay_dated";
+const PAY_INTERBANK: &str = "kanjo.pay_interbank";
 
 /// The functions that add an operation to the transaction.
 static ADDING: LazyLock<Vec<Function>> = LazyLock::new(|| {
-    let overload = |token| {
-        let params = [Type::TEXT, Type::TEXT, token, Type::NUMERIC, Type::TEXT];
-        let names = &["from_wallet", "to_wallet", "token", "amount", "reference"];
-        define(PAY, names, &params, pay).with_defaults(&[""])
+    let overloads = |token| {
+        let (text, amount) = (Type::TEXT, Type::NUMERIC);
+        let plain = &["from_wallet", "to_wallet", "token", "amount", "reference"];
+        let dated = &["from_wallet", "to_wallet", "token", "amount", "value_date", "reference"];
+        let other = &["from_wallet", "to_wallet", "token", "amount", "payee_token", "reference"];
+        [
+            define(PAY, plain, &[text, text, token, amount, text], pay),
+            define(PAY_DATED, dated, &[text, text, token, amount, Type::DATE, text], pay_dated),
+            define(PAY_INTERBANK, other, &[text, text, token, amount, token, text], pay_interbank),
+        ]
+        .map(|function| function.with_defaults(&[""]))
     };
-    [Type::TEXT, Type::INT8].map(overload).into_iter().chain(super::zones::functions()).collect()
+    [Type::TEXT, Type::INT8]
+        .into_iter()
+        .flat_map(overloads)
+        .chain(super::zones::functions())
+        .collect()
 });
 
 /// Defines an overload of a function that adds an operation and returns its number.
@@ -55,7 +69,7 @@ fn misplaced() -> SqlError {
     )
 }
 
-/// Returns whether a function is `kanjo.pay` or one of zones.
+/// Returns whether a function is `kanjo.pay`, one of its variants or one of zones.
 pub(crate) fn adds_operation(function: &Function) -> bool {
     function.name.starts_with("kanjo.") && ADDING.iter().any(|it| it.name == function.name)
 }
@@ -200,18 +214,46 @@ impl<'a> Arguments<'a> {
 
     /// Adds an operation to the transaction, and returns its number within that.
     pub(super) fn add(&self, operation: Operation) -> Result<Datum> {
+        self.add_dated(operation, None)
+    }
+
+    fn add_dated(&self, operation: Operation, value_date: Option<Date>) -> Result<Datum> {
         self.store.context.with_writes(|writes| {
-            writes.pay(operation)?;
+            writes.pay(operation, value_date)?;
             Ok(Datum::Int(i64::try_from(writes.payments()).unwrap_or(i64::MAX)))
         })
     }
 }
 
-fn pay(call: &Call<'_>) -> Result<Datum> {
-    let arguments = Arguments::of(PAY, call, 4)?;
+/// Adds the payment whose wallets, token and amount are the first four arguments, and whose
+/// reference is the last.
+fn add_payment(
+    arguments: &Arguments<'_>,
+    payee_token: Option<TokenId>,
+    value_date: Option<Date>,
+) -> Result<Datum> {
     let (from, to) = (arguments.id(0, "wallet")?, arguments.id(1, "wallet")?);
-    let token = arguments.token(2)?;
-    let amount = arguments.amount(3, &token)?;
-    let reference = call.optional(4, Call::text)?.unwrap_or_default().to_owned();
-    arguments.add(Operation::Transfer { token: token.id, from, to, amount, reference })
+    let (call, token) = (arguments.call, arguments.token(2)?);
+    let (amount, token) = (arguments.amount(3, &token)?, token.id);
+    let reference = call.optional(call.args.len() - 1, Call::text)?.unwrap_or_default().to_owned();
+    let operation = match payee_token {
+        Some(payee_token) => {
+            Operation::InterbankTransfer { token, from, payee_token, to, amount, reference }
+        }
+        None => Operation::Transfer { token, from, to, amount, reference },
+    };
+    arguments.add_dated(operation, value_date)
+}
+
+fn pay(call: &Call<'_>) -> Result<Datum> {
+    add_payment(&Arguments::of(PAY, call, 4)?, None, None)
+}
+
+fn pay_dated(call: &Call<'_>) -> Result<Datum> {
+    add_payment(&Arguments::of(PAY_DATED, call, 5)?, None, Some(ledger_date(call.date(4)?)?))
+}
+
+fn pay_interbank(call: &Call<'_>) -> Result<Datum> {
+    let arguments = Arguments::of(PAY_INTERBANK, call, 5)?;
+    add_payment(&arguments, Some(arguments.token(4)?.id), None)
 }

@@ -20,6 +20,7 @@ const REVIVE: &str = "kanjo.revive_zone";
 const ALLOW: &str = "kanjo.allow_zone";
 const MIRROR: &str = "kanjo.mirror_token";
 const BIND: &str = "kanjo.bind";
+const UNBIND: &str = "kanjo.unbind";
 const CHARGE: &str = "kanjo.charge";
 const RECALL: &str = "kanjo.recall";
 const ORDER: &str = "kanjo.pay_in_zone";
@@ -36,16 +37,22 @@ pub(super) fn functions() -> Vec<Function> {
     ];
     const _: () = assert!(MIRROR_WALLETS_DEFAULT == 1_000_000);
     for token in [T::TEXT, T::INT8] {
-        let order = [T::TEXT, token, T::NUMERIC, T::TEXT, T::NUMERIC];
+        let order = [T::TEXT, token, T::NUMERIC, T::TEXT, T::NUMERIC, T::INT8];
         all.extend([
             define(ALLOW, &["zone", "token", "allowed"], &[T::TEXT, token, T::BOOL], allow)
                 .with_defaults(&["true"]),
             define(BIND, &["zone", "token", "wallet"], &[T::TEXT, token, T::TEXT], bind),
+            define(UNBIND, &["zone", "token"], &[T::TEXT, token], unbind),
             define(CHARGE, &["zone", "token", "amount"], &[T::TEXT, token, T::NUMERIC], charge),
             define(RECALL, &["zone", "token"], &[T::TEXT, token], recall),
             define(RECALL, &["zone", "token", "amount"], &[T::TEXT, token, T::NUMERIC], recall),
-            define(ORDER, &["payee", "token", "amount", "reference", "max_fee"], &order, pay)
-                .with_defaults(&["", "0"]),
+            define(
+                ORDER,
+                &["payee", "token", "amount", "reference", "max_fee", "payee_token"],
+                &order,
+                pay,
+            )
+            .with_defaults(&["", "0", "0"]),
         ]);
     }
     all
@@ -150,6 +157,12 @@ fn bind(call: &Call<'_>) -> Result<Datum> {
     arguments.add_zone(ZoneOperation::Bind { client, token, home: arguments.id(2, "wallet")? })
 }
 
+fn unbind(call: &Call<'_>) -> Result<Datum> {
+    let arguments = Arguments::of(UNBIND, call, 2)?;
+    let (client, token, owner) = (arguments.zone()?, arguments.token(1)?.id, arguments.user);
+    arguments.add_zone(ZoneOperation::Unbind { client, token, owner })
+}
+
 fn charge(call: &Call<'_>) -> Result<Datum> {
     let arguments = Arguments::of(CHARGE, call, 3)?;
     let (client, token, owner) = (arguments.zone()?, arguments.token(1)?, arguments.user);
@@ -176,6 +189,8 @@ fn pay(call: &Call<'_>) -> Result<Datum> {
         Some(fee) if fee.to_scaled(0) != Some(0) => arguments.amount(4, &token)?,
         _ => Amount::ZERO,
     };
+    // No token has the number 0.
+    let payee_token = if call.is_null(5) { 0 } else { arguments.number(5)? };
     arguments.add_zone(ZoneOperation::Order {
         token: token.id,
         payer: arguments.store.mirrored_user(arguments.user)?.ok_or_else(not_mirrored)?,
@@ -184,7 +199,7 @@ fn pay(call: &Call<'_>) -> Result<Datum> {
         max_fee,
         reference: call.optional(3, Call::text)?.unwrap_or_default().to_owned(),
         goods: Vec::new(),
-        payee_token: None,
+        payee_token: (payee_token > 0).then_some(TokenId(payee_token)),
     })
 }
 

@@ -104,4 +104,19 @@ pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
     builtin("bridge_transfers", &["bridge", "direction", "sequence"], &[("bridge", "bridges")]),
     builtin("payment_statuses", &["id"], &[("transaction_id", "transactions")]),
     builtin("payment_requests", &["id"], PAYMENT_REFERENCES),
+    builtin("token_books", &["token"], &[("token", "tokens")]),
+    builtin("chart_categories", &["token", "category"], &[("token", "token_books")]),
+    builtin("classifications", &["wallet", "token"], BALANCE_REFERENCES),
+    builtin("accruals", &["wallet", "token"], BALANCE_REFERENCES),
+    builtin("closed_periods", &["token", "through"], &[("token", "token_books")]),
+    builtin(
+        "interbank_agreements",
+        &["token", "other_token"],
+        &[
+            ("token", "tokens"),
+            ("other_token", "tokens"),
+            ("settlement_token", "tokens"),
+            ("wallet", "wallets"),
+        ],
+    ),
 ];

@@ -9,20 +9,21 @@ use super::keys::{self, Range};
 use super::names::LEDGER_SCHEMA;
 use super::payments::{LogHistory, ScheduleOrigins, stored};
 use super::read_log::{BlockScan, LOGGED_ROWS, find, heights};
-use super::read_rows::token_unit;
+use super::read_rows::{ZoneCache, token_unit};
 use super::rows::{TokenCache, WALLET_AND_TOKEN};
 use super::scope::{Scope, scope_of};
 use super::values::{Kind, Value, check_read_only, index, read_columns, table_schema};
 use crate::error::{Result, SqlError, code};
 use crate::temporal::{ChainWalker, PendingVersion, rows_of};
+use jiff::tz::TimeZone;
 use kanjo_api::journal::{OperationLabel, booked_after, is_booked};
 use kanjo_api::payments::{StoredTransaction, posting_labels};
 use kanjo_sql_engine::catalog::{self, Cursor, Index, Privilege, ScanRequest, TableSchema};
 use kanjo_sql_types::Environment;
-use kanjo_types::journal::{JournalLine, Side, block_lines, entry_lines};
+use kanjo_types::TransactionId;
+use kanjo_types::journal::{JournalLine, block_lines, entry_lines};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Block;
-use kanjo_types::{SignedAmount, TransactionId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, LazyLock};
 
@@ -36,14 +37,10 @@ struct Cell<'a> {
     label: Option<&'a OperationLabel>,
     symbol: &'a str,
     decimals: u8,
+    zone: &'a TimeZone,
 }
 
 impl Cell<'_> {
-    fn change(&self) -> SignedAmount {
-        let amount = SignedAmount::from(self.line.posting.amount);
-        if self.line.side == Side::Debit { amount.negated() } else { amount }
-    }
-
     fn balance(&self, decimals: u8) -> Value {
         Value::option(self.line.after, |after| Value::Signed(after.balance, decimals))
     }
@@ -70,7 +67,7 @@ const COLUMNS: &[Column] = &[
     ("posting", Kind::Bigint, false, |it| Value::Bigint(it.line.number.into())),
     ("direction", Kind::Text, false, |it| Value::text(it.line.side.name())),
     ("time", Kind::Time, false, |it| Value::Time(it.line.time_ms)),
-    ("value_date", Kind::Date, false, |it| Value::Date(it.line.time_ms)),
+    ("value_date", Kind::Date, false, |it| Value::Date(it.line.value_date(it.zone))),
     ("transaction_id", Kind::Text, true, |it| {
         Value::option((it.line.height > 0).then_some(it.line.transaction), Value::text)
     }),
@@ -79,10 +76,13 @@ const COLUMNS: &[Column] = &[
     ("wallet", Kind::Text, true, |it| Value::option(it.line.account().wallet(), Value::text)),
     ("account", Kind::Text, false, |it| Value::text(it.line.account().name())),
     ("counterparty", Kind::Text, false, |it| Value::text(it.line.counterparty())),
+    ("counterparty_token", Kind::Bigint, true, |it| {
+        Value::option(it.line.counterparty().other_token(), Value::token)
+    }),
     ("token", Kind::Bigint, false, |it| Value::Bigint(it.line.posting.token.0.into())),
     ("symbol", Kind::Text, false, |it| Value::text(it.symbol)),
     ("amount", Kind::Units, false, |it| Value::units(it.line.posting.amount)),
-    ("change", Kind::Units, false, |it| Value::Signed(it.change(), 0)),
+    ("change", Kind::Units, false, |it| Value::Signed(it.line.change(), 0)),
     ("balance", Kind::Units, true, |it| it.balance(0)),
     ("reserved", Kind::Units, true, |it| it.reserved(0)),
     ("is_booked", Kind::Boolean, false, |it| Value::Boolean(is_booked(&it.line.posting))),
@@ -90,7 +90,7 @@ const COLUMNS: &[Column] = &[
     ("display_amount", Kind::Display, false, |it| {
         Value::Display(it.line.posting.amount.0, it.decimals)
     }),
-    ("display_change", Kind::Display, false, |it| Value::Signed(it.change(), it.decimals)),
+    ("display_change", Kind::Display, false, |it| Value::Signed(it.line.change(), it.decimals)),
     ("display_balance", Kind::Display, true, |it| it.balance(it.decimals)),
     ("display_reserved", Kind::Display, true, |it| it.reserved(it.decimals)),
     ("display_booked", Kind::Display, true, |it| it.booked(it.decimals)),
@@ -206,6 +206,7 @@ struct RowReader {
     scope: Arc<Scope>,
     is_read: Vec<bool>,
     tokens: TokenCache,
+    zones: ZoneCache,
     origins: ScheduleOrigins,
     transaction: Option<Arc<StoredTransaction>>,
 }
@@ -241,7 +242,8 @@ impl RowReader {
     ) -> Result<catalog::Row> {
         let label = self.label(block, line, env)?;
         let (symbol, decimals) = token_unit(&mut self.tokens, &self.scope, line.posting.token)?;
-        let cell = Cell { line, label: label.as_deref(), symbol, decimals: *decimals };
+        let zone = self.zones.of(&self.scope, line.posting.token)?;
+        let cell = Cell { line, label: label.as_deref(), symbol, decimals: *decimals, zone };
         read_columns(COLUMNS, &self.is_read, |(.., get)| Ok(get(&cell)))
     }
 }
@@ -282,6 +284,7 @@ impl catalog::Table for JournalTable {
             scope: Arc::clone(&scope),
             is_read,
             tokens,
+            zones: ZoneCache::default(),
             origins: ScheduleOrigins::new(),
             transaction: None,
         };

@@ -25,3 +25,4 @@ pub(crate) mod values;
 pub(crate) use names::{Named, Resolver, builtin_tables};
 pub(crate) use row_scan::{LiveRow, all_rows, find_rows, read_row};
 pub(crate) use scope::Scope;
+pub(crate) use trial_balance::functions;

@@ -3,12 +3,22 @@
 use super::logs::{Granularity, LogCell, LogTable, column, height, optional, position, time};
 use super::values::{Kind, Value};
 use crate::error::{Result, SqlError};
-use kanjo_api::zones::Order;
+use kanjo_api::zones::{Order, order_payload};
+use kanjo_types::Record;
 use kanjo_types::zone::order::Payee;
 
 fn order(cell: &LogCell<'_>) -> Result<Order> {
     let row = cell.entry()?.rows.get(cell.part);
     row.and_then(|row| Order::of(&row.record)).ok_or_else(|| SqlError::internal("not an order"))
+}
+
+fn payee_token(cell: &LogCell<'_>) -> Result<Value> {
+    let packet = match cell.entry()?.rows.get(cell.part).map(|row| &row.record) {
+        Some(Record::ZonePacket(sent)) => Some(&sent.packet),
+        Some(Record::ZoneReceipt(receipt)) => Some(&receipt.packet),
+        _ => None,
+    };
+    Ok(Value::option(packet.and_then(|it| order_payload(it)?.payee_token), Value::token))
 }
 
 pub(super) fn table() -> LogTable {
@@ -30,6 +40,7 @@ pub(super) fn table() -> LogTable {
             Payee::Wallet(wallet) => Ok(Value::text(wallet)),
         }),
         column("token", Kind::Bigint, |cell| Ok(Value::Bigint(order(cell)?.token.0.into()))),
+        optional("payee_token", Kind::Bigint, payee_token),
         column("amount", Kind::Units, |cell| Ok(Value::units(order(cell)?.amount))),
         column("max_fee", Kind::Units, |cell| Ok(Value::units(order(cell)?.max_fee))),
         optional("fee", Kind::Units, |cell| Ok(Value::option(order(cell)?.fee, Value::units))),

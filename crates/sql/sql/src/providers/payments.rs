@@ -5,11 +5,12 @@ use super::cursor::{KeyScan, batched};
 use super::keys;
 use super::names::LEDGER_SCHEMA;
 use super::read_log::{BlockScan, LOGGED_ROWS, find, heights};
-use super::read_rows::token_unit;
+use super::read_rows::{ZoneCache, token_unit};
 use super::rows::TokenCache;
 use super::scope::{Scope, SnapshotRows, scope_of};
 use super::values::{Kind, Value, check_read_only, index, read_columns, table_schema};
 use crate::error::{Result, SqlError, code};
+use jiff::tz::TimeZone;
 use kanjo_api::journal::OperationLabel;
 use kanjo_api::payments::{
     History, PaymentStatus, ReturnRows, Returns, StoredTransaction, posting_labels,
@@ -21,7 +22,7 @@ use kanjo_sql_types::Environment;
 use kanjo_types::journal::Posting;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::{Block, Location};
-use kanjo_types::{Operation, PaymentId, ScheduleId, TransactionBody, TransactionId};
+use kanjo_types::{Date, Operation, PaymentId, ScheduleId, TransactionBody, TransactionId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, LazyLock};
 
@@ -104,6 +105,7 @@ struct Cell<'a> {
     returns: Returns,
     label: Option<&'a OperationLabel>,
     unit: Option<&'a (String, u8)>,
+    zone: &'a TimeZone,
 }
 
 impl Cell<'_> {
@@ -134,11 +136,21 @@ const COLUMNS: &[Column] = &[
     ("height", Kind::Bigint, false, |it| Value::Bigint(it.transaction.at().height)),
     ("position", Kind::Bigint, false, |it| Value::Bigint(it.transaction.at().position.into())),
     ("time", Kind::Time, false, |it| Value::Time(it.transaction.entry.record.time_ms)),
+    ("value_date", Kind::Date, false, |it| {
+        let booked = || Date::at(it.transaction.entry.record.time_ms, it.zone);
+        Value::Date(it.posting.value_date.unwrap_or_else(booked))
+    }),
     ("kind", Kind::Text, false, |it| Value::text(it.posting.kind.name())),
     ("token", Kind::Bigint, false, |it| Value::Bigint(it.posting.token.0.into())),
     ("symbol", Kind::Text, true, |it| Value::option(it.unit, |unit| Value::text(&unit.0))),
-    ("from_wallet", Kind::Text, true, |it| Value::option(it.posting.from.wallet(), Value::text)),
-    ("to_wallet", Kind::Text, true, |it| Value::option(it.posting.to.wallet(), Value::text)),
+    ("from_wallet", Kind::Text, true, |it| Value::option(it.posting.from.party(), Value::text)),
+    ("to_wallet", Kind::Text, true, |it| Value::option(it.posting.to.party(), Value::text)),
+    ("payer_token", Kind::Bigint, true, |it| {
+        Value::option(it.posting.from.other_token(), Value::token)
+    }),
+    ("payee_token", Kind::Bigint, true, |it| {
+        Value::option(it.posting.to.other_token(), Value::token)
+    }),
     ("amount", Kind::Units, false, |it| Value::units(it.posting.amount)),
     ("display_amount", Kind::Display, true, |it| {
         Value::option(it.unit, |unit| Value::Display(it.posting.amount.0, unit.1))
@@ -179,6 +191,7 @@ struct RowReader {
     as_of: Option<u64>,
     is_read: Vec<bool>,
     tokens: TokenCache,
+    zones: ZoneCache,
     origins: ScheduleOrigins,
 }
 
@@ -204,6 +217,10 @@ impl RowReader {
     ) -> Result<Option<catalog::Row>> {
         let StoredTransaction { entry, body, postings, failure } = transaction;
         let Some(posting) = postings.get(number as usize) else { return Ok(None) };
+        // A payment between banks is one row: the leg that its payee can refund.
+        if failure.is_none() && posting.to.other_token().is_some() {
+            return Ok(None);
+        }
         let owner = |wallet| SnapshotRows(&self.scope.snapshot).owner(wallet);
         if failure.is_some() && !transaction.is_genuine(posting.from.wallet().and_then(owner)) {
             return Ok(None);
@@ -220,7 +237,8 @@ impl RowReader {
             Err(_) if failure.is_some() => None,
             unit => Some(unit?),
         };
-        let cell = Cell { transaction, number, posting, returns, label, unit };
+        let zone = self.zones.of(&self.scope, posting.token)?;
+        let cell = Cell { transaction, number, posting, returns, label, unit, zone };
         read_columns(COLUMNS, &self.is_read, |(.., get)| Ok(get(&cell))).map(Some)
     }
 }
@@ -255,6 +273,7 @@ impl catalog::Table for PaymentTable {
             as_of,
             is_read,
             tokens,
+            zones: ZoneCache::default(),
             origins: ScheduleOrigins::new(),
         };
         let fill = move |env: &dyn Environment| {

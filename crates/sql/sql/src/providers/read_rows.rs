@@ -9,14 +9,17 @@ use super::values::{check_read_only, index, read_columns, table_schema};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::proofs::Verifier;
 use crate::temporal::rows_of;
+use jiff::tz::TimeZone;
 use kanjo_mvcc::{Content, Version};
 use kanjo_sql_engine::catalog::{
     self, Cursor, Index, KeyRange, Privilege, Row, ScanRequest, TableSchema,
 };
 use kanjo_sql_types::Environment;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::books::BooksRecord;
+use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
 use kanjo_types::stored::{Block, Row as Stored};
 use kanjo_types::{Hash, TokenId, WalletId};
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::{Arc, LazyLock};
 
 /// The definitions of the state tables.
@@ -37,9 +40,11 @@ fn describe(table: RowTable) -> (RowTable, TableSchema) {
 }
 
 impl RowTable {
-    /// Returns whether the key columns identify a row. That of an attribute also has its name.
+    /// Returns whether the key columns identify a row. That of an attribute or category also has
+    /// its name, and that of a close its date.
     pub(crate) fn has_whole_key(&self) -> bool {
-        !self.key.is_empty() && self.table != Table::Attributes
+        !self.key.is_empty()
+            && ![Table::Attributes, Table::Categories, Table::Closes].contains(&self.table)
     }
 
     /// Returns the row keys that contain the given ranges of the key columns, or all of them.
@@ -205,4 +210,29 @@ pub(super) fn token_unit<'a>(
         cache.insert(id, (token.symbol.clone(), token.decimals));
     }
     cache.get(&id).ok_or_else(|| SqlError::new(code::INTERNAL, format!("token {id} is missing")))
+}
+
+/// Returns the current books of a token. Their time zone and default category never change.
+pub(super) fn books_of(scope: &Scope, token: TokenId) -> Result<Option<BooksRecord>> {
+    let version = scope.snapshot.get(Table::Books, &RowKey::token(token)).sql()?;
+    Ok(version.and_then(|version| match &version.content {
+        Content::Record(record) => BooksRecord::from_record(record).cloned(),
+        _ => None,
+    }))
+}
+
+/// The time zones of the value dates of the tokens that a scan has encountered.
+#[derive(Default)]
+pub(super) struct ZoneCache(BTreeMap<TokenId, TimeZone>);
+
+impl ZoneCache {
+    /// Returns the time zone of a token's books, or else UTC.
+    pub(super) fn of(&mut self, scope: &Scope, token: TokenId) -> Result<&TimeZone> {
+        Ok(match self.0.entry(token) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                new.insert(books_of(scope, token)?.map_or(TimeZone::UTC, |it| it.zone()))
+            }
+        })
+    }
 }

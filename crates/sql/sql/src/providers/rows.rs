@@ -132,6 +132,7 @@ macro_rules! of {
     };
 }
 
+mod books;
 mod contracts;
 mod labels;
 mod zones;
@@ -190,7 +191,12 @@ pub(crate) fn tables() -> Vec<RowTable> {
         labels::refunds(),
         labels::closures(),
     ];
-    others.into_iter().chain(zones::tables()).chain(contracts::tables()).collect()
+    others
+        .into_iter()
+        .chain(zones::tables())
+        .chain(contracts::tables())
+        .chain(books::tables())
+        .collect()
 }
 
 fn users() -> RowTable {

@@ -4,11 +4,19 @@ use crate::error::{Result, SqlError, code};
 use crate::pg_catalog::oid;
 use kanjo_sql_engine::catalog::{Column, ColumnDefault, Index, Privilege, TableSchema};
 use kanjo_sql_types::{Date, Datum, Json, Modifier, Numeric, Timestamp, Type};
-use kanjo_types::{Amount, Hash, SignedAmount};
+use kanjo_types::{Amount, Hash, SignedAmount, TokenId};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-const DAY_MS: u64 = 86_400_000;
+/// The number of days from [`kanjo_types::Date::MIN`] to 1970-01-01.
+const UNIX_EPOCH_DAYS: i32 = 25_567;
+
+/// Converts an SQL date, unless it is outside the ledger's calendar.
+pub(crate) fn ledger_date(date: Date) -> Result<kanjo_types::Date> {
+    let days = date.is_finite().then(|| date.unix_days().checked_add(UNIX_EPOCH_DAYS)).flatten();
+    days.and_then(|days| kanjo_types::Date::MIN.plus_days(days))
+        .ok_or_else(|| SqlError::new("22008", "the date must be in the years 1900 to 9998"))
+}
 
 /// The type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +33,7 @@ pub(crate) enum Kind {
     Display,
     /// `timestamptz`, in UTC.
     Time,
-    /// `date`, in UTC.
+    /// `date`.
     Date,
     /// `jsonb`.
     Jsonb,
@@ -106,8 +114,7 @@ pub(crate) enum Value {
     Signed(SignedAmount, u8),
     /// Milliseconds since the Unix epoch.
     Time(u64),
-    /// The date in UTC of a time in milliseconds since the Unix epoch.
-    Date(u64),
+    Date(kanjo_types::Date),
     Jsonb(Json),
 }
 
@@ -143,6 +150,10 @@ impl Value {
         Self::Jsonb(Json::object(members.collect()))
     }
 
+    pub(crate) fn token(token: TokenId) -> Self {
+        Self::Bigint(token.0.into())
+    }
+
     pub(crate) fn units(amount: Amount) -> Self {
         Self::Number(amount.0)
     }
@@ -168,8 +179,9 @@ impl Value {
                     Numeric::from_big((amount.gain() + amount.loss()).into(), decimals.into());
                 if amount.loss() > 0 { magnitude.negate() } else { magnitude }.trim_scale().into()
             }
-            Self::Date(time_ms) => {
-                i32::try_from(time_ms / DAY_MS).ok().map(Date::from_unix_days).into()
+            Self::Date(date) => {
+                let days = i32::try_from(date.days_since(kanjo_types::Date::MIN)).ok();
+                days.map(|days| Date::from_unix_days(days - UNIX_EPOCH_DAYS)).into()
             }
             Self::Jsonb(json) => json.into(),
             Self::Time(time_ms) => {

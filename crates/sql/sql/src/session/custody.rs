@@ -26,15 +26,16 @@ pub(super) fn builder(engine: &Engine, author: UserId) -> Result<TransactionBuil
 /// Converts the reason why operations make no valid transaction.
 pub(super) fn build_error(error: BuildError) -> SqlError {
     use Refusal::{
-        InvalidDecimals, InvalidName, InvalidReference, InvalidSymbol, InvalidZone, SameWallet,
+        InvalidDecimals, InvalidInterbank, InvalidName, InvalidReference, InvalidSymbol,
+        InvalidZone, SameWallet,
     };
     let BuildError::Refused(refused) = error else {
         return SqlError::new(code::IO, error.to_string());
     };
     let code = match refused.refusal {
         // The arguments of `kanjo.pay` and of the functions of zones.
-        InvalidDecimals | InvalidName | InvalidReference | InvalidSymbol | InvalidZone
-        | SameWallet => code::BAD_VALUE,
+        InvalidDecimals | InvalidInterbank | InvalidName | InvalidReference | InvalidSymbol
+        | InvalidZone | SameWallet => code::BAD_VALUE,
         _ => code::LIMIT_EXCEEDED,
     };
     SqlError::new(code, format!("cannot build the transaction: {refused}"))

@@ -3,9 +3,11 @@
 
 use crate::common::node::{Node, USERS, key};
 use crate::common::text::{code, lines, one};
-use kanjo_api::books::TrialBalanceQuery;
+use kanjo_api::books::{AccrualPage, TrialBalanceQuery};
 use kanjo_api::{SubmitOutcome, TokenRef};
 use kanjo_client::{Client, TransactionBuilder, now_ms};
+use kanjo_types::interbank::{InterbankTerms, SettlementMode};
+use kanjo_types::journal::Side;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{
     ActionRequest, AdminAction, Leg, OnInsufficientFunds, Reason, ReversalEvidence,
@@ -13,9 +15,11 @@ use kanjo_types::money::{
 use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::{
-    Amount, BundleId, Operation, PaymentRequestId, PendingId, TokenId, TransactionId, UserId,
-    WalletId,
+    Amount, BundleId, Operation, PaymentRequestId, PendingId, ResultCode, TokenId, TransactionId,
+    UserId, WalletId,
 };
+use serde_json::json;
+use tokio_postgres::Client as Postgres;
 
 const GBP: TokenId = TokenId(3);
 const ALICE: usize = 0;
@@ -153,6 +157,40 @@ impl History {
         }));
     }
 
+    /// Opens the books, and has alice pay the interest on an issuance to bob of long ago.
+    fn pay_interest(&self) {
+        let [counterparty, wallet, _] = self.wallets;
+        let (time_zone, default_category) = ("<+14>-14".to_owned(), "deposits".to_owned());
+        let issue = Operation::Issue { token: GBP, to: wallet, amount: Amount(3_650) };
+        let dated = |date: &str| Operation::ValueDate { date: date.parse().unwrap() };
+        let open = Operation::OpenBooks { token: GBP, time_zone, default_category };
+        self.run(ALICE, [open, dated("2024-02-20"), issue]);
+        let query = json!({
+            "token": "GBP", "wallets": wallet, "from": "2024-02-01", "to": "2024-02-29",
+            "rate_ppm": 100_000, "day_count": "act_365", "rounding": "down",
+        });
+        let page = self.client.accruals(&serde_json::from_value(query).unwrap()).unwrap();
+        let AccrualPage { token, side, terms, height, .. } = page;
+        let amount = page.accruals[0].amount;
+        let paying =
+            Operation::PayInterest { token, wallet, side, counterparty, terms, amount, height };
+        self.run(ALICE, [dated("2024-02-29"), paying]);
+    }
+
+    /// Checks that a relation has the lines that the node gives for `query`.
+    async fn assert_trial_balance(&self, sql: &Postgres, relation: &str, query: TrialBalanceQuery) {
+        let query = TrialBalanceQuery { token: TokenRef::Number(GBP), ..query };
+        let served = self.client.trial_balance(&query).unwrap().lines.into_iter().map(|it| {
+            let [category, label] = [it.category, it.label].map(Option::unwrap_or_default);
+            let (account, accounts) = (it.account.name(), it.accounts);
+            format!("{account}|{category}|{label}|{accounts}|{}|{}", it.debit, it.credit)
+        });
+        let columns = "account, category, label, accounts, debit, credit";
+        let found =
+            lines(sql, &format!("SELECT {columns} FROM {relation} WHERE symbol = 'GBP'")).await;
+        assert_eq!(found, served.collect::<Vec<_>>(), "{query:?}");
+    }
+
     fn swap_reverse_and_overdraw(&self) {
         let ([bank, from, to], token, reference) = (self.wallets, GBP, String::new);
         let (amount, expires_ms) = (Amount(500), now_ms() + 600_000);
@@ -164,26 +202,7 @@ impl History {
             [Operation::ProposeBundle { parties, conditions: Vec::new(), legs, expires_ms }],
         );
         self.run(CAROL, [Operation::AgreeBundle { bundle: BundleId::derive(proposal, 0, 0) }]);
-        self.run(
-            ALICE,
-            [Operation::PayInterest {
-                token,
-                wallet: from,
-                side: kanjo_types::journal::Side::Credit,
-                counterparty: bank,
-                terms: kanjo_types::interest::InterestTerms {
-                    period: kanjo_types::interest::InterestPeriod {
-                        first: kanjo_types::Date::MIN,
-                        last: kanjo_types::Date::MIN,
-                    },
-                    rate_ppm: 10_000,
-                    day_count: kanjo_types::interest::DayCount::Act365,
-                    rounding: kanjo_types::interest::Rounding::Down,
-                },
-                amount: Amount(1),
-                height: 0,
-            }],
-        );
+        self.pay_interest();
         let mistake = self.run(BOB, [self.pay(BOB, CAROL, 70)]);
         let reverse = AdminAction::Reverse { token, originals: vec![mistake], trail: Vec::new() };
         self.run(ALICE, [action(reverse, vec![self.client.evidence(mistake).unwrap()])]);
@@ -269,26 +288,9 @@ async fn the_journal_reconciles_with_every_wallet_by_every_access_path() {
         assert!(!found.is_empty() && found == lines(&sql, &scanned).await, "{filter}: {found:#?}");
     }
 
-    let served = history
-        .client
-        .trial_balance(&TrialBalanceQuery { token: TokenRef::Number(GBP), ..Default::default() })
-        .unwrap()
-        .lines;
-    let served = served.into_iter().map(|it| {
-        format!(
-            "{}|{}|{}|{}|{}",
-            it.account.name(),
-            it.category.unwrap_or_default(),
-            it.accounts,
-            it.debit,
-            it.credit
-        )
-    });
-    let trial =
-        "SELECT account, category, accounts, debit, credit FROM trial_balance WHERE symbol = 'GBP'";
-    assert_eq!(lines(&sql, trial).await, served.collect::<Vec<_>>());
+    history.assert_trial_balance(&sql, "trial_balance", TrialBalanceQuery::default()).await;
     let overdrawn =
-        "SELECT display_debit FROM trial_balance WHERE token = 3 AND category = 'merchant'";
+        "SELECT display_debit FROM trial_balance WHERE token = 3 AND label = 'merchant'";
     assert_eq!(one(&sql, overdrawn).await, "7.01");
     let first = "SELECT sum(display_debit), sum(display_credit) FROM trial_balance FOR SYSTEM_TIME AS OF 1 WHERE token = 3";
     assert_eq!(lines(&sql, first).await, ["200|200"]);
@@ -424,4 +426,117 @@ async fn captures_parts_of_splits_and_paid_requests_are_payments() {
     let booked = format!("SELECT sum(change) FROM journal {of_bob} AND is_booked");
     assert_eq!(one(&sql, &booked).await, "8746");
     assert_eq!(one(&sql, &format!("SELECT booked FROM balances {of_bob}")).await, "87.46");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_books_are_rows_and_their_trial_balance_is_the_nodes_for_every_date_and_height() {
+    let history = History::start();
+    let ([bank, bob, carol], token) = (history.wallets, GBP);
+    history.run(BOB, [label(LabelTarget::Wallet(bob), "b", "retail")]);
+    history.pay_interest();
+    history.run(BOB, [label(LabelTarget::Wallet(bob), "b", "private")]);
+    let define = |category: &str| Operation::DefineCategory {
+        token,
+        category: category.into(),
+        normal_side: Side::Debit,
+    };
+    let classify = |category: &str, since: &str| Operation::Classify {
+        token,
+        wallet: bank,
+        category: category.into(),
+        since: since.parse().ok(),
+    };
+    history.run(ALICE, [define("costs"), define("costs:gifts"), classify("costs", "2024-02-29")]);
+    history.run(ALICE, [classify("costs:gifts", "2024-03-02")]);
+    let sql = history.node.connect("alice").await;
+    let pay =
+        |to, date| format!("SELECT kanjo.pay_dated('{bank}', '{to}', 'GBP', 2, '{date}', 'gift')");
+    let undated = format!("SELECT kanjo.pay('{bank}', '{carol}', 'GBP', 1)");
+    let script = ["BEGIN", &undated, &pay(carol, "2024-03-01"), &pay(bob, "2024-03-02"), "COMMIT"];
+    sql.batch_execute(&script.join(";")).await.unwrap();
+
+    let trial = TrialBalanceQuery {
+        token: TokenRef::Number(GBP),
+        date: "2024-02-29".parse().ok(),
+        ..Default::default()
+    };
+    let trial = history.client.trial_balance(&trial).unwrap();
+    let (through, height, trial_balance) =
+        (trial.date.unwrap(), trial.height, trial.digest.unwrap());
+    let close = AdminAction::ClosePeriod { token, through, height, trial_balance };
+    history.run(ALICE, [action(close, Vec::new())]);
+    for (query, expected) in [
+        ("SELECT time_zone, categories, closed_through FROM token_books WHERE token = 3".to_owned(), "<+14>-14|3|2024-02-29".to_owned()),
+        ("SELECT category, normal_side FROM chart_categories WHERE token = 3 AND parent = 'costs'".into(), "costs:gifts|debit".into()),
+        ("SELECT count(*) FROM chart_categories WHERE token = 3".into(), "3".into()),
+        (format!("SELECT category, since FROM classifications WHERE wallet = '{bank}'"), "costs:gifts|2024-03-02".into()),
+        ("SELECT wallet, paid_through, charged_through FROM accruals".into(), format!("{bob}|2024-02-29|")),
+        ("SELECT through, trial_balance FROM closed_periods WHERE token = 3".into(), format!("2024-02-29|{trial_balance}")),
+        ("SELECT value_date, amount FROM journal WHERE kind = 'interest' AND change > 0".into(), "2024-02-29|10".into()),
+        ("SELECT string_agg(value_date::text, ' ') FROM payment_statuses WHERE reference = 'gift'".into(), "2024-03-01 2024-03-02".into()),
+        ("SELECT value_date = ((time AT TIME ZONE 'UTC') + interval '14 hours')::date
+            FROM payment_statuses WHERE amount = 100".into(), "t".into()),
+    ] {
+        assert_eq!(lines(&sql, &query).await, [expected], "{query}");
+    }
+    let state = |result: ResultCode| result.sqlstate();
+    assert_eq!(code(&sql, &pay(carol, "2024-02-29")).await, state(ResultCode::PeriodClosed));
+    assert_eq!(code(&sql, &pay(carol, "2999-01-01")).await, state(ResultCode::FutureDate));
+    assert_eq!(code(&sql, &pay(carol, "infinity")).await, "22008");
+    assert_eq!(code(&sql, &format!("{}; {undated}", pay(carol, "2024-03-01"))).await, "0A000");
+
+    for height in 1..=height {
+        sql.batch_execute(&format!("SET kanjo.as_of = {height}")).await.unwrap();
+        let at = TrialBalanceQuery { height: Some(height), ..Default::default() };
+        history.assert_trial_balance(&sql, "trial_balance", at.clone()).await;
+        for date in ["2020-01-01", "2024-02-28", "2024-03-01", "2024-03-02"] {
+            let query = TrialBalanceQuery { date: date.parse().ok(), ..at.clone() };
+            history
+                .assert_trial_balance(&sql, &format!("kanjo.trial_balance('{date}')"), query)
+                .await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_payment_between_banks_is_one_payment_with_an_entry_in_each_token() {
+    let history = History::start();
+    let ([bank, bob, carol], issuer) = (history.wallets, history.users[ALICE]);
+    let (symbol, name, policy, grants) = ("RES".into(), "R".into(), Box::default(), Vec::new());
+    let terms = |token, other, wallet| {
+        let (limit, settlement_token, mode) = (Amount(900), TokenId(4), SettlementMode::Netting);
+        let terms = InterbankTerms { enabled: true, limit, settlement_token, wallet, mode };
+        Operation::SetInterbankTerms { token, other, terms }
+    };
+    let second = WalletId::derive(history.node.genesis().chain_id(), issuer, 1);
+    history.run(
+        ALICE,
+        [
+            Operation::CreateToken { symbol, name, decimals: 2, issuer, policy, grants },
+            Operation::CreateWallet { owner: issuer, number: 1 },
+            terms(GBP, TokenId(2), bank),
+            terms(TokenId(2), GBP, second),
+        ],
+    );
+    let sql = history.node.connect("bob").await;
+    let pay =
+        |other| format!("SELECT kanjo.pay_interbank('{bob}', '{carol}', 'GBP', 5, '{other}')");
+    assert_eq!(one(&sql, &pay("EUR")).await, "1");
+    assert_eq!(code(&sql, &pay("EUR")).await, ResultCode::InterbankLimit.sqlstate());
+    assert_eq!(code(&sql, &pay("GBP")).await, "22023");
+    let payments = "SELECT status, from_wallet, to_wallet, token, payer_token, payee_token, fee
+        FROM payment_statuses";
+    let expected = [format!("paid|{bob}|{carol}|2|3||1"), format!("failed|{bob}|{carol}|3||2|0")];
+    assert_eq!(lines(&sql, payments).await, expected);
+    let entries = "SELECT symbol, change, counterparty, counterparty_token FROM journal
+        WHERE kind = 'payment' AND wallet IS NOT NULL";
+    assert_eq!(
+        lines(&sql, entries).await,
+        [format!("EUR|500|{bob}|3"), format!("GBP|-500|{carol}|2")]
+    );
+    let owed =
+        "SELECT other_token, mode, sent, unsettled FROM interbank_agreements WHERE token = 3";
+    assert_eq!(lines(&sql, owed).await, ["2|netting|500|-500"]);
+    let query = TrialBalanceQuery { date: "2024-01-01".parse().ok(), ..Default::default() };
+    history.assert_trial_balance(&sql, "kanjo.trial_balance('2024-01-01')", query).await;
 }

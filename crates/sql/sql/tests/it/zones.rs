@@ -147,6 +147,15 @@ async fn money_is_charged_paid_returned_and_recalled() {
     assert_eq!(lines(&bob, results).await, ["ok", "ok", "insufficient_funds"]);
     let kinds = "SELECT DISTINCT kind FROM journal WHERE height > 0 ORDER BY kind";
     assert_eq!(lines(&bob, kinds).await, ["charge", "order", "recall"]);
+    let elsewhere = format!("SELECT kanjo.pay_in_zone('{carol}', 'JPY', 1, payee_token => 2)");
+    assert_eq!(code(&mirror, &elsewhere).await, state(ResultCode::PayeeNotBound));
+    one(
+        &business.connect("mirror_carol").await,
+        &format!("SELECT kanjo.pay_in_zone('{wallet}', 'JPY', 1, payee_token => 2)"),
+    )
+    .await;
+    let refused = "SELECT payee_token, result FROM zone_orders WHERE amount = 1";
+    wait_for(&bob, refused, &["2|no_interbank_agreement"]).await;
     let client = one(&bob, "SELECT id FROM zone_clients").await;
     let by_key = format!(
         "SELECT put_in, taken_out FROM zone_bindings
@@ -258,4 +267,20 @@ async fn a_client_without_read_all_plans_its_own_operations_but_reads_no_table_o
     }
     let planned = plan("SELECT kanjo.charge('retail', 'JPY', 5)".to_owned()).await.unwrap();
     assert!(matches!(planned.body.operations[..], [Operation::Zone { .. }]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unbound_wallet_is_emptied_and_shown_as_unbound() {
+    let zones = Zones::start().await;
+    let (bob, home) = (zones.financial.connect("bob").await, zones.financial.wallet("bob"));
+    let bind =
+        format!("SELECT kanjo.bind('retail', 1, '{home}'); SELECT kanjo.charge('retail', 1, 9)");
+    for (script, expected) in [(&*bind, "t|9|0"), ("SELECT kanjo.unbind('retail', 'JPY')", "f|9|9")]
+    {
+        bob.batch_execute(script).await.unwrap();
+        assert_eq!(
+            lines(&bob, "SELECT is_bound, put_in, taken_out FROM zone_bindings").await,
+            [expected]
+        );
+    }
 }

@@ -16,7 +16,7 @@ use kanjo_types::record::RowKey;
 use kanjo_types::relation::{Definition, Index, RelationKind, RelationRecord};
 use kanjo_types::row::{Value, relation_bounds, relation_of_key, sort_key};
 use kanjo_types::transaction::{OPERATIONS_MAX, Operation};
-use kanjo_types::{Hash, RelationId, UserId, codec};
+use kanjo_types::{Date, Hash, RelationId, UserId, codec};
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
@@ -44,7 +44,10 @@ pub(crate) struct WriteSet {
     pub relations: OrdMap<RelationId, Arc<Relation>>,
     pub rows: OrdMap<RowKey, PendingWrite>,
     indexes: OrdMap<RelationId, Vec<PendingIndex>>,
+    /// The payments, and before some of them the operations that set their value dates.
     pub(super) payments: Vector<Operation>,
+    /// The last of those value dates, and their number.
+    value_dates: (Option<Date>, usize),
     /// The estimated memory of this version.
     bytes: usize,
     /// The memory of the largest version.
@@ -105,7 +108,7 @@ impl WriteSet {
 
     /// Returns the number of payments.
     pub(crate) fn payments(&self) -> usize {
-        self.payments.len()
+        self.payments.len() - self.value_dates.1
     }
 
     /// Returns a table's pending rows, including deletions, in key order.
@@ -180,8 +183,21 @@ impl WriteSet {
         self.reservation.grow_to(self.bytes)
     }
 
-    /// Records a payment operation.
-    pub(crate) fn pay(&mut self, operation: Operation) -> Result<()> {
+    /// Records a payment operation. A value date applies to all that follows it in a ledger
+    /// transaction, so the payments without one must come first.
+    pub(crate) fn pay(&mut self, operation: Operation, value_date: Option<Date>) -> Result<()> {
+        if value_date != self.value_dates.0 {
+            let date = value_date.ok_or_else(|| {
+                SqlError::not_supported("only dated payments can follow a dated one")
+                    .hint("make the others first, or in another transaction")
+            })?;
+            self.push_payment(Operation::ValueDate { date })?;
+            self.value_dates = (value_date, self.value_dates.1 + 1);
+        }
+        self.push_payment(operation)
+    }
+
+    fn push_payment(&mut self, operation: Operation) -> Result<()> {
         if self.payments.len() >= OPERATIONS_MAX {
             let message = format!("a transaction may make at most {OPERATIONS_MAX} payments");
             return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
