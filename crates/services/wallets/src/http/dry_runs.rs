@@ -33,6 +33,9 @@ pub(super) struct Movement {
     /// The token's symbol.
     #[schema(examples("JPY"))]
     token: String,
+    /// The symbol of the token of the payee's bank, if that is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payee_token: Option<String>,
     /// The amount, without the fee.
     amount: Decimal,
     /// The fee that the payer pays on top.
@@ -53,8 +56,8 @@ pub(super) struct DryRun {
     message: String,
     /// Its movements. If it would fail, none is made, and the list ends with the one that failed.
     movements: Vec<Movement>,
-    /// False if it pays a wallet that the manager does not hold. A payee may then still be frozen,
-    /// closed, not approved or at its balance limit.
+    /// False if it pays a wallet that the manager does not hold, or at another bank. A payee may
+    /// then still be frozen, closed, not approved or at its balance limit, and a bank at its limit.
     is_complete: bool,
 }
 
@@ -69,6 +72,17 @@ fn payees(operation: &Operation) -> Vec<WalletId> {
 }
 
 impl Manager {
+    /// Returns whether operations pay between banks, whose limits and funds no client may probe.
+    fn crosses_banks(&self, operations: &[Operation]) -> Result<bool> {
+        match operations.iter().find(|it| it.can_be_labelled()) {
+            Some(Operation::InterbankTransfer { .. }) => Ok(true),
+            Some(Operation::Refund { payment, .. }) => {
+                Ok(self.client.payment(*payment).map_err(problem::of_query)?.payer_token.is_some())
+            }
+            _ => Ok(false),
+        }
+    }
+
     /// Tries a plan of `client`. An error is one that the request itself would get.
     pub(super) fn dry_run(&self, client: &str, plan: Plan) -> Result<DryRun> {
         let Plan { operations, assessment } = plan;
@@ -78,7 +92,8 @@ impl Manager {
             .check((client, &limits), &assessment, &self.tokens_of(&assessment)?)
             .map_err(|error| problem::of_custody(error.into()))?;
         let payees = operations.iter().flat_map(payees).map(|wallet| self.party_of(wallet));
-        let is_complete = !payees.collect::<Result<Vec<_>>>()?.iter().any(Party::is_external);
+        let is_complete = !payees.collect::<Result<Vec<_>>>()?.iter().any(Party::is_external)
+            && !self.crosses_banks(&operations)?;
         let request = DryRunRequest { author: self.user, operations };
         let tried = match is_complete {
             true => self.client.dry_run(&request),
@@ -92,12 +107,13 @@ impl Manager {
             error => problem::of_query(error),
         })?;
         let mut movements = Vec::new();
-        for DryRunMovement { token, from, to, amount, fee, .. } in tried.movements {
+        for DryRunMovement { token, payee_token, from, to, amount, fee, .. } in tried.movements {
             let (token, Some((from, to))) = (self.token_of(token)?, from.zip(to)) else { continue };
             movements.push(Movement {
                 amount: Decimal::new(amount, token.decimals),
                 fee: Decimal::new(fee, token.decimals),
                 token: token.symbol,
+                payee_token: self.symbol_of(payee_token)?,
                 from: self.party_of(from)?,
                 to: self.party_of(to)?,
             });

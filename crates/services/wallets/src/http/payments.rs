@@ -40,6 +40,8 @@ labelled_request! {
         to: String,
         /// The token.
         token: TokenRef,
+        /// The token of the payee's bank, if that is another one. The payee gets it at par.
+        payee_token: Option<TokenRef>,
         /// The amount. If the token has a fee, the payer pays that on top.
         amount: Decimal,
         /// A reference of at most 64 bytes, which both sides see.
@@ -92,6 +94,12 @@ pub(super) struct Payment {
     /// The token's symbol.
     #[schema(examples("JPY"))]
     token: String,
+    /// The symbol of the token of the payer's bank, if that is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payer_token: Option<String>,
+    /// The symbol of the token of the payee's bank, if that is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payee_token: Option<String>,
     /// The amount, without any fee.
     amount: Decimal,
     /// The payer; null for an `issue`.
@@ -160,6 +168,10 @@ impl Manager {
         Ok(issuers.any(|role| role.holders.contains(&self.user)))
     }
 
+    pub(super) fn symbol_of(&self, token: Option<TokenId>) -> Result<Option<String>> {
+        token.map(|it| Ok(self.token_of(it)?.symbol)).transpose()
+    }
+
     /// Describes the payment that one of the manager's transactions made.
     pub(super) fn payment_of(&self, receipt: &Receipt) -> Result<Payment> {
         use {Operation as Op, PostingKind as Kind};
@@ -175,8 +187,13 @@ impl Manager {
             Some(Op::Redeem { token, from, amount }) => {
                 (Kind::Redeem, token, amount, [Some(from), None], none)
             }
-            Some(Op::Post { .. } | Op::Refund { .. } | Op::PayRequest { .. }) => {
-                // Only the journal has the label that these inherit.
+            Some(
+                Op::Post { .. }
+                | Op::Refund { .. }
+                | Op::PayRequest { .. }
+                | Op::InterbankTransfer { .. },
+            ) => {
+                // Only the journal has the label that these inherit, and the legs between banks.
                 let found = self.payments_in(receipt.id, |_| true)?.pop();
                 return found.map(|(payment, _)| payment).ok_or_else(|| unexpected(receipt));
             }
@@ -190,6 +207,8 @@ impl Manager {
             kind,
             amount: Decimal::new(amount, token.decimals),
             token: token.symbol,
+            payer_token: None,
+            payee_token: None,
             from: from?,
             to: to?,
             reference,
@@ -201,7 +220,8 @@ impl Manager {
     }
 
     /// Describes the payments of a transaction that are wanted and concern one of the manager's
-    /// wallets, each with its debit.
+    /// wallets, each with its debit. One between banks is in the token of the manager's wallet, or
+    /// of the payee if it holds both.
     pub(super) fn payments_in(
         &self,
         transaction: TransactionId,
@@ -216,19 +236,33 @@ impl Manager {
                 || [PostingKind::Issue, PostingKind::Redeem, PostingKind::Refund].contains(&kind)
         };
         let debits = entries.iter().filter(|it| it.direction == Side::Debit && is_payment(it.kind));
-        let mut payments = Vec::new();
+        let mut payments: Vec<(Payment, JournalEntry)> = Vec::new();
         for debit in debits.filter(|it| is_wanted(it)) {
             let credit = side(debit.posting, Side::Credit);
-            let wallets = [debit.wallet, credit.and_then(|it| it.wallet)];
+            let (payer_token, payee_token) =
+                (credit.and_then(|it| it.counterparty_token), debit.counterparty_token);
+            let wallets = [
+                payer_token.map_or(debit.wallet, |_| credit?.counterparty_wallet()),
+                payee_token.map_or_else(|| credit?.wallet, |_| debit.counterparty_wallet()),
+            ];
             let [from, to] = wallets.map(|wallet| wallet.map(|it| self.party_of(it)).transpose());
             let (from, to) = (from?, to?);
-            if from.iter().chain(&to).all(Party::is_external) {
+            let payer = from.iter().filter(|_| payer_token.is_none());
+            let mut sides = payer.chain(to.iter().filter(|_| payee_token.is_none()));
+            let is_other_leg = |(it, _): &(Payment, _)| {
+                payee_token.is_some()
+                    && it.payer_token.is_some()
+                    && it.id.posting + 1 == debit.posting
+            };
+            if sides.all(Party::is_external) || payments.last().is_some_and(is_other_leg) {
                 continue;
             }
             let payment = Payment {
                 id: PaymentId { transaction, posting: debit.posting },
                 kind: debit.kind,
                 token: debit.symbol.clone(),
+                payer_token: self.symbol_of(payer_token)?,
+                payee_token: self.symbol_of(payee_token)?,
                 amount: Decimal::new(debit.amount, debit.decimals),
                 from,
                 to,
@@ -244,16 +278,23 @@ impl Manager {
     }
 
     /// Describes a node's view of a payment, unless it concerns none of the manager's wallets.
-    pub(super) fn details(&self, view: PaymentView) -> Result<Option<PaymentDetails>> {
+    pub(super) fn details(&self, mut view: PaymentView) -> Result<Option<PaymentDetails>> {
         let (from, to) = (self.party_of(view.from)?, self.party_of(view.to)?);
         if from.is_external() && to.is_external() {
             return Ok(None);
+        }
+        // The manager reads both legs of a payment to another bank, but only the second is its own.
+        if let Some(token) = view.payer_token.take_if(|_| to.is_external()) {
+            (view.payee_token, view.symbol) = (Some(view.token), self.token_of(token)?.symbol);
+            view.id.posting += 1;
         }
         let decimal = |amount| Decimal::new(amount, view.decimals);
         let payment = Payment {
             id: view.id,
             kind: view.kind,
             token: view.symbol,
+            payer_token: self.symbol_of(view.payer_token)?,
+            payee_token: self.symbol_of(view.payee_token)?,
             amount: decimal(view.amount),
             from: Some(from),
             to: Some(to),
@@ -323,7 +364,7 @@ impl Manager {
     }
 }
 
-/// Pays from a customer or the treasury to any wallet.
+/// Pays from a customer or the treasury to any wallet, with `payee_token` also at another bank.
 #[utoipa::path(post, path = "/v1/payments", tag = "payments", operation_id = "create_payment",
     request_body = NewPayment, responses((status = 200, description = "The payment.", body = Payment)))]
 pub(super) async fn pay(command: Command<NewPayment>) -> Result<Response> {
@@ -339,7 +380,18 @@ pub(super) fn plan_payment(
     let (token, label) = (manager.token(&request.token)?, request.label());
     let (amount, reference) = (request.amount.units(&token)?, request.reference);
     let (token, from, to) = (token.id, payer.wallet, payee.wallet);
-    Ok(label.around(Operation::Transfer { token, from, to, amount, reference }, payer.customer))
+    let payee_token = request.payee_token.as_ref().map(|it| manager.token(it)).transpose();
+    let operation = match payee_token
+        .map_err(|it| it.field("payee_token"))?
+        .map(|it| it.id)
+        .filter(|it| *it != token)
+    {
+        Some(payee_token) => {
+            Operation::InterbankTransfer { token, from, payee_token, to, amount, reference }
+        }
+        None => Operation::Transfer { token, from, to, amount, reference },
+    };
+    Ok(label.around(operation, payer.customer))
 }
 
 /// Puts money into a customer's wallet. The manager issues it if it holds the token's issuer role,
@@ -395,10 +447,15 @@ pub(super) fn plan_refund(
     rights: Rights,
     request: NewRefund,
 ) -> Result<Vec<Operation>> {
-    let (payment, unknown) = (request.payment, || problem::unknown("payment", "payment"));
+    let (mut payment, unknown) = (request.payment, || problem::unknown("payment", "payment"));
     let failure = |result| problem::certain_failure(result, "payment");
     // The ledger checks the token and both wallets against the evidence, so they need no proof.
-    let paid = problem::optional(manager.client.payment(payment))?;
+    let mut paid = problem::optional(manager.client.payment(payment))?;
+    // The ledger refunds a payment between banks by its first leg, which is the payee's.
+    if paid.as_ref().is_some_and(|it| it.failure.is_none() && it.payee_token.is_some()) {
+        payment.posting = payment.posting.saturating_sub(1);
+        paid = problem::optional(manager.client.payment(payment))?;
+    }
     let Some(paid) = paid.filter(|it| it.failure.is_none() && it.kind.is_payment()) else {
         let other = manager.current_payment(payment)?;
         return Err(other.map_or_else(unknown, |_| failure(ResultCode::NotRefundable)));

@@ -53,7 +53,7 @@ pub(super) struct StatementParameters {
 /// A booked change of a wallet's balance, or money that was set aside or released.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Entry {
-    /// The date in the statement's time zone.
+    /// The date for which it counts, in the time zone of the token's books or of the statement.
     #[schema(format = Date, examples("2026-03-01"))]
     value_date: String,
     /// The time of the block, in milliseconds since 1970-01-01 UTC.

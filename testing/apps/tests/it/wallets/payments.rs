@@ -311,3 +311,52 @@ fn a_repeat_does_not_bring_back_a_payee_name() {
     });
     assert_eq!(first >> 16, second >> 16);
 }
+
+#[test]
+fn a_payment_to_another_bank_is_one_payment_in_the_customers_token_and_can_be_refunded() {
+    let (dev, app) = start();
+    let [_, bob] = ["bank-b", "bob"].map(|name| stranger(&dev, name));
+    for symbol in ["BJPY", "RJPY"] {
+        kanjo(&dev, &format!("token create {symbol} --name Yen --decimals 0 --issuer operator"));
+    }
+    for (tokens, wallet) in [("JPY BJPY", "operator"), ("BJPY JPY", "bank-b")] {
+        let terms = format!("--limit 500 --mode netting --settlement-token RJPY --wallet {wallet}");
+        kanjo(&dev, &format!("interbank agree {tokens} {terms}"));
+    }
+    let to = |payee: Value, amount: &str| json!({ "from": "alice", "to": payee, "token": "JPY", "payee_token": "BJPY", "amount": amount });
+    let tried = app.post("dry-runs/payments", "", to(json!("shop"), "600")).ok();
+    assert_includes(&tried, &json!({ "result": "ok", "is_complete": false }));
+    assert_eq!(each(&tried["movements"], "payee_token"), json!(["BJPY"]));
+    app.post("payments", "", to(bob.clone(), "600")).is(422, "interbank_limit");
+
+    let mut recorder = Recorder { app: &app, sent: Vec::new() };
+    let outgoing = recorder.post("payments", to(bob.clone(), "300")).ok();
+    assert_includes(&outgoing, &json!({ "token": "JPY", "payee_token": "BJPY", "amount": "300" }));
+    assert_eq!((&outgoing["to"]["wallet"], app.balance("alice")), (&bob, json!("700")));
+    for query in ["", "?customer=alice"] {
+        let listed = app.get(&format!("payments{query}")).ok()["payments"].take();
+        let has_other_bank =
+            |it: &&Value| !it["payee_token"].is_null() || !it["payer_token"].is_null();
+        let [listed] = Vec::from_iter(listed.as_array().unwrap().iter().filter(has_other_bank))[..]
+        else {
+            panic!("{listed}")
+        };
+        assert_includes(listed, &outgoing);
+    }
+    app.post("refunds", "", json!({ "payment": outgoing["id"] })).is(422, "not_wallet_owner");
+
+    let incoming = recorder.post("payments", to(json!("shop"), "100")).ok();
+    assert_includes(&incoming, &json!({ "token": "BJPY", "payer_token": "JPY" }));
+    let of_alice = app.get("payments?customer=alice").ok()["payments"][0]["id"].take();
+    for payment in [&incoming["id"], &of_alice] {
+        let refund = recorder.post("refunds", json!({ "payment": payment, "amount": "40" })).ok();
+        assert_includes(
+            &refund,
+            &json!({ "kind": "refund", "token": "JPY", "payer_token": "BJPY" }),
+        );
+    }
+    let now = app.get(&format!("payments/{}", of_alice.as_str().unwrap())).ok();
+    assert_includes(&now, &json!({ "status": "partly_refunded", "refunded": "80" }));
+    assert_eq!(app.balance("alice"), "680");
+    recorder.assert_repeats_get_the_first_responses();
+}
