@@ -76,6 +76,9 @@ if sys.argv[2:] == ["--zones"]:
 
 get_each("/")
 get_each("/", height=1, epoch=0, name="Europe/London", token="GBP", reference="room 12")
+get("/v1/trial-balance", token="GBP", date="2024-01-31")
+terms = {"from": "2024-01-01", "to": "2024-01-31", "rate_ppm": 1, "day_count": "act_365", "rounding": "up"}
+get("/v1/accruals", token="GBP", category="liabilities", **terms)
 get("/v1/proofs/extends", **{"from": 0})
 get("/v1/feed/retirements", table="pending_payments", to="ff" * 32, **{"from": "00" * 32})
 get_each("/tokens/{id}", id="GBP")

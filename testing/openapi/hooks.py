@@ -13,12 +13,16 @@ RULES = [
     # A cursor or event id must come from the server.
     (".*", "cursor|after"),
     # A pattern cannot bound a number: that of a token or posting has 32 bits.
-    (".*", "token|from_token|payment"),
+    (".*", "token|from_token|payee_token|payment"),
     ("get_token|list_holders|get_payment|prove_token", "id"),
     # The start of a range must precede its end, and a range has either dates or times.
     ("prove_extension|.*_statement", "from|to|from_ms|to_ms"),
     # Time zones are named by the IANA database.
     (".*_statement", "time_zone"),
+    # A date is in the years 1900 to 9998, and not in the future. Only a token without books takes a zone.
+    ("get_trial_balance", "date|time_zone"),
+    # A period has at most 3,660 days, a rate 32 bits, and either wallets or a category are named.
+    ("list_accruals", "from|to|rate_ppm|wallets"),
     # The form of a key depends on its table, and only some tables are listed.
     ("get_record|list_record.*|prove_record|prove_ranges", "table|key|of|id"),
     # The namespace has a default only for a credential with one user.

@@ -16,6 +16,19 @@ done
 kanjo token create GBP --name Pound --decimals 2 --issuer operator --fee-bp 50 --fee-to bob \
     --freezable --reversible 7d --clawback claim --credit --floors --class payment=1000 --class none
 kanjo token issue GBP alice 500
+kanjo books open --token GBP --time-zone Europe/London
+kanjo books define assets:loans --token GBP --side debit
+kanjo books classify operator --category assets:loans --token GBP --since 2024-01-01
+kanjo token issue GBP alice 100 --value-date 2024-01-01
+kanjo interest pay alice --token GBP --from operator --rate 2.5% --month 2024-01
+kanjo books close --token GBP --through 2024-01-31
+for symbol in BGBP RGBP; do
+    kanjo token create $symbol --name Pound --decimals 2 --issuer operator
+done
+kanjo token issue RGBP operator 100
+kanjo interbank agree GBP BGBP --limit 50 --mode immediate --settlement-token RGBP --wallet operator
+kanjo interbank agree BGBP GBP --limit 50 --mode immediate --settlement-token RGBP --wallet bob
+kanjo pay alice bob 2 --token GBP --payee-token BGBP
 kanjo token role set GBP freezer=operator,bob:1
 kanjo terms set alice --token GBP --class 1 --credit 50
 kanjo hold create alice bob 20 --token GBP --reference "room 12" --idempotency-key booking/12
