@@ -2490,7 +2490,7 @@ export type PaymentStep = {
 };
 export const PaymentStep: c.Codec<PaymentStep> = c.struct({ kind: PaymentStepKind, amount: Amount, transaction_id: TransactionId, height: c.u64, position: c.u32, time_ms: c.u64 });
 
-/** A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can also be a refund, or a payment or hold that failed. */
+/** A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can also be a refund, or a payment or hold that failed. A payment between banks has an id in each bank's token. That in the payee's token, which has `payer_token`, is the one to refund. */
 export type PaymentView = {
   /** Payment id. */
   id: PaymentId;
@@ -2526,7 +2526,7 @@ export type PaymentView = {
   value_date: Date | null;
   /** The amount, without the fee. */
   amount: Amount;
-  /** The fee that the payer paid on top. */
+  /** The fee that the payer paid on top, in its own token. */
   fee: Amount;
   /** The sum of the refunds so far. */
   refunded: Amount;
@@ -2544,7 +2544,7 @@ export type PaymentView = {
   timeline: PaymentStep[];
   /** False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. The status and the sums do not depend on them. */
   is_complete: boolean;
-  /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, and for a failed payment. */
+  /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, for a failed payment, and with a `payee_token`. */
   evidence: string | null;
 };
 export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, fee: Amount, refunded: Amount, refundable: Amount, reversed: Amount, reference: c.string, item: c.option(c.string), label: c.option(OperationLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
@@ -2661,12 +2661,14 @@ export type DryRunMovement = {
   from: WalletId | null;
   /** Receiving wallet; null for a redemption. */
   to: WalletId | null;
+  /** The token of the payee's bank, if that is another one. */
+  payee_token: TokenId | null;
   /** The amount, without the fee. That of a release includes the fee that returns with it. */
   amount: Amount;
   /** The fee that the paying wallet pays on top. A hold sets it aside, and its capture pays it. */
   fee: Amount;
 };
-export const DryRunMovement: c.Codec<DryRunMovement> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), amount: Amount, fee: Amount });
+export const DryRunMovement: c.Codec<DryRunMovement> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payee_token: c.option(TokenId), amount: Amount, fee: Amount });
 
 /** What a transaction would do now. Nothing was recorded or reserved. */
 export type DryRun = {
@@ -2875,8 +2877,8 @@ export type InterbankPosition = {
 export const InterbankPosition: c.Codec<InterbankPosition> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, supply: Amount, net_position: SignedAmount, agreements: c.list(AgreementView) });
 
 /** The type of an event: its object, a dot, and what has happened to it. */
-export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "payment.refund_reversed" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.declined" | "fee.charged" | "interest.paid" | "claim.created" | "claim.paid" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";
-export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null], ["payment.succeeded", null], ["payment.declined", null], ["payment.refunded", null], ["payment.reversed", null], ["payment.refund_reversed", null], ["refund.declined", null], ["hold.placed", null], ["hold.declined", null], ["hold.increased", null], ["hold.increase_declined", null], ["hold.decreased", null], ["hold.extended", null], ["hold.captured", null], ["hold.capture_declined", null], ["hold.released", null], ["hold.expired", null], ["payment_request.created", null], ["payment_request.paid", null], ["payment_request.cancelled", null], ["payment_request.expired", null], ["schedule.created", null], ["schedule.declined", null], ["schedule.paid", null], ["schedule.bounced", null], ["schedule.ended", null], ["schedule.cancelled", null], ["funds.issued", null], ["funds.redeemed", null], ["funds.seized", null], ["funds.reversed", null], ["funds.moved", null], ["funds.declined", null], ["fee.charged", null], ["interest.paid", null], ["claim.created", null], ["claim.paid", null], ["wallet.opened", null], ["wallet.closed", null], ["wallet.reopened", null], ["wallet.frozen", null], ["wallet.unfrozen", null], ["wallet.terms_changed", null], ["wallet.labelled", null], ["user.created", null], ["user.keys_changed", null], ["user.suspended", null], ["user.resumed", null], ["user.frozen", null], ["user.unfrozen", null], ["user.authority_revoked", null], ["user.guardians_changed", null], ["user.recovery_requested", null], ["user.recovery_rejected", null], ["user.attribute_set", null], ["user.attribute_erased", null], ["user.labelled", null], ["token.frozen", null], ["token.unfrozen", null], ["order.updated", null]);
+export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "payment.refund_reversed" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.declined" | "fee.charged" | "interest.paid" | "interbank.settled" | "period.closed" | "claim.created" | "claim.paid" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";
+export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null], ["payment.succeeded", null], ["payment.declined", null], ["payment.refunded", null], ["payment.reversed", null], ["payment.refund_reversed", null], ["refund.declined", null], ["hold.placed", null], ["hold.declined", null], ["hold.increased", null], ["hold.increase_declined", null], ["hold.decreased", null], ["hold.extended", null], ["hold.captured", null], ["hold.capture_declined", null], ["hold.released", null], ["hold.expired", null], ["payment_request.created", null], ["payment_request.paid", null], ["payment_request.cancelled", null], ["payment_request.expired", null], ["schedule.created", null], ["schedule.declined", null], ["schedule.paid", null], ["schedule.bounced", null], ["schedule.ended", null], ["schedule.cancelled", null], ["funds.issued", null], ["funds.redeemed", null], ["funds.seized", null], ["funds.reversed", null], ["funds.moved", null], ["funds.declined", null], ["fee.charged", null], ["interest.paid", null], ["interbank.settled", null], ["period.closed", null], ["claim.created", null], ["claim.paid", null], ["wallet.opened", null], ["wallet.closed", null], ["wallet.reopened", null], ["wallet.frozen", null], ["wallet.unfrozen", null], ["wallet.terms_changed", null], ["wallet.labelled", null], ["user.created", null], ["user.keys_changed", null], ["user.suspended", null], ["user.resumed", null], ["user.frozen", null], ["user.unfrozen", null], ["user.authority_revoked", null], ["user.guardians_changed", null], ["user.recovery_requested", null], ["user.recovery_rejected", null], ["user.attribute_set", null], ["user.attribute_erased", null], ["user.labelled", null], ["token.frozen", null], ["token.unfrozen", null], ["order.updated", null]);
 
 /** The payment that an event is about. In a refund or reversal, it is the original payment. */
 export type EventPayment = {
@@ -2888,6 +2890,12 @@ export type EventPayment = {
   from: WalletId;
   /** Receiving wallet. */
   to: WalletId;
+  /** The token of the payer's bank, if that is another one. */
+  payer_token: TokenId | null;
+  /** The token of the payee's bank, if that is another one. */
+  payee_token: TokenId | null;
+  /** The value date, if the transaction names one; absent in `payment.refunded`. */
+  value_date: Date | null;
   /** The amount, without its fee. */
   amount: Amount;
   /** Payment reference, or empty; null in `payment.refunded`. */
@@ -2897,7 +2905,7 @@ export type EventPayment = {
   /** In the events of refunds and reversals: how much of it has been refunded and reversed so far. If a reversal followed money through it, only what reversals took. */
   returned: Amount | null;
 };
-export const EventPayment: c.Codec<EventPayment> = c.struct({ id: c.option(PaymentId), token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.option(c.string), item: c.option(c.string), returned: c.option(Amount) });
+export const EventPayment: c.Codec<EventPayment> = c.struct({ id: c.option(PaymentId), token: TokenId, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, reference: c.option(c.string), item: c.option(c.string), returned: c.option(Amount) });
 
 /** Money that moved other than as a payment, was to move, or is owed. */
 export type EventMovement = {
@@ -2909,6 +2917,12 @@ export type EventMovement = {
   from: WalletId | null;
   /** Receiving wallet; null if the money goes to no wallet. */
   to: WalletId | null;
+  /** The token of the payer's bank, if that is another one. */
+  payer_token: TokenId | null;
+  /** The token of the payee's bank, if that is another one. */
+  payee_token: TokenId | null;
+  /** The value date, if the transaction names one. */
+  value_date: Date | null;
   /** The amount. */
   amount: Amount;
   /** Payment reference, or empty. */
@@ -2916,7 +2930,7 @@ export type EventMovement = {
   /** The id of the payment, action, claim or other object behind it. */
   item: string | null;
 };
-export const EventMovement: c.Codec<EventMovement> = c.struct({ kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), amount: Amount, reference: c.string, item: c.option(c.string) });
+export const EventMovement: c.Codec<EventMovement> = c.struct({ kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, reference: c.string, item: c.option(c.string) });
 
 /** The hold that an event is about, as its transaction left it. */
 export type EventHold = {
@@ -3014,6 +3028,17 @@ export type EventFreeze = {
 };
 export const EventFreeze: c.Codec<EventFreeze> = c.struct({ token: TokenId, direction: c.option(Direction), until_ms: c.option(c.u64) });
 
+/** The close of a period. */
+export type EventClose = {
+  /** Token id. */
+  token: TokenId;
+  /** The last date of the period. */
+  through: Date;
+  /** The digest of the trial balance as of that date. */
+  trial_balance: Hash;
+};
+export const EventClose: c.Codec<EventClose> = c.struct({ token: TokenId, through: Date, trial_balance: Hash });
+
 /** How far an order has got. */
 export type OrderStatus = "accepted" | "settled" | "refused" | "delivered" | "returned";
 export const OrderStatus: c.Codec<OrderStatus> = c.union(["accepted", null], ["settled", null], ["refused", null], ["delivered", null], ["returned", null]);
@@ -3079,6 +3104,8 @@ export type Event = {
   freeze: EventFreeze | null;
   /** The reason that was given for a freeze or a suspension, or for ending one. */
   justification: Reason | null;
+  /** The close, in `period.closed`. */
+  close: EventClose | null;
   /** The order, in `order.updated`. */
   order: OrderUpdate | null;
   /** The journal entries that the client may read; with a wallet filter, those of that wallet. */
@@ -3086,7 +3113,7 @@ export type Event = {
   /** Whether the next event is of the same transaction. */
   continued: boolean;
 };
-export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), external_id: c.option(c.string), namespace: c.option(UserId), wallets: c.or(c.list(WalletId), []), payment: c.option(EventPayment), movement: c.option(EventMovement), hold: c.option(EventHold), hold_change: c.option(EventHoldChange), payment_request: c.option(EventPaymentRequest), schedule: c.option(EventSchedule), wallet: c.option(EventWallet), user: c.option(UserId), freeze: c.option(EventFreeze), justification: c.option(Reason), order: c.option(OrderUpdate), entries: c.list(JournalEntry), continued: c.bool });
+export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), external_id: c.option(c.string), namespace: c.option(UserId), wallets: c.or(c.list(WalletId), []), payment: c.option(EventPayment), movement: c.option(EventMovement), hold: c.option(EventHold), hold_change: c.option(EventHoldChange), payment_request: c.option(EventPaymentRequest), schedule: c.option(EventSchedule), wallet: c.option(EventWallet), user: c.option(UserId), freeze: c.option(EventFreeze), justification: c.option(Reason), close: c.option(EventClose), order: c.option(OrderUpdate), entries: c.list(JournalEntry), continued: c.bool });
 
 /** A page of events, oldest first. */
 export type EventPage = {

@@ -3688,7 +3688,7 @@ class PaymentStep:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PaymentView:
-    "A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can also be a refund, or a payment or hold that failed."
+    "A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can also be a refund, or a payment or hold that failed. A payment between banks has an id in each bank's token. That in the payee's token, which has `payer_token`, is the one to refund."
     id: PaymentId  # Payment id.
     status: PaymentStatus  # The present status.
     failure: ResultCode | None = None  # The reason if the status is `failed`.
@@ -3706,7 +3706,7 @@ class PaymentView:
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
     value_date: Date | None = None  # The value date, if the payment names one.
     amount: Amount  # The amount, without the fee.
-    fee: Amount  # The fee that the payer paid on top.
+    fee: Amount  # The fee that the payer paid on top, in its own token.
     refunded: Amount  # The sum of the refunds so far.
     refundable: Amount  # What is left to refund after all refunds and reversals so far.
     reversed: Amount  # The sum of the reversals so far, including what the payee still owes as a claim.
@@ -3715,7 +3715,7 @@ class PaymentView:
     label: OperationLabel | None = None  # Its own or inherited label, if it has one that the client may read.
     timeline: List[PaymentStep]  # What has happened to it, oldest first.
     is_complete: bool  # False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. The status and the sums do not depend on them.
-    evidence: str | None = None  # The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, and for a failed payment.
+    evidence: str | None = None  # The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, for a failed payment, and with a `payee_token`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PaymentPage:
@@ -3781,6 +3781,7 @@ class DryRunMovement:
     token: TokenId  # Token id.
     from_: WalletId | None = None  # Paying wallet; null for an issuance.
     to: WalletId | None = None  # Receiving wallet; null for a redemption.
+    payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
     amount: Amount  # The amount, without the fee. That of a release includes the fee that returns with it.
     fee: Amount  # The fee that the paying wallet pays on top. A hold sets it aside, and its capture pays it.
 
@@ -3905,7 +3906,7 @@ class InterbankPosition:
     net_position: SignedAmount  # All that its customers have received from other banks, less all that they have sent.
     agreements: List[AgreementView]  # The banks for which it has set terms, in order of their tokens.
 
-EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "payment.refund_reversed", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.declined", "fee.charged", "interest.paid", "claim.created", "claim.paid", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
+EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "payment.refund_reversed", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.declined", "fee.charged", "interest.paid", "interbank.settled", "period.closed", "claim.created", "claim.paid", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EventPayment:
@@ -3914,6 +3915,9 @@ class EventPayment:
     token: TokenId  # Token id.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
+    payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
+    payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
+    value_date: Date | None = None  # The value date, if the transaction names one; absent in `payment.refunded`.
     amount: Amount  # The amount, without its fee.
     reference: str | None = None  # Payment reference, or empty; null in `payment.refunded`.
     item: str | None = None  # The id of the hold, schedule, bundle, order, request or contract that made it; absent in `payment.refunded`.
@@ -3926,6 +3930,9 @@ class EventMovement:
     token: TokenId  # Token id.
     from_: WalletId | None = None  # Paying wallet; null if the money comes from no wallet.
     to: WalletId | None = None  # Receiving wallet; null if the money goes to no wallet.
+    payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
+    payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
+    value_date: Date | None = None  # The value date, if the transaction names one.
     amount: Amount  # The amount.
     reference: str  # Payment reference, or empty.
     item: str | None = None  # The id of the payment, action, claim or other object behind it.
@@ -3987,6 +3994,13 @@ class EventFreeze:
     direction: Direction | None = None  # The payments that are blocked; null if the freeze was lifted.
     until_ms: int | None = None  # Last time at which the freeze applies. It then lapses without an event.
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventClose:
+    "The close of a period."
+    token: TokenId  # Token id.
+    through: Date  # The last date of the period.
+    trial_balance: Hash  # The digest of the trial balance as of that date.
+
 OrderStatus: TypeAlias = Literal["accepted", "settled", "refused", "delivered", "returned"]  # How far an order has got.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -4023,6 +4037,7 @@ class Event:
     user: UserId | None = None  # The user, in `user.*`; the author, with a `hold_change`.
     freeze: EventFreeze | None = None  # The freeze, in `*.frozen` and `*.unfrozen`.
     justification: Reason | None = None  # The reason that was given for a freeze or a suspension, or for ending one.
+    close: EventClose | None = None  # The close, in `period.closed`.
     order: OrderUpdate | None = None  # The order, in `order.updated`.
     entries: List[JournalEntry]  # The journal entries that the client may read; with a wallet filter, those of that wallet.
     continued: bool  # Whether the next event is of the same transaction.
