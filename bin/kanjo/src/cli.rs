@@ -18,6 +18,7 @@ use kanjo_cli_commands::inspect::block::BlockCommand;
 use kanjo_cli_commands::inspect::proof::ProofCommand;
 use kanjo_cli_commands::inspect::statement::{StatementArgs, TrialBalanceArgs};
 use kanjo_cli_commands::inspect::status::GenesisArgs;
+use kanjo_cli_commands::interbank::InterbankCommand;
 use kanjo_cli_commands::money::bundle::BundleCommand;
 use kanjo_cli_commands::money::hold::HoldCommand;
 use kanjo_cli_commands::money::interest::InterestCommand;
@@ -191,6 +192,9 @@ pub enum Command {
     /// Zones: deposit money in business zones, settled by a bank's financial zone.
     #[command(subcommand)]
     Zone(ZoneCommand),
+    /// Agreements between banks whose customers pay each other, and their settlement.
+    #[command(subcommand)]
+    Interbank(InterbankCommand),
     /// Smart contracts: deploy and call them, and use tokens as ERC-20.
     #[command(subcommand)]
     Contract(ContractCommand),

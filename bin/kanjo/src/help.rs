@@ -24,7 +24,7 @@ const TOPICS: &[(&str, &[&str])] = &[
     ("Accounting", &["balance", "payment", "statement", "trial-balance"]),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "seize", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),
-    ("Zones", &["zone", "relay", "bank"]),
+    ("Zones", &["zone", "relay", "bank", "interbank"]),
     ("Contracts and other chains", &["contract", "bridge"]),
     ("Netting", &["netting", "terminal"]),
     (

@@ -21,7 +21,7 @@ mod cluster;
 pub mod help;
 
 use cli::{Cli, Command};
-use kanjo_cli_commands::{accounts, contract, governance, inspect, money, zone};
+use kanjo_cli_commands::{accounts, contract, governance, inspect, interbank, money, zone};
 use kanjo_cli_devnet::{demo, dev};
 use kanjo_cli_kit::context::{Context, run_command};
 use kanjo_cli_kit::error::CliResult;
@@ -89,6 +89,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Block(command) => inspect::block::block(ctx, &command),
         Command::Proof(command) => inspect::proof::proof(ctx, &command),
         Command::Zone(command) => zone::zone(ctx, &command),
+        Command::Interbank(command) => interbank::interbank(ctx, &command),
         Command::Contract(command) => contract::contract(ctx, &command),
         Command::Verify(args) => verify::verify(ctx, &args),
         Command::Backup(args) => backup::backup(ctx, &args),

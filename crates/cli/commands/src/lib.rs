@@ -9,7 +9,7 @@
 //! | `accounts` | keys, users and wallets |
 //! | `money` | tokens, payments and transactions |
 //! | `governance` | proposals, freezes, reversals and key recovery |
-//! | `contract`, `zone` | smart contracts and zones |
+//! | `contract`, `interbank`, `zone` | smart contracts, agreements between banks, and zones |
 #![forbid(unsafe_code)]
 
 pub mod accounts;
@@ -18,6 +18,7 @@ pub mod contract;
 pub mod ethereum;
 pub mod governance;
 pub mod inspect;
+pub mod interbank;
 mod listing;
 mod lookup;
 pub mod money;
