@@ -16,7 +16,7 @@ use kanjo_types::zone::order::Payee;
 use kanjo_types::zone::packet::Packet;
 use kanjo_types::zone::payload::{OrderOutcome, OrderPayload, ZonePayload};
 use kanjo_types::{
-    Amount, ChainId, ClientId, OrderId, Record, TokenId, TransactionId, UserId, WalletId,
+    Amount, ChainId, ClientId, OrderId, PaymentId, Record, TokenId, TransactionId, UserId, WalletId,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -157,6 +157,8 @@ pub struct BindingView {
     /// In a business zone: what was recalled but could not be taken from the balance.
     #[schema(value_type = schema::Amount)]
     pub shortfall: Amount,
+    /// False if the owner has unbound it. Orders then neither pay from it nor to it.
+    pub is_bound: bool,
     /// In the financial zone: whether the business zone has confirmed the latest change.
     pub synced: Option<bool>,
     /// In the financial zone: why the last attempt to inform the business zone failed.
@@ -237,6 +239,9 @@ pub struct Order {
     /// Token id in this ledger.
     #[schema(value_type = schema::TokenId)]
     pub token: TokenId,
+    /// The token of the payee's bank, if that is another one, by its id in the financial zone.
+    #[schema(value_type = Option<schema::TokenId>)]
+    pub payee_token: Option<TokenId>,
     /// Amount in the token's smallest unit.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,
@@ -299,10 +304,13 @@ impl Order {
     fn new(
         packet: &Packet,
         client: ClientId,
-        OrderPayload { id, token, payer, payee, amount, max_fee, reference, .. }: OrderPayload,
+        order: OrderPayload,
         outcome: Option<OrderOutcome>,
         [paid, unpaid]: [OrderStatus; 2],
     ) -> Self {
+        let OrderPayload {
+            id, token, payer, payee, amount, max_fee, reference, payee_token, ..
+        } = order;
         let (status, result, fee) = match outcome {
             None => (OrderStatus::Accepted, None, None),
             Some(OrderOutcome::Settled { fee }) => (paid, Some(ResultCode::Ok), Some(fee)),
@@ -318,6 +326,7 @@ impl Order {
             payer,
             payee,
             token,
+            payee_token,
             amount,
             max_fee,
             fee,
@@ -341,6 +350,18 @@ pub struct OrderView {
     pub symbol: Option<String>,
     /// Decimal places of the token.
     pub decimals: u8,
+    /// The symbol that `payee_token` has in this ledger; absent if it has no mirror here.
+    pub payee_symbol: Option<String>,
+    /// In the financial zone: the payment that settled the order, by which it is refunded or
+    /// reversed. Between banks, it is the leg in the payee's token.
+    #[schema(value_type = Option<schema::PaymentId>)]
+    pub payment: Option<PaymentId>,
+    /// In the financial zone: the sum of that payment's refunds so far.
+    #[schema(value_type = Option<schema::Amount>)]
+    pub refunded: Option<Amount>,
+    /// In the financial zone: the sum of that payment's reversals so far.
+    #[schema(value_type = Option<schema::Amount>)]
+    pub reversed: Option<Amount>,
     /// Id of the transaction.
     #[schema(value_type = schema::TransactionId)]
     pub transaction_id: TransactionId,

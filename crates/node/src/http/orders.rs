@@ -24,7 +24,9 @@ use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys;
 use crate::query::history::{self, rows_at};
 use crate::query::journal::token_unit;
-use crate::query::zones::clients;
+use crate::query::payments::PaymentDraft;
+use crate::query::transactions::TransactionReader;
+use crate::query::zones::{ZoneReader, clients};
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::zones::{Order, OrderPage, OrderStatus, OrderView};
@@ -33,6 +35,7 @@ use kanjo_ledger::state::table::Row as _;
 use kanjo_proof::file::ProofFile;
 use kanjo_proof::proof::Proof;
 use kanjo_store::index::{RowLocation, Subject};
+use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::Location;
 use kanjo_types::{ClientId, OrderId, Record, Table};
@@ -96,20 +99,67 @@ impl OrderVersion {
         Location { height: self.version.height, position: self.version.position }
     }
 
-    fn view(self, api: &Api) -> OrderView {
+    /// Returns the payment that settled the order, if this ledger made it.
+    fn payment(
+        &self,
+        history: &mut TransactionReader<'_>,
+    ) -> Result<Option<PaymentDraft>, ApiError> {
+        if self.order.status != OrderStatus::Settled {
+            return Ok(None);
+        }
+        let (transaction, item) =
+            (history.read(self.location())?, Some(Item::Order(self.order.id)));
+        let postings = (0..).zip(&transaction.postings).filter(|(_, it)| {
+            it.kind == PostingKind::Order && it.item == item && it.to.wallet().is_some()
+        });
+        // If a corrupt zone has used the id twice, the newest order counts, as in the index.
+        Ok(postings.last().and_then(|payment| history.payment_draft(&transaction, payment)))
+    }
+
+    fn view(self, api: &Api, payment: Option<&PaymentDraft>) -> OrderView {
         let (Self { order, version }, ledger) = (self, api.reader.ledger.read());
         let zone = clients(&ledger).find(|client| client.id == order.client);
         let unit = token_unit(&ledger, order.token);
+        let payee_token = order.payee_token.and_then(|token| match version.record {
+            Record::ZonePacket(_) => ZoneReader::new(&ledger, 0).mirror_of(order.client, token),
+            _ => Some(token),
+        });
         OrderView {
             zone: zone.map(|client| client.name.clone()).unwrap_or_default(),
             decimals: unit.as_ref().map_or(0, |unit| unit.decimals),
             symbol: unit.map(|unit| unit.symbol),
+            payee_symbol: payee_token.and_then(|it| Some(token_unit(&ledger, it)?.symbol)),
+            payment: payment.map(|it| it.view.id),
+            refunded: payment.map(|it| it.view.refunded),
+            reversed: payment.map(|it| it.view.reversed),
             transaction_id: version.transaction_id,
             height: version.height,
             time_ms: version.time_ms,
             order,
         }
     }
+}
+
+/// Returns the views of orders, once the refunds and reversals that they show are final.
+async fn views(
+    api: &Arc<Api>,
+    caller: &Caller,
+    orders: Vec<OrderVersion>,
+) -> Result<Vec<OrderView>, ApiError> {
+    let (shared, client) = (api.clone(), caller.0.clone());
+    let (views, height) = blocking(move || {
+        let mut history = TransactionReader::new(&shared.reader, client.viewer());
+        let (mut views, mut height) = (Vec::new(), 0);
+        for order in orders {
+            let payment = order.payment(&mut history)?;
+            height = height.max(payment.as_ref().map_or(0, |it| it.rows.height()));
+            views.push(order.view(&shared, payment.as_ref()));
+        }
+        Ok((views, height))
+    })
+    .await?;
+    wait_final(api, height).await?;
+    Ok(views)
 }
 
 fn look_up(
@@ -269,7 +319,8 @@ pub(super) async fn order(
             finished?;
         }
     }
-    Ok(Json(search.require(latest)?.view(&search.api)))
+    let view = views(&search.api, &search.caller, vec![search.require(latest)?]).await?.pop();
+    view.map(Json).ok_or_else(unknown_order)
 }
 
 /// Returns a proof of an order's status in this ledger: of the version of its packet or receipt.
@@ -318,10 +369,12 @@ pub(super) async fn orders(
 ) -> ApiResult<OrderPage> {
     let client = readable_zone(&api.reader.ledger.read(), &caller, &zone)?.id;
     let after = query.cursor.as_deref().map(parse_row_cursor).transpose()?;
-    // Each order costs at most one block read.
+    // Each order costs at most two block reads.
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
     wait_indexed(&api).await?;
+    let shared = api.clone();
     let page = blocking(move || {
+        let api = shared;
         let (first_held, mut entries) = (api.reader.store.log.first_available(), Vec::new());
         for table in [Table::ZonePackets, Table::ZoneReceipts] {
             let found = look_up(&api, &index_keys::zone(client), table, limit + 1, after)?;
@@ -343,9 +396,10 @@ pub(super) async fn orders(
                 Table::ZoneReceipts => Some(OrderVersion::indexed(&api, at)?),
                 _ => OrderVersion::newest(&api, table, client, index_keys::listed_order(value))?,
             };
-            orders.extend(found.map(|found| found.view(&api)));
+            orders.extend(found);
         }
-        Ok(OrderPage { orders, next_cursor })
+        Ok((orders, next_cursor))
     });
-    Ok(Json(page.await?))
+    let (orders, next_cursor) = page.await?;
+    Ok(Json(OrderPage { orders: views(&api, &caller, orders).await?, next_cursor }))
 }

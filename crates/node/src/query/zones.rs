@@ -72,6 +72,11 @@ impl<'a> ZoneReader<'a> {
         records.filter_map(of_client).collect()
     }
 
+    /// Returns the mirror of a token of a client's peer.
+    pub(crate) fn mirror_of(&mut self, client: ClientId, origin: TokenId) -> Option<TokenId> {
+        self.mirror_tokens(client).into_iter().find(|it| it.origin == origin).map(|it| it.token)
+    }
+
     fn tokens(&mut self, client: ClientId) -> Vec<ZoneToken> {
         let all = [0, u32::MAX].map(|token| RowKey::zone_permit(client, TokenId(token)));
         let permits = self.range(Table::ZonePermits, all, PERMITS_SHOWN_MAX).into_iter();
@@ -119,15 +124,16 @@ impl<'a> ZoneReader<'a> {
                 let (home, synced) = (Some(it.home), Some(it.status == SyncStatus::Synced));
                 Vec::from_iter(view.map(|view| BindingView {
                     home,
+                    is_bound: it.is_bound,
                     synced,
                     sync_error: it.error,
                     ..view
                 }))
             }
             Record::Mirror(it) if it.client == client => {
-                let view = |&MirrorBalance { token, shortfall, .. }: &MirrorBalance| {
+                let view = |&MirrorBalance { token, shortfall, is_bound, .. }: &MirrorBalance| {
                     let view = self.binding((it.owner, it.user), it.wallet, token)?;
-                    Some(BindingView { shortfall, ..view })
+                    Some(BindingView { shortfall, is_bound, ..view })
                 };
                 it.balances.iter().filter_map(view).collect()
             }
@@ -158,6 +164,7 @@ impl<'a> ZoneReader<'a> {
             balance,
             reserved,
             shortfall: Amount::ZERO,
+            is_bound: true,
             synced: None,
             sync_error: None,
         })
