@@ -31,14 +31,19 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::journal::encode;
+use kanjo_api::journal::PaymentView;
 use kanjo_api::zones::{
-    BindingPage, OrderPage, OrderStatus, OrderView, PacketPage, ZoneList, ZoneView,
+    BindingPage, Order, OrderPage, OrderStatus, OrderView, PacketPage, ZoneList, ZoneView,
 };
-use kanjo_types::money::Leg;
+use kanjo_proof::payment::PaymentEvidence;
+use kanjo_types::journal::Item;
+use kanjo_types::money::{AdminAction, Leg, ReversalEvidence};
 use kanjo_types::zone::binding;
 use kanjo_types::zone::client::ClientTrust;
 use kanjo_types::zone::order::{Payee, ZoneOperation};
-use kanjo_types::{Amount, ChainId, ClientId, Operation, OrderId, TokenId, UserId, WalletId};
+use kanjo_types::{
+    Amount, ChainId, ClientId, Operation, OrderId, TokenId, UserId, WalletId, codec,
+};
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
@@ -123,6 +128,13 @@ impl ZonePair {
         operation(ZoneOperation::Recall { client: self.business_client(), token, owner, amount })
     }
 
+    /// Returns the operation that recalls everything, and ends the business zone's right to pay
+    /// from or to the zone wallet.
+    #[must_use]
+    pub fn unbind(self, token: TokenId, owner: UserId) -> Operation {
+        operation(ZoneOperation::Unbind { client: self.business_client(), token, owner })
+    }
+
     /// Returns the operation with which the business zone's governors mirror the token `origin`.
     #[must_use]
     pub fn mirror_token(
@@ -156,6 +168,7 @@ pub struct OrderRequest {
     max_fee: Amount,
     reference: String,
     goods: Vec<Leg>,
+    payee_token: Option<TokenId>,
 }
 
 impl OrderRequest {
@@ -163,7 +176,14 @@ impl OrderRequest {
     #[must_use]
     pub fn new(token: TokenId, payer: UserId, payee: Payee, amount: Amount) -> Self {
         let (max_fee, reference, goods) = Default::default();
-        Self { token, payer, payee, amount, max_fee, reference, goods }
+        Self { token, payer, payee, amount, max_fee, reference, goods, payee_token: None }
+    }
+
+    /// Sets the token of the payee's bank, by its id in the financial zone. Without it, a user who
+    /// has bound just one token gets that one, and any other payee the payer's.
+    #[must_use]
+    pub fn payee_token(self, payee_token: Option<TokenId>) -> Self {
+        Self { payee_token, ..self }
     }
 
     /// Sets the greatest fee that the payer accepts.
@@ -188,7 +208,8 @@ impl OrderRequest {
 
 impl From<OrderRequest> for Operation {
     fn from(request: OrderRequest) -> Self {
-        let OrderRequest { token, payer, payee, amount, max_fee, reference, goods } = request;
+        let OrderRequest { token, payer, payee, amount, max_fee, reference, goods, payee_token } =
+            request;
         operation(ZoneOperation::Order {
             token,
             payer,
@@ -197,7 +218,7 @@ impl From<OrderRequest> for Operation {
             max_fee,
             reference,
             goods,
-            payee_token: None,
+            payee_token,
         })
     }
 }
@@ -286,6 +307,102 @@ impl Client {
             "orders/{id}{}",
             zone.map(|it| format!("?zone={it}")).unwrap_or_default()
         ))
+    }
+}
+
+/// An order cannot be refunded or reversed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SettledOrderError {
+    /// The ledger has refused the order, or is its business zone.
+    #[error("this ledger has not paid the order: it is {} here", .0.name())]
+    NotSettled(OrderStatus),
+    /// The client may not read the payee's wallet, and so gets no evidence for a refund.
+    #[error("only a credential that reads the payee's wallet can refund the order")]
+    NoEvidence,
+    /// The node's evidence is not that of this order.
+    #[error("the node returned the payment of another order")]
+    WrongPayment,
+    /// A request failed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+/// An order that the financial zone has paid. The ledger checks the evidence of a refund or
+/// reversal, and this type checks that the evidence names the order. A node therefore cannot have
+/// another payment returned.
+#[derive(Debug, Clone)]
+pub struct SettledOrder {
+    /// The order.
+    pub order: Order,
+    /// Its payment. Between banks, this is the leg in the payee's token.
+    pub payment: PaymentView,
+}
+
+impl SettledOrder {
+    /// Fetches an order and its payment from the financial zone.
+    ///
+    /// # Errors
+    /// Any [`SettledOrderError`] but `NoEvidence`.
+    pub fn fetch(
+        financial: &Client,
+        id: OrderId,
+        zone: Option<ClientId>,
+    ) -> Result<Self, SettledOrderError> {
+        let OrderView { order, payment, .. } = financial.order(id, zone, false)?;
+        let payment = payment.ok_or(SettledOrderError::NotSettled(order.status))?;
+        let settled = Self { order, payment: financial.payment(payment)? };
+        let item_of = |bytes: Vec<u8>| {
+            let evidence: PaymentEvidence = codec::from_bytes(&bytes).ok()?;
+            evidence.version.journal.posting(settled.payment.id.posting)?.item
+        };
+        let is_proven = settled.payment.evidence.is_none()
+            || settled.evidence().and_then(item_of) == Some(Item::Order(id));
+        if is_proven && settled.order.id == id {
+            Ok(settled)
+        } else {
+            Err(SettledOrderError::WrongPayment)
+        }
+    }
+
+    fn evidence(&self) -> Option<Vec<u8>> {
+        hex::decode(self.payment.evidence.as_ref()?).ok()
+    }
+
+    /// Returns the operation with which the payee refunds `amount`, in the financial zone.
+    ///
+    /// # Errors
+    /// [`SettledOrderError::NoEvidence`].
+    pub fn refund(&self, amount: Amount, reference: &str) -> Result<Operation, SettledOrderError> {
+        let PaymentView { id: payment, token, from: to, to: from, .. } = self.payment;
+        let evidence = self.evidence().ok_or(SettledOrderError::NoEvidence)?;
+        let reference = reference.to_owned();
+        Ok(Operation::Refund { payment, token, from, to, amount, reference, evidence })
+    }
+
+    /// Returns the action with which the payee's bank reverses `amount`. It leaves the other orders
+    /// of the relayer's transaction alone.
+    #[must_use]
+    pub fn reversal(&self, amount: Amount) -> AdminAction {
+        let PaymentView { id, token, from, to, .. } = self.payment;
+        let (transactions, wallets) = (vec![id.transaction], vec![from, to]);
+        AdminAction::ReversePart { token, transactions, wallets, amount, posting: Some(id.posting) }
+    }
+
+    /// Fetches the evidence that executing a [reversal](Self::reversal) needs.
+    ///
+    /// # Errors
+    /// [`SettledOrderError::WrongPayment`], or a failed request.
+    pub fn reversal_evidence(
+        &self,
+        financial: &Client,
+    ) -> Result<ReversalEvidence, SettledOrderError> {
+        let evidence = financial.evidence(self.payment.id.transaction)?;
+        let item = evidence.postings.get(self.payment.id.posting as usize).and_then(|it| it.item);
+        if item == Some(Item::Order(self.order.id)) {
+            Ok(evidence)
+        } else {
+            Err(SettledOrderError::WrongPayment)
+        }
     }
 }
 
