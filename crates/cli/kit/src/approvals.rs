@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 /// Options for proposing an administrative action.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Proposal")]
 pub struct ProposalArgs {
     /// Reason code: 1 to 16 characters from A-Z, 0-9 and _, such as COURT_ORDER. Required for

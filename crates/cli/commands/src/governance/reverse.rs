@@ -366,3 +366,26 @@ fn claims_of(session: &Session, token: TokenId, action: ActionId) -> CliResult<V
     });
     Ok(claims.collect())
 }
+
+/// Reverses `amount` of a zone's order, or else what is left of it.
+pub(crate) fn reverse_order(
+    ctx: &Context,
+    session: &Session,
+    (settled, evidence): (&kanjo_client::zones::SettledOrder, ReversalEvidence),
+    amount: Option<&str>,
+    order: ProposalArgs,
+) -> CliResult {
+    let (id, token) = (settled.payment.id, settled.payment.token);
+    let originals = vec![Original { transaction: id.transaction, payment: Some(id) }];
+    let (follow, from, to) = Default::default();
+    let args =
+        ReverseArgs { originals, token: token.to_string(), follow, amount: None, from, to, order };
+    let amount = match amount {
+        Some(text) => parse_amount(text, session.proven.denomination(token)?.decimals)?,
+        None => rest_of(ctx, session, &args, (token, id))?,
+    };
+    let money = Labels::of(session).money(token, amount);
+    let done = bold(&format!("Reversed {money} of order {}.", settled.order.id));
+    let reversal = (token, settled.reversal(amount), vec![evidence]);
+    ctx.output(&order_reversal(ctx, session, reversal, &args, &done)?, || {})
+}

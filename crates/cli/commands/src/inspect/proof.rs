@@ -476,6 +476,9 @@ fn print_order(order: &Order) {
     };
     say!("  order {id} is {}", bold(order.status.name()));
     say!("    {amount} of token {token} from user {payer} to {payee}, reference {reference:?}");
+    if let Some(token) = order.payee_token {
+        say!("    the payee is paid in token {token} of the financial zone");
+    }
     for Leg { amount, token, from, to, .. } in &order.goods {
         say!("    against {amount} of token {token} from wallet {from} to wallet {to}");
     }

@@ -23,7 +23,7 @@ use serde_json::json;
     which never add up to more than its amount. Its fee is not returned.")]
 pub struct RefundArgs {
     /// Payment id, as in a statement, or the id of a transaction that made exactly one payment.
-    payment: String,
+    pub(crate) payment: String,
     /// Amount in tokens, such as 2.50. Default: what earlier refunds and reversals have left.
     amount: Option<String>,
     /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
@@ -57,6 +57,16 @@ pub fn refund(ctx: &Context, args: &RefundArgs) -> CliResult {
             format!("the payment failed ({}), so there is nothing to refund", result.code());
         return Err(CliError::new("not_refundable", message));
     }
+    refund_payment(ctx, session, paid, args)
+}
+
+/// Refunds a payment that is known to be the one that `args` means.
+pub(crate) fn refund_payment(
+    ctx: &Context,
+    session: Session,
+    paid: PaymentView,
+    args: &RefundArgs,
+) -> CliResult {
     let evidence =
         paid.evidence.as_ref().and_then(|hex| hex::decode(hex).ok()).ok_or_else(|| {
             CliError::new(

@@ -1,4 +1,4 @@
-//! `kanjo zone bind`, `charge` and `recall`: a holder's commands in the financial zone.
+//! `kanjo zone bind`, `charge`, `recall` and `unbind`: a holder's commands in the financial zone.
 
 use super::{find_zone, refuse_mirror, with_hint};
 use crate::accounts::wallet;
@@ -19,9 +19,9 @@ use serde_json::json;
 use std::time::{Duration, Instant};
 
 /// Interval at which a binding is polled until the business zone has confirmed it.
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Options of `kanjo zone bind`, which `charge` and `recall` share.
+/// Options of `kanjo zone bind`, which `charge`, `recall` and `unbind` share.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo zone bind alice retail --token JPY\n\n\
     Opens the owner's zone wallet, named alice.retail, and its mirror in the business zone, named\n\
@@ -222,4 +222,13 @@ pub fn recall(ctx: &Context, args: &RecallArgs) -> CliResult {
     let (money, zone) = (amount.map_or_else(all, |it| target.money(it)), &target.client.name);
     let done = format!("Recalled {money} from {zone} to {}.", args.binding.wallet);
     target.report(ctx, &sent, amount, &done)
+}
+
+/// Runs `kanjo zone unbind`.
+pub fn unbind(ctx: &Context, args: &BindArgs) -> CliResult {
+    let target = Target::bound(ctx, args)?;
+    let sent = target.send(ctx, target.zones.unbind(target.token.id, target.owner))?;
+    let (zone, symbol) = (&target.client.name, &target.token.symbol);
+    let done = format!("Unbound {} from {zone}, and recalled all its {symbol}.", args.wallet);
+    target.report(ctx, &sent, None, &done)
 }

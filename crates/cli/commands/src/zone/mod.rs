@@ -7,6 +7,7 @@
 mod binding;
 mod order;
 mod pay;
+mod refund;
 mod registration;
 mod show;
 
@@ -26,7 +27,7 @@ use kanjo_types::{ChainId, ClientId, Record};
 /// Zone commands.
 #[derive(Debug, Subcommand)]
 pub enum ZoneCommand {
-    /// Follow one deposit through two zones and back, in seconds, and prove the result.
+    /// Follow deposits through two zones and two banks, in seconds, and prove the result.
     Demo(ExternalArgs),
     /// Run a financial zone, two business zones, relayers and a bank on this machine.
     Dev(ExternalArgs),
@@ -55,10 +56,19 @@ pub enum ZoneCommand {
     Charge(binding::ChargeArgs),
     /// Financial zone: take money back from a business zone, even if that is down.
     Recall(binding::RecallArgs),
+    /// Financial zone: recall everything, and end a wallet's binding to a business zone.
+    #[command(after_help = "Example:\n  kanjo zone unbind alice retail --token JPY\n\n\
+        The business zone can then neither spend from the zone wallet nor pay to it. A refund can\n\
+        still arrive, and can be recalled. The owner can bind again, also another wallet.")]
+    Unbind(binding::BindArgs),
     /// Business zone: pay, optionally against goods, and wait for the delivery.
     Pay(pay::PayArgs),
     /// Show or follow a payment: accepted, settled, and then delivered or returned.
     Order(order::OrderArgs),
+    /// Financial zone: as its payee, return all or part of an order's money.
+    Refund(refund::OrderRefundArgs),
+    /// Financial zone: as the payee's bank, reverse one order, wholly or in part.
+    Reverse(refund::OrderReversalArgs),
     /// Prove that a business zone's mirrors agree with the financial zone.
     Check(ExternalArgs),
 }
@@ -81,6 +91,9 @@ pub fn zone(ctx: &Context, command: &ZoneCommand) -> CliResult {
         ZoneCommand::Bind(args) => binding::bind(ctx, args),
         ZoneCommand::Charge(args) => binding::charge(ctx, args),
         ZoneCommand::Recall(args) => binding::recall(ctx, args),
+        ZoneCommand::Unbind(args) => binding::unbind(ctx, args),
+        ZoneCommand::Refund(args) => refund::refund(ctx, args),
+        ZoneCommand::Reverse(args) => refund::reverse(ctx, args),
         ZoneCommand::Pay(args) => pay::pay(ctx, args),
         ZoneCommand::Order(args) => order::show(ctx, args),
     }

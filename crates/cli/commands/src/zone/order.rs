@@ -99,8 +99,18 @@ pub(super) fn reason_suffix(order: &Order) -> String {
     reason.map(|result| format!(": {}", result.code())).unwrap_or_default()
 }
 
-/// Returns the local names of an order's payer and payee, or else their ids.
-pub(super) fn party_names(order: &Order, names: &AddressBook) -> [String; 2] {
+/// Returns what was refunded and what was reversed of an order, leaving out zeros.
+pub(super) fn returns(view: &OrderView) -> impl Iterator<Item = (&'static str, Amount)> {
+    let all = [("refunded", view.refunded), ("reversed", view.reversed)].into_iter();
+    all.filter_map(|(name, sum)| Some((name, sum.filter(|sum| *sum != Amount::ZERO)?)))
+}
+
+/// Returns the local names of an order's payer and payee, or else their ids. A payee at another
+/// bank comes with its token.
+pub(super) fn party_names(view: &OrderView, names: &AddressBook) -> [String; 2] {
+    let OrderView { order, payee_symbol, .. } = view;
+    let token = payee_symbol.clone().or_else(|| Some(format!("token {}", order.payee_token?)));
+    let token = token.map(|it| format!(" in {it}")).unwrap_or_default();
     let payee = match order.payee {
         Payee::User(id) => user_name(names, id),
         Payee::Wallet(id) => {
@@ -108,7 +118,7 @@ pub(super) fn party_names(order: &Order, names: &AddressBook) -> [String; 2] {
             format!("{wallet} outside the zone")
         }
     };
-    [user_name(names, order.payer), payee]
+    [user_name(names, order.payer), payee + &token]
 }
 
 pub(super) fn user_name(names: &AddressBook, user: UserId) -> String {
@@ -209,7 +219,7 @@ impl Zones {
             None => bold,
         };
         say!("Order {} is {}.", bold(&order.id.to_string()), paint(latest.status.name()));
-        let [payer, payee] = party_names(order, &self.names);
+        let [payer, payee] = party_names(view, &self.names);
         let money = |amount| labels.money(order.token, amount);
         let fee = latest.fee.filter(|fee| *fee != Amount::ZERO);
         let fee = fee.map(|fee| format!(", and a fee of {}", money(fee))).unwrap_or_default();
@@ -232,6 +242,9 @@ impl Zones {
                 reason_suffix(&view.order)
             );
             say!("  {:<10} {}  {}", view.order.status.name(), utc(view.time_ms), dim(&place));
+        }
+        for (name, sum) in progress.financial.iter().flat_map(returns) {
+            say!("  {name:<10} {}", money(sum));
         }
     }
 }

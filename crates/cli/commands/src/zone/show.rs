@@ -1,6 +1,6 @@
 //! `kanjo zone connect`, `list` and `show`.
 
-use super::order::{party_names, reason_suffix, user_name};
+use super::order::{party_names, reason_suffix, returns, user_name};
 use clap::Args;
 use kanjo_api::zones::{BindingPage, OrderPage, OrderView, ZoneToken, ZoneTokenRole, ZoneView};
 use kanjo_cli_kit::connect::Connection;
@@ -207,6 +207,7 @@ fn print_bindings(session: &Session, names: &AddressBook, page: &BindingPage) {
         let held = held.into_iter().filter(|(amount, _)| *amount != Amount::ZERO);
         let mut state: Vec<_> =
             held.map(|(amount, what)| format!("{} {what}", money(amount))).collect();
+        state.extend((!binding.is_bound).then(|| "unbound".to_owned()));
         state.extend(
             binding.synced.map(|it| if it { "synced" } else { "not synced yet" }.to_owned()),
         );
@@ -234,9 +235,16 @@ fn print_orders(session: &Session, names: &AddressBook, page: &OrderPage) {
     let columns = ["order", "payer", "payee", "amount", "status"];
     let align = |name| (name, if name == "amount" { Align::Right } else { Align::Left });
     let mut table = Table::new(&columns.map(align));
-    for OrderView { order, .. } in &page.orders {
-        let [payer, payee] = party_names(order, names);
-        let status = format!("{}{}", order.status.name(), reason_suffix(order));
+    for view @ OrderView { order, .. } in &page.orders {
+        let [payer, payee] = party_names(view, names);
+        let returned =
+            returns(view).map(|(name, sum)| format!(", {} {name}", labels.money(order.token, sum)));
+        let status = format!(
+            "{}{}{}",
+            order.status.name(),
+            reason_suffix(order),
+            String::from_iter(returned)
+        );
         let money = labels.money(order.token, order.amount);
         table.row([order.id.to_string(), payer, payee, money, status]);
     }
