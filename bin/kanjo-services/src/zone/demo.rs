@@ -1,7 +1,10 @@
-//! `kanjo zone demo`: follows one deposit through two zones and back, on real processes.
+//! `kanjo zone demo`: follows one deposit through two zones and back, and then payments between
+//! two banks, on real processes.
 //!
 //! Every step acts, reads what the two ledgers and the core bank then hold, and compares that with
 //! what must hold. Only what was read is shown.
+
+mod banks;
 
 use super::dev::own_binaries;
 use crate::zone_network::{
@@ -30,6 +33,8 @@ use kanjo_types::zone::order::Payee;
 use kanjo_types::{Amount, Operation, OrderId, TokenId, UserId, WalletId};
 use serde::Serialize;
 use serde_json::json;
+use std::num::ParseIntError;
+use std::str::FromStr;
 use std::time::Duration;
 
 /// What Alice converts, charges and pays, in yen, and the tickets that the shop has and sells.
@@ -45,7 +50,16 @@ fn amount(units: u64) -> Amount {
     Amount(units.into())
 }
 
-/// A customer of the bank.
+fn number<T: FromStr<Err = ParseIntError>>(text: &impl ToString) -> CliResult<T> {
+    text.to_string().parse().map_err(|error| CliError::new("demo", error))
+}
+
+fn balance(client: &Client, wallet: WalletId, token: TokenId) -> CliResult<u64> {
+    let found = client.wallet(wallet)?.balances.into_iter().find(|it| it.token == token);
+    number(&found.map(|it| it.balance).unwrap_or_default())
+}
+
+/// A customer of a bank.
 #[derive(Clone, Copy)]
 struct Customer {
     name: &'static str,
@@ -84,8 +98,16 @@ struct Step {
     step: &'static str,
     ok: bool,
     text: String,
-    alice: Holdings,
-    shop: Holdings,
+    #[serde(flatten)]
+    found: Findings,
+}
+
+/// What was read after a step.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Findings {
+    OneBank { alice: Holdings, shop: Holdings },
+    TwoBanks { banks: [banks::Bank; 2] },
 }
 
 struct Demo<'a> {
@@ -100,6 +122,8 @@ struct Demo<'a> {
     auditor: BankClient,
     alice: Customer,
     shop: Customer,
+    /// The customer of the second bank.
+    bob: Customer,
     steps: Vec<Step>,
 }
 
@@ -117,7 +141,7 @@ impl<'a> Demo<'a> {
         let customer = |(name, account)| -> CliResult<_> {
             Ok(Customer { name, account, user: names.user(name)?, wallet: names.wallet(name)? })
         };
-        let [alice, _, shop] = ACCOUNTS;
+        let [alice, bob, shop] = ACCOUNTS;
         Ok(Self {
             screen,
             network,
@@ -130,19 +154,15 @@ impl<'a> Demo<'a> {
             auditor: BankClient::new(&link, &auth("auditor")?)?,
             alice: customer(alice)?,
             shop: customer(shop)?,
+            bob: customer(bob)?,
             steps: Vec::new(),
         })
     }
 
     fn holdings_of(&self, customer: Customer) -> CliResult<Holdings> {
-        let number = |text: String| text.parse().map_err(|error| CliError::new("demo", error));
-        let balance = |client: &Client, wallet, token: TokenId| {
-            let found = client.wallet(wallet)?.balances.into_iter().find(|it| it.token == token);
-            number(found.map(|it| it.balance).unwrap_or_default().to_string())
-        };
         let mirror = self.pair.mirror_wallet(customer.user);
         Ok(Holdings {
-            deposit: number(self.core.balance(customer.account)?.balance)?,
+            deposit: number(&self.core.balance(customer.account)?.balance)?,
             wallet: balance(&self.financial, customer.wallet, DEPOSIT_TOKEN)?,
             zone_wallet: balance(
                 &self.financial,
@@ -169,12 +189,15 @@ impl<'a> Demo<'a> {
         [alice, shop]: [Holdings; 2],
         notes: &[String],
     ) {
-        let before = self.steps.last().map(|step| [step.alice, step.shop]).unwrap_or_default();
+        let before = match self.steps.last().map(|step| &step.found) {
+            Some(Findings::OneBank { alice, shop }) => [*alice, *shop],
+            _ => Default::default(),
+        };
         let all = [(self.alice.name, alice), (self.shop.name, shop)].into_iter().zip(before);
         let changed = all.filter(|((_, now), before)| now != before);
         let lines = changed.map(|((name, now), _)| format!("{name:<6} {now}"));
         self.screen.check(ok, &text, &notes.iter().cloned().chain(lines).collect::<Vec<_>>());
-        self.steps.push(Step { step, ok, text, alice, shop });
+        self.steps.push(Step { step, ok, text, found: Findings::OneBank { alice, shop } });
     }
 
     fn in_financial(&self, signer: &str, operation: Operation) -> CliResult {
@@ -238,20 +261,27 @@ impl<'a> Demo<'a> {
 
     /// Orders tickets, and follows the order to its end in both zones.
     fn order(&self, reference: &str) -> CliResult<(OrderId, OrderProgress, Vec<String>)> {
-        let (alice, shop) = (self.alice.user, self.shop.user);
-        let (from, to) = (self.pair.mirror_wallet(shop), self.pair.mirror_wallet(alice));
+        self.buy((self.alice, MIRROR_TOKEN), self.shop, (SOLD, PRICE), reference)
+    }
+
+    /// Has `buyer` pay in a mirror token for tickets of `seller`.
+    fn buy(
+        &self,
+        (buyer, token): (Customer, TokenId),
+        seller: Customer,
+        (count, price): (u64, u64),
+        reference: &str,
+    ) -> CliResult<(OrderId, OrderProgress, Vec<String>)> {
+        let [from, to] = [seller, buyer].map(|it| self.pair.mirror_wallet(it.user));
         let tickets =
-            Leg { token: GOODS_TOKEN, from, to, amount: amount(SOLD), reference: String::new() };
-        let fee = self
-            .financial
-            .token(DEPOSIT_TOKEN)?
-            .policy
-            .fee
-            .and_then(|fee| fee.for_amount(amount(PRICE)));
-        let order = OrderRequest::new(MIRROR_TOKEN, alice, Payee::User(shop), amount(PRICE));
+            Leg { token: GOODS_TOKEN, from, to, amount: amount(count), reference: String::new() };
+        // Only the first bank has a fee.
+        let fee = self.financial.token(DEPOSIT_TOKEN)?.policy.fee;
+        let fee = fee.filter(|_| token == MIRROR_TOKEN).and_then(|it| it.for_amount(amount(price)));
+        let order = OrderRequest::new(token, buyer.user, Payee::User(seller.user), amount(price));
         let order = order.max_fee(fee.unwrap_or_default()).reference(reference).goods([tickets]);
-        let signers = [self.alice.name, self.shop.name];
-        // Operation 0 names the shop as a party.
+        let signers = [buyer.name, seller.name];
+        // Operation 0 names the seller as a party.
         let id =
             OrderId::derive(self.network.submit(self.retail, &signers, vec![order.into()])?, 1, 0);
         let watch = OrderWatch::new(&self.business, id).wait(OrderStatus::Delivered, TIMEOUT);
@@ -348,6 +378,15 @@ impl<'a> Demo<'a> {
         order.map(|order| order.status).ok_or_else(|| untrusted("the proof is not about the order"))
     }
 
+    /// Runs `kanjo zone check`.
+    fn check_zones(&self) -> CliResult<kanjo_relay::Report> {
+        let zones = [&self.network.financial, self.retail];
+        let [first, second] = zones.map(|zone| read_genesis(&zone.genesis_file()));
+        let (financial, business) = ((&self.financial, &first?), (&self.business, &second?));
+        let report = kanjo_relay::check(financial, business, &TrustPolicy::default());
+        report.map_err(|error| CliError::new("demo", error))
+    }
+
     fn prove(&mut self, orders: [OrderId; 2], now: [Holdings; 2]) -> CliResult {
         use OrderStatus::{Delivered, Refused, Returned, Settled};
         let (financial, retail) = (&self.network.financial, self.retail);
@@ -365,13 +404,7 @@ impl<'a> Demo<'a> {
             now,
             &[],
         );
-        let [first, second] = [financial, retail].map(|zone| read_genesis(&zone.genesis_file()));
-        let report = kanjo_relay::check(
-            (&self.financial, &first?),
-            (&self.business, &second?),
-            &TrustPolicy::default(),
-        );
-        let report = report.map_err(|error| CliError::new("demo", error))?;
+        let report = self.check_zones()?;
         let sums = report.tokens.get(&DEPOSIT_TOKEN).copied().unwrap_or_default();
         let [held, mirrored] = [sums.zone_wallet, sums.mirror].map(|sum| grouped(sum.gain()));
         let text = format!(
@@ -404,7 +437,9 @@ impl<'a> Demo<'a> {
         self.screen.heading("Proven from the two genesis files, without trusting a node");
         self.prove([paid, refused], redeemed)?;
         self.screen.heading("The bank's daily reconciliation");
-        self.reconcile(redeemed)
+        self.reconcile(redeemed)?;
+        self.screen.heading("Between two banks");
+        self.tell_of_two_banks()
     }
 }
 
@@ -421,7 +456,7 @@ pub fn run(ctx: &Context) -> CliResult {
     let processes = network.process_names();
     if !ctx.json {
         say!();
-        say!("  {}  {}", bold("kanjo zone demo"), dim("deposit money in two zones"));
+        say!("  {}  {}", bold("kanjo zone demo"), dim("deposit money in two zones and two banks"));
         say!(
             "  {}",
             dim(&format!(

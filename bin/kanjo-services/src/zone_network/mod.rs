@@ -18,10 +18,14 @@
 //!   creates a zone's first credential, which ends anonymous access.
 
 mod load;
+mod second_bank;
 mod service;
 mod setup;
 
 pub use load::Customer;
+pub use second_bank::{
+    RESERVES, SECOND_ISSUER, SECOND_MIRROR_TOKEN, SECOND_TOKEN, SETTLEMENT_TOKEN,
+};
 pub use setup::{ACCOUNTS, DEPOSIT_TOKEN, GOODS_TOKEN, ISSUER, MIRROR_TOKEN};
 
 use kanjo_auth::AuthDir;

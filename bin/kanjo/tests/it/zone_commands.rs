@@ -77,14 +77,63 @@ fn the_demo_tells_the_whole_story() {
     let dir = tempfile::tempdir().unwrap();
     let report = Shell::new(dir.path()).ok("unused", "zone demo");
     assert_eq!(report["ok"], true);
-    let last = report["steps"].as_array().unwrap().last().unwrap();
+    let steps = report["steps"].as_array().unwrap();
+    let reconciled = steps.iter().find(|it| it["step"] == "reconciliation").unwrap();
     let alice = json!({ "deposit": 950_000, "wallet": 30_000, "zone_wallet": 13_990, "mirror": 13_990, "tickets": 2 });
     let shop =
         json!({ "deposit": 1_006_000, "wallet": 0, "zone_wallet": 0, "mirror": 0, "tickets": 8 });
-    assert_eq!(
-        (&last["step"], &last["alice"], &last["shop"]),
-        (&json!("reconciliation"), &alice, &shop)
-    );
+    assert_eq!((&reconciled["alice"], &reconciled["shop"]), (&alice, &shop));
+    let banks = json!([
+        { "tokens": 40_000, "deposits": 44_000, "net_position": -4_000, "unsettled": 0, "reserves": 96_000 },
+        { "tokens": 34_000, "deposits": 30_000, "net_position": 4_000, "unsettled": 0, "reserves": 104_000 },
+    ]);
+    assert_eq!(steps.last().unwrap()["banks"], banks);
+}
+
+#[test]
+fn orders_of_one_batch_are_refunded_and_reversed_at_one_bank_and_across_two() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut network, shell) = network(dir.path());
+    network.add_second_bank(&network.business[0]).unwrap();
+    let bank = |line: &str| shell.ok("financial", line);
+    bank("zone bind bob retail --token BJPY --wait 90s");
+    network.kill("relay-retail-1").unwrap();
+    let [same, across, outside] = ["", " --payee-token BJPY", " --payee-token BJPY --outside"]
+        .map(|options| format!("zone pay alice bob 1000 --token JPY --until accepted{options}"))
+        .map(|line| shell.ok("retail", &line)["order"].as_str().unwrap().to_owned());
+    shell.fails("retail", &format!("zone refund {same}"), (1, "mirror_token"));
+    shell.fails("financial", &format!("zone refund {same}"), (1, "unknown_order"));
+    network.restart("relay-retail-1").unwrap();
+    let show = |id: &str| bank(&format!("zone order {id} --until delivered"));
+    let batch =
+        [&same, &across, &outside].map(|id| show(id)["financial"]["transaction_id"].clone());
+    assert!(batch.iter().all(|it| *it == batch[0]), "{batch:?}");
+    for id in [&same, &across] {
+        let refund = format!("zone refund {id} 300 --idempotency-key {id}");
+        let replayed = [(); 2].map(|()| bank(&refund)["sent"]["replayed"].clone());
+        assert_eq!(replayed, [false, true]);
+        shell.fails("financial", &format!("zone refund {id} 701"), (1, "refund_exceeds_payment"));
+        bank(&format!("zone reverse {id} --reason FRAUD --amount 100"));
+    }
+    bank(&format!("zone reverse {across} --reason FRAUD"));
+    bank(&format!("zone refund {outside}"));
+    let views = [&same, &across, &outside].map(|id| {
+        let (view, fields) = (show(id), ["payee_symbol", "refunded", "reversed"]);
+        assert_eq!(view["business"]["payee_symbol"], view["financial"]["payee_symbol"]);
+        fields.map(|field| view["financial"][field].clone())
+    });
+    let expected = json!([[null, "300", "100"], ["BJPY", "300", "700"], ["BJPY", "1000", "0"]]);
+    assert_eq!(json!(views), expected);
+
+    let unbound = bank("zone unbind bob retail --token BJPY --wait 90s");
+    assert_eq!(unbound["binding"]["is_bound"], false);
+    let pay = "zone pay alice bob 1 --token JPY --payee-token BJPY";
+    shell.fails("retail", pay, (1, "payee_not_bound"));
+    network.wait_synced(&network.business[0]).unwrap();
+    let mirrors = [("alice", "JPY"), ("bob", "JPY"), ("bob", "BJPY")];
+    assert_eq!(mirrors.map(|(who, what)| shell.balance("retail", who, what)), [19_370, 20_600, 0]);
+    let bindings = shell.ok("retail", "zone show financial --user bob")["bindings"].clone();
+    assert_eq!([&bindings[0]["is_bound"], &bindings[1]["is_bound"]], [true, false]);
 }
 
 fn run_dev_twice(options: &[&str]) {
