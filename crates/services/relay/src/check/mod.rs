@@ -96,7 +96,8 @@ pub struct Balances {
     pub zone_wallet: SignedAmount,
     /// What the mirror wallet holds, with its reservations and less its shortfall.
     pub mirror: SignedAmount,
-    /// Charges, recalls and other changes that the business zone has not applied.
+    /// Charges, recalls, refunds, orders from other banks and other changes that the business zone
+    /// has not applied.
     pub unsynced: SignedAmount,
     /// Orders that are settled and not delivered, with their fees.
     pub undelivered: SignedAmount,
@@ -379,6 +380,9 @@ impl Check<'_> {
         };
         let was_synced = listed.status == SyncStatus::Synced && listed.totals == binding.totals;
         let is_lost = was_synced && mirror.is_none_or(|mirror| mirror.totals != binding.totals);
+        let is_unchanged = was_synced && listed.links.version == binding.links.version;
+        let is_lost =
+            is_lost || is_unchanged && mirror.is_some_and(|it| it.is_bound != binding.is_bound);
         let discrepancy = is_lost.then_some(Discrepancy::SyncLost);
         Ok(Comparison {
             difference: Difference { owner, token: binding.token, balances, discrepancy },

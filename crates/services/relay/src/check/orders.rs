@@ -8,7 +8,7 @@ use super::reader::Reader;
 use kanjo_api::relay::{EVIDENCE_RUNS_MAX, SlotRuns};
 use kanjo_types::record::RowKey;
 use kanjo_types::zone::client::SLOTS_MAX;
-use kanjo_types::zone::order::{BindingId, Payee};
+use kanjo_types::zone::order::BindingId;
 use kanjo_types::zone::packet::{PacketReceipt, PacketRecord};
 use kanjo_types::zone::payload::{OrderOutcome, OrderPayload, ZonePayload};
 use kanjo_types::{Record, SignedAmount, Table};
@@ -149,10 +149,11 @@ fn changes(receipt: &PacketReceipt) -> Option<Vec<(BindingId, SignedAmount)>> {
     let OrderOutcome::Settled { fee } = order.answered(&receipt.acknowledgement) else {
         return None;
     };
-    let OrderPayload { token, payer, payee, amount, .. } = order;
+    let OrderPayload { token, payer, amount, .. } = order;
     let paid = SignedAmount::between(amount.checked_add(fee)?.0, 0);
     let mut changes = vec![(BindingId { owner: payer, token }, paid)];
-    if let Payee::User(owner) = payee {
+    // A payee at another bank is paid through the totals of its binding, and so by a sync.
+    if let Some(owner) = order.mirrored_payee() {
         changes.push((BindingId { owner, token }, SignedAmount::between(0, amount.0)));
     }
     Some(changes)

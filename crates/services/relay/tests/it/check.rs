@@ -1,11 +1,12 @@
 //! The check: what it explains, under load, and against nodes and ledgers that lie.
 
 use crate::fixture::{CHARGE, FEE, Zones, submit};
+use kanjo_client::zones::SettledOrder;
 use kanjo_client::{Client, ClientAuth, Limits, ServiceClient};
 use kanjo_relay::{CheckError, Discrepancy, Report};
-use kanjo_services::zone_network::{Customer, DEPOSIT_TOKEN};
-use kanjo_types::Amount;
+use kanjo_services::zone_network::{Customer, DEPOSIT_TOKEN, SECOND_TOKEN};
 use kanjo_types::zone::order::Payee;
+use kanjo_types::{Amount, OrderId};
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -67,6 +68,34 @@ fn unsent_syncs_settled_orders_and_shortfalls_are_explained_to_the_unit() {
     assert_eq!(swapped.unwrap(), report);
     zones.relay_all();
     assert_eq!(zones.check().differences, []);
+}
+
+#[test]
+fn orders_across_banks_refunds_and_unbinding_are_explained_to_the_unit() {
+    let zones = Zones::start(2);
+    zones.network.add_second_bank(zones.retail()).unwrap();
+    let (payee, pair) = (&zones.customers[1], zones.pair);
+    let as_payee = |operation| submit(&zones.financial, &[payee.sign(vec![operation]).unwrap()]);
+    as_payee(pair.unbind(DEPOSIT_TOKEN, payee.user));
+    as_payee(pair.bind(SECOND_TOKEN, payee.wallet));
+    zones.relay_all();
+    let order = zones.order(0, 1, 500);
+    let id = OrderId::derive(order.body.id(), 0, 0);
+    submit(&zones.business, &[order]);
+    zones.settle_only();
+    let (charge, paid) = (CHARGE as i128, 500 + FEE as i128);
+    let both = || {
+        let report = zones.check();
+        [0, 1].map(|customer| terms(&zones, &report, customer))
+    };
+    assert_eq!(both(), [Some([charge - paid, charge, 0, -paid]), Some([500, 0, 500, 0])]);
+    let settled = SettledOrder::fetch(&zones.financial, id, None).unwrap();
+    as_payee(settled.refund(Amount(200), "").unwrap());
+    assert_eq!(both(), [Some([charge - paid + 200, charge, 200, -paid]), Some([300, 0, 300, 0])]);
+    as_payee(pair.unbind(SECOND_TOKEN, payee.user));
+    assert_eq!(both()[1], None);
+    zones.relay_all();
+    assert_eq!(both(), [None; 2]);
 }
 
 #[test]
