@@ -5,7 +5,10 @@ use kanjo_proof::account_statement::StatementVersion;
 use kanjo_proof::merkle;
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_proof::proof::ProvenReceipt;
-use kanjo_types::journal::{PostingIndex, StateJournal};
+use kanjo_types::books::ImportedEntry;
+use kanjo_types::interbank::{InterbankRecord, InterbankTerms, SettlementMode};
+use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
+use kanjo_types::journal::{self, PostingIndex, StateJournal};
 use kanjo_types::money::{
     ActionRequest, AdminAction, Direction, FreezeTarget, Leg, Reason, ReversalEvidence,
 };
@@ -18,8 +21,8 @@ use kanjo_types::zone::binding::{
 };
 use kanjo_types::zone::order::{BindingId, Payee, ZoneOperation};
 use kanjo_types::{
-    Access, Amount, ClientId, Operation, PaymentId, Policy, Record, ResultCode, SignedTransaction,
-    Table, TokenId, UserId, WalletId, codec,
+    Access, Amount, ClientId, Date, Operation, PaymentId, Policy, Record, ResultCode,
+    SignedTransaction, Table, TokenId, UserId, WalletId, codec,
 };
 use kanjo_zone_sim::Chain;
 use kanjo_zone_sim::fixtures::{GOVERNOR, RELAYER, genesis, key};
@@ -112,26 +115,59 @@ pub fn terms(token: TokenId, wallet: WalletId, approved: bool, class: u8) -> Ope
     action(AdminAction::SetTerms { token, wallet, approved, class, credit, floor })
 }
 
-/// Returns the operation that pays a wallet 1 % of its balance from the bank's.
-pub fn interest(chain: &Chain, token: TokenId, to: WalletId) -> Operation {
-    let from = chain.wallet(GOVERNOR);
-    Operation::PayInterest {
-        token,
-        wallet: to,
-        side: kanjo_types::journal::Side::Credit,
-        counterparty: from,
-        terms: kanjo_types::interest::InterestTerms {
-            period: kanjo_types::interest::InterestPeriod {
-                first: kanjo_types::Date::MIN,
-                last: kanjo_types::Date::MIN,
-            },
-            rate_ppm: 10_000,
-            day_count: kanjo_types::interest::DayCount::Act365,
-            rounding: kanjo_types::interest::Rounding::Down,
-        },
-        amount: Amount(1),
-        height: 0,
-    }
+/// Returns the operation that opens a token's books, in UTC.
+pub fn open_books(token: TokenId) -> Operation {
+    let (time_zone, default_category) = ("UTC0".to_owned(), "liabilities".to_owned());
+    Operation::OpenBooks { token, time_zone, default_category }
+}
+
+fn yesterday(chain: &Chain) -> Date {
+    let days = i32::try_from(chain.time_ms / 86_400_000).unwrap();
+    "1969-12-31".parse::<Date>().unwrap().plus_days(days).unwrap()
+}
+
+/// Returns the operation that pays or charges a wallet `amount` as yesterday's interest.
+pub fn interest(
+    chain: &Chain,
+    token: TokenId,
+    (wallet, side): (WalletId, journal::Side),
+    counterparty: WalletId,
+    amount: u128,
+) -> Operation {
+    let period = InterestPeriod { first: yesterday(chain), last: yesterday(chain) };
+    let (day_count, rounding) = (DayCount::Act365, Rounding::Down);
+    let terms = InterestTerms { period, rate_ppm: 10_000, day_count, rounding };
+    let (amount, height) = (Amount(amount), chain.head().header.height);
+    Operation::PayInterest { token, wallet, side, counterparty, terms, amount, height }
+}
+
+/// Returns the operation that imports an entry of yesterday for each of `sides`.
+pub fn import(
+    chain: &Chain,
+    (token, wallet): (TokenId, WalletId),
+    sides: &[journal::Side],
+    amount: u128,
+) -> Operation {
+    let (date, amount) = (yesterday(chain), Amount(amount));
+    let entry = |&side| ImportedEntry { date, side, amount, reference: String::new() };
+    Operation::ImportEntries { token, wallet, entries: sides.iter().map(entry).collect() }
+}
+
+pub fn interbank_transfer(
+    (token, from): (TokenId, WalletId),
+    (payee_token, to): (TokenId, WalletId),
+    amount: u128,
+) -> Operation {
+    let (amount, reference) = (Amount(amount), String::new());
+    Operation::InterbankTransfer { token, from, payee_token, to, amount, reference }
+}
+
+/// Returns an order whose payee is paid in `token`.
+pub fn paid_in(token: TokenId, mut order: Operation) -> Operation {
+    let Operation::Zone { operation } = &mut order else { panic!("no order") };
+    let ZoneOperation::Order { payee_token, .. } = &mut **operation else { panic!("no order") };
+    *payee_token = Some(token);
+    order
 }
 
 /// Returns the keys that a user has after `rotations` rotations, and their name.
@@ -174,12 +210,12 @@ pub fn partial_reversal(
     posting: usize,
     amount: u128,
 ) -> Operation {
-    let posting = &original.postings().unwrap()[posting];
-    let wallets = [posting.from, posting.to].map(|account| account.wallet().unwrap()).to_vec();
+    let (number, posting) = (posting.try_into().ok(), &original.postings().unwrap()[posting]);
+    let wallets = [posting.from, posting.to].map(|account| account.party().unwrap()).to_vec();
     let (token, transactions, amount) = (posting.token, vec![original.record.id], Amount(amount));
     with_evidence(
         chain,
-        AdminAction::ReversePart { token, transactions, wallets, amount, posting: None },
+        AdminAction::ReversePart { token, transactions, wallets, amount, posting: number },
         original,
     )
 }
@@ -189,11 +225,11 @@ fn with_evidence(chain: &Chain, action: AdminAction, original: &Entry) -> Operat
     Operation::Action { request, evidence: vec![inclusion_of(chain, original)] }
 }
 
-/// Returns the operation that refunds 1 of the first posting of a recorded transaction.
-pub fn refund(chain: &Chain, original: &Entry) -> Operation {
+/// Returns the operation that refunds `amount` of one posting of a recorded transaction.
+pub fn refund(chain: &Chain, original: &Entry, posting: usize, amount: u128) -> Operation {
     let (Entry { record, rows, .. }, postings) = (original, original.postings().unwrap());
-    let (token, from, to) =
-        (postings[0].token, postings[0].to.wallet().unwrap(), postings[0].from.wallet().unwrap());
+    let paid = &postings[posting];
+    let (token, from, to) = (paid.token, paid.to.wallet().unwrap(), paid.from.party().unwrap());
     let ReversalEvidence { header, receipt, path, .. } = inclusion_of(chain, original);
     let index = rows.iter().position(|row| row.state().is_some_and(|it| it.key() == (from, token)));
     let (index, hashes) = (index.unwrap(), rows.iter().map(|row| row.hash).collect::<Vec<_>>());
@@ -207,7 +243,8 @@ pub fn refund(chain: &Chain, original: &Entry) -> Operation {
             journal: StateJournal::new(record, &PostingIndex::new(&postings), (from, token)),
         },
     });
-    let (payment, amount) = (PaymentId { transaction: record.id, posting: 0 }, Amount(1));
+    let payment = PaymentId { transaction: record.id, posting: posting.try_into().unwrap() };
+    let amount = Amount(amount);
     Operation::Refund { payment, token, from, to, amount, reference: String::new(), evidence }
 }
 
@@ -372,6 +409,46 @@ impl Economy {
     pub fn recall(&self, name: &str, token: TokenId, amount: Option<u128>) -> Operation {
         let (client, owner) = (self.client(Financial), self.fz.user(name));
         zone(ZoneOperation::Recall { client, token, owner, amount: amount.map(Amount) })
+    }
+
+    pub fn unbind(&self, name: &str, token: TokenId) -> Operation {
+        let (client, owner) = (self.client(Financial), self.fz.user(name));
+        zone(ZoneOperation::Unbind { client, token, owner })
+    }
+
+    /// Has two banks agree. Each is a token, with the user from whose wallet it settles.
+    pub fn try_agree(
+        &mut self,
+        [first, second]: [(TokenId, &str); 2],
+        (settlement_token, mode): (TokenId, SettlementMode),
+        limit: u128,
+    ) -> ResultCode {
+        let (mut signers, mut operations) = (vec![GOVERNOR], Vec::new());
+        for ((token, name), (other, _)) in [(first, second), (second, first)] {
+            let (wallet, limit) = (self.fz.wallet(name), Amount(limit));
+            let terms = InterbankTerms { enabled: true, limit, settlement_token, wallet, mode };
+            signers.extend(Some(name).filter(|it| *it != GOVERNOR));
+            operations.push(Operation::SetInterbankTerms { token, other, terms });
+        }
+        self.fz.run(&signers, operations).unwrap().result
+    }
+
+    #[track_caller]
+    pub fn agree(
+        &mut self,
+        banks: [(TokenId, &str); 2],
+        settlement: (TokenId, SettlementMode),
+        limit: u128,
+    ) {
+        assert_eq!(self.try_agree(banks, settlement, limit), ResultCode::Ok);
+    }
+
+    /// Returns the side of `token` in its agreement with `other`.
+    pub fn agreement(&self, token: TokenId, other: TokenId) -> &InterbankRecord {
+        match self.fz.record(Table::InterbankAgreements, RowKey::interbank(token, other)) {
+            Some(Record::Interbank(record)) => record,
+            other => panic!("{other:?} is no agreement"),
+        }
     }
 
     pub fn rotation(&self, name: &str) -> Operation {

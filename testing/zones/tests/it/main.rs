@@ -1,6 +1,7 @@
 //! Tests of the rules between zones.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
+mod banks;
 mod clients;
 mod contracts;
 mod economy;

@@ -2,11 +2,12 @@
 
 use crate::economy::{
     Business, Economy, FUNDS, Financial, GOODS, MAKER, PLAIN, YEN, action, create_token, freeze,
-    interest, keys_of, leg, mirror_of, partial_reversal, policy, reason, refund, reversal, rows,
-    state, terms, transfer, zone,
+    import, interest, keys_of, leg, mirror_of, open_books, partial_reversal, policy, reason,
+    refund, reversal, rows, state, terms, transfer, zone,
 };
 use kanjo_ledger::{BlockContext, prepare_value, verify};
 use kanjo_types::ResultCode::{self, *};
+use kanjo_types::journal::Side::Credit;
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Grant, OnInsufficientFunds, Role};
 use kanjo_types::netting::{NettingMember, NettingTimeouts};
 use kanjo_types::outcome::Refusal;
@@ -182,30 +183,13 @@ fn payments(token: TokenId, from: WalletId, to: WalletId, party: UserId) -> Vec<
     ]
 }
 
-/// Returns every operation in which an issuer changes the supply or pays from a wallet.
-fn issuer_operations(token: TokenId, wallet: WalletId, other: WalletId) -> Vec<Operation> {
-    let (amount, to) = (Amount(1), other);
+/// Returns every operation in which an issuer changes the supply of a token without books.
+fn issuer_operations(token: TokenId, wallet: WalletId) -> Vec<Operation> {
+    let amount = Amount(1);
     vec![
         Operation::Issue { token, to: wallet, amount },
         Operation::Redeem { token, from: wallet, amount },
         action(AdminAction::Issue { token, to: wallet, amount }),
-        Operation::PayInterest {
-            token,
-            wallet: to,
-            side: kanjo_types::journal::Side::Credit,
-            counterparty: wallet,
-            terms: kanjo_types::interest::InterestTerms {
-                period: kanjo_types::interest::InterestPeriod {
-                    first: kanjo_types::Date::MIN,
-                    last: kanjo_types::Date::MIN,
-                },
-                rate_ppm: 10_000,
-                day_count: kanjo_types::interest::DayCount::Act365,
-                rounding: kanjo_types::interest::Rounding::Down,
-            },
-            amount: Amount(1),
-            height: 0,
-        },
     ]
 }
 
@@ -226,7 +210,10 @@ fn no_ordinary_operation_takes_a_zone_wallet() {
     for token in [PLAIN, YEN, unbound] {
         operations.extend(payments(token, home, wallet, bank));
         operations.extend(payments(token, wallet, home, bank));
-        operations.extend(issuer_operations(token, wallet, home));
+        zones.ok(Financial, &[GOVERNOR], open_books(token));
+        operations.extend(issuer_operations(token, wallet));
+        operations.push(interest(&zones.fz, token, (home, Credit), wallet, 1));
+        operations.push(import(&zones.fz, (token, wallet), &[Credit], 1));
         operations.push(payment_request(token, wallet));
     }
     for operation in operations {
@@ -273,8 +260,12 @@ fn no_ordinary_operation_moves_mirror_money() {
     let (token, from, to) =
         (mirror_of(YEN), zones.mirror_wallet("ann"), zones.mirror_wallet("bob"));
     let payments = payments(token, from, to, zones.bz.user(GOVERNOR));
-    for operation in
-        [payments, issuer_operations(token, from, to), vec![payment_request(token, from)]].concat()
+    for operation in [
+        payments,
+        issuer_operations(token, from),
+        vec![payment_request(token, from), open_books(token)],
+    ]
+    .concat()
     {
         let code = zones.code(Business, &["ann", GOVERNOR], operation.clone());
         assert_eq!(code, MirrorToken, "{operation:?}");
@@ -313,19 +304,31 @@ fn no_netting_takes_zone_money() {
 }
 
 #[test]
-fn no_refund_moves_zone_money() {
+fn an_order_is_refunded_only_in_the_financial_zone_and_the_mirrors_follow() {
     let mut zones = Economy::charged();
     for (name, payee) in
         [("cat", Payee::Wallet(zones.fz.wallet("cat"))), ("bob", Payee::User(zones.fz.user("bob")))]
     {
         zones.ok(Business, &["ann"], zones.order(("ann", payee), PLAIN, (9, 0), Vec::new()));
         let settlement = zones.fz.relay_from(&zones.bz);
-        assert_eq!(zones.code(Financial, &[name], refund(&zones.fz, &settlement)), ZoneWallet);
+        for (amount, code) in [(4, Ok), (6, RefundExceedsPayment)] {
+            assert_eq!(
+                zones.code(Financial, &[name], refund(&zones.fz, &settlement, 0, amount)),
+                code
+            );
+        }
         let delivery = zones.bz.relay_from(&zones.fz);
         if name == "bob" {
-            assert_eq!(zones.code(Business, &[name], refund(&zones.bz, &delivery)), MirrorToken);
+            assert_eq!(
+                zones.code(Business, &[name], refund(&zones.bz, &delivery, 0, 1)),
+                MirrorToken
+            );
         }
     }
+    zones.sync();
+    assert_eq!(zones.balances("ann", PLAIN)[1..], [990; 2]);
+    assert_eq!(zones.balances("bob", PLAIN)[1..], [5; 2]);
+    assert_eq!(zones.balances("cat", PLAIN)[0], FUNDS + 5);
 }
 
 #[test]
@@ -374,7 +377,9 @@ fn reversals_claims_and_interest_reach_the_mirror() {
     zones.ok(Financial, &[RELAYER], Operation::SettleClaim { claim: claim.id });
     let (to, amount) = (zones.fz.wallet(GOVERNOR), Amount(10));
     zones.ok(Financial, &[GOVERNOR], Operation::Issue { token: YEN, to, amount });
-    zones.ok(Financial, &[GOVERNOR], interest(&zones.fz, YEN, zones.zone_wallet("ann")));
+    zones.ok(Financial, &[GOVERNOR], open_books(YEN));
+    let earner = (zones.zone_wallet("ann"), Credit);
+    zones.ok(Financial, &[GOVERNOR], interest(&zones.fz, YEN, earner, to, 10));
     zones.sync();
     assert_eq!(zones.balances("ann", YEN)[1..], [1_010, 1_010]);
     assert_eq!(zones.balances("bob", YEN)[1..], [50, 50]);
@@ -516,10 +521,11 @@ fn a_batch_of_orders_is_reversed_only_in_part() {
     let reversal = reversal(&zones.fz, YEN, &batch);
     assert_eq!(zones.code(Financial, &[GOVERNOR], reversal), NotReversible);
     assert_eq!(zones.balances("bob", YEN)[1], 300);
-    for (amount, code) in [(301, ReversalExceedsPayment), (200, Ok), (101, ReversalExceedsPayment)]
-    {
-        let part = partial_reversal(&zones.fz, &batch, 0, amount);
+    // Each order's posting is followed by that of its fee.
+    let exceeds = ReversalExceedsPayment;
+    for (posting, amount, code) in [(0, 101, exceeds), (2, 200, Ok), (2, 1, exceeds), (0, 1, Ok)] {
+        let part = partial_reversal(&zones.fz, &batch, posting, amount);
         assert_eq!(zones.code(Financial, &[GOVERNOR], part), code);
     }
-    assert_eq!(zones.balances("bob", YEN)[1], 100);
+    assert_eq!(zones.balances("bob", YEN)[1], 99);
 }

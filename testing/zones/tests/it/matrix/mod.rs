@@ -5,6 +5,7 @@
 //! without a path fails, and so does a column without a probe. The ledger's own tests keep the
 //! first table equal to its code, so a new path or rule cannot be left out.
 
+mod banks;
 mod bridge;
 mod netting;
 mod paths;
@@ -60,7 +61,21 @@ struct Movement {
     is_netted: bool,
     /// It adds to a hold, and so pays no flat fee of its own.
     is_increase: bool,
+    /// The columns in which the page's text gives this path another entry than its row has.
+    exceptions: Vec<(&'static str, &'static str)>,
     finish: Box<dyn FnOnce(&mut Economy) -> Outcome>,
+}
+
+impl Movement {
+    /// Gives this path `entry` in each of `columns`.
+    fn except(mut self, columns: &[&'static str], entry: &'static str) -> Self {
+        self.exceptions.extend(columns.iter().map(|column| (*column, entry)));
+        self
+    }
+
+    fn entry<'a>(&self, column: &str, of_row: &'a str) -> &'a str {
+        self.exceptions.iter().find(|(it, _)| *it == column).map_or(of_row, |(_, entry)| entry)
+    }
 }
 
 /// What the last step of a movement did.
@@ -195,11 +210,12 @@ impl Table {
 
 /// Puts a path under a probe, and returns a complaint if the outcome contradicts `cell`. Returns
 /// `None` if the probe cannot be applied to the path.
-fn try_cell(path: Path, probe: &Probe, cell: &str) -> Option<Result<(), String>> {
+fn try_cell(path: Path, probe: &Probe, column: &str, cell: &str) -> Option<Result<(), String>> {
     let mut world = World::new(probe.charter);
     let movement = path(&mut world);
-    let is_applied = matches!(cell, "yes" | "both" | "signer" | "refused");
-    if (probe.is_for_home && cell != "both") || !(probe.impose)(&mut world, &movement) {
+    let (has_home, cell) = (cell == "both", movement.entry(column, cell));
+    let is_applied = matches!(cell, "yes" | "both" | "signer" | "refused" | "sum");
+    if cell == "–" || (probe.is_for_home && !has_home) || !(probe.impose)(&mut world, &movement) {
         return None;
     }
     let Movement { side, payee, is_netted, is_increase, .. } = movement;
@@ -219,6 +235,8 @@ fn try_cell(path: Path, probe: &Probe, cell: &str) -> Option<Result<(), String>>
             is_stopped
                 && (probe.codes.contains(&outcome)
                     || (is_netted && NOT_NETTED.contains(&outcome))
+                    || outcome == "settlement_failed"
+                    || (cell == "sum" && outcome == "insufficient_funds")
                     || (is_increase && outcome == "excess_declined"))
         }
         // Only an empty wallet can be closed, so there may be nothing to move.
@@ -247,7 +265,7 @@ fn check_column(column: &str) {
         let mut tried = 0;
         for (way, path) in paths::of(name).into_iter().enumerate() {
             for probe in probes::of(column) {
-                let Some(result) = try_cell(path, &probe, cell) else { continue };
+                let Some(result) = try_cell(path, &probe, column, cell) else { continue };
                 tried += 1;
                 let fault = |found| format!("{name} ({way}), {}: {found}, not {cell}", probe.name);
                 faults.extend(result.err().map(fault));
@@ -256,6 +274,8 @@ fn check_column(column: &str) {
         // A wallet with an open hold cannot close, and a reversal releases it before any claim.
         let cannot_arise =
             name.ends_with("tolerance") && ["payer closed", "open claims"].contains(&column);
+        // A settlement token has no reversals, and so no claims.
+        let cannot_arise = cannot_arise || (name.ends_with("two banks") && column == "open claims");
         if tried == 0 && !cannot_arise && !matches!(cell, "exempt" | "at hold") {
             faults.push(format!("{name}: no probe tests the entry {cell}"));
         }
@@ -316,9 +336,10 @@ fn only_the_acts_of_a_role_wait_for_its_second_approval() {
         };
         let free = moves_with(None);
         assert_eq!(free.0, "ok", "{name}");
-        for role in [Role::Issuer, Role::Reverser] {
+        for role in [Role::Issuer, Role::Reverser, Role::Accountant] {
             let found = moves_with(Some(role));
-            let is_right = if cells[0] == role.name() { found.1 == 0 } else { found == free };
+            let is_right =
+                if cells[0].contains(role.name()) { found.1 == 0 } else { found == free };
             assert!(is_right, "{name}: {found:?} if the {} needs three approvals", role.name());
         }
     }
@@ -332,10 +353,11 @@ fn a_reversal_undoes_the_movements_that_the_page_names() {
             let mut world = World::new(|_, _| {});
             let movement = path(&mut world);
             let (side, token, is_netted) = (movement.side, movement.token, movement.is_netted);
+            let cell = movement.entry("reversible", cells[1]);
             let Effect { outcome, entry, .. } = world.finish(movement);
             let reversal = reversal(&world.zones[side], token, &entry.unwrap());
             let found = submit(&mut world.zones, side, &[GOVERNOR], reversal);
-            let expected: &[&str] = match cells[1] {
+            let expected: &[&str] = match cell {
                 "yes" if !is_netted => &["ok"],
                 _ => &["not_reversible", "policy_forbids"],
             };

@@ -1,19 +1,22 @@
 //! For each row of the table, the ways to make its movement. Ann pays Bob, and Cat is her agent or
 //! spender.
 
-use super::{AMOUNT, Movement, Outcome, Party, SHOP, World, bridge, netting, submit};
+use super::{AMOUNT, Movement, Outcome, Party, SHOP, World, banks, bridge, netting, submit};
 use crate::contracts::orderFromCall;
 use crate::economy::{
-    Business, Economy, FEE, Financial, MAKER, Side, TICKET, YEN, action, leg, mirror_of,
-    partial_reversal, reason, refund, reversal, rows, transfer,
+    Business, Economy, FEE, Financial, MAKER, Side, TICKET, YEN, action, import, interest, leg,
+    mirror_of, open_books, paid_in, partial_reversal, reason, refund, reversal, rows, transfer,
 };
 use alloy_primitives::U256;
 use alloy_sol_types::SolCall;
 use kanjo_evm::facade::IKanjoToken;
 use kanjo_evm::{revert_reason, to_alloy};
 use kanjo_types::contract::ContractOperation;
+use kanjo_types::journal::Side::{Credit, Debit};
 use kanjo_types::money::{ActionRequest, AdminAction, OnInsufficientFunds, Role};
 use kanjo_types::split::{Portion, SplitPart};
+use kanjo_types::stored::Entry;
+use kanjo_types::zone::order::Payee;
 use kanjo_types::{
     ActionId, Address, Amount, BundleId, Operation, PaymentRequestId, PendingId, Policy, Record,
     ResultCode, ScheduleId, Table, TokenId,
@@ -29,12 +32,18 @@ const MONEY: Amount = Amount(AMOUNT);
 /// Returns the paths of a row.
 pub fn of(movement: &str) -> Vec<Path> {
     match movement {
-        "Transfer" => vec![payment, split, paid_request],
+        "Transfer" => {
+            [vec![payment as Path, split, paid_request], banks::legs!(banks::transfer)].concat()
+        }
         "Payment of a bundle" => vec![bundle],
         "Scheduled payment" => vec![scheduled, queued],
         "Payment by a contract" => vec![facade_payment, allowance],
-        "Refund" => vec![refunded],
-        "Interest" => vec![interest],
+        "Refund" => [vec![refunded as Path], banks::legs!(banks::refunded)].concat(),
+        "Refund of an order" => {
+            [vec![refunded_order as Path, refunded_outside], banks::legs!(banks::refunded_order)]
+                .concat()
+        }
+        "Interest" => vec![paid_interest, charged_interest],
         "Hold" => vec![|world| signed(world, "ann", hold(world)), increase],
         "Increase of a hold within its tolerance" => {
             vec![|world| excess(world, &["cat"]), |world| excess(world, &["cat", "ann"])]
@@ -44,7 +53,13 @@ pub fn of(movement: &str) -> Vec<Path> {
         "Issuance" => vec![issuance],
         "Redemption" => vec![redemption],
         "Redemption that completes an approved proposal" => vec![approved_redemption],
-        "Reversal" => vec![reversed, partly_reversed],
+        "Imported entry" => vec![imported_credit, imported_debit, imported_both],
+        "Settlement between two banks" => vec![banks::immediate_settlement, banks::netting_round],
+        "Reversal" => [
+            vec![reversed as Path, partly_reversed, banks::reversed_order],
+            banks::legs!(banks::reversed),
+        ]
+        .concat(),
         "Seizure" => vec![seizure],
         "Payment into a netting" => vec![netting::deposit],
         "Settlement of a netting" => vec![netting::settlement],
@@ -56,7 +71,9 @@ pub fn of(movement: &str) -> Vec<Path> {
         "Redemption of a guest token that has left" => vec![bridge::guest_redemption],
         "Charge of a zone wallet" => vec![charge],
         "Recall from a zone wallet" => vec![recall],
-        "Settlement of an order in the financial zone" => vec![settlement, spender_settlement],
+        "Settlement of an order in the financial zone" => {
+            [vec![settlement as Path, spender_settlement], banks::legs!(banks::order)].concat()
+        }
         "Hold of an order's goods in a business zone" => vec![goods_hold],
         "Delivery of an order's goods" => vec![goods_delivery],
         "Hold of an order's mirror money" => vec![mirror_hold, spender_mirror_hold],
@@ -72,8 +89,9 @@ pub fn ann_to_bob(
 ) -> Movement {
     let [payer, payee] = ["ann", "bob"].map(|name| Some(world.party(Financial, name)));
     let (delegate, finish) = (None, Box::new(finish));
-    let (is_netted, is_increase) = (false, false);
-    Movement { side: Financial, token: YEN, payer, payee, delegate, is_netted, is_increase, finish }
+    let (side, token, is_netted, is_increase, exceptions) =
+        (Financial, YEN, false, false, Vec::new());
+    Movement { side, token, payer, payee, delegate, is_netted, is_increase, exceptions, finish }
 }
 
 /// Like [`ann_to_bob`], for a last step that is one operation.
@@ -214,14 +232,14 @@ fn allowance(world: &mut World) -> Movement {
 }
 
 /// Lets Bob pay Ann, so that the money can go back.
-fn paid_to_ann(world: &mut World) -> kanjo_types::stored::Entry {
+fn paid_to_ann(world: &mut World) -> Entry {
     let (ann, bob) = wallets(world);
     world.zones.ok(Financial, &["bob"], transfer(YEN, bob, ann, AMOUNT))
 }
 
 fn refunded(world: &mut World) -> Movement {
     let payment = paid_to_ann(world);
-    signed(world, "ann", refund(&world.zones.fz, &payment))
+    signed(world, "ann", refund(&world.zones.fz, &payment, 0, 1))
 }
 
 fn reversed(world: &mut World) -> Movement {
@@ -239,28 +257,45 @@ fn seizure(world: &mut World) -> Movement {
     signed(world, GOVERNOR, action(AdminAction::Seize { token: YEN, from, to, amount: MONEY }))
 }
 
-fn interest(world: &mut World) -> Movement {
+fn paid_interest(world: &mut World) -> Movement {
+    world.govern(Financial, vec![open_books(YEN)]);
     world.assign((Financial, YEN), Role::Issuer, &["ann"], 1);
     let (from, to) = wallets(world);
-    let token = YEN;
-    let interest = Operation::PayInterest {
-        token,
-        wallet: to,
-        side: kanjo_types::journal::Side::Credit,
-        counterparty: from,
-        terms: kanjo_types::interest::InterestTerms {
-            period: kanjo_types::interest::InterestPeriod {
-                first: kanjo_types::Date::MIN,
-                last: kanjo_types::Date::MIN,
-            },
-            rate_ppm: 10_000,
-            day_count: kanjo_types::interest::DayCount::Act365,
-            rounding: kanjo_types::interest::Rounding::Down,
-        },
-        amount: Amount(1),
-        height: 0,
-    };
-    signed(world, "ann", interest)
+    signed(world, "ann", interest(&world.zones.fz, YEN, (to, Credit), from, AMOUNT))
+}
+
+fn charged_interest(world: &mut World) -> Movement {
+    world.govern(Financial, vec![open_books(YEN)]);
+    let (from, to) = wallets(world);
+    let charge = interest(&world.zones.fz, YEN, (from, Debit), to, AMOUNT);
+    ann_to_bob(world, |zones| submit(zones, Financial, &[GOVERNOR, "ann"], charge))
+}
+
+/// Imports entries of Ann's wallet.
+fn imported(
+    world: &mut World,
+    sides: &[kanjo_types::journal::Side],
+    signers: &'static [&'static str],
+) -> Movement {
+    world.govern(Financial, vec![open_books(YEN)]);
+    let import = import(&world.zones.fz, (YEN, wallets(world).0), sides, AMOUNT);
+    to_herself(ann_to_bob(world, move |zones| submit(zones, Financial, signers, import)))
+}
+
+fn imported_credit(world: &mut World) -> Movement {
+    Movement { payer: None, ..imported(world, &[Credit], &[GOVERNOR]) }
+        .except(&["payer frozen"], "–")
+}
+
+fn imported_debit(world: &mut World) -> Movement {
+    let movement = Movement { payee: None, ..imported(world, &[Debit], &[GOVERNOR, "ann"]) };
+    movement.except(&["payee frozen"], "–").except(&["payer suspended"], "signer")
+}
+
+/// Each entry by itself would break the floor or the balance limit, but their sum is zero.
+fn imported_both(world: &mut World) -> Movement {
+    let movement = imported(world, &[Debit, Credit], &[GOVERNOR]);
+    movement.except(&["floor and credit", "balance limit"], "exempt")
 }
 
 fn issuance(world: &mut World) -> Movement {
@@ -344,7 +379,7 @@ fn expiry(world: &mut World) -> Movement {
 }
 
 /// Binds Ann, Bob and Cat to the business zone, and lets Ann charge 1,000.
-fn bind(world: &mut World) {
+pub fn bind(world: &mut World) {
     let zones = &mut world.zones;
     zones.ok(Financial, &[GOVERNOR], zones.allow(YEN, true));
     zones.ok(Business, &[GOVERNOR], zones.mirror_token(YEN, "YEN", 0, 100));
@@ -355,7 +390,7 @@ fn bind(world: &mut World) {
     zones.sync();
 }
 
-fn in_zone(world: &World, name: &'static str) -> Option<Party> {
+pub fn in_zone(world: &World, name: &'static str) -> Option<Party> {
     Some(Party { wallet: world.zones.zone_wallet(name), ..world.party(Financial, name) })
 }
 
@@ -426,6 +461,39 @@ fn settlement(world: &mut World) -> Movement {
 
 fn spender_settlement(world: &mut World) -> Movement {
     settlement_of(world, spender_mirror_hold)
+}
+
+/// Lets Bob charge `token`, and pay an order from it. Returns the settlement.
+pub fn order_of_bob(
+    world: &mut World,
+    (token, payee_token): (TokenId, TokenId),
+    payee: Payee,
+) -> Entry {
+    let zones = &mut world.zones;
+    zones.ok(Financial, &["bob"], zones.charge("bob", token, AMOUNT));
+    zones.sync();
+    let order = zones.order(("bob", payee), token, (AMOUNT, 0), Vec::new());
+    zones.ok(Business, &["bob"], paid_in(payee_token, order));
+    zones.fz.relay_from(&zones.bz)
+}
+
+/// Returns a movement between the zone wallets of Ann and Bob, which have no floor.
+pub fn between_zone_wallets(world: &World, movement: Movement) -> Movement {
+    let (payer, payee) = (in_zone(world, "ann"), in_zone(world, "bob"));
+    Movement { payer, payee, ..movement }.except(&["floor and credit"], "exempt")
+}
+
+fn refunded_order(world: &mut World) -> Movement {
+    bind(world);
+    let paid = order_of_bob(world, (YEN, YEN), Payee::User(world.zones.fz.user("ann")));
+    between_zone_wallets(world, signed(world, "ann", refund(&world.zones.fz, &paid, 0, 1)))
+}
+
+fn refunded_outside(world: &mut World) -> Movement {
+    bind(world);
+    let paid = order_of_bob(world, (YEN, YEN), Payee::Wallet(wallets(world).0));
+    let movement = signed(world, "ann", refund(&world.zones.fz, &paid, 0, 1));
+    Movement { payee: in_zone(world, "bob"), ..movement }
 }
 
 /// Returns a movement of goods from the maker to the shop.

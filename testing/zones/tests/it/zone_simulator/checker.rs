@@ -2,14 +2,14 @@
 //!
 //! What was paid and delivered is taken from the journals, not from the packets' own account of it.
 
-use crate::economy::{
-    Business, Economy, Financial, HOLDERS, MAKER, PLAIN, Side, YEN, mirror_of, rows, state,
-};
+use super::banks::{RESERVE, check_banks};
+use crate::economy::{Business, Economy, Financial, HOLDERS, MAKER, Side, mirror_of, rows, state};
 use kanjo_types::journal::{self, Account, Item, Posting, PostingKind};
 use kanjo_types::money::{Direction, FreezeTarget};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::Entry;
 use kanjo_types::zone::binding::{BindingRecord, SyncStatus, mirror_user, mirror_wallet};
+use kanjo_types::zone::order::ZoneOperation;
 use kanjo_types::zone::packet::{Acknowledgement, Packet, PacketRecord, PacketStatus};
 use kanjo_types::zone::payload::{OrderPayload, ZonePayload};
 use kanjo_types::{
@@ -75,6 +75,8 @@ pub struct Checker {
     returned: BTreeSet<OrderId>,
     /// What entered zone wallets other than by orders, less all that left the zone.
     in_zone: BTreeMap<TokenId, i128>,
+    /// The zone wallets that their owners have unbound, kept from the operations alone.
+    unbound: BTreeSet<(WalletId, TokenId)>,
 }
 
 impl Checker {
@@ -89,7 +91,9 @@ impl Checker {
             let first = self.checked_blocks.insert(side, blocks.len()).unwrap_or(0);
             for block in &blocks[first..] {
                 for line in journal::block_lines(block).map_err(|error| error.to_string())? {
-                    let key = (side, line.posting.token, codec::to_bytes(&line.account()));
+                    let account = Some(line.account()).filter(|it| !it.changes_supply());
+                    let account = codec::to_bytes(&account.unwrap_or(Account::Issuance));
+                    let key = (side, line.posting.token, account);
                     let (balance, amount) =
                         (self.books.entry(key).or_default(), line.posting.amount.0);
                     let is_credit = line.side == journal::Side::Credit;
@@ -115,11 +119,10 @@ impl Checker {
     /// Invariant 1, and that the journal explains every balance and supply.
     fn check_books(&self, zones: &Economy, side: Side) -> Checked {
         let ledger = &zones[side].ledger;
-        ledger.audit_supply().map_err(|error| format!("1: {error}"))?;
-        for token in [PLAIN, YEN].into_iter().filter(|_| side == Financial) {
-            let supply = crate::economy::FUNDS * HOLDERS.len() as u128;
-            ensure!(ledger.circulating(token) == supply, "1: the supply of token {token} changed");
+        if side == Financial {
+            check_banks(zones)?;
         }
+        ledger.audit_supply().map_err(|error| format!("1: {error}"))?;
         let booked = |token, account: Account| {
             self.books.get(&(side, token, codec::to_bytes(&account))).copied().unwrap_or(0)
         };
@@ -147,6 +150,8 @@ impl Checker {
         let postings = entry.postings().unwrap();
         if !entry.result.is_ok() {
             self.coverage.count(&format!("failed: {}", entry.result.code()));
+        } else if side == Financial {
+            transaction.body.operations.iter().for_each(|it| self.follow(zones, it, &postings));
         }
         match side {
             Financial => self.check_spending(zones, entry, &postings, is_relay)?,
@@ -193,6 +198,32 @@ impl Checker {
         Ok(())
     }
 
+    /// Notes what a successful operation of the financial zone did to bindings and between banks.
+    fn follow(&mut self, zones: &Economy, operation: &Operation, postings: &[Posting]) {
+        for posting in postings {
+            if posting.from.other_token().is_some() {
+                self.coverage.count(&format!("between banks: {}", posting.kind.name()));
+            } else if posting.kind == PostingKind::Settlement {
+                let is_round = matches!(operation, Operation::NetInterbank { .. });
+                self.coverage.count(if is_round {
+                    "settled in a round"
+                } else {
+                    "settled at once"
+                });
+            }
+        }
+        let Operation::Zone { operation } = operation else { return };
+        let key = |owner, token| (zones.binding(owner, token).unwrap().wallet, token);
+        if let ZoneOperation::Unbind { token, owner, .. } = **operation {
+            self.unbound.insert(key(owner, token));
+            self.coverage.count("unbound");
+        } else if let ZoneOperation::Bind { token, home, .. } = **operation
+            && self.unbound.remove(&key(zones.fz.ledger.wallets().get(&home).unwrap().owner, token))
+        {
+            self.coverage.count("bound again");
+        }
+    }
+
     /// Invariant 5: whatever a business zone sends, it spends only what was put into its wallets.
     fn check_spending(
         &mut self,
@@ -206,7 +237,10 @@ impl Checker {
         for posting in postings {
             let (from, to) =
                 (zone_wallets.contains(&posting.from), zone_wallets.contains(&posting.to));
-            ensure!(from || !is_relay, "5: a packet spent from {}", posting.from);
+            // `check_banks` accounts for what the payee's bank issues, and for the reserves.
+            let is_banks = posting.from.other_token().is_some()
+                || (posting.kind, posting.token) == (PostingKind::Settlement, RESERVE);
+            ensure!(from || is_banks || !is_relay, "5: a packet spent from {}", posting.from);
             let left = self.in_zone.entry(posting.token).or_default();
             *left += signed(posting.amount.0) * (i128::from(to) - i128::from(from));
             ensure!(*left >= 0, "5: the zone spent more than was charged into it");
@@ -214,7 +248,10 @@ impl Checker {
                 self.coverage.count(&format!("zone wallet: {}", posting.kind.name()));
             }
             if let (PostingKind::Order, Some(Item::Order(id))) = (posting.kind, posting.item) {
-                let is_new = self.paid.insert(id, Vec::new()).is_none();
+                let is_second_leg = posting.to.other_token().is_some() && order == Some(id);
+                let is_new = is_second_leg || self.paid.insert(id, Vec::new()).is_none();
+                let is_bound = posting.states().all(|it| !self.unbound.contains(&it));
+                ensure!(is_bound, "5: an order used an unbound wallet");
                 ensure!(is_new || self.corrupt.is_some(), "2: order {id} was paid twice");
                 check_not_frozen(zones, posting, entry.record.time_ms)?;
                 order = Some(id);
@@ -295,7 +332,9 @@ impl Checker {
             let Some(order) = order_of(&sent.packet).filter(|_| sent.is_in_flight()) else {
                 continue;
             };
-            for posting in self.paid.get(&order.id).into_iter().flatten() {
+            // What another bank pays out arrives with a sync.
+            let paid = self.paid.get(&order.id).into_iter().flatten();
+            for posting in paid.filter(|it| it.from.other_token().is_none()) {
                 *undelivered.entry((posting.from.wallet(), posting.token)).or_default() -=
                     signed(posting.amount.0);
                 *undelivered.entry((posting.to.wallet(), posting.token)).or_default() +=
@@ -349,7 +388,7 @@ fn check_mirror(zones: &Economy, binding: &BindingRecord, undelivered: i128) -> 
     );
     if binding.status == SyncStatus::Synced {
         ensure!(
-            mirror.is_some() && totals == binding.totals,
+            mirror.is_some_and(|it| it.is_bound == binding.is_bound) && totals == binding.totals,
             "4: no sync is due for a stale mirror"
         );
         let keys = |side, user| zones[side].ledger.users().get(&user).map(|row| row.access.clone());
@@ -369,7 +408,7 @@ fn check_mirror(zones: &Economy, binding: &BindingRecord, undelivered: i128) -> 
 fn check_not_frozen(zones: &Economy, posting: &Posting, time_ms: u64) -> Checked {
     let stops: [fn(Direction) -> bool; 2] = [Direction::stops_outgoing, Direction::stops_incoming];
     for (account, stops) in [posting.from, posting.to].into_iter().zip(stops) {
-        let wallet = account.wallet().unwrap();
+        let Some(wallet) = account.wallet() else { continue };
         let owner = zones.fz.ledger.wallets().get(&wallet).unwrap().owner;
         let home = WalletId::derive(zones.fz.id(), owner, 0);
         for target in

@@ -65,7 +65,7 @@ impl World {
                 decimals: u8::from(self.rng.u8(..8) == 0),
                 totals: ZoneTotals { put_in: self.any_amount(), taken_out: self.any_amount() },
                 revocations: self.rng.u64(..2),
-                is_bound: true,
+                is_bound: self.rng.u8(..8) > 0,
             });
         }
         let payees = [
@@ -84,7 +84,7 @@ impl World {
             max_fee: self.any_amount(),
             reference: String::new(),
             spender: self.rng.bool().then(|| self.any_user()),
-            payee_token: None,
+            payee_token: (self.rng.u8(..3) == 0).then(|| TokenId(self.rng.u32(..5))),
         })
     }
 
@@ -150,6 +150,15 @@ impl World {
                 {
                     receipt.acknowledgement = Acknowledgement::new(Ok(vec![0; 16]));
                 }
+                (Bug::ForgetObligation, Record::Interbank(side)) => {
+                    (side.sent.total, side.received.total) =
+                        (side.sent.settled, side.received.settled);
+                }
+                (Bug::ForgiveDebt, Record::Interbank(side)) => {
+                    (side.sent.settled, side.received.settled) =
+                        (side.sent.total, side.received.total);
+                }
+                (Bug::IgnoreUnbinding, Record::Binding(binding)) => binding.is_bound = true,
                 (Bug::ForgetRecall, Record::Binding(binding)) => binding.totals.taken_out.0 = 0,
                 (Bug::SpendFromHome, Record::Binding(binding)) if self.has_liar() => {
                     binding.wallet = self.zones.fz.wallet(HOLDERS[0]);

@@ -5,9 +5,11 @@
 //!                    │            dropped, repeated, reordered, forged          │
 //!                    └───────▶ checker.rs: five invariants after each step ◀────┘
 //! ```
-//! Ledgers, certificates, proofs and the planner are the production code. A violation starts with
-//! the number that its invariant has in `docs/concepts/zones.md`.
+//! The financial zone's two tokens are those of two banks, between which `banks.rs` pays. Ledgers,
+//! certificates, proofs and the planner are the production code. A violation starts with the number
+//! that its invariant has in `docs/concepts/zones.md`.
 
+mod banks;
 mod checker;
 mod corruption;
 mod network;
@@ -46,6 +48,15 @@ const COMMON: &[&str] = &[
     "keys followed",
     "lie of a business zone",
     "lie of a financial zone",
+    "between banks: payment",
+    "between banks: order",
+    "between banks: refund",
+    "between banks: reversal",
+    "settled at once",
+    "settled in a round",
+    "zone wallet: refund",
+    "unbound",
+    "bound again",
 ];
 
 /// The further situations that must occur in thousands of seeds.
@@ -60,6 +71,10 @@ const RARE: &[&str] = &[
     "returned: keys_changed",
     "returned: user_suspended",
     "returned: zone_not_allowed",
+    "returned: interbank_limit",
+    "returned: settlement_failed",
+    "returned: not_bound",
+    "returned: payee_not_bound",
     "recall from a frozen zone",
     "shortfall",
     "reopened",
@@ -120,6 +135,9 @@ fn a_seed_replays_exactly() {
 fn each_invariant_catches_a_planted_bug() {
     for (bug, wanted) in [
         (Bug::PayFeeTwice, "1: "),
+        (Bug::ForgetObligation, "1: the tokens of bank"),
+        (Bug::ForgiveDebt, "1: the reserves of bank"),
+        (Bug::IgnoreUnbinding, "5: an order used an unbound wallet"),
         (Bug::ForgetReceipt, "2: "),
         (Bug::LateReceive, "3: order"),
         (Bug::HideRefusal, "3: order"),

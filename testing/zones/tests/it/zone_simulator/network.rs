@@ -91,11 +91,11 @@ impl World {
         }
         match self.rng.u8(..10) {
             0 => self.count("dropped"),
-            1 => {
+            1 | 2 => {
                 self.network.push(message.clone());
                 return self.forge(message);
             }
-            2 | 3 => {
+            3 | 4 => {
                 self.count("repeated");
                 self.network.push(message.clone());
                 self.deliver(message);

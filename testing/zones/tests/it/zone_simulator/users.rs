@@ -1,11 +1,13 @@
 //! What holders, sellers and the two banks do at random. Much of it fails, as it should.
 
+use super::banks::other_bank;
 use super::checker::{Checked, ensure};
 use super::world::World;
 use crate::economy::{
     Business, FEE, Financial, GOODS, HOLDERS, MAKER, PLAIN, Side, TICKET, YEN, action, freeze,
-    interest, leg, mirror_of, reason, reversal, rows, terms, transfer,
+    interest, leg, mirror_of, paid_in, reason, reversal, rows, terms, transfer,
 };
+use kanjo_types::journal::Side::Credit;
 use kanjo_types::membership::MembershipChange;
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
 use kanjo_types::zone::order::Payee;
@@ -79,6 +81,7 @@ impl World {
         let max_fee = [0, FEE, FEE, FEE, FEE + 5, FEE + 5][self.rng.usize(..6)];
         let order =
             self.zones.order((payer, payee), token, (self.rng.u128(1..250), max_fee), goods);
+        let order = if self.rng.u8(..3) == 0 { paid_in(other_bank(token), order) } else { order };
         if self.attempt(Business, &signers, order) && self.rng.u8(..12) == 0 {
             self.attempt(Financial, &[payer], self.zones.recall(payer, token, None));
         }
@@ -106,7 +109,7 @@ impl World {
                 self.undo.push(self.zones.allow(token, true));
                 self.zones.allow(token, false)
             }
-            6 => interest(&self.zones.fz, YEN, bound),
+            6 => interest(&self.zones.fz, YEN, (bound, Credit), self.zones.fz.wallet(GOVERNOR), 1),
             _ => return self.reverse(),
         };
         self.attempt(Financial, &[GOVERNOR], operation);

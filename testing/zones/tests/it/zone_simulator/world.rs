@@ -1,15 +1,20 @@
 //! One run: random steps with the invariants checked after each, then relaying without faults.
 
+use super::banks;
 use super::checker::{Checked, Checker, Coverage, Violation, bindings, ensure};
 use super::network::Message;
-use crate::economy::{Business, Economy, Financial, HOLDERS, PLAIN, Side, YEN, mirror_of, state};
+use crate::economy::{
+    Business, Economy, Financial, HOLDERS, PLAIN, Side, YEN, mirror_of, open_books, state,
+};
 use kanjo_ledger::block::build_trees;
+use kanjo_types::interbank::SettlementMode;
 use kanjo_types::stored::{decode_block, encode_block};
 use kanjo_types::zone::binding::{SyncStatus, mirror_wallet};
 use kanjo_types::{Hash, Header, Operation};
+use kanjo_zone_sim::fixtures::GOVERNOR;
 
 /// The number of random steps of a run.
-const STEPS: u32 = 300;
+const STEPS: u32 = 350;
 /// The rounds of faultless relaying after which nothing may be in flight.
 const CALM_ROUNDS: u32 = 24;
 
@@ -18,6 +23,12 @@ const CALM_ROUNDS: u32 = 24;
 pub enum Bug {
     /// Credits the fee's receiver more than the payer was debited.
     PayFeeTwice,
+    /// Leaves a payment between banks out of their positions.
+    ForgetObligation,
+    /// Counts a debt between banks as settled, without a payment.
+    ForgiveDebt,
+    /// Leaves a binding in force that its owner has ended.
+    IgnoreUnbinding,
     /// Does not remember that it has received a packet.
     ForgetReceipt,
     /// Takes a packet during the second of its timeout.
@@ -74,10 +85,14 @@ pub fn simulate(seed: u64, bug: Option<Bug>) -> Result<Report, Violation> {
 }
 
 impl World {
-    /// Starts with a few slots, clocks that differ, and most wallets bound and charged.
+    /// Starts with a few slots, clocks that differ, and most wallets bound and charged. In one
+    /// run of three, the banks settle with each payment.
     fn new(seed: u64, bug: Option<Bug>) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut zones = Economy::new(4, rng.u32(2..8));
+        let mode = if seed % 3 == 2 { SettlementMode::Immediate } else { SettlementMode::Netting };
+        banks::agree(&mut zones, mode);
+        zones.ok(Financial, &[GOVERNOR], open_books(YEN));
         zones.fz.time_ms += rng.u64(..5_000);
         zones.bz.time_ms += rng.u64(..5_000);
         for name in &HOLDERS[..3] {
@@ -105,7 +120,7 @@ impl World {
     fn step(&mut self) -> Checked {
         self.zones.advance(self.rng.u64(..300));
         let side = if self.rng.bool() { Financial } else { Business };
-        match self.rng.u8(..200) {
+        match self.rng.u8(..239) {
             0..=49 => return self.transport(),
             50..=69 => return self.overtake(side),
             70..=94 => {
@@ -124,7 +139,18 @@ impl World {
             189 => self.report_conflict(side),
             190..=197 => self.revive(side),
             198 => self.zones.advance(70_000),
-            _ => self.zones.advance(3_700_000),
+            199 => self.zones.advance(3_700_000),
+            200..=209 => {
+                self.order_across_banks();
+                self.check()?;
+                return self.overtake(Business);
+            }
+            210..=213 => {
+                self.order_across_banks();
+                self.check()?;
+                self.race_timeout();
+            }
+            _ => self.act_between_banks(),
         }
         Ok(())
     }
@@ -136,6 +162,7 @@ impl World {
             (0, _) => self.revive(liar.peer()),
             (1 | 2, Financial) => self.place_order(),
             (1, Business) => return self.act_as_holder(),
+            (3, Business) => self.act_between_banks(),
             (2, Business) => {
                 let syncs = self.zones.due_syncs();
                 syncs

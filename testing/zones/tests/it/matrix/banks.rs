@@ -1,0 +1,171 @@
+//! The paths between two banks. The probes restrict Ann and Bob in [`YEN`], so each movement is
+//! made twice: with that as the payer's token, and as the payee's. A bank's rules must stop its own
+//! customer, and no other.
+
+use super::paths::{ann_to_bob, between_zone_wallets, bind, order_of_bob, signed};
+use super::{AMOUNT, Movement, World};
+use crate::economy::{
+    Business, FEE, FUNDS, Financial, PLAIN, YEN, create_token, interbank_transfer, paid_in,
+    partial_reversal, refund,
+};
+use kanjo_types::interbank::SettlementMode;
+use kanjo_types::stored::Entry;
+use kanjo_types::zone::order::Payee;
+use kanjo_types::{Amount, Operation, Policy, TokenId};
+use kanjo_zone_sim::fixtures::{GOVERNOR, RELAYER};
+
+/// The leg of a movement from Ann to Bob that is in [`YEN`].
+#[derive(Clone, Copy, PartialEq)]
+pub enum Leg {
+    Debit,
+    Credit,
+}
+
+/// Returns the paths of both legs.
+macro_rules! legs {
+    ($path:path) => {
+        vec![(|it| $path(it, banks::Leg::Debit)) as Path, |it| $path(it, banks::Leg::Credit)]
+    };
+}
+pub(super) use legs;
+
+impl Leg {
+    /// Has the banks of [`YEN`] and `other` agree, and returns the tokens of Ann and Bob.
+    fn agree(self, world: &mut World, other: TokenId) -> (TokenId, TokenId) {
+        let reserve = create_token(&mut world.zones.fz, "RESERVE", Policy::default(), &[]);
+        let settlement = (reserve, SettlementMode::Netting);
+        world.zones.agree([(YEN, GOVERNOR), (other, RELAYER)], settlement, 10 * AMOUNT);
+        if self == Self::Debit { (YEN, other) } else { (other, YEN) }
+    }
+
+    fn of(self, movement: Movement) -> Movement {
+        let others: &[_] = match self {
+            Self::Debit => &["payee frozen", "allow list", "balance limit"],
+            Self::Credit => {
+                &["payer frozen", "open claims", "payment limits", "fee", "floor and credit"]
+            }
+        };
+        movement.except(others, "exempt").except(&["reversible"], "no")
+    }
+}
+
+/// Gives a user [`AMOUNT`] of a token, unless that is [`YEN`], which everyone has.
+fn fund(world: &mut World, name: &str, token: TokenId) {
+    if token != YEN {
+        let to = world.zones.fz.wallet(name);
+        world.govern(Financial, vec![Operation::Issue { token, to, amount: Amount(AMOUNT) }]);
+    }
+}
+
+fn payment(
+    world: &mut World,
+    (payer, token): (&str, TokenId),
+    payee: (&str, TokenId),
+) -> Operation {
+    fund(world, payer, token);
+    let [from, to] = [payer, payee.0].map(|name| world.zones.fz.wallet(name));
+    interbank_transfer((token, from), (payee.1, to), AMOUNT)
+}
+
+pub fn transfer(world: &mut World, leg: Leg) -> Movement {
+    let (ann, bob) = leg.agree(world, PLAIN);
+    let transfer = payment(world, ("ann", ann), ("bob", bob));
+    leg.of(signed(world, "ann", transfer))
+}
+
+/// Lets Bob pay Ann, with a second bank that can reverse payments.
+fn paid_to_ann(world: &mut World, leg: Leg) -> Entry {
+    let policy = Policy { reversal: world.charter.reversal, ..Policy::default() };
+    let other = create_token(&mut world.zones.fz, "OTHER", policy, &[]);
+    let (ann, bob) = leg.agree(world, other);
+    let transfer = payment(world, ("bob", bob), ("ann", ann));
+    world.zones.ok(Financial, &["bob"], transfer)
+}
+
+pub fn refunded(world: &mut World, leg: Leg) -> Movement {
+    let paid = paid_to_ann(world, leg);
+    leg.of(signed(world, "ann", refund(&world.zones.fz, &paid, 0, 1)))
+}
+
+pub fn reversed(world: &mut World, leg: Leg) -> Movement {
+    let paid = paid_to_ann(world, leg);
+    leg.of(signed(world, GOVERNOR, partial_reversal(&world.zones.fz, &paid, 0, 1)))
+}
+
+/// Binds Ann and Bob in both banks' tokens, and returns the token of each.
+fn bind_both(world: &mut World, leg: Leg) -> (TokenId, TokenId) {
+    bind(world);
+    let zones = &mut world.zones;
+    zones.ok(Financial, &[GOVERNOR], zones.allow(PLAIN, true));
+    zones.ok(Business, &[GOVERNOR], zones.mirror_token(PLAIN, "PLAIN", 0, 100));
+    for name in ["ann", "bob"] {
+        zones.ok(Financial, &[name], zones.bind(name, PLAIN));
+    }
+    leg.agree(world, PLAIN)
+}
+
+pub fn order(world: &mut World, leg: Leg) -> Movement {
+    let (ann, bob) = bind_both(world, leg);
+    fund(world, "ann", ann);
+    let zones = &mut world.zones;
+    zones.ok(Financial, &["ann"], zones.charge("ann", ann, AMOUNT));
+    zones.sync();
+    let max_fee = if ann == YEN { FEE } else { 0 };
+    let payee = Payee::User(zones.fz.user("bob"));
+    let order = zones.order(("ann", payee), ann, (AMOUNT, max_fee), Vec::new());
+    zones.ok(Business, &["ann"], paid_in(bob, order));
+    let settlement = ann_to_bob(world, |zones| zones.settle().code().to_owned());
+    leg.of(between_zone_wallets(world, settlement))
+}
+
+fn ordered_to_ann(world: &mut World, leg: Leg) -> Entry {
+    let (ann, bob) = bind_both(world, leg);
+    fund(world, "bob", bob);
+    order_of_bob(world, (bob, ann), Payee::User(world.zones.fz.user("ann")))
+}
+
+pub fn refunded_order(world: &mut World, leg: Leg) -> Movement {
+    let paid = ordered_to_ann(world, leg);
+    let refund = signed(world, "ann", refund(&world.zones.fz, &paid, 0, 1));
+    leg.of(between_zone_wallets(world, refund))
+}
+
+/// Only [`YEN`] has reversals and mirrors, so this has no other leg.
+pub fn reversed_order(world: &mut World) -> Movement {
+    let paid = ordered_to_ann(world, Leg::Debit);
+    let reversal = signed(world, GOVERNOR, partial_reversal(&world.zones.fz, &paid, 0, 1));
+    // The money goes to a zone wallet, so its closed home wallet stays closed.
+    Leg::Debit.of(between_zone_wallets(world, reversal)).except(&["payee closed"], "exempt")
+}
+
+/// Makes Ann and Bob the banks, which settle in a token that has the world's rules but no
+/// reversals. Returns the settlement of a payment from Ann's customer to Bob's.
+fn settlement(world: &mut World, mode: SettlementMode) -> Movement {
+    let charter = Policy { reversal: None, ..world.charter.clone() };
+    let token = world.create_token(Financial, "RESERVE", charter);
+    let other = create_token(&mut world.zones.fz, "OTHER", Policy::default(), &[]);
+    // Otherwise their wallets could not be closed.
+    for name in ["ann", "bob"] {
+        let [from, to] = [name, RELAYER].map(|it| world.zones.fz.wallet(it));
+        world.zones.ok(Financial, &[name], crate::economy::transfer(YEN, from, to, FUNDS));
+    }
+    let agreed = world.zones.try_agree([(PLAIN, "ann"), (other, "bob")], (token, mode), AMOUNT);
+    let payment = payment(world, ("dan", PLAIN), ("cat", other));
+    let movement = if !agreed.is_ok() {
+        ann_to_bob(world, move |_| agreed.code().to_owned())
+    } else if mode == SettlementMode::Netting {
+        world.zones.ok(Financial, &["dan"], payment);
+        signed(world, "bob", Operation::NetInterbank { token: other, settlement_token: token })
+    } else {
+        signed(world, "dan", payment)
+    };
+    Movement { token, is_netted: mode == SettlementMode::Netting, ..movement }
+}
+
+pub fn immediate_settlement(world: &mut World) -> Movement {
+    settlement(world, SettlementMode::Immediate)
+}
+
+pub fn netting_round(world: &mut World) -> Movement {
+    settlement(world, SettlementMode::Netting)
+}
