@@ -142,3 +142,13 @@ def test_an_address_in_mixed_case_must_have_its_checksum() -> None:
     for right, wrong in ("5aA", "5AA"), ("Aed", "aed"), ("605", "606"):
         with pytest.raises(InvalidArgumentError, match="EIP-55"):
             wallet_of_address(chain, f"0x{digits.replace(right, wrong)}")
+
+
+def test_only_days_that_exist_are_dates() -> None:
+    assert codec.from_bytes("Date", (20240229).to_bytes(4, "little")) == "2024-02-29"
+    for text in "2023-02-29", "1899-12-31", "9999-01-01", "20240229", str(datetime(2024, 2, 29)):
+        with pytest.raises(InvalidArgumentError):
+            codec.to_bytes(text, "Date")
+    for number in 0, 20230229, 20241301, 2024021, 202402011, 2**32 - 1:
+        with pytest.raises(InvalidArgumentError):
+            codec.from_bytes("Date", number.to_bytes(4, "little"))

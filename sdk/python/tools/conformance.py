@@ -12,7 +12,18 @@ from itertools import islice
 from queue import Queue
 from typing import Any
 
-from kanjo import Account, Kanjo, KanjoError, Key, LedgerRestoredError, Leg, Part, Receipt, codec
+from kanjo import (
+    Account,
+    Entry,
+    Kanjo,
+    KanjoError,
+    Key,
+    LedgerRestoredError,
+    Leg,
+    Part,
+    Receipt,
+    codec,
+)
 
 Arguments = dict[str, Any]
 
@@ -36,17 +47,19 @@ class Driver:
         for name in {"expires", "first"} & {name.removesuffix("_ms") for name in arguments}:
             elapsed = timedelta(milliseconds=arguments.pop(f"{name}_ms"))
             arguments[f"{name}_at"] = datetime.fromtimestamp(0, timezone.utc) + elapsed
-        for name in {"since", "until"} & {name.removesuffix("_ms") for name in arguments}:
+        for name in [it for it in ("since", "until") if f"{it}_ms" in arguments]:
             arguments[name] = datetime.fromtimestamp(
                 arguments.pop(f"{name}_ms") / 1e3, timezone.utc
             )
         if "months" in arguments:
             months, zone = arguments.pop("months"), arguments.pop("time_zone")
             arguments["every"] = self.kanjo.every(months, "months", zone)
-        elif "time_zone" in arguments:
+        elif {"time_zone", "from_"} <= arguments.keys():
             arguments |= {name: date.fromisoformat(arguments[name]) for name in ("from_", "to")}
         if "legs" in arguments:
             arguments["legs"] = [Leg(**self._translate(leg)) for leg in arguments["legs"]]
+        if "entries" in arguments:
+            arguments["entries"] = [Entry(**entry) for entry in arguments["entries"]]
         if "share" in arguments:
             arguments["share"] = Fraction(*arguments["share"])
         if "parts" in arguments:
@@ -59,10 +72,7 @@ class Driver:
         arguments = self._translate(request)
         target = self if hasattr(self, call) else self.accounts[arguments.pop("by")]
         result = getattr(target, call)(**arguments)
-        if isinstance(result, Receipt):
-            created = [item.id for item in result.created]
-            return {"id": result.id, "replayed": result.replayed, "created": created}
-        return result
+        return _receipt(result) if isinstance(result, Receipt) else result
 
     def connect(self, nodes: list[str], genesis: str, operator_key: str) -> Any:
         self.kanjo = Kanjo(nodes, genesis=genesis)
@@ -96,6 +106,27 @@ class Driver:
 
     def prove_request(self, id: str) -> Any:
         return self.kanjo.prove_payment_request(id).status
+
+    def books(self, token: str) -> Any:
+        return codec.to_json(self.kanjo.books(token))
+
+    def trial_balance(self, **query: Any) -> Any:
+        return codec.to_json(self.kanjo.trial_balance(**query))
+
+    def close_period(self, by: str, **query: Any) -> Receipt:
+        return self.accounts[by].close_period(trial_balance=self.kanjo.trial_balance(**query))
+
+    def accruals(self, **query: Any) -> Any:
+        return [codec.to_json(it) for page in self.kanjo.accruals(**query) for it in page.accruals]
+
+    def pay_interest(self, by: str, **query: Any) -> Any:
+        options = {name: query.pop(name, None) for name in ("counterparty", "value_date")}
+        pages = self.kanjo.accruals(**query)
+        receipts = [self.accounts[by].pay_interest(accruals=page, **options) for page in pages]
+        return [_receipt(it) for it in receipts if it]
+
+    def interbank_position(self, token: str) -> Any:
+        return codec.to_json(self.kanjo.interbank_position(token))
 
     def balance(self, wallet: str, token: str) -> Any:
         held = self.kanjo.balance(wallet, token)
@@ -172,6 +203,11 @@ class Driver:
     def stop_payments(self) -> Any:
         self.stopping.set()
         return [paid for task in self.tasks for paid in task.result()]
+
+
+def _receipt(receipt: Receipt) -> Any:
+    created = [item.id for item in receipt.created]
+    return {"id": receipt.id, "replayed": receipt.replayed, "created": created}
 
 
 def _summary(opening: int, closing: int, available: int, entries: int) -> Any:

@@ -2,6 +2,7 @@
 
 import { bytesToHex, randomBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import type * as args from "./arguments.js";
+import { dueAccruals } from "./books.js";
 import { parseAccess, TransactionBuilder } from "./builder.js";
 import type { Kanjo } from "./client.js";
 import { encode, parseField, string, u64 } from "./codec.js";
@@ -9,7 +10,7 @@ import { ApiError, InvalidArgumentError, refuseSurplusArguments, refuseUnknown }
 import { digest, userId, walletId } from "./ids.js";
 import type { Signer } from "./key.js";
 import { type Access, type ChainId, type PendingId, PublicKey, type ScheduleId, UserId, WalletId } from "./ledger.js";
-import type { PaymentRequestId, PublishedName } from "./ledger.js";
+import { AccrualPage, type PaymentRequestId, type PublishedName } from "./ledger.js";
 import type { Receipt } from "./transaction.js";
 
 export interface AccountOptions {
@@ -112,7 +113,7 @@ export class Account {
   }
 
   /** Pays. The receipt's `id` identifies the payment for a refund. */
-  pay({ idempotencyKey, signal, ...payment }: Submit<args.Pay>): Promise<Receipt> {
+  pay({ idempotencyKey, signal, ...payment }: Submit<args.Transfer>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).pay(payment).submit();
   }
 
@@ -223,6 +224,55 @@ export class Account {
 
   cancelSchedule({ idempotencyKey, signal, ...schedule }: Submit<{ schedule: ScheduleId }>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).cancelSchedule(schedule).submit();
+  }
+
+  /** Opens the books of a token. */
+  openBooks({ idempotencyKey, signal, ...rest }: Submit<args.OpenBooks>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).openBooks(rest).submit();
+  }
+
+  /** Adds a category to a token's chart. */
+  defineCategory({ idempotencyKey, signal, ...rest }: Submit<args.DefineCategory>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).defineCategory(rest).submit();
+  }
+
+  /** Puts a wallet into a category. */
+  classify({ idempotencyKey, signal, ...rest }: Submit<args.Classify>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).classify(rest).submit();
+  }
+
+  /** Books a wallet's entries from another ledger. */
+  importEntries({ idempotencyKey, signal, ...rest }: Submit<args.ImportEntries>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).importEntries(rest).submit();
+  }
+
+  /** Closes the books through the date of a trial balance, or proposes that. */
+  closePeriod({ idempotencyKey, signal, ...rest }: Submit<args.ClosePeriod>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).closePeriod(rest).submit();
+  }
+
+  /** Pays what is due of a page of accruals, in one transaction. Returns `null` if nothing is. */
+  async payInterest(options: Submit<args.PayInterest & { valueDate?: args.Day }>): Promise<Receipt | null> {
+    const { idempotencyKey, signal, valueDate, ...interest } = options;
+    if (dueAccruals(parseField("accruals", AccrualPage, interest.accruals)).length === 0) return null;
+    const transaction = this.transaction({ idempotencyKey, signal });
+    if (valueDate !== undefined) transaction.valueDate(valueDate);
+    return transaction.payInterest(interest).submit();
+  }
+
+  /** Sets a bank's terms for payments to and from another. */
+  setInterbankTerms({ idempotencyKey, signal, ...rest }: Submit<args.SetInterbankTerms>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).setInterbankTerms(rest).submit();
+  }
+
+  /** Runs a netting round with the other banks. */
+  netInterbank({ idempotencyKey, signal, ...rest }: Submit<args.NetInterbank>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).netInterbank(rest).submit();
+  }
+
+  /** Confirms that another bank has settled elsewhere. */
+  confirmSettlement({ idempotencyKey, signal, ...rest }: Submit<args.ConfirmSettlement>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).confirmSettlement(rest).submit();
   }
 
   /** Deploys a contract. Its address is `created` in the receipt's `calls`. */

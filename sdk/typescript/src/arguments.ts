@@ -6,12 +6,15 @@
  */
 
 import type { BytesInput } from "./contract.js";
-import type { Address, BridgeId, PaymentRequestId } from "./ledger.js";
+import type { AccrualPage, Address, BridgeId, PaymentRequestId, SettlementMode, Side, TrialBalance } from "./ledger.js";
 import type { Access, Condition, Grant, OnInsufficientFunds, PendingId, Policy, UserId, WalletId } from "./ledger.js";
 import type { AmountInput, TokenInput } from "./money.js";
 
 /** A date, or milliseconds since 1970. */
 export type Time = Date | number;
+
+/** A day in the time zone of a token's books, such as `2026-03-31`. */
+export type Day = string;
 
 export interface Cancellable {
   signal?: AbortSignal;
@@ -83,6 +86,11 @@ export interface Leg {
 }
 
 export interface Pay extends Leg, Label {}
+
+export interface Transfer extends Pay {
+  /** The token of the payee's bank, in which it is paid at par. Default: `token`. */
+  payeeToken?: TokenInput;
+}
 
 export interface CapFee extends Pick<Leg, "from" | "amount" | "token"> {
   /** The highest fee for paying or holding `amount`. */
@@ -177,16 +185,70 @@ export interface ProposeBundle extends Label {
   expiresAt: Time;
 }
 
-export interface PayInterest extends Label {
-  /** Default: the account's wallet. */
-  from?: WalletId;
-  to: WalletId[];
+export interface PayInterest {
+  /** A page of `kanjo.accruals`. Its amounts are the node's word. */
+  accruals: AccrualPage;
+  /** The wallet that pays the interest, or on the debit side receives it. Default: the account's wallet. */
+  counterparty?: WalletId;
+}
+
+export interface OpenBooks {
   token: TokenInput;
-  /** The yearly rate in parts per million. */
-  ratePpm: number;
-  days: number;
-  /** The days of a year. */
-  year: 360 | 365 | 366;
+  /** The IANA time zone that decides when a day ends. It is permanent. */
+  timeZone: string;
+  /** The category of the wallets that are not classified, such as `liabilities:customers`. It is permanent. */
+  defaultCategory: string;
+}
+
+export interface DefineCategory {
+  token: TokenInput;
+  /** Names joined by `:`, such as `assets:loans`. Its parent must exist. */
+  category: string;
+  normalSide: Side;
+}
+
+export interface Classify extends Pick<DefineCategory, "token" | "category"> {
+  wallet: WalletId;
+  /** Default: today. */
+  since?: Day;
+}
+
+export interface ImportEntries extends Label {
+  token: TokenInput;
+  wallet: WalletId;
+  /** At most 20,000. The side is `credit` if money arrived in the wallet. */
+  entries: readonly { date: Day; side: Side; amount: AmountInput; reference?: string }[];
+}
+
+export interface ClosePeriod {
+  /** The trial balance as of the period's last day. */
+  trialBalance: TrialBalance;
+  /** At most 64 bytes. */
+  reference?: string;
+  /** The deadline for the approvals of further accountants. Default: in 7 days. */
+  expiresAt?: Time;
+}
+
+export interface SetInterbankTerms {
+  /** This bank's token. */
+  token: TokenInput;
+  /** The other bank's token. */
+  other: TokenInput;
+  /** The most that the other bank may owe this one. */
+  limit: AmountInput;
+  settlementToken: TokenInput;
+  mode: SettlementMode;
+  /** The wallet from and to which this bank settles. Default: the account's wallet. */
+  wallet?: WalletId;
+  /** If false, no payment passes in either direction. Default: true. */
+  enabled?: boolean;
+}
+
+export type NetInterbank = Pick<SetInterbankTerms, "token" | "settlementToken">;
+
+export interface ConfirmSettlement extends Pick<SetInterbankTerms, "token" | "other"> {
+  /** The settled part of all that this bank has ever received from the other: a running total. */
+  settled: AmountInput;
 }
 
 export interface SetGuardians {

@@ -3,21 +3,25 @@
 import { bytesToHex, hexToBytes, randomBytes } from "@noble/hashes/utils.js";
 import type { Account } from "./account.js";
 import type * as args from "./arguments.js";
+import { closingAction, dueAccruals } from "./books.js";
 import type { Kanjo } from "./client.js";
 import { encode, parseField, publicKey, u64 } from "./codec.js";
 import { digitsOf } from "./contract.js";
 import { ApiError, FailedError, InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
 import { idBytes, userId, walletId } from "./ids.js";
-import { Access, KeySignature, type Operation, PendingId, TransactionBody, UserId, WalletId } from "./ledger.js";
+import { Access, AccrualPage, KeySignature, type Operation, PendingId, TransactionBody } from "./ledger.js";
+import { UserId, WalletId } from "./ledger.js";
 import type { BundleId, Condition, LabelTarget, PaymentRequestId, PaymentView, Recurrence } from "./ledger.js";
 import type { ScheduleId, SplitPart } from "./ledger.js";
-import type { AmountInput, Token } from "./money.js";
+import type { AmountInput, Token, TokenInput } from "./money.js";
 import { type Receipt, SignedTransaction, transactionId } from "./transaction.js";
 
 /**
  * Returns operations, given the index that the first of them will have. It may have to ask a node.
  */
 type Step = (index: number) => Operation[] | Promise<Operation[]>;
+
+const APPROVAL_MS = 7 * 86_400_000;
 
 const keyBytes = (key: string) => bytesToHex(encode(publicKey, key));
 
@@ -94,6 +98,10 @@ export class TransactionBuilder {
   async #money(input: args.Leg["token"], amount: args.Leg["amount"]) {
     const token = await this.#kanjo.prover.token(input, this.#signal);
     return { token: token.id, amount: token.amount(amount).units };
+  }
+
+  async #number(token: TokenInput): Promise<number> {
+    return (await this.#kanjo.prover.token(token, this.#signal)).id;
   }
 
   /** Like `#money`, in the token of a hold. */
@@ -183,14 +191,15 @@ export class TransactionBuilder {
     return this.#labelled(label, async () => ({ type: "redeem", from, ...(await this.#money(token, amount)) }));
   }
 
-  pay({ from = this.#author.wallet, to, amount, token, reference, ...label }: args.Pay): this {
-    return this.#labelled(label, async () => ({
-      type: "transfer",
-      from,
-      to,
-      reference,
-      ...(await this.#money(token, amount)),
-    }));
+  /** Pays. With a `payeeToken`, it pays a customer of another bank. */
+  pay({ from = this.#author.wallet, to, amount, token, payeeToken, reference, ...label }: args.Transfer): this {
+    return this.#labelled(label, async () => {
+      const payment = { from, to, reference, ...(await this.#money(token, amount)) };
+      const payee_token = payeeToken === undefined ? payment.token : await this.#number(payeeToken);
+      return payee_token === payment.token
+        ? { type: "transfer", ...payment }
+        : { type: "interbank_transfer", payee_token, ...payment };
+    });
   }
 
   /** Pays several wallets at once. Each part is a payment with its own id and fee, and all share the label. */
@@ -305,8 +314,13 @@ export class TransactionBuilder {
    */
   refund({ payment: id, amount, reference, ...label }: args.Refund): this {
     return this.#labelled(label, async () => {
-      const payment = await this.#kanjo.payment(id, { signal: this.#signal });
+      let payment = await this.#kanjo.payment(id, { signal: this.#signal });
       if (payment.failure !== null) throw new InvalidArgumentError("payment", "failed, so it cannot be refunded");
+      // Between banks, the payee refunds its own leg, which directly precedes the payer's.
+      if (payment.payee_token !== null) {
+        const previous = payment.id.replace(/\d+$/, (posting) => `${Number(posting) - 1}`);
+        payment = await this.#kanjo.payment(previous, { signal: this.#signal });
+      }
       const { token, evidence, from: to, to: from } = payment;
       if (evidence === null) throw new ApiError("forbidden", "This API key may not read the receiver's wallet.", 403);
       const money =
@@ -394,13 +408,94 @@ export class TransactionBuilder {
     return this.#strict(rest, { type: "decline_bundle", bundle });
   }
 
-  /** Pays interest on the balances of wallets, as the token's issuer. */
-  payInterest({ from = this.#author.wallet, to, token, ratePpm, days, year, ...label }: args.PayInterest): this {
+  /** Opens the books of a token, as its accountant. */
+  openBooks({ token, timeZone, defaultCategory: default_category, ...rest }: args.OpenBooks): this {
+    return this.#strict(rest, async () => {
+      const time_zone = await this.#kanjo.timeZoneRule(timeZone, { signal: this.#signal });
+      return { type: "open_books", token: await this.#number(token), time_zone, default_category };
+    });
+  }
+
+  /** Adds a category to the chart for good, as the accountant. */
+  defineCategory({ token, category, normalSide: normal_side, ...rest }: args.DefineCategory): this {
+    return this.#strict(rest, async () => {
+      return { type: "define_category", token: await this.#number(token), category, normal_side };
+    });
+  }
+
+  /** Puts a wallet into a category, as the accountant. If its normal side is debit, the approver must sign too. */
+  classify({ token, wallet, category, since, ...rest }: args.Classify): this {
+    return this.#strict(rest, async () => {
+      return { type: "classify", token: await this.#number(token), wallet, category, since };
+    });
+  }
+
+  /**
+   * Dates the payments, splits, issuances, redemptions and interest that follow. For a day before
+   * today, the token's accountant must sign.
+   */
+  valueDate(date: args.Day): this {
+    return this.add({ type: "value_date", date });
+  }
+
+  /** Books a wallet's entries from another ledger, as the token's issuer and accountant. */
+  importEntries({ token, wallet, entries, ...label }: args.ImportEntries): this {
     return this.#labelled(label, async () => {
-      if (Array.isArray(to) && new Set(to.map((it) => parseField("to", WalletId, it))).size < to.length)
-        throw new InvalidArgumentError("to", "a wallet that is listed twice would be paid twice");
-      const { id } = await this.#kanjo.prover.token(token, this.#signal);
-      return { type: "pay_interest", token: id, from, to, rate_ppm: ratePpm, days, year };
+      if (!Array.isArray(entries)) throw new InvalidArgumentError("entries", "expected an array");
+      const unit = await this.#kanjo.prover.token(token, this.#signal);
+      const converted = entries.map((it) => ({ ...it, amount: unit.amount(it.amount).units }));
+      return { type: "import_entries", token: unit.id, wallet, entries: converted };
+    });
+  }
+
+  /**
+   * Closes the books for good through the date of a trial balance, as an accountant. If the role
+   * needs further approvals, this proposes the close.
+   */
+  closePeriod({ trialBalance, reference, expiresAt = Date.now() + APPROVAL_MS, ...rest }: args.ClosePeriod): this {
+    return this.#strict(rest, () => {
+      const [action, reason] = [closingAction(trialBalance), { code: "PERIOD_END", reference }];
+      return { type: "action", request: { action, reason, expires_ms: milliseconds("expiresAt", expiresAt) } };
+    });
+  }
+
+  /**
+   * Pays or charges the {@link dueAccruals} of a page, as the token's issuer. The owners of the
+   * wallets that pay must sign too.
+   */
+  payInterest({ accruals: page, counterparty = this.#author.wallet, ...rest }: args.PayInterest): this {
+    return this.#step(() => {
+      refuseUnknown(rest);
+      const { token, side, terms, height } = parseField("accruals", AccrualPage, page);
+      const [due, common] = [dueAccruals(page), { token, side, counterparty, terms, height }];
+      if (due.length === 0) throw new InvalidArgumentError("accruals", "no interest is due");
+      return due.map(({ wallet, amount }) => ({ type: "pay_interest", wallet, amount, ...common }));
+    });
+  }
+
+  /** Sets a bank's terms for payments to and from another, as its token's issuer. */
+  setInterbankTerms(terms: args.SetInterbankTerms): this {
+    const { token, other, limit, settlementToken, mode, wallet = this.#author.wallet, enabled = true, ...rest } = terms;
+    return this.#strict(rest, async () => {
+      const [own, settlement_token] = [await this.#money(token, limit), await this.#number(settlementToken)];
+      const terms = { enabled, limit: own.amount, settlement_token, wallet, mode };
+      return { type: "set_interbank_terms", token: own.token, other: await this.#number(other), terms };
+    });
+  }
+
+  /** Runs a netting round with the other banks, as the owner of a bank's settlement wallet. */
+  netInterbank({ token, settlementToken, ...rest }: args.NetInterbank): this {
+    return this.#strict(rest, async () => {
+      const settlement_token = await this.#number(settlementToken);
+      return { type: "net_interbank", token: await this.#number(token), settlement_token };
+    });
+  }
+
+  /** Confirms that another bank has settled elsewhere, as the owner of the creditor's settlement wallet. */
+  confirmSettlement({ token, other, settled, ...rest }: args.ConfirmSettlement): this {
+    return this.#strict(rest, async () => {
+      const own = await this.#money(token, settled);
+      return { type: "confirm_settlement", token: own.token, other: await this.#number(other), settled: own.amount };
     });
   }
 
@@ -429,10 +524,10 @@ export class TransactionBuilder {
   }
 
   /** Adds an operation, unless there are further arguments. */
-  #strict(rest: object, operation: Operation): this {
-    return this.#step(() => {
+  #strict(rest: object, operation: Operation | (() => Promise<Operation> | Operation)): this {
+    return this.#step(async () => {
       refuseUnknown(rest);
-      return [operation];
+      return [typeof operation === "function" ? await operation() : operation];
     });
   }
 

@@ -173,6 +173,17 @@ export const address: Codec<string> = {
   },
 };
 
+/** A day of the years 1900 to 9998. Its binary form is the number `YYYYMMDD`. */
+export const date: Codec<string> = {
+  parse(json) {
+    const isInRange = typeof json === "string" && /^\d{4}-\d\d-\d\d$/.test(json) && "1900" < json && json < "9999";
+    // `Date` takes the 30th of February for a day in March.
+    const exists = isInRange && new Date(json).toJSON()?.startsWith(json);
+    return exists ? json : expected("a date such as 2026-03-01, which exists in the years 1900 to 9998");
+  },
+  write: (out, value) => u32.write(out, Number(value.replaceAll("-", ""))),
+};
+
 /** The kinds of public key, by their number. */
 const KEY_KINDS = ["ed25519", "p256", "secp256k1", "passkey", "address"];
 

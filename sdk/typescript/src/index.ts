@@ -3,6 +3,7 @@
 export type { Account, AccountOptions } from "./account.js";
 export type * from "./arguments.js";
 export { type PasskeySignature, verifyAssertion } from "./assertion.js";
+export { closingAction, dueAccruals, trialBalanceDigest } from "./books.js";
 export { accessOf, keysOf, parseAccess } from "./builder.js";
 export type { TransactionBuilder } from "./builder.js";
 export { type Balance, type ConnectOptions, Kanjo } from "./client.js";
@@ -37,6 +38,7 @@ export type { TrustReport } from "./proof/trust.js";
 export { type TrustPolicy, type Verified, verifyProof } from "./proof/verify.js";
 export type { ClientTrust } from "./prover.js";
 export type { AccountFilter, EventOptions, ExternalId, Paging, PaymentFilter, StatementOptions } from "./reader.js";
+export type { AccrualQuery, TrialBalanceOptions } from "./reader.js";
 export { type Session, SignIn } from "./session.js";
 export { type Receipt, SignedTransaction } from "./transaction.js";
 export { verifyWebhook } from "./webhook.js";

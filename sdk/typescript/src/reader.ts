@@ -3,7 +3,7 @@
  * amounts as `bigint` in smallest units. They see every transaction that this client has submitted.
  */
 
-import type { Cancellable, ReadContract, Time } from "./arguments.js";
+import type { Cancellable, Day, ReadContract, Time } from "./arguments.js";
 import type { TransactionBuilder } from "./builder.js";
 import { type Codec, parseField, string, stringify, u64 } from "./codec.js";
 import { CallResponse, digitsOf, type Hex, outputOf, throwIfTemporary } from "./contract.js";
@@ -49,6 +49,33 @@ export interface PaymentFilter extends Paging, Partial<ExternalId> {
 
 export interface StatementOptions extends Period, Cancellable {
   token: TokenInput;
+}
+
+export interface TrialBalanceOptions extends Cancellable {
+  /** The last value date that counts. Default: all do. */
+  date?: Day;
+  /** The last block that counts. Default: the newest. */
+  height?: number;
+  /** The IANA time zone of `date`, if the token has no books. Default: UTC. */
+  timeZone?: string;
+}
+
+/** Name either `wallets` or `category`. */
+export interface AccrualQuery extends Cancellable {
+  token: TokenInput;
+  /** At most 100. */
+  wallets?: readonly WalletId[];
+  /** All wallets that are now in this category or below it. */
+  category?: string;
+  /** The side whose balances bear interest. Default: `credit`. */
+  side?: ledger.Side;
+  from: Day;
+  /** The last day, which is included. */
+  to: Day;
+  /** The yearly rate in parts per million. */
+  ratePpm: number;
+  dayCount: ledger.DayCount;
+  rounding: ledger.Rounding;
 }
 
 export interface EventOptions extends Cancellable {
@@ -307,8 +334,33 @@ export abstract class Reader {
   }
 
   /** Returns the balances of all accounts of a token, summed by category. */
-  async trialBalance(token: TokenInput, options?: Cancellable): Promise<ledger.TrialBalance> {
-    return this.#get(ledger.TrialBalance, "trial-balance", { token: tokenName(token) }, options);
+  async trialBalance(
+    token: TokenInput,
+    { date, height, timeZone, ...options }: TrialBalanceOptions = {},
+  ): Promise<ledger.TrialBalance> {
+    const query = { token: tokenName(token), date, height, time_zone: timeZone };
+    return this.#get(ledger.TrialBalance, "trial-balance", query, options);
+  }
+
+  /** Returns the chart and the closed periods of a token. */
+  async books(token: TokenInput, options?: Cancellable): Promise<ledger.BooksView> {
+    return this.#get(ledger.BooksView, "books", { token: tokenName(token) }, options);
+  }
+
+  /**
+   * Yields pages of the interest on end-of-day balances, for a period that is over. Pay each before
+   * you take the next, because back-dated interest makes the pages that were already read out of date.
+   */
+  async *accruals(query: AccrualQuery): AsyncGenerator<ledger.AccrualPage, void> {
+    const { token, wallets, category, side, from, to, ratePpm, dayCount, rounding, ...options } = query;
+    const subject = { token: tokenName(token), wallets: wallets?.join(), category, side };
+    const terms = { from, to, rate_ppm: ratePpm, day_count: dayCount, rounding };
+    yield* this.#pages(ledger.AccrualPage, "accruals", { ...subject, ...terms }, options);
+  }
+
+  /** Returns the agreements of the bank that issues a token, and what is owed under them. */
+  async interbankPosition(token: TokenInput, options?: Cancellable): Promise<ledger.InterbankPosition> {
+    return this.#get(ledger.InterbankPosition, "interbank", { token: tokenName(token) }, options);
   }
 
   /** Runs a call without recording it, and returns its output. A revert throws `RevertedError`. */

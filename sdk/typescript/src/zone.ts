@@ -9,7 +9,7 @@ import { ApiError, InvalidArgumentError, KanjoError, OutcomeUnknownError } from 
 import { refuseSurplusArguments, refuseUnknown } from "./errors.js";
 import { clientId, mirrorUser, walletId } from "./ids.js";
 import { BindingPage, type ClientId, OrderId, OrderView, type Payee, TokenView, ZoneView } from "./ledger.js";
-import type { UserId, WalletId, ZoneOperation } from "./ledger.js";
+import type { PaymentView, UserId, WalletId, ZoneOperation } from "./ledger.js";
 import type { AmountInput, Token, TokenInput } from "./money.js";
 import { LightClient } from "./proof/light-client.js";
 import { recordHash } from "./proof/rows.js";
@@ -38,6 +38,11 @@ export interface ZonePayment extends Cosigned {
   amount: AmountInput;
   /** The mirror token. */
   token: TokenInput;
+  /**
+   * The token of the payee's bank, in the financial zone. Default: the payer's, unless the payee is
+   * a user who has bound just one token, and not that one.
+   */
+  payeeToken?: TokenInput;
   /** The greatest fee that the payer accepts. Default: the fee that the financial zone quotes. */
   maxFee?: AmountInput;
   reference?: string;
@@ -139,6 +144,12 @@ export class Zone {
     });
   }
 
+  /** Recalls all of a token, and ends the zone's right to spend it or to pay it to the holder. */
+  async unbind(holder: Account, { token, ...options }: { token: TokenInput } & args.SubmitOptions): Promise<Receipt> {
+    const [client, owner] = [this.id, holder.user];
+    return this.#submit(holder, token, options, ({ id }) => ({ type: "unbind", client, token: id, owner }));
+  }
+
   /** Waits until the business zone knows of all of a holder's changes. False after `waitMs`. */
   async synced(holder: Account, { waitMs = WAIT_MS, ...options }: Waiting = {}): Promise<boolean> {
     const [query, end] = [{ owner: holder.user, limit: BINDINGS_MAX }, endOf(waitMs)];
@@ -217,6 +228,27 @@ export class Zone {
     }
   }
 
+  /** Returns the payment with which the financial zone has credited the payee of an order. */
+  async payment(id: OrderId, options?: args.Cancellable): Promise<PaymentView> {
+    const path = `orders/${parseField("id", OrderId, id)}`;
+    const order = await this.financial.get(OrderView, path, { zone: this.id }, options);
+    const { entries } = await this.financial.transaction(order.transaction_id, options);
+    const credit = entries.find(
+      (it) => it.item === order.id && it.direction === "credit" && it.wallet && it.payment_id,
+    );
+    if (!credit) throw new ApiError("unknown_payment", "The order was not paid, or its payee is not readable.", 404);
+    return this.financial.payment(credit.payment_id!, options);
+  }
+
+  /** Returns all or part of an order, as its payee. The payer gets the money back in the zone. */
+  async refund(
+    payee: Account,
+    { order, ...refund }: { order: OrderId } & Omit<args.Refund, "payment"> & args.SubmitOptions,
+  ): Promise<Receipt> {
+    requireLedger(this.financial, payee);
+    return payee.refund({ ...refund, payment: (await this.payment(order, { signal: refund.signal })).id });
+  }
+
   async #submit(
     author: Account,
     token: TokenInput,
@@ -230,7 +262,7 @@ export class Zone {
 
   async #sign(
     payer: Account,
-    { to, amount, token, maxFee, reference, goods = [], signedBy = [], ...options }: ZonePayment,
+    { to, amount, token, payeeToken, maxFee, reference, goods = [], signedBy = [], ...options }: ZonePayment,
   ) {
     const { signal } = options;
     const local = (account: Account) => (account.chain === this.business.chain ? account : this.mirror(account));
@@ -244,7 +276,8 @@ export class Zone {
     const { units } = unit.amount(amount);
     const max_fee = maxFee === undefined ? await this.#quoteFee(unit, units, signal) : unit.amount(maxFee).units;
     const order = { token: unit.id, payer: payer.user, payee: to, amount: units, max_fee, reference, goods: reserved };
-    return transaction.add({ type: "zone", operation: { type: "order", ...order } }).sign();
+    const payee_token = payeeToken === undefined ? null : (await this.financial.token(payeeToken, { signal })).id;
+    return transaction.add({ type: "zone", operation: { type: "order", ...order, payee_token } }).sign();
   }
 
   /** The quote is unproven. A false one cannot change the fee, which the ledger's policy sets. */
@@ -264,6 +297,9 @@ refuseSurplusArguments(Zone, {
   bind: 2,
   charge: 2,
   recall: 2,
+  unbind: 2,
+  payment: 2,
+  refund: 2,
   synced: 2,
   order: 2,
   pay: 2,

@@ -8,12 +8,12 @@ import { bookedBalance, idKey, isBooked, Kanjo, KanjoError, Key, stringify } fro
 const RENAMED = {
   expires_ms: "expiresAt",
   first_ms: "firstAt",
-  limit: "pageSize",
   since_ms: "since",
   until_ms: "until",
 };
 const camel = (name) => RENAMED[name] ?? name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
 const camelKeys = (json) => Object.fromEntries(Object.entries(json).map(([name, value]) => [camel(name), value]));
+const paged = ({ limit, ...rest }) => ({ ...rest, pageSize: limit });
 const receipt = (it) => it && { id: it.id, replayed: it.replayed, created: it.created.map(({ id }) => id) };
 
 const accounts = {};
@@ -38,7 +38,8 @@ function inBackground(promise) {
 
 function build({ operations, signedBy = [], ...options }, by) {
   const builder = by.transaction(options).signedBy(...signedBy.map((name) => accounts[name]));
-  for (const { call, ...rest } of operations) builder[camel(call)](rest.condition ?? rest.operation ?? camelKeys(rest));
+  for (const { call, ...rest } of operations)
+    builder[camel(call)](rest.condition ?? rest.operation ?? rest.date ?? camelKeys(rest));
   return builder;
 }
 
@@ -61,15 +62,27 @@ const CALLS = {
   payeeName: ({ wallet }) => kanjo.payeeName(wallet),
   getRequest: ({ id }) => kanjo.paymentRequest(id),
   proveRequest: async ({ id }) => (await kanjo.proveItem("payment_requests", idKey(id))).fact.record.status,
+  books: ({ token }) => kanjo.books(token),
+  trialBalance: ({ token, ...options }) => kanjo.trialBalance(token, options),
+  closePeriod: async ({ token, date }, by) =>
+    receipt(await by.closePeriod({ trialBalance: await kanjo.trialBalance(token, { date }) })),
+  accruals: async (query) => (await collect(kanjo.accruals(query))).flatMap((page) => page.accruals),
+  async payInterest({ counterparty, valueDate, ...query }, by) {
+    const receipts = [];
+    for await (const accruals of kanjo.accruals(query))
+      receipts.push(receipt(await by.payInterest({ accruals, counterparty, valueDate })));
+    return receipts.filter(Boolean);
+  },
+  interbankPosition: ({ token }) => kanjo.interbankPosition(token),
   balance: ({ wallet, token }) => kanjo.balance(wallet, token),
-  journal: ({ wallet, ...options }) => collect(kanjo.journal(wallet, options)),
-  wallets: async (filter) => (await collect(kanjo.wallets(filter))).map(({ id }) => id),
+  journal: ({ wallet, ...options }) => collect(kanjo.journal(wallet, paged(options))),
+  wallets: async (filter) => (await collect(kanjo.wallets(paged(filter)))).map(({ id }) => id),
   findUser: async (search) => (await kanjo.findUser(search))?.id,
   findPayment: async (search) => (await kanjo.findPayment(search))?.id,
   getPayment: ({ id }) => kanjo.payment(id),
   getHold: ({ id }) => kanjo.hold(id),
-  payments: (filter) => collect(kanjo.payments(filter)),
-  holds: (filter) => collect(kanjo.holds(filter)),
+  payments: (filter) => collect(kanjo.payments(paged(filter))),
+  holds: (filter) => collect(kanjo.holds(paged(filter))),
   outcomeOfKey: async ({ user, key }) => receipt(await kanjo.outcomeOfKey(user, key)),
   async statement({ wallet, ...options }) {
     const { opening_balance, closing_balance, closing_available, entries } = await kanjo.statement(wallet, options);

@@ -90,3 +90,10 @@ test("an address in mixed case must have its EIP-55 checksum", () => {
   for (const wrong of [digits.replace("aA", "aa"), digits.replace("60", "06")])
     assert.throws(() => ledger.Address.parse(`0x${wrong}`), /EIP-55/);
 });
+
+test("only days that exist are dates", () => {
+  for (const right of ["1900-01-01", "2024-02-29", "9998-12-31"]) assert.equal(ledger.Date.parse(right), right);
+  const wrong = ["2023-02-29", "2024-04-31", "2024-13-01", "1899-12-31", "9999-01-01", "20240229", "2024-02-29T10:00"];
+  for (const value of [...wrong, 20240229, new Date(), null])
+    assert.throws(() => ledger.Date.parse(value), InvalidArgumentError, `${value}`);
+});

@@ -1,6 +1,6 @@
 """Client for Kanjo, a relational ledger for digital money. Start with `Kanjo`."""
 
-from . import codec, ids, types
+from . import books, codec, ids, types
 from .account import Account, TransactionBuilder
 from .client import Kanjo, read_genesis
 from .errors import (
@@ -19,7 +19,7 @@ from .errors import (
 )
 from .keys import Key, Signer, shared_access
 from .money import Balance, Token
-from .operations import Leg, Part
+from .operations import Entry, Leg, Part
 from .passkey import verify_assertion
 from .proof import ProvenStatement, VerifiedProof, verify_proof
 from .transaction import Receipt, Transaction
@@ -30,6 +30,7 @@ __all__ = [
     "Account",
     "ApiError",
     "Balance",
+    "Entry",
     "FailedError",
     "InvalidArgumentError",
     "Kanjo",
@@ -54,6 +55,7 @@ __all__ = [
     "VerifiedProof",
     "WebhookError",
     "Zone",
+    "books",
     "codec",
     "ids",
     "read_genesis",

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from datetime import date
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from ._text import KEY_BYTES, format_key, parse_address, parse_hex, parse_key
@@ -165,6 +166,21 @@ def _parse_payment(text: str) -> bytes:
     return parse_hex(transaction, 32) + Integer(4).encode(int(number))
 
 
+def _parse_date(text: str) -> bytes:
+    is_in_range = re.fullmatch("[0-9]{4}-[0-9]{2}-[0-9]{2}", text) and "1900" < text < "9999"
+    if not is_in_range:
+        raise ValueError("a date is YYYY-MM-DD, in the years 1900 to 9998")
+    date.fromisoformat(text)
+    return Integer(4).encode(int(text.replace("-", "")))
+
+
+def _read_date(reader: Reader) -> str:
+    digits = str(reader.count())
+    text = f"{digits[:4]}-{digits[4:6]}-{digits[6:]}"
+    _parse_date(text)
+    return text
+
+
 STRING = Text(
     lambda text: Bytes(None).encode(text.encode()),
     lambda reader: reader.take(reader.count()).decode(),
@@ -186,6 +202,7 @@ PRIMITIVES: dict[str, Codec] = {
     "PublicKey": Text(parse_key, _read_key),
     "PaymentId": Text(_parse_payment, lambda reader: f"{reader.take(32).hex()}-{reader.count()}"),
     "EventId": STRING,
+    "Date": Text(_parse_date, _read_date),
 }
 
 

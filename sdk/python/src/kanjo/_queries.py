@@ -7,7 +7,7 @@ import io
 import itertools
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from datetime import date, datetime
@@ -24,7 +24,7 @@ from ._transport import JSON_RPC_PATH, Query, Transport, decode, is_temporary
 from .account import TransactionBuilder
 from .errors import ApiError, InvalidArgumentError, KanjoError, Revert, RevertedError
 from .money import Balance, Token
-from .operations import Amount, TokenRef, milliseconds
+from .operations import Amount, Day, TokenRef, milliseconds
 from .transaction import Receipt
 
 #: A statement is held in memory, so its length is bounded. `journal` has no such limit.
@@ -362,15 +362,63 @@ class Queries(ABC):
         csv.writer(joined).writerows([*rows, end])
         return joined.getvalue()
 
-    def trial_balance(self, token: TokenRef) -> t.TrialBalance:
-        """Returns the balances of all accounts of a token, summed by category."""
-        query = {"token": self.token(token).id}
+    def trial_balance(
+        self,
+        token: TokenRef,
+        *,
+        date: Day | None = None,
+        height: int | None = None,
+        time_zone: str | None = None,
+    ) -> t.TrialBalance:
+        """Returns the balances of all accounts of a token, summed by category.
+
+        It counts the entries up to a value date and a block, by default all. `time_zone` is that
+        of the date, for a token without books.
+        """
+        cutoff = {"date": date, "height": height, "time_zone": time_zone}
+        query = {"token": self.token(token).id, **cutoff}
         return self._transport.read(t.TrialBalance, "/v1/trial-balance", query)
+
+    def books(self, token: TokenRef) -> t.BooksView:
+        """Returns the chart and the closed periods of a token."""
+        return self._transport.read(t.BooksView, "/v1/books", {"token": self.token(token).id})
+
+    def accruals(
+        self,
+        token: TokenRef,
+        *,
+        from_: Day,
+        to: Day,
+        rate_ppm: int,
+        day_count: t.DayCount,
+        rounding: t.Rounding,
+        wallets: Iterable[t.WalletId] | None = None,
+        category: str | None = None,
+        side: t.Side = "credit",
+    ) -> Iterator[t.AccrualPage]:
+        """Iterates over pages of the interest on end-of-day balances, for a period that is over.
+
+        Name up to 100 `wallets`, or a `category` for all that are in it or below it. Pay each page
+        before you take the next, because back-dated interest makes earlier reads out of date.
+        """
+        named = None if wallets is None else ",".join(wallets)
+        subject = {"token": self.token(token).id, "wallets": named, "category": category}
+        terms = {"rate_ppm": rate_ppm, "day_count": day_count, "rounding": rounding}
+        query = {**subject, "side": side, "from": from_, "to": to, **terms}
+        return self._pages(t.AccrualPage, "/v1/accruals", query)
+
+    def interbank_position(self, token: TokenRef) -> t.InterbankPosition:
+        """Returns the agreements of the bank that issues a token, and what is owed under them."""
+        query = {"token": self.token(token).id}
+        return self._transport.read(t.InterbankPosition, "/v1/interbank", query)
+
+    def time_zone_rule(self, name: str) -> str:
+        """Returns the POSIX TZ rule of an IANA time zone, which is what the ledger stores."""
+        return self._transport.read(t.TimeZoneView, "/v1/time-zones", {"name": name}).rule
 
     def every(self, count: int, unit: t.CalendarUnit, time_zone: str) -> t.Recurrence:
         """Returns the period of a schedule in the calendar of a zone such as `Asia/Tokyo`."""
-        zone = self._transport.read(t.TimeZoneView, "/v1/time-zones", {"name": time_zone})
-        return t.RecurrenceLocal(unit=unit, count=count, time_zone=zone.rule)
+        return t.RecurrenceLocal(unit=unit, count=count, time_zone=self.time_zone_rule(time_zone))
 
     def events(
         self, *, after: t.EventId | None = None, wallet: t.WalletId | None = None

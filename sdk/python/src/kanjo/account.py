@@ -13,9 +13,10 @@ from typing_extensions import Unpack
 
 from . import codec, ids
 from . import types as t
+from .books import due_accruals
 from .errors import ApiError, InvalidArgumentError
 from .keys import Signer
-from .operations import Amount, LabelOptions, Operations, TokenRef, sorted_users
+from .operations import Amount, Day, LabelOptions, Operations, Options, TokenRef, sorted_users
 from .transaction import Receipt, Transaction
 
 if TYPE_CHECKING:
@@ -83,6 +84,22 @@ class Account(Operations[Receipt]):
         access = t.AccessSingle(value=key.public_key)
         self.transaction().create_user(access=access, **options).submit()
         return self.kanjo.account(key)
+
+    def pay_interest(
+        self,
+        *,
+        accruals: t.AccrualPage,
+        counterparty: t.WalletId | None = None,
+        value_date: Day | None = None,
+        **options: Unpack[Options],
+    ) -> Receipt | None:
+        """Pays what is due of a page of accruals in one transaction, or returns `None`."""
+        transaction = self.transaction(**options)
+        if not due_accruals(accruals):
+            return None
+        if value_date is not None:
+            transaction.value_date(value_date)
+        return transaction.pay_interest(accruals=accruals, counterparty=counterparty).submit()
 
     def attest_payee_name(self, *, user: t.UserId, name: str) -> t.PublishedName:
         """Registers the name that payers see for a user of whom this account is the sponsor.
@@ -179,6 +196,36 @@ class TransactionBuilder(Operations["TransactionBuilder"]):
     def require(self, condition: t.Condition) -> TransactionBuilder:
         """Makes the transaction fail unless the condition holds at this point."""
         return self.add(t.OperationRequire(condition=condition))
+
+    def value_date(self, date: Day) -> TransactionBuilder:
+        """Dates the payments, splits, issuances, redemptions and interest that follow.
+
+        For a day before today, the token's accountant must sign.
+        """
+        return self.add(t.OperationValueDate(date=str(date)))
+
+    def pay_interest(
+        self, *, accruals: t.AccrualPage, counterparty: t.WalletId | None = None
+    ) -> TransactionBuilder:
+        """Pays or charges what is due of a page of `Kanjo.accruals`, as the token's issuer.
+
+        `counterparty` pays the interest, or on the debit side receives it. The owners of the
+        wallets that pay must sign too. The amounts are the node's word.
+        """
+        if not (due := due_accruals(accruals)):
+            raise InvalidArgumentError("no interest is due")
+        for accrual in due:
+            operation = t.OperationPayInterest(
+                token=accruals.token,
+                wallet=accrual.wallet,
+                side=accruals.side,
+                counterparty=self._payer(counterparty),
+                terms=accruals.terms,
+                amount=accrual.amount,
+                height=accruals.height,
+            )
+            self.add(operation)
+        return self
 
     def cap_fee(
         self, *, amount: Amount, token: TokenRef, max_fee: Amount, from_: t.WalletId | None = None

@@ -9,7 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
 from fractions import Fraction
 from typing import TYPE_CHECKING, Generic, TypeAlias, TypedDict, TypeVar
@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Generic, TypeAlias, TypedDict, TypeVar
 from typing_extensions import Unpack
 
 from . import types as t
+from .books import closing_action
 from .codec import from_json, to_bytes
 from .errors import ApiError, FailedError, InvalidArgumentError
 from .money import Token
@@ -29,7 +30,10 @@ R = TypeVar("R")
 TokenRef: TypeAlias = str | int | Token
 #: An amount in display units, such as `Decimal("12.50")` or `"12.50"`.
 Amount: TypeAlias = Decimal | str
+#: A day in the time zone of a token's books, as a `date` or as `"2026-03-31"`.
+Day: TypeAlias = date | str
 
+_APPROVAL_TIME = timedelta(days=7)
 _EPOCH = datetime.fromtimestamp(0, timezone.utc)
 
 
@@ -70,6 +74,17 @@ class Part:
     share: Fraction | None = None
     #: Whether it receives what the other parts leave.
     remainder: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class Entry:
+    """An entry of a wallet in the ledger from which it is moved in."""
+
+    date: Day
+    #: `credit` if money arrived in the wallet.
+    side: t.Side
+    amount: Amount
+    reference: str = ""
 
 
 def _portion(part: Part, token: Token) -> t.Portion:
@@ -171,15 +186,29 @@ class Operations(ABC, Generic[R]):
         to: t.WalletId,
         amount: Amount,
         token: TokenRef,
+        payee_token: TokenRef | None = None,
         from_: t.WalletId | None = None,
         reference: str = "",
         **options: Unpack[LabelOptions],
     ) -> R:
-        """Transfers money. The payer pays any fee on top."""
-        token, units = self._units(amount, token)
-        operation = t.OperationTransfer(
-            token=token, from_=self._payer(from_), to=to, amount=units, reference=reference
+        """Transfers money. The payer pays any fee on top.
+
+        With a `payee_token`, it pays a customer of another bank at par, in that bank's token.
+        """
+        (token, units), from_ = self._units(amount, token), self._payer(from_)
+        other = token if payee_token is None else self.kanjo.token(payee_token).id
+        operation: t.Operation = t.OperationTransfer(
+            token=token, from_=from_, to=to, amount=units, reference=reference
         )
+        if other != token:
+            operation = t.OperationInterbankTransfer(
+                token=token,
+                from_=from_,
+                payee_token=other,
+                to=to,
+                amount=units,
+                reference=reference,
+            )
         return self.add(operation, **options)
 
     def split(
@@ -343,6 +372,10 @@ class Operations(ABC, Generic[R]):
         paid = self.kanjo.payment(payment)
         if paid.failure is not None:
             raise InvalidArgumentError("the payment failed, so it cannot be refunded")
+        if paid.payee_token is not None:
+            # Between banks, the payee refunds its own leg, which directly precedes the payer's.
+            transaction, _, posting = paid.id.partition("-")
+            paid = self.kanjo.payment(f"{transaction}-{int(posting) - 1}")
         if paid.evidence is None:
             raise ApiError(403, "forbidden", "a refund needs the right to read the payee's wallet")
         if amount is None:
@@ -439,28 +472,139 @@ class Operations(ABC, Generic[R]):
         """Ends a bundle without paying it."""
         return self.add(t.OperationDeclineBundle(bundle=bundle), **options)
 
-    def pay_interest(
+    def open_books(
+        self, *, token: TokenRef, time_zone: str, default_category: str, **options: Unpack[Options]
+    ) -> R:
+        """Opens the books of a token, as its accountant.
+
+        The IANA time zone and the category of the wallets that are not classified are permanent.
+        """
+        operation = t.OperationOpenBooks(
+            token=self.kanjo.token(token).id,
+            time_zone=self.kanjo.time_zone_rule(time_zone),
+            default_category=default_category,
+        )
+        return self.add(operation, **options)
+
+    def define_category(
+        self, *, token: TokenRef, category: str, normal_side: t.Side, **options: Unpack[Options]
+    ) -> R:
+        """Adds a category such as `assets:loans` to the chart for good, as the accountant."""
+        operation = t.OperationDefineCategory(
+            token=self.kanjo.token(token).id, category=category, normal_side=normal_side
+        )
+        return self.add(operation, **options)
+
+    def classify(
         self,
         *,
-        to: Iterable[t.WalletId],
         token: TokenRef,
-        rate_ppm: int,
-        days: int,
-        year: int = 365,
-        from_: t.WalletId | None = None,
+        wallet: t.WalletId,
+        category: str,
+        since: Day | None = None,
         **options: Unpack[Options],
     ) -> R:
-        """Pays interest on the balances of wallets, at a yearly rate in millionths."""
-        wallets = tuple(to)
-        if len({to_bytes(wallet, "WalletId") for wallet in wallets}) < len(wallets):
-            raise InvalidArgumentError("a wallet that is listed twice would be paid twice")
-        operation = t.OperationPayInterest(
+        """Puts a wallet into a category, by default from today on, as the accountant.
+
+        If its normal side is debit, the token's approver must sign too.
+        """
+        operation = t.OperationClassify(
             token=self.kanjo.token(token).id,
-            from_=self._payer(from_),
-            to=wallets,
-            rate_ppm=rate_ppm,
-            days=days,
-            year=year,
+            wallet=wallet,
+            category=category,
+            since=None if since is None else str(since),
+        )
+        return self.add(operation, **options)
+
+    def import_entries(
+        self,
+        *,
+        token: TokenRef,
+        wallet: t.WalletId,
+        entries: Iterable[Entry],
+        **options: Unpack[LabelOptions],
+    ) -> R:
+        """Books a wallet's entries from another ledger, as the token's issuer and accountant."""
+        unit = self.kanjo.token(token)
+        converted = tuple(
+            t.ImportedEntry(
+                date=str(it.date),
+                side=it.side,
+                amount=unit.to_units(it.amount),
+                reference=it.reference,
+            )
+            for it in entries
+        )
+        operation = t.OperationImportEntries(token=unit.id, wallet=wallet, entries=converted)
+        return self.add(operation, **options)
+
+    def close_period(
+        self,
+        *,
+        trial_balance: t.TrialBalance,
+        reference: str = "",
+        expires_at: datetime | None = None,
+        **options: Unpack[Options],
+    ) -> R:
+        """Closes the books for good through the date of a trial balance, as an accountant.
+
+        If the role needs further approvals, this proposes the close, by default for 7 days.
+        """
+        request = t.ActionRequest(
+            action=closing_action(trial_balance),
+            reason=t.Reason(code="PERIOD_END", reference=reference),
+            expires_ms=milliseconds(expires_at or datetime.now(timezone.utc) + _APPROVAL_TIME),
+        )
+        return self.add(t.OperationAction(request=request), **options)
+
+    def set_interbank_terms(
+        self,
+        *,
+        token: TokenRef,
+        other: TokenRef,
+        limit: Amount,
+        settlement_token: TokenRef,
+        mode: t.SettlementMode,
+        wallet: t.WalletId | None = None,
+        enabled: bool = True,
+        **options: Unpack[Options],
+    ) -> R:
+        """Sets the terms of the bank that issues `token` for payments to and from another.
+
+        The other bank may owe it at most `limit`. It settles from and to `wallet`.
+        """
+        token, units = self._units(limit, token)
+        terms = t.InterbankTerms(
+            enabled=enabled,
+            limit=units,
+            settlement_token=self.kanjo.token(settlement_token).id,
+            wallet=self._payer(wallet),
+            mode=mode,
+        )
+        operation = t.OperationSetInterbankTerms(
+            token=token, other=self.kanjo.token(other).id, terms=terms
+        )
+        return self.add(operation, **options)
+
+    def net_interbank(
+        self, *, token: TokenRef, settlement_token: TokenRef, **options: Unpack[Options]
+    ) -> R:
+        """Runs a netting round with the other banks, as the owner of a settlement wallet."""
+        operation = t.OperationNetInterbank(
+            token=self.kanjo.token(token).id, settlement_token=self.kanjo.token(settlement_token).id
+        )
+        return self.add(operation, **options)
+
+    def confirm_settlement(
+        self, *, token: TokenRef, other: TokenRef, settled: Amount, **options: Unpack[Options]
+    ) -> R:
+        """Confirms that another bank has settled elsewhere, as its creditor.
+
+        `settled` is a running total: the settled part of all that was ever received from it.
+        """
+        token, units = self._units(settled, token)
+        operation = t.OperationConfirmSettlement(
+            token=token, other=self.kanjo.token(other).id, settled=units
         )
         return self.add(operation, **options)
 

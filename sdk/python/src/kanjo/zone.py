@@ -16,7 +16,7 @@ from .account import Account, TransactionBuilder
 from .client import Kanjo
 from .errors import ApiError, InvalidArgumentError, KanjoError, OutcomeUnknownError
 from .money import Token
-from .operations import Amount, Leg, Options, TokenRef
+from .operations import Amount, LabelOptions, Leg, Options, TokenRef
 from .proof._light_client import LightClient
 from .proof._rows import record_hash
 from .transaction import Receipt, Transaction
@@ -37,6 +37,9 @@ class CosignedOptions(Options, total=False):
 class OrderOptions(CosignedOptions, total=False):
     """What a payment in a business zone accepts."""
 
+    #: The token of the payee's bank, in the financial zone. By default it is the payer's, unless
+    #: the payee is a user who has bound just one token, and not that one.
+    payee_token: TokenRef
     #: The greatest fee that the payer accepts. By default, the one that the financial zone quotes.
     max_fee: Amount
     reference: str
@@ -184,6 +187,14 @@ class Zone:
         )
         return _submit(self.financial, holder, operation, options)
 
+    def unbind(
+        self, holder: Account, *, token: TokenRef, **options: Unpack[CosignedOptions]
+    ) -> Receipt:
+        """Recalls all of a token, and ends the zone's right to spend it or pay it to the holder."""
+        number = self.financial.token(token).id
+        operation = t.ZoneOperationUnbind(client=self.id, token=number, owner=holder.user)
+        return _submit(self.financial, holder, operation, options)
+
     def synced(self, holder: Account, *, wait_s: float = _WAIT_S) -> bool:
         """Waits until the business zone knows of all of a holder's changes, or for `wait_s`."""
         _check_wait(wait_s)
@@ -276,11 +287,37 @@ class Zone:
             if order.status != "accepted" or not wait:
                 return order
 
+    def payment(self, order_id: t.OrderId) -> t.PaymentView:
+        """Returns the payment with which the financial zone has credited the payee of an order."""
+        path = f"/v1/orders/{checked('OrderId', order_id)}"
+        order = self.financial._transport.read(t.OrderView, path, {"zone": self.id})
+        for it in self.financial.transaction(order.transaction_id).entries:
+            if (it.item, it.direction) == (order.id, "credit") and it.wallet and it.payment_id:
+                return self.financial.payment(it.payment_id)
+        raise ApiError(
+            404, "unknown_payment", "the order was not paid, or its payee is not readable"
+        )
+
+    def refund(
+        self,
+        payee: Account,
+        *,
+        order: t.OrderId,
+        amount: Amount | None = None,
+        reference: str = "",
+        **options: Unpack[LabelOptions],
+    ) -> Receipt:
+        """Returns all or part of an order. The payer gets the money back in the zone."""
+        _require_ledger(self.financial, payee)
+        payment = self.payment(order).id
+        return payee.refund(payment=payment, amount=amount, reference=reference, **options)
+
     def _sign(
         self, payer: Account, to: str, amount: Amount, token: TokenRef, options: OrderOptions
     ) -> Transaction:
         mirror, unit = self.mirror(payer), self.business.token(token)
         units, max_fee = unit.to_units(amount), options.pop("max_fee", None)
+        payee_token = options.pop("payee_token", None)
         operation = t.ZoneOperationOrder(
             token=unit.id,
             payer=payer.user,
@@ -289,6 +326,7 @@ class Zone:
             max_fee=self._quote_fee(unit, units) if max_fee is None else unit.to_units(max_fee),
             reference=options.pop("reference", ""),
             goods=tuple(map(mirror._leg, options.pop("goods", ()))),
+            payee_token=None if payee_token is None else self.financial.token(payee_token).id,
         )
         options["signed_by"] = [
             it if it.kanjo.chain == self.business.chain else self.mirror(it)

@@ -80,6 +80,10 @@ function keyOf(row: Exclude<Record, { table: "transaction" }>): RowKey {
       return row.payment.slice(0, 56) + bigEndian(Number(row.payment.slice(65)), 4);
     case "binding":
       return idBytes(row.client).slice(0, 24) + idBytes(row.owner) + bigEndian(row.token, 4);
+    case "category":
+      return pad(bigEndian(row.token, 4), item(utf8ToBytes(`category${row.category}`)).slice(0, 32));
+    case "close":
+      return pad(bigEndian(row.token, 4), bigEndian(Number(row.through.replaceAll("-", "")), 4));
     case "evm_account":
       return addressKey(row.address);
     case "evm_storage":

@@ -100,7 +100,8 @@ function linesOf({ state, journal: { postings, ...place } }: StatementVersion, b
   for (const { number, posting } of postings.filter((it) => it.posting.token === state.token)) {
     for (const side of ["debit", "credit"] as const) {
       const [account, change] = side === "debit" ? [posting.from, -posting.amount] : [posting.to, posting.amount];
-      const [name, owner] = Object.entries(account)[0] as [keyof Balances, string];
+      const [name, owner] = Object.entries(account)[0] as [keyof Balances, unknown];
+      // The wallet's account at another bank names it too, but within an object.
       if (owner !== state.wallet) continue;
       after = { ...after, [name]: after[name] + change };
       lines.push({ ...place, number, posting, side, after });

@@ -284,6 +284,7 @@ final class TypeGenerator {
       case "string", "EventId" -> new Type("String", "Codecs.STRING");
       case "bytes" -> new Type(use("org.kanjo.types.Bytes"), constant);
       case "Amount" -> new Type(use("java.math.BigInteger"), constant);
+      case "Date" -> new Type(use("java.time.LocalDate"), constant);
       case "SignedAmount" -> new Type(use("java.math.BigInteger"), "Codecs.SIGNED_AMOUNT");
       default -> {
         if (!definitions.containsKey(name)) {

@@ -96,6 +96,11 @@ def _computed_key(record: t.Record) -> t.RowKey:
         case t.BindingRecord():
             client, owner = to_bytes(record.client, "ClientId"), to_bytes(record.owner, "UserId")
             return padded(client[:12], owner, big_endian(record.token))
+        case t.CategoryRecord():
+            name = _item(b"category", record.category.encode())
+            return padded(big_endian(record.token), name[:16])
+        case t.CloseRecord():
+            return padded(big_endian(record.token), to_bytes(record.through, "Date")[::-1])
         case t.EvmAccountRecord():
             return _evm_key(record.address, "Address")
         case t.EvmStorageRecord():

@@ -2,10 +2,13 @@ package org.kanjo;
 
 import java.nio.charset.StandardCharsets;
 import java.security.SecureRandom;
+import java.time.LocalDate;
 import java.util.List;
+import java.util.Optional;
 import java.util.SortedMap;
 import java.util.TreeMap;
 import java.util.regex.Pattern;
+import org.kanjo.api.AccrualPage;
 import org.kanjo.api.PublishedName;
 import org.kanjo.types.*;
 import tools.jackson.databind.node.JsonNodeFactory;
@@ -80,6 +83,22 @@ public final class Account {
   public Account createUser(String idempotencyKey, Signer signer, Label label) {
     transaction(idempotencyKey).createUser(new Access.Single(signer.publicKey())).label(label).submit();
     return kanjo.account(signer);
+  }
+
+  /**
+   * Pays what is due of a page of accruals in one transaction; empty if nothing is. See
+   * {@link TransactionBuilder#payInterest}.
+   *
+   * @param page a page of {@link Kanjo#accruals}
+   * @param counterparty the wallet that pays the interest, or on the debit side receives it
+   * @param valueDate the value date; null for today
+   */
+  public Optional<TransactionReceipt> payInterest(AccrualPage page, WalletId counterparty, LocalDate valueDate) {
+    if (Books.dueAccruals(page).isEmpty()) {
+      return Optional.empty();
+    }
+    TransactionBuilder transaction = valueDate == null ? transaction() : transaction().valueDate(valueDate);
+    return Optional.of(transaction.from(counterparty).payInterest(page).submit());
   }
 
   /**

@@ -5,7 +5,9 @@ import static org.kanjo.Transport.query;
 
 import java.math.BigInteger;
 import java.nio.charset.StandardCharsets;
+import java.time.LocalDate;
 import java.time.ZoneId;
+import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -14,6 +16,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Function;
 import java.util.function.Predicate;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.kanjo.api.*;
 import org.kanjo.codec.Codec;
@@ -166,8 +169,12 @@ public final class Kanjo implements AutoCloseable {
    * {@link TransactionBuilder#schedule}.
    */
   public Recurrence every(int count, CalendarUnit unit, ZoneId zone) {
-    return new Recurrence.Local(unit, count,
-        transport.get(query("/v1/time-zones", "name", DateRange.name(zone)), TimeZoneView.CODEC).rule());
+    return new Recurrence.Local(unit, count, timeZoneRule(zone));
+  }
+
+  /** Returns the POSIX TZ rule of a time zone, which is what the ledger stores. */
+  String timeZoneRule(ZoneId zone) {
+    return transport.get(query("/v1/time-zones", "name", DateRange.name(zone)), TimeZoneView.CODEC).rule();
   }
 
   /** Returns the height and readiness of the node in use. */
@@ -320,7 +327,45 @@ public final class Kanjo implements AutoCloseable {
 
   /** Returns the balances of all accounts in a token, summed by category. */
   public TrialBalance trialBalance(Token token) {
-    return transport.get("/v1/trial-balance?token=" + token.id(), TrialBalance.CODEC);
+    return trialBalance(token, null, null, null);
+  }
+
+  /** Returns the trial balance as of a value date. */
+  public TrialBalance trialBalance(Token token, LocalDate date) {
+    return trialBalance(token, date, null, null);
+  }
+
+  /**
+   * Returns the trial balance of the entries up to a value date and a block. Either may be null for
+   * all. {@code zone} is that of the date for a token without books, and otherwise null.
+   */
+  public TrialBalance trialBalance(Token token, LocalDate date, Long height, ZoneId zone) {
+    return transport.get(query("/v1/trial-balance", "token", token.id(), "date", date, "height", height,
+        "time_zone", zone == null ? null : DateRange.name(zone)), TrialBalance.CODEC);
+  }
+
+  /** Returns the chart and the closed periods of a token. */
+  public BooksView books(Token token) {
+    return transport.get("/v1/books?token=" + token.id(), BooksView.CODEC);
+  }
+
+  /** Returns the interest on the end-of-day balances of up to 100 wallets, for a period that is over. */
+  public AccrualPage accruals(Token token, Collection<WalletId> wallets, Side side, InterestTerms terms) {
+    String named = wallets.stream().map(WalletId::toString).collect(Collectors.joining(","));
+    return transport.get(query(accrualPath(token, side, terms), "wallets", named), AccrualPage.CODEC);
+  }
+
+  /**
+   * Returns pages of the interest of all wallets that are now in a category or below it. Pay each
+   * before you take the next, because back-dated interest makes earlier reads out of date.
+   */
+  public Stream<AccrualPage> accruals(Token token, String category, Side side, InterestTerms terms) {
+    return pages(query(accrualPath(token, side, terms), "category", category), AccrualPage.CODEC, AccrualPage::nextCursor);
+  }
+
+  /** Returns the agreements of the bank that issues a token, and what is owed under them. */
+  public InterbankPosition interbankPosition(Token token) {
+    return transport.get("/v1/interbank?token=" + token.id(), InterbankPosition.CODEC);
   }
 
   /**
@@ -386,6 +431,11 @@ public final class Kanjo implements AutoCloseable {
   private String statementPath(WalletId wallet, Token token, DateRange dates) {
     return query("/v1/wallets/" + wallet + "/statement",
         "token", token.id(), "from", dates.from(), "to", dates.to(), "time_zone", DateRange.name(dates.zone()), "limit", pageSize);
+  }
+
+  private static String accrualPath(Token token, Side side, InterestTerms terms) {
+    return query("/v1/accruals", "token", token.id(), "side", side, "from", terms.period().first(), "to", terms.period().last(),
+        "rate_ppm", terms.ratePpm(), "day_count", terms.dayCount(), "rounding", terms.rounding());
   }
 
   private static String search(String path, UserId namespace, String externalId) {

@@ -4,6 +4,8 @@ import java.math.BigInteger;
 import java.security.SecureRandom;
 import java.time.Duration;
 import java.time.Instant;
+import java.time.LocalDate;
+import java.time.ZoneId;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
@@ -12,8 +14,11 @@ import java.util.TreeMap;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
+import org.kanjo.api.Accrual;
+import org.kanjo.api.AccrualPage;
 import org.kanjo.api.PaymentRequestView;
 import org.kanjo.api.PaymentView;
+import org.kanjo.api.TrialBalance;
 import org.kanjo.types.*;
 
 /**
@@ -29,6 +34,7 @@ import org.kanjo.types.*;
  */
 public final class TransactionBuilder {
   private static final SecureRandom RANDOM = new SecureRandom();
+  private static final Duration APPROVAL_TIME = Duration.ofDays(7);
 
   private final Kanjo kanjo;
   private final Account author;
@@ -130,6 +136,13 @@ public final class TransactionBuilder {
   /** Pays, with a reference of at most 64 bytes that appears in both statements. */
   public TransactionBuilder pay(WalletId to, Money amount, String reference) {
     return add(new Operation.Transfer(amount.token().id(), from, to, amount.units(), reference));
+  }
+
+  /** Pays a customer of the bank that issues {@code payeeToken}, at par and in that token. */
+  public TransactionBuilder pay(WalletId to, Token payeeToken, Money amount, String reference) {
+    return payeeToken.equals(amount.token())
+        ? pay(to, amount, reference)
+        : add(new Operation.InterbankTransfer(amount.token().id(), from, payeeToken.id(), to, amount.units(), reference));
   }
 
   /**
@@ -242,16 +255,22 @@ public final class TransactionBuilder {
    * This fetches the payment's present state.
    */
   public TransactionBuilder refund(PaymentView payment) {
-    PaymentView present = kanjo.payment(payment.id());
+    PaymentView present = kanjo.payment(receivedId(payment));
     // If nothing is left, the ledger's failure says why.
     var units = present.refundable().signum() > 0 ? present.refundable() : present.amount();
     // A retry must repeat the amount of the first attempt, which has changed what is left.
     for (Operation operation : firstAttempt()) {
-      if (operation instanceof Operation.Refund first && first.payment().equals(payment.id())) {
+      if (operation instanceof Operation.Refund first && first.payment().equals(present.id())) {
         units = first.amount();
       }
     }
     return refund(present, kanjo.token(present.token()).units(units));
+  }
+
+  /** Between banks, the payee refunds its own leg, which directly precedes the payer's. */
+  private static PaymentId receivedId(PaymentView payment) {
+    PaymentId id = payment.id();
+    return payment.payeeToken() == null || payment.failure() != null ? id : new PaymentId(id.transaction(), id.posting() - 1);
   }
 
   /** Returns the operations of the transaction that has used the idempotency key, if any. */
@@ -268,7 +287,8 @@ public final class TransactionBuilder {
   /**
    * Refunds part of a payment. The ledger ensures that all its refunds together do not exceed it.
    */
-  public TransactionBuilder refund(PaymentView payment, Money amount) {
+  public TransactionBuilder refund(PaymentView paid, Money amount) {
+    PaymentView payment = receivedId(paid).equals(paid.id()) ? paid : kanjo.payment(receivedId(paid));
     checkToken(payment.token(), amount);
     InvalidArgumentException.check(payment.failure() == null, "the payment failed, so it cannot be refunded");
     // The payments of a list, such as the parts of a split, come without their evidence.
@@ -327,12 +347,85 @@ public final class TransactionBuilder {
   }
 
   /**
-   * Pays each wallet interest on its balance for {@code days} of a {@code year}, at an annual rate
-   * in parts per million.
+   * Opens the books of a token, as its accountant. The time zone and the category of the wallets
+   * that are not classified are permanent.
    */
-  public TransactionBuilder payInterest(List<WalletId> to, Token token, long ratePpm, int days, int year) {
-    InvalidArgumentException.check(to.stream().distinct().count() == to.size(), "a wallet that is listed twice would be paid twice");
-    return add(new Operation.PayInterest(token.id(), from, to, ratePpm, days, year));
+  public TransactionBuilder openBooks(Token token, ZoneId zone, String defaultCategory) {
+    return add(new Operation.OpenBooks(token.id(), kanjo.timeZoneRule(zone), defaultCategory));
+  }
+
+  /** Adds a category such as {@code assets:loans} to the chart for good, as the accountant. */
+  public TransactionBuilder defineCategory(Token token, String category, Side normalSide) {
+    return add(new Operation.DefineCategory(token.id(), category, normalSide));
+  }
+
+  /**
+   * Puts a wallet into a category, as the accountant. If its normal side is debit, the token's
+   * approver must sign too. {@code since} is null for today.
+   */
+  public TransactionBuilder classify(Token token, WalletId wallet, String category, LocalDate since) {
+    return add(new Operation.Classify(token.id(), wallet, category, since));
+  }
+
+  /**
+   * Dates the payments, splits, issuances, redemptions and interest that follow. For a day before
+   * today, the token's accountant must sign.
+   */
+  public TransactionBuilder valueDate(LocalDate date) {
+    return add(new Operation.ValueDate(date));
+  }
+
+  /**
+   * Books a wallet's entries from another ledger, as the token's issuer and accountant. Their
+   * amounts are in smallest units.
+   */
+  public TransactionBuilder importEntries(Token token, WalletId wallet, List<ImportedEntry> entries) {
+    return add(new Operation.ImportEntries(token.id(), wallet, entries));
+  }
+
+  /**
+   * Closes the books for good through the date of a trial balance, as an accountant. If the role
+   * needs further approvals, this proposes the close for 7 days.
+   */
+  public TransactionBuilder closePeriod(TrialBalance trialBalance, String reference) {
+    long expiresMs = Instant.now().plus(APPROVAL_TIME).toEpochMilli();
+    var request = new ActionRequest(Books.closingAction(trialBalance), new Reason("PERIOD_END", reference), expiresMs);
+    return add(new Operation.Action(request, List.of()));
+  }
+
+  /**
+   * Pays the {@link Books#dueAccruals} of a page from the paying wallet, or on the debit side
+   * charges them to its credit, as the token's issuer. The owners of the wallets that pay must sign
+   * too. The amounts are the node's word.
+   */
+  public TransactionBuilder payInterest(AccrualPage page) {
+    List<Accrual> due = Books.dueAccruals(page);
+    InvalidArgumentException.check(!due.isEmpty(), "no interest is due");
+    due.forEach(it -> add(new Operation.PayInterest(page.token(), it.wallet(), page.side(), from, page.terms(), it.amount(), page.height())));
+    return this;
+  }
+
+  /**
+   * Sets the terms of the bank that issues the token of {@code limit}, which is the most that the
+   * other bank may owe it. It settles from and to the paying wallet. Unless the terms are
+   * {@code enabled}, no payment passes in either direction.
+   */
+  public TransactionBuilder setInterbankTerms(Token other, Money limit, Token settlementToken, SettlementMode mode, boolean enabled) {
+    var terms = new InterbankTerms(enabled, limit.units(), settlementToken.id(), from, mode);
+    return add(new Operation.SetInterbankTerms(limit.token().id(), other.id(), terms));
+  }
+
+  /** Runs a netting round with the other banks, as the owner of a bank's settlement wallet. */
+  public TransactionBuilder netInterbank(Token token, Token settlementToken) {
+    return add(new Operation.NetInterbank(token.id(), settlementToken.id()));
+  }
+
+  /**
+   * Confirms that another bank has settled elsewhere. {@code settled} is a running total in the
+   * creditor's token: the settled part of all that it has ever received from that bank.
+   */
+  public TransactionBuilder confirmSettlement(Token other, Money settled) {
+    return add(new Operation.ConfirmSettlement(settled.token().id(), other.id(), settled.units()));
   }
 
   /** Deploys creation code with its arguments. See {@link TransactionReceipt#calls()}. */

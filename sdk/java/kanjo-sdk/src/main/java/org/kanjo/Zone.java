@@ -83,6 +83,14 @@ public final class Zone {
     return new Operation.Zone(new ZoneOperation.Recall(id, token.id(), holder.user(), null));
   }
 
+  /**
+   * Returns the operation that recalls all of a token, and ends the zone's right to spend it or to
+   * pay it to the holder.
+   */
+  public Operation unbind(Account holder, Token token) {
+    return new Operation.Zone(new ZoneOperation.Unbind(id, token.id(), holder.user()));
+  }
+
   /** Waits until the business zone knows of all of a holder's changes. False after {@code wait}. */
   public boolean synced(Account holder, Duration wait) throws InterruptedException {
     String path = "/v1/zones/" + id + "/bindings?limit=" + BINDINGS_MAX + "&owner=" + holder.user();
@@ -137,6 +145,22 @@ public final class Zone {
         return view;
       }
     }
+  }
+
+  /**
+   * Returns the payment with which the financial zone has credited the payee of an order. The payee
+   * can {@link TransactionBuilder#refund} it, and the payer then gets the money back in the zone.
+   */
+  public PaymentView payment(OrderId order) {
+    OrderView view = financial.transport().get("/v1/orders/" + order + "?zone=" + id, OrderView.CODEC);
+    return financial.transaction(view.transactionId()).entries().stream()
+        .filter(it -> order.toString().equals(it.item()) && it.direction() == Side.CREDIT && it.wallet() != null && it.paymentId() != null)
+        .findFirst().map(it -> financial.payment(it.paymentId()))
+        .orElseThrow(() -> new ApiException(404, "unknown_payment", "the order was not paid, or its payee is not readable", ""));
+  }
+
+  Kanjo financial() {
+    return financial;
   }
 
   Kanjo business() {

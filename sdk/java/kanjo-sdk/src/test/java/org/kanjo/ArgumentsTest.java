@@ -8,6 +8,7 @@ import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.nio.charset.StandardCharsets;
 import java.time.Instant;
+import java.time.LocalDate;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.List;
@@ -62,6 +63,18 @@ class ArgumentsTest {
     assertThrows(CodecException.class, () -> Value.CODEC.decode(Bytes.parse("0d010000000d0100000000").toArray()));
     assertThrows(CodecException.class, () -> Quorum.CODEC.parse("{\"signers\": 1, \"executors\": 1, \"signer\": 2}"));
     assertThrows(CodecException.class, () -> Quorum.CODEC.parse("{\"signers\": 1.5, \"executors\": 1}"));
+  }
+
+  @Test
+  void onlyDaysThatExistAreDates() {
+    assertEquals(LocalDate.of(2024, 2, 29), Codecs.DATE.decode(Codecs.U32.encode(20240229L)));
+    for (String text : List.of("2023-02-29", "1899-12-31", "9999-01-01", "20240229", "2024-02-29T10:00")) {
+      assertThrows(CodecException.class, () -> Codecs.DATE.parse('"' + text + '"'), text);
+    }
+    for (long number : new long[] {0, 20230229, 20241301, 2024021, 202402011, 0xffff_ffffL}) {
+      assertThrows(CodecException.class, () -> Codecs.DATE.decode(Codecs.U32.encode(number)));
+    }
+    assertThrows(CodecException.class, () -> Codecs.DATE.encode(LocalDate.MAX));
   }
 
   @Test

@@ -4,6 +4,9 @@ import java.math.BigInteger;
 import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
+import java.time.DateTimeException;
+import java.time.LocalDate;
+import java.time.format.DateTimeFormatter;
 import java.util.Arrays;
 import java.util.Comparator;
 import java.util.List;
@@ -97,6 +100,13 @@ public final class Codecs {
       in -> new Bytes(in.bytes(in.count())),
       value -> NODES.stringNode(value.toString()),
       json -> Bytes.parse(STRING.fromJson(json)));
+
+  /** A day of the years 1900 to 9998. Its binary form is the number {@code YYYYMMDD}. */
+  public static final Codec<LocalDate> DATE = Codec.of(
+      (value, out) -> U32.write(Long.valueOf(inRange(value).format(DateTimeFormatter.BASIC_ISO_DATE)), out),
+      in -> date(U32.read(in).toString(), DateTimeFormatter.BASIC_ISO_DATE),
+      value -> NODES.stringNode(inRange(value).toString()),
+      json -> date(STRING.fromJson(json), DateTimeFormatter.ISO_LOCAL_DATE));
 
   /** Any JSON value, unchanged. It has no binary form. */
   public static final Codec<JsonNode> JSON = jsonOnly(json -> json, json -> json);
@@ -234,6 +244,19 @@ public final class Codecs {
     boolean isNumber = json.isIntegralNumber() && json.bigIntegerValue().bitLength() <= JSON_NUMBER_BITS;
     expect(json, isNumber || json.isString() && DIGITS.matcher(json.stringValue()).matches(), "a string of digits");
     return inRange(new BigInteger(json.asString()), isSigned, bits);
+  }
+
+  private static LocalDate date(String text, DateTimeFormatter format) {
+    try {
+      return inRange(LocalDate.parse(text, format));
+    } catch (DateTimeException error) {
+      throw new CodecException("expected a date such as 2026-03-01, which exists");
+    }
+  }
+
+  private static LocalDate inRange(LocalDate date) {
+    CodecException.check(1900 <= date.getYear() && date.getYear() <= 9998, "a date must be in the years 1900 to 9998");
+    return date;
   }
 
   private static BigInteger inRange(BigInteger value, boolean isSigned, int bits) {

@@ -103,6 +103,14 @@ public record RowId(Table table, Hash key) {
     return join(Arrays.copyOf(it.client().toArray(), 12), it.owner().toArray(), bigEndian(it.token(), 4));
   }
 
+  static byte[] computedKey(CategoryRecord it) {
+    return join(bigEndian(it.token(), 4), Arrays.copyOf(Hash.tagged(ITEM, utf8("category"), utf8(it.category())).toArray(), 16));
+  }
+
+  static byte[] computedKey(CloseRecord it) {
+    return join(bigEndian(it.token(), 4), bigEndian(Codecs.U32.decode(Codecs.DATE.encode(it.through())), 4));
+  }
+
   static byte[] computedKey(EvmAccountRecord it) {
     return Hash.tagged(EVM_KEY, it.address().toArray()).toArray();
   }

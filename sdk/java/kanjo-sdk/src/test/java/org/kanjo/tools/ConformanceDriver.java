@@ -22,6 +22,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.kanjo.Account;
 import org.kanjo.Balance;
 import org.kanjo.DateRange;
@@ -38,10 +39,14 @@ import org.kanjo.PaymentFilter;
 import org.kanjo.Token;
 import org.kanjo.TransactionBuilder;
 import org.kanjo.TransactionReceipt;
+import org.kanjo.api.Accrual;
+import org.kanjo.api.AccrualPage;
+import org.kanjo.api.BooksView;
 import org.kanjo.api.DryRun;
 import org.kanjo.api.Event;
 import org.kanjo.api.FreezeView;
 import org.kanjo.api.HoldView;
+import org.kanjo.api.InterbankPosition;
 import org.kanjo.api.JournalEntry;
 import org.kanjo.api.PayeeName;
 import org.kanjo.api.PaymentRequestView;
@@ -49,6 +54,7 @@ import org.kanjo.api.PaymentStatus;
 import org.kanjo.api.PaymentView;
 import org.kanjo.api.PublishedName;
 import org.kanjo.api.Statement;
+import org.kanjo.api.TrialBalance;
 import org.kanjo.api.UserSummary;
 import org.kanjo.api.WalletSummary;
 import org.kanjo.codec.Codecs;
@@ -115,6 +121,13 @@ final class ConformanceDriver {
         result.put("freezes", funds.freezes().stream().map(FreezeView.CODEC::toJson).toList());
         yield result;
       }
+      case "books" -> BooksView.CODEC.toJson(kanjo.books(token(it)));
+      case "trial_balance" ->
+          TrialBalance.CODEC.toJson(kanjo.trialBalance(token(it), date(it, "date"), it.has("height") ? it.get("height").asLong() : null, null));
+      case "accruals" -> accruals(it).flatMap(page -> page.accruals().stream()).map(Accrual.CODEC::toJson).toList();
+      case "pay_interest" ->
+          accruals(it).flatMap(page -> author(it).payInterest(page, wallet(it, "counterparty"), date(it, "value_date")).stream()).toList();
+      case "interbank_position" -> InterbankPosition.CODEC.toJson(kanjo.interbankPosition(token(it)));
       case "journal" -> kanjo.journal(wallet(it, "wallet"), token(it)).map(JournalEntry.CODEC::toJson).toList();
       case "wallets" -> kanjo.wallets(user(it, "owner"), null).map(WalletSummary::id).toList();
       case "find_user" -> kanjo.findUser(user(it, "namespace"), text(it, "external_id")).map(UserSummary::id).orElse(null);
@@ -164,7 +177,11 @@ final class ConformanceDriver {
     request.path("signed_by").forEach(party -> transaction.signedBy(accounts.get(party.asString())));
     for (JsonNode operation : request.has("operations") ? request.get("operations") : List.of(request)) {
       transaction.from(operation.has("from") ? wallet(operation, "from") : author(request).wallet());
-      add(transaction, author(request), operation).label(label(operation));
+      add(transaction, author(request), operation);
+      // In these, `category` is one of the chart.
+      if (!List.of("define_category", "classify").contains(text(operation, "call"))) {
+        transaction.label(label(operation));
+      }
     }
     return transaction;
   }
@@ -183,7 +200,7 @@ final class ConformanceDriver {
       case "create_token" -> transaction.createToken(text(it, "symbol"), text(it, "name"), it.get("decimals").asInt(), Policy.DEFAULT);
       case "issue" -> transaction.issue(wallet(it, "to"), money(it));
       case "redeem" -> transaction.redeem(money(it));
-      case "pay" -> transaction.pay(wallet(it, "to"), money(it), reference(it));
+      case "pay" -> transaction.pay(wallet(it, "to"), token(it, it.has("payee_token") ? "payee_token" : "token"), money(it), reference(it));
       case "split" -> {
         List<Part> parts = it.get("parts").valueStream().map(part -> part(part, token(it))).toList();
         yield text(it, "amount").equals("all")
@@ -222,8 +239,19 @@ final class ConformanceDriver {
           List.of(), time(it, "expires_ms"));
       case "agree_bundle" -> transaction.agreeBundle(BundleId.parse(text(it, "bundle")));
       case "decline_bundle" -> transaction.declineBundle(BundleId.parse(text(it, "bundle")));
-      case "pay_interest" -> transaction.payInterest(Codecs.list(WalletId.CODEC).fromJson(it.get("to")), token(it),
-          it.get("rate_ppm").asLong(), it.get("days").asInt(), it.get("year").asInt());
+      case "open_books" -> transaction.openBooks(token(it), ZoneId.of(text(it, "time_zone")), text(it, "default_category"));
+      case "define_category" -> transaction.defineCategory(token(it), text(it, "category"), Side.CODEC.fromJson(it.get("normal_side")));
+      case "classify" -> transaction.classify(token(it), wallet(it, "wallet"), text(it, "category"), date(it, "since"));
+      case "value_date" -> transaction.valueDate(date(it, "date"));
+      case "import_entries" -> transaction.importEntries(token(it), wallet(it, "wallet"), it.get("entries").valueStream()
+          .map(entry -> new ImportedEntry(date(entry, "date"), Side.CODEC.fromJson(entry.get("side")), money(entry, token(it).id()).units(),
+              reference(entry)))
+          .toList());
+      case "close_period" -> transaction.closePeriod(kanjo.trialBalance(token(it), date(it, "date")), "");
+      case "set_interbank_terms" -> transaction.setInterbankTerms(token(it, "other"), token(it).amount(text(it, "limit")),
+          token(it, "settlement_token"), SettlementMode.CODEC.fromJson(it.get("mode")), it.path("enabled").asBoolean(true));
+      case "net_interbank" -> transaction.netInterbank(token(it), token(it, "settlement_token"));
+      case "confirm_settlement" -> transaction.confirmSettlement(token(it, "other"), token(it).amount(text(it, "settled")));
       case "require" -> transaction.require(Condition.CODEC.fromJson(it.get("condition")));
       case "add" -> transaction.add(Operation.CODEC.fromJson(it.get("operation")));
       default -> throw new IllegalArgumentException("unknown call: " + it);
@@ -284,7 +312,24 @@ final class ConformanceDriver {
   }
 
   private Token token(JsonNode request) {
-    return kanjo.token(text(request, "token"));
+    return token(request, "token");
+  }
+
+  private Token token(JsonNode request, String name) {
+    return kanjo.token(text(request, name));
+  }
+
+  private Stream<AccrualPage> accruals(JsonNode it) {
+    var terms = new InterestTerms(new InterestPeriod(date(it, "from"), date(it, "to")), it.get("rate_ppm").asLong(),
+        DayCount.CODEC.fromJson(it.get("day_count")), Rounding.CODEC.fromJson(it.get("rounding")));
+    Side side = it.has("side") ? Side.CODEC.fromJson(it.get("side")) : Side.CREDIT;
+    return it.has("category")
+        ? kanjo.accruals(token(it), text(it, "category"), side, terms)
+        : Stream.of(kanjo.accruals(token(it), Codecs.list(WalletId.CODEC).fromJson(it.get("wallets")), side, terms));
+  }
+
+  private static LocalDate date(JsonNode request, String name) {
+    return Codecs.option(Codecs.DATE).fromJson(request.has(name) ? request.get(name) : JSON.nullNode());
   }
 
   private Money money(JsonNode request) {
@@ -345,8 +390,7 @@ final class ConformanceDriver {
   }
 
   private static DateRange dates(JsonNode request) {
-    return new DateRange(LocalDate.parse(text(request, "from")), LocalDate.parse(text(request, "to")),
-        ZoneId.of(text(request, "time_zone")));
+    return new DateRange(date(request, "from"), date(request, "to"), ZoneId.of(text(request, "time_zone")));
   }
 
   private static Label label(JsonNode request) {

@@ -1,0 +1,61 @@
+package org.kanjo;
+
+import java.io.ByteArrayOutputStream;
+import java.math.BigInteger;
+import java.nio.charset.StandardCharsets;
+import java.util.Arrays;
+import java.util.Comparator;
+import java.util.List;
+import java.util.Objects;
+import java.util.TreeMap;
+import org.kanjo.api.Accrual;
+import org.kanjo.api.AccrualPage;
+import org.kanjo.api.TrialBalance;
+import org.kanjo.api.TrialBalanceLine;
+import org.kanjo.codec.Codecs;
+import org.kanjo.types.AdminAction;
+import org.kanjo.types.Hash;
+
+/** What the books of a token commit to. See {@code docs/concepts/books.md}. */
+public final class Books {
+  private Books() {}
+
+  /** Returns the digest with which a close commits to the lines of a dated trial balance. */
+  public static Hash digest(TrialBalance report) {
+    InvalidArgumentException.check(report.date() != null, "expected a trial balance as of a date");
+    var sums = new TreeMap<TrialBalanceLine, List<BigInteger>>(Comparator.<TrialBalanceLine, String>comparing(it -> it.account().toString())
+        .thenComparing(it -> category(it).getBytes(StandardCharsets.UTF_8), Arrays::compareUnsigned));
+    report.lines().stream().filter(it -> it.debit().add(it.credit()).signum() > 0).forEach(it ->
+        sums.merge(it, List.of(it.debit(), it.credit()), (a, b) -> List.of(a.get(0).add(b.get(0)), a.get(1).add(b.get(1)))));
+    var lines = new ByteArrayOutputStream();
+    sums.forEach((line, amounts) -> {
+      lines.writeBytes(Codecs.STRING.encode(line.account().toString()));
+      lines.writeBytes(Codecs.STRING.encode(category(line)));
+      amounts.forEach(amount -> lines.writeBytes(Codecs.AMOUNT.encode(amount)));
+    });
+    return Hash.tagged("kanjo/trial/1", Codecs.U32.encode(report.token()), Codecs.DATE.encode(report.date()),
+        Codecs.U32.encode((long) sums.size()), lines.toByteArray());
+  }
+
+  /**
+   * Returns the action that closes the books with a trial balance. It commits to the lines that the
+   * caller has seen, whatever digest the node has sent with them.
+   */
+  public static AdminAction closingAction(TrialBalance report) {
+    InvalidArgumentException.check(report.isOver(), "expected a trial balance as of a date that had ended by its last block");
+    return new AdminAction.ClosePeriod(report.token(), report.date(), report.height(), digest(report));
+  }
+
+  /**
+   * Returns the accruals of a page that are above zero, and were not already paid through the
+   * period's last day. One that overlaps another paid period stays, so that the ledger refuses it.
+   */
+  public static List<Accrual> dueAccruals(AccrualPage page) {
+    return page.accruals().stream()
+        .filter(it -> it.amount().signum() > 0 && !page.terms().period().last().equals(it.accruedThrough())).toList();
+  }
+
+  private static String category(TrialBalanceLine line) {
+    return Objects.requireNonNullElse(line.category(), "");
+  }
+}
