@@ -4,7 +4,7 @@ import type { ledger } from "@kanjo/sdk";
 import { Badge } from "@mantine/core";
 import { useCommon } from "../app/i18n";
 import { type Column, DataTable } from "./table";
-import { Amount, Id, Time } from "./values";
+import { Amount, Id, Time, TokenSymbol } from "./values";
 
 const COLORS: Record<ledger.PaymentStatus, string> = {
   held: "indigo",
@@ -53,4 +53,14 @@ export function useHoldAmounts({ token, amount, remaining, captured, tolerance }
   return Object.entries({ amount, captured, remaining, ...(tolerance > 0n && { tolerance }) }).map(
     ([name, units]) => [t.or(`payment.hold.${name}`, name), <Amount units={units} token={token} />] as const,
   );
+}
+
+/** Returns the names and values of a payment's value date, and of its other bank. */
+export function usePaymentNotes({ value_date, payer_token, payee_token }: ledger.PaymentView) {
+  const t = useCommon();
+  return [
+    value_date !== null && ([t("payment.valueDate"), value_date] as const),
+    payer_token !== null && ([t("payment.payerToken"), <TokenSymbol token={payer_token} />] as const),
+    payee_token !== null && ([t("payment.payeeToken"), <TokenSymbol token={payee_token} />] as const),
+  ];
 }

@@ -89,6 +89,18 @@ export function Pager({ page, hasNext, onTurn }: { page: number; hasNext: boolea
   );
 }
 
+/** A table of rows that are all in memory, of which it shows `size` at a time. */
+export function SlicedTable<Row>({ rows, size, ...table }: TableProps<Row> & { rows: readonly Row[]; size: number }) {
+  const [chosen, setPage] = useState(0);
+  const page = chosen * size < rows.length ? chosen : 0;
+  return (
+    <>
+      <DataTable {...table} rows={rows.slice(page * size, (page + 1) * size)} />
+      <Pager page={page} hasNext={(page + 1) * size < rows.length} onTurn={setPage} />
+    </>
+  );
+}
+
 /** The API may return empty pages before the last. So many are skipped for one click. */
 const EMPTY_PAGES_MAX = 8;
 

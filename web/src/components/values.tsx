@@ -1,6 +1,6 @@
 /** Amounts, times, ids and untrusted text. */
 
-import { type ledger, userId, walletId } from "@kanjo/sdk";
+import { balanceKey, type ledger, userId, walletId } from "@kanjo/sdk";
 import { ActionIcon } from "@mantine/core";
 import { useClipboard } from "@mantine/hooks";
 import { Check, Copy } from "lucide-react";
@@ -42,6 +42,63 @@ export function Amount({ units, token, signed }: AmountProps) {
       {text} <small>{reveal(token.symbol)}</small>
     </span>
   );
+}
+
+/**
+ * A wallet's balance. If its category's normal side is debit, as for a loan, a balance below zero
+ * is an ordinary debit balance and no overdraft.
+ */
+export function BalanceAmount({ wallet, ...amount }: { wallet: string; token: ledger.TokenId; units: bigint }) {
+  const [t, { token, units }] = [useCommon(), amount];
+  const { data: isDebitNormal } = useLedger(
+    ["is-debit-normal", wallet, token],
+    async (kanjo, options) => {
+      const { fact } = await kanjo.proveRow("classifications", balanceKey(wallet, token), options);
+      return fact.kind === "state" && fact.record.table === "classification" && fact.record.normal_side === "debit";
+    },
+    { enabled: units < 0n, staleMs: 60_000 },
+  );
+  if (units >= 0n || !isDebitNormal) return <Amount {...amount} />;
+  return (
+    <>
+      <Amount units={-units} token={token} /> <small className="nowrap">{t("debitBalance")}</small>
+    </>
+  );
+}
+
+/** A token's proven symbol. */
+export function TokenSymbol({ token }: { token: ledger.TokenId }) {
+  const { data } = useToken(token);
+  return data ? reveal(data.symbol) : `#${token}`;
+}
+
+/** What a posting says beyond its time and amount: its value date, its interest period, or the other bank. */
+export function PostingNotes({ posting: { value_date, item, from, to } }: { posting: ledger.Posting }) {
+  const t = useCommon();
+  const [bank] = [from, to].flatMap((it) => (typeof it === "object" && "interbank" in it ? [it.interbank.token] : []));
+  const notes = [
+    bank !== undefined && (
+      <>
+        {t("posting.otherBank")} <TokenSymbol token={bank} />
+      </>
+    ),
+    item && "period" in item && t("posting.period", item.period),
+    value_date && t("posting.valueDate", { date: value_date }),
+  ];
+  return notes.map(
+    (note, index) =>
+      note && (
+        <small key={index} className="dimmed sub-line">
+          {note}
+        </small>
+      ),
+  );
+}
+
+/** Returns the wallet that pays or is paid through an account of the journal, at this bank or another. */
+export function walletOf(account: ledger.Account): ledger.WalletId | null {
+  if (typeof account === "string" || "netting" in account) return null;
+  return "balance" in account ? account.balance : "reserved" in account ? account.reserved : account.interbank.wallet;
 }
 
 /** A time in the viewer's zone. Without a `style`, today's times have no date. */

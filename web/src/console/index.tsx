@@ -7,10 +7,12 @@ import { Shell } from "@/app/Shell";
 import { Empty, Loading, Page } from "@/components";
 import {
   ArrowLeftRight,
+  BookOpen,
   Cable,
   GitMerge,
   Headset,
   KeyRound,
+  Landmark,
   Network,
   Scale,
   ScrollText,
@@ -25,14 +27,16 @@ import { InboxPage } from "./approvals/InboxPage";
 import { OfficerProvider } from "./approvals/Officer";
 import { ProposalPage } from "./approvals/ProposalPage";
 import { AuditPage } from "./AuditPage";
+import { BooksPage } from "./books/BooksPage";
+import { TrialBalancePage } from "./books/TrialBalancePage";
 import { BridgesPage } from "./BridgesPage";
 import { ClusterPage } from "./cluster/ClusterPage";
+import { InterbankPage } from "./InterbankPage";
 import { useT } from "./messages";
 import { NettingPage, NettingsPage } from "./NettingPage";
 import { CustomerPage } from "./support/CustomerPage";
 import { PaymentPage } from "./support/PaymentPage";
 import { SupportPage } from "./support/SearchPage";
-import { TrialBalancePage } from "./TrialBalancePage";
 import { ZonesPage } from "./ZonesPage";
 
 // The editor is larger than all other pages together.
@@ -45,8 +49,10 @@ export default function Console() {
     { to: "/console/support", label: t("support.title"), icon: Headset },
     { to: "/console/approvals", label: t("inbox.title"), icon: Stamp },
     { to: "/console/zones", label: t("zones.title"), icon: ArrowLeftRight },
+    { to: "/console/interbank", label: t("interbank.title"), icon: Landmark },
     { to: "/console/netting", label: t("netting.title"), icon: GitMerge },
     { to: "/console/bridges", label: t("bridges.title"), icon: Cable },
+    { to: "/console/books", label: t("books.title"), icon: BookOpen },
     { to: "/console/trial-balance", label: t("trial.title"), icon: Scale },
     { to: "/console/sql", label: t("sql.title"), icon: SquareTerminal },
     { to: "/console/keys", label: t("keys.title"), icon: KeyRound },
@@ -74,6 +80,8 @@ export default function Console() {
               <Route path="netting" element={<NettingsPage />} />
               <Route path="netting/:id" element={<NettingPage />} />
               <Route path="bridges" element={<BridgesPage />} />
+              <Route path="interbank" element={<InterbankPage />} />
+              <Route path="books" element={<BooksPage />} />
               <Route path="trial-balance" element={<TrialBalancePage />} />
               <Route path="sql" element={<SqlPage />} />
               <Route path="keys" element={<ApiKeysPage />} />

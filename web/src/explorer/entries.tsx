@@ -1,9 +1,8 @@
 /** Tables of postings and of transactions, as the node reports them. */
 
-import { Account, Amount, type Column, DataTable, Id, Pager, SafeText, Time } from "@/components";
+import { Account, Amount, type Column, Id, SafeText, SlicedTable, Time } from "@/components";
 import type { ledger } from "@kanjo/sdk";
 import { ArrowRight } from "lucide-react";
-import { useState } from "react";
 import { Outcome, Party } from "./fields";
 import { useT, useTerm } from "./i18n";
 
@@ -76,17 +75,6 @@ export function useEventColumns(): Column<ledger.Event>[] {
 
 /** A transaction can have thousands of postings, and each row looks up two names. */
 export function PostingTable({ label, entries }: { label: string; entries: ledger.JournalEntry[] }) {
-  const [columns, postings, [page, setPage]] = [usePostingColumns(), postingsOf(entries), useState(0)];
-  const end = (page + 1) * PAGE_SIZE;
-  return (
-    <>
-      <DataTable
-        label={label}
-        columns={columns}
-        rows={postings.slice(end - PAGE_SIZE, end)}
-        rowKey={(it) => it.posting}
-      />
-      <Pager page={page} hasNext={end < postings.length} onTurn={setPage} />
-    </>
-  );
+  const [columns, rows] = [usePostingColumns(), postingsOf(entries)];
+  return <SlicedTable {...{ label, columns, rows }} size={PAGE_SIZE} rowKey={(it) => it.posting} />;
 }

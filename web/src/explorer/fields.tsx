@@ -25,18 +25,20 @@ const names = (text: string) => new Set(text.split(/\s+/));
 
 const AMOUNTS = names(`amount balance balances claims credit fee flat floor given held issued max_amount max_balance
   max_day max_fee max_payment overdraft paid paid_today posted put_in redeemed refunded remaining reserved shortfall
-  available booked supply_cap taken taken_out captured counted fee_paid tolerance`);
+  available booked supply_cap taken taken_out captured counted fee_paid tolerance limit settled total`);
 const BRIDGE_AMOUNTS = names(`daily in_flight minimum unclaimed used`);
 const EVM_BYTES = names(`batch code data input output raw signatures`);
 const DURATIONS = names(`after_ms delay_ms gathering_ms milliseconds notice_ms proving_ms round_ms
   trusting_period_ms window_ms`);
 const FREE_TEXT =
-  names(`category code comment denom external_id idempotency_key metadata name note reason reference schema
+  names(`category code comment default_category denom external_id idempotency_key metadata name note reason reference schema
   symbol text values`);
 const TERMS = names(
-  `clawback direction kind on_insufficient_funds portion resource role side status table target type`,
+  `clawback day_count direction kind mode normal_side on_insufficient_funds portion resource role rounding side status
+  table target type`,
 );
 const TRANSACTIONS = names(`original originals trail transaction_id`);
+const TOKENS = names(`guests other payee_token settlement_token token`);
 const ITEMS_SHOWN = 20;
 const DIGITS_SHOWN = 200;
 /** The longest timeout of a transfer. In a record, the field of the same name is a time. */
@@ -76,15 +78,14 @@ export function Bytes({ digits }: { digits: string }) {
 
 function NumberValue({ name, value }: { name: string; value: number }) {
   const [language, genesis] = [useLanguage(), use(OfflineGenesis)];
-  if (name === "token" || name === "guests")
-    return genesis ? (genesis.tokens[value - 1]?.symbol ?? `#${value}`) : <TokenLink id={value} />;
+  if (TOKENS.has(name)) return genesis ? (genesis.tokens[value - 1]?.symbol ?? `#${value}`) : <TokenLink id={value} />;
   if (DURATIONS.has(name)) return formatDuration(value, language);
   if (name === "chain_id") return value;
   if (name === "at_ms" && value === 0) return "—";
   if (name === "timeout_s" && value <= TIMEOUT_MAX_S) return formatDuration(1000 * value, language);
   if (name === "timeout_s" || name === "time_s") return <Time ms={1000 * value} style="full" />;
   if (name.endsWith("_ms")) return <Time ms={value} style="full" />;
-  return name === "height" ? <Height value={value} /> : formatNumber(value);
+  return name === "height" || name === "backdated_height" ? <Height value={value} /> : formatNumber(value);
 }
 
 function TextValue({ name, value }: { name: string; value: string }) {
@@ -97,7 +98,7 @@ function TextValue({ name, value }: { name: string; value: string }) {
   if (name === "payment") return <Id value={value} to={`/transactions/${value.slice(0, 64)}`} />;
   if (/^(\w+:)?[\da-f]{32,}$/.test(value)) return <Id value={value} transaction={TRANSACTIONS.has(name)} />;
   if (name === "result") return <Outcome result={value} />;
-  return TERMS.has(name) && /^[a-z_]+$/.test(value) ? term(value) : <SafeText>{value}</SafeText>;
+  return TERMS.has(name) && /^[a-z_\d]+$/.test(value) ? term(value) : <SafeText>{value}</SafeText>;
 }
 
 /** Shows the first items, and more on request. */
@@ -154,9 +155,12 @@ export function Fields({ of, omit = [], token }: { of: object; omit?: string[]; 
   const own = [table === "token" && id, named, token].find((it) => typeof it === "number");
   const fields = Object.entries(of).filter(([name, value]) => !omit.includes(name) && !isBlank(value));
   const chain = /^(contract|evm_)/.test(`${kind}`) ? "own" : /^bridge/.test(`${kind}`) ? "foreign" : use(EvmChain);
+  // An order names the payee's token by its number in the financial zone, which may not be this ledger.
+  const show = (name: string, value: unknown) =>
+    name === "payee_token" && "payer" in of ? `#${value}` : <Value name={name} value={value} token={own} />;
   return (
     <EvmChain value={chain}>
-      <Facts items={fields.map(([name, value]) => [term(name), <Value name={name} value={value} token={own} />])} />
+      <Facts items={fields.map(([name, value]) => [term(name), show(name, value)])} />
     </EvmChain>
   );
 }

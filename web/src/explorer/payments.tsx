@@ -64,5 +64,10 @@ export function StatusPanel({ ids }: { ids: string[] }) {
 export function statusIdsOf(entries: ledger.JournalEntry[]): string[] {
   const idOf = (it: ledger.JournalEntry) => (it.kind === "hold" ? it.item : (it.payment_id ?? it.refunded_payment));
   const ofWallets = entries.filter((it) => it.wallet && it.counterparty.startsWith("kjw1"));
-  return [...new Set(ofWallets.flatMap((it) => idOf(it) ?? []))];
+  // A payment between banks has two legs. The payee's, which comes first, stands for both.
+  const received = new Set(
+    ofWallets.filter((it) => it.counterparty_token && it.direction === "credit").map((it) => it.posting),
+  );
+  const shown = ofWallets.filter((it) => !received.has(it.posting - 1));
+  return [...new Set(shown.flatMap((it) => idOf(it) ?? []))];
 }

@@ -1,10 +1,10 @@
 /** The holds, schedules and other rows that concern a user, wallet or token. */
 
-import { Account, Amount, type Column, Id, PagedTable, Time } from "@/components";
+import { Account, Amount, type Column, Id, PagedTable, SafeText, Time } from "@/components";
 import { ledger, locate } from "@kanjo/sdk";
 import { NativeSelect } from "@mantine/core";
 import { useState } from "react";
-import { AddressLink, remainingOf, TransferStatus } from "./fields";
+import { AddressLink, remainingOf, TokenLink, TransferStatus } from "./fields";
 import { useT, useTerm } from "./i18n";
 import { Reported, type Row } from "./proven";
 
@@ -67,6 +67,9 @@ export function RelatedRows({ of, tables }: { of: string | number; tables: [ledg
   const detail = ({ record }: ledger.RecordView) => {
     if (record.table === "action") return term(record.action.type);
     if (record.table === "authority") return term(record.role);
+    if (record.table === "category" || record.table === "classification") return <SafeText>{record.category}</SafeText>;
+    if (record.table === "close") return record.through;
+    if (record.table === "interbank") return <TokenLink id={record.other} />;
     if (record.table === "pending")
       return (
         <>

@@ -10,7 +10,7 @@ import { useLanguage } from "@/app/i18n";
 import { useLedger } from "@/app/queries";
 import { isForged, ProofMark } from "@/components/ProofMark";
 import { Empty } from "@/components/states";
-import { Amount, Time } from "@/components/values";
+import { Amount, BalanceAmount, Time } from "@/components/values";
 import { balanceOf, bookedOf, statesOf, useBalanceOrder, useBalances, useOwner, useRecoveries } from "./account";
 import { Line, useReturns } from "./Line";
 import { Problem, Proven, Screen, useT } from "./parts";
@@ -102,14 +102,14 @@ function Balance({ state }: { state: ledger.WalletStateRecord }) {
   return (
     <div className="balance">
       <small>{t(reserved > 0n ? "home.available" : "home.balance")}</small>
-      <Amount units={balanceOf(state)} token={state.token} />
+      <BalanceAmount units={balanceOf(state)} wallet={state.wallet} token={state.token} />
       {reserved > 0n && (
         <>
           <small>
             {t("home.reserved")} <Amount units={reserved} token={state.token} />
           </small>
           <small>
-            {t("home.booked")} <Amount units={bookedOf(state)} token={state.token} />
+            {t("home.booked")} <BalanceAmount units={bookedOf(state)} wallet={state.wallet} token={state.token} />
           </small>
         </>
       )}
@@ -191,7 +191,7 @@ export function Home() {
                     .filter((it) => it !== shown)
                     .map((state) => (
                       <button key={state.token} type="button" onClick={() => setChosen(state.token)}>
-                        <Amount units={balanceOf(state)} token={state.token} />
+                        <BalanceAmount units={balanceOf(state)} wallet={state.wallet} token={state.token} />
                       </button>
                     ))}
                 </div>
@@ -243,11 +243,11 @@ function Months({ state }: { state: ledger.WalletStateRecord }) {
         <dl className="card terms">
           <dt>{t("passbook.opening")}</dt>
           <dd>
-            <Amount units={bookedBalance(month.data.fact.opening)} token={state.token} />
+            <BalanceAmount units={bookedBalance(month.data.fact.opening)} wallet={state.wallet} token={state.token} />
           </dd>
           <dt>{t("passbook.closing")}</dt>
           <dd>
-            <Amount units={bookedBalance(month.data.fact.closing)} token={state.token} />
+            <BalanceAmount units={bookedBalance(month.data.fact.closing)} wallet={state.wallet} token={state.token} />
           </dd>
           {month.data.fact.closing.reserved > 0n && (
             <>
@@ -257,7 +257,7 @@ function Months({ state }: { state: ledger.WalletStateRecord }) {
               </dd>
               <dt>{t("home.available")}</dt>
               <dd>
-                <Amount units={month.data.fact.closing.balance} token={state.token} />
+                <BalanceAmount units={month.data.fact.closing.balance} wallet={state.wallet} token={state.token} />
               </dd>
             </>
           )}

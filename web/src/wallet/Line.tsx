@@ -5,8 +5,8 @@ import { ArrowDownLeft, ArrowUpRight, Clock } from "lucide-react";
 import { Link } from "react-router";
 import { useCommon } from "@/app/i18n";
 import { useLedger } from "@/app/queries";
-import { Amount, SafeText, Time } from "@/components/values";
-import { useOwner, walletOf } from "./account";
+import { Amount, BalanceAmount, PostingNotes, SafeText, Time, walletOf } from "@/components/values";
+import { useOwner } from "./account";
 import { ShortParty } from "./names";
 import { useT } from "./parts";
 
@@ -88,6 +88,7 @@ export function Line({
             <SafeText>{posting.reference}</SafeText>
           </small>
         )}
+        <PostingNotes posting={posting} />
         {status === "held" && hold ? (
           <small className="status">
             {t("passbook.remaining")} <Amount units={hold.remaining} token={token} />
@@ -106,7 +107,7 @@ export function Line({
           <Amount units={isCredit ? posting.amount : -posting.amount} token={token} signed />
           {hasBalance && (
             <small>
-              <Amount units={bookedBalance(after)} token={token} />
+              <BalanceAmount units={bookedBalance(after)} {...{ wallet, token }} />
             </small>
           )}
         </span>

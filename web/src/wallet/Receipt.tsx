@@ -6,7 +6,7 @@ import { Printer } from "lucide-react";
 import { useParams } from "react-router";
 import { useCommon } from "@/app/i18n";
 import { useLedger } from "@/app/queries";
-import { PaymentBadge, Timeline, useHoldAmounts } from "@/components/payments";
+import { PaymentBadge, Timeline, useHoldAmounts, usePaymentNotes } from "@/components/payments";
 import { isForged, ProofMark } from "@/components/ProofMark";
 import { Amount, SafeText, Time } from "@/components/values";
 import { useOwner, usePaymentProof } from "./account";
@@ -49,11 +49,13 @@ function Sheet({ of, terms }: { of: ledger.PaymentView | ledger.HoldView; terms:
 function PaymentReceipt({ payment }: { payment: ledger.PaymentView }) {
   const [t, common, { wallet }, proof] = [useT(), useCommon(), useOwner(), usePaymentProof(payment)];
   const { token, amount, fee, refunded, reversed, failure } = payment;
-  const [money, isPayer] = [(units: bigint) => <Amount units={units} token={token} />, payment.from === wallet];
+  const money = (units: bigint) => <Amount units={units} token={token} />;
+  const isPayer = payment.from === wallet && payment.payer_token === null;
   const terms: Term[] = [
     [common("payment.time"), <Time ms={payment.time_ms} style="full" />],
+    ...usePaymentNotes(payment),
     payment.kind !== "payment" && [t("receipt.kind"), t.or(`kinds.${payment.kind}`, payment.kind)],
-    failure && [t("receipt.failure"), t.or(`errors.${failure}`, failure)],
+    failure && [t("receipt.failure"), t.or(`errors.${failure}`, common.or(`errors.${failure}`, failure))],
     !failure && [t(isPayer ? "pay.fee" : "receipt.payersFee"), money(fee)],
     !failure && isPayer && [t("pay.total"), money(amount + fee)],
     refunded > 0n && [common("payment.statuses.refunded"), money(refunded)],

@@ -17,6 +17,7 @@ import { useMutation } from "@tanstack/react-query";
 import { createContext, use } from "react";
 import { useKanjo } from "@/app/connection";
 import { refresh, useLedger } from "@/app/queries";
+import { walletOf } from "@/components/values";
 import { isOutage } from "@/components/states";
 import { readPaidToken, readSeen, type Seen, writeSeen } from "./storage";
 
@@ -105,16 +106,6 @@ export const balanceOf = ({ balance, extra }: ledger.WalletStateRecord) => balan
 
 /** Includes the money on hold, so that it does not rise when a hold is released. */
 export const bookedOf = (state: ledger.WalletStateRecord) => balanceOf(state) + (state.extra?.reserved ?? 0n);
-
-/** Returns the wallet that has an account of the journal. */
-export const walletOf = (account: ledger.Account) =>
-  typeof account === "string"
-    ? null
-    : "balance" in account
-      ? account.balance
-      : "reserved" in account
-        ? account.reserved
-        : null;
 
 /**
  * Proves a payment's posting from this wallet's statement of that day, because a payee may not read

@@ -91,8 +91,10 @@ export async function readRecentPayees(kanjo: Kanjo, wallet: ledger.WalletId, op
   const payees = new Set<ledger.WalletId>();
   let read = 0;
   try {
-    for await (const { from, to, kind } of kanjo.payments({ wallet, ...options })) {
-      if (from === wallet && (kind === "payment" || kind === "split")) payees.add(to);
+    for await (const { from, to, kind, payer_token, payee_token } of kanjo.payments({ wallet, ...options })) {
+      // The wallet would pay a customer of another bank in the wrong token.
+      const isWithinBank = payer_token === null && payee_token === null;
+      if (from === wallet && isWithinBank && (kind === "payment" || kind === "split")) payees.add(to);
       if (payees.size === RECENT_PAYEES_MAX || ++read === RECENT_PAYMENTS_READ) break;
     }
   } catch (error) {

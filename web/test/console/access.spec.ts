@@ -107,7 +107,8 @@ test("a customer's key opens no page that needs more, and the node refuses it to
   await page.goto("/#/console");
   await signIn(page, key);
   await expect(page.getByText("Alerts about clients need the scope “monitor”.")).toBeVisible();
-  for (const route of ["approvals", "approvals/new", "zones", "netting", "trial-balance", "sql", "keys", "audit"]) {
+  const reports = ["zones", "interbank", "netting", "books", "trial-balance", "sql"];
+  for (const route of ["approvals", "approvals/new", ...reports, "keys", "audit"]) {
     await page.goto(`/#/console/${route}`);
     await expect(
       page.getByText(`This page needs the scope “${/keys|audit/.test(route) ? "administer" : "read-all"}”`),

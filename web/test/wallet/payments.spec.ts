@@ -1,5 +1,6 @@
 import { walletId } from "@kanjo/sdk";
 import { type DevNode, expect, expectAccessible, inspect, tamper } from "../support";
+import { createBanks, TERMS } from "../support/banks";
 import { test } from "./phone";
 
 const yen = async (node: DevNode, wallet: string) => `${(await node.kanjo.balance(wallet, "JPY")).balance}`;
@@ -283,4 +284,29 @@ test("a reversed payment says so in the passbook and in the explorer", async ({ 
     await expect(panel).toContainText(/Reversed.*order-4.*Held.*50\.00.*Captured.*30\.00.*Reversed.*30\.00/);
     await inspect(page, `reversed-${name}`);
   }
+});
+
+test("the passbook shows a payment from another bank with a proven receipt, and value dates", async ({
+  node,
+  newPhone,
+}) => {
+  const [{ kanjo, operator }, bank] = [node, await createBanks(node)];
+  const [alice, shop] = [await (await newPhone()).signUp(), await node.customer("Shop", "0")];
+  await operator.setInterbankTerms({ token: "AJPY", other: "BJPY", ...TERMS });
+  await operator.openBooks({ token: "AJPY", timeZone: "Asia/Tokyo", defaultCategory: "liabilities" });
+  await operator
+    .transaction()
+    .valueDate("2024-02-29")
+    .issue({ to: alice.wallet, amount: "50", token: "AJPY" })
+    .submit();
+  await bank.issue({ to: shop.wallet, amount: "700", token: "BJPY" });
+  await shop.pay({ to: alice.wallet, amount: "700", token: "BJPY", payeeToken: "AJPY" });
+
+  await alice.open(`/passbook/${(await kanjo.token("AJPY")).id}`);
+  await expect(alice.page.locator(".rows > li")).toHaveText([/Other bank: BJPY.*\+700 AJPY/, /Value date 2024-02-29/]);
+  await alice.inspect("interbank");
+  await alice.page.getByRole("link", { name: "Received" }).click();
+  await alice.see("Payer's currency");
+  await alice.see(shop.wallet);
+  await expect(alice.page.locator("[data-proof=verified]")).toBeVisible();
 });

@@ -11,6 +11,7 @@ import { Circle, CircleCheck, CircleX } from "lucide-react";
 import { useState } from "react";
 import { useParams } from "react-router";
 import { ScopedPage } from "../access";
+import { ClosingCheck, useClosingCheck } from "../books/closing";
 import { useT } from "../messages";
 import { Failure } from "../shared";
 import { type Officer, OfficerButton, submitAs, useOfficer } from "./Officer";
@@ -30,6 +31,10 @@ function Decision({ record, officer }: { record: Action; officer: Officer }) {
   const { executes, evidence } = effectOf(record, [...approved_by, officer.user]);
   const [isHolder, hasApproved] = [deciders.holders.includes(officer.user), approved_by.includes(officer.user)];
   const mayApprove = status === "proposed" && isHolder && !hasApproved;
+  // The ledger cannot check the digest of a close, and a close is for good.
+  const close = record.action.type === "close_period" ? record.action : null;
+  const { isRight } = useClosingCheck(close);
+  const [isDisputed, isApprovable] = [isRight === false, !close || isRight];
   const mayReject =
     isHolder || officer.user === record.maker || ("user" in record.action && officer.user === record.action.user);
   const mayFinish = typeof status === "object" && status.waiting <= Date.now();
@@ -38,13 +43,16 @@ function Decision({ record, officer }: { record: Action; officer: Officer }) {
     loading: decide.isPending && decide.variables.type === operation.type,
     disabled: decide.isPending || !isChecked,
   });
-  const note = mayApprove
-    ? executes && record.action.type !== "recover"
-      ? "executes"
-      : "counts"
-    : hasApproved
-      ? "approved"
-      : !isHolder && "notHolder";
+  const note =
+    mayApprove && isDisputed
+      ? "disputed"
+      : mayApprove
+        ? executes && record.action.type !== "recover"
+          ? "executes"
+          : "counts"
+        : hasApproved
+          ? "approved"
+          : !isHolder && "notHolder";
   return (
     <Stack gap="sm">
       {note && <Text size="sm">{t(`decide.${note}`, { role: t(`roles.${deciders.role}`) })}</Text>}
@@ -57,7 +65,9 @@ function Decision({ record, officer }: { record: Action; officer: Officer }) {
       )}
       <Failure error={decide.error} />
       <Group gap="xs" grow preventGrowOverflow={false}>
-        {mayApprove && <Button {...button({ type: "approve_action", action, evidence })}>{t("decide.approve")}</Button>}
+        {mayApprove && isApprovable && (
+          <Button {...button({ type: "approve_action", action, evidence })}>{t("decide.approve")}</Button>
+        )}
         {mayFinish && <Button {...button({ type: "finish_action", action })}>{t("decide.finish")}</Button>}
         {mayReject && (
           <Button variant="light" color="red" {...button({ type: "reject_action", action })}>
@@ -119,12 +129,15 @@ function ProvenAction({ id }: { id: string }) {
   const mark = <ProofMark query={{ data: data?.proof, error }} covers={t("review.covers")} />;
   // Nothing is shown, and so nothing can be signed, unless the latest proofs hold.
   return (
-    <div className="split">
-      <Panel title={t(data?.status === "proposed" ? "review.title" : "review.details")} actions={mark}>
-        {error ? <Failure error={error} /> : data ? <Review dossier={data} /> : <Loading />}
-      </Panel>
-      {data && !error && <Approvals record={data} />}
-    </div>
+    <>
+      <div className="split">
+        <Panel title={t(data?.status === "proposed" ? "review.title" : "review.details")} actions={mark}>
+          {error ? <Failure error={error} /> : data ? <Review dossier={data} /> : <Loading />}
+        </Panel>
+        {data && !error && <Approvals record={data} />}
+      </div>
+      {!error && data?.action.type === "close_period" && <ClosingCheck close={data.action} />}
+    </>
   );
 }
 

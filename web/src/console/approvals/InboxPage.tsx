@@ -1,7 +1,7 @@
 /** The maker-checker inbox. Its lists are the node's word; an action's own page proves it. */
 
 import { useLedger } from "@/app/queries";
-import { Account, Amount, type Column, Empty, Id, PagedTable, Panel, SafeText, Time } from "@/components";
+import { Account, Amount, type Column, Empty, Id, PagedTable, Panel, SafeText, Time, TokenSymbol } from "@/components";
 import type { ledger } from "@kanjo/sdk";
 import { Button } from "@mantine/core";
 import { CircleCheck, Plus } from "lucide-react";
@@ -11,7 +11,6 @@ import { useT } from "../messages";
 import { loadRecords, type Row, useTokenChoice } from "../shared";
 import { OfficerButton } from "./Officer";
 import { authorityOf, progressOf, proveDeciders } from "./proofs";
-import { TokenSymbol } from "./Review";
 import { StateBadge } from "./status";
 
 type Action = Row<"action"> & { time_ms: number };
@@ -19,6 +18,7 @@ type Action = Row<"action"> & { time_ms: number };
 function Subject({ action }: { action: ledger.AdminAction }) {
   const t = useT();
   if ("amount" in action) return <Amount units={action.amount} token={action.token} />;
+  if (action.type === "close_period") return <span className="nowrap">{action.through}</span>;
   if (action.type === "reverse") {
     return action.originals.length === 1 ? (
       <Id value={action.originals[0]!} transaction />

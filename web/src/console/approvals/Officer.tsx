@@ -20,6 +20,7 @@ import {
   Passkey,
   type Receipt,
   type Signer,
+  type TransactionBuilder,
   userId,
 } from "@kanjo/sdk";
 import { Button, Divider, Input, PasswordInput, Stack, Text, TextInput } from "@mantine/core";
@@ -54,19 +55,20 @@ export function OfficerProvider({ children }: { children: ReactNode }) {
 
 export const useOfficer = () => use(OfficerContext)[0];
 
-/** Signs one operation and waits until it is final. */
-export const submitAs = (
-  kanjo: Kanjo,
-  { signer, ...account }: Officer,
-  operation: ledger.Operation,
-  idempotencyKey?: string,
-) => kanjo.account(signer, account).transaction({ idempotencyKey }).add(operation).submit();
+/** One operation, or a function that adds several. */
+export type Content = ledger.Operation | ((transaction: TransactionBuilder) => TransactionBuilder);
 
-/** Submits one operation. If the outcome is unknown, signing again does not make it take effect twice. */
-export function useSubmission(officer: Officer, operation: ledger.Operation, onDone: (receipt: Receipt) => void) {
+/** Signs a transaction and waits until it is final. */
+export function submitAs(kanjo: Kanjo, { signer, ...account }: Officer, content: Content, idempotencyKey?: string) {
+  const transaction = kanjo.account(signer, account).transaction({ idempotencyKey });
+  return (typeof content === "function" ? content(transaction) : transaction.add(content)).submit();
+}
+
+/** Submits a transaction. If the outcome is unknown, signing again does not make it take effect twice. */
+export function useSubmission(officer: Officer, content: Content, onDone: (receipt: Receipt) => void) {
   const [kanjo, attempt] = [useKanjo(), useRef(crypto.randomUUID())];
   return useMutation({
-    mutationFn: () => submitAs(kanjo, officer, operation, attempt.current),
+    mutationFn: () => submitAs(kanjo, officer, content, attempt.current),
     onError: (error) => void (error instanceof FailedError && (attempt.current = crypto.randomUUID())),
     onSuccess(receipt) {
       void refresh();

@@ -3,17 +3,7 @@
 import { useKanjo } from "@/app/connection";
 import { Columns, Facts, Panel, ProofMark, Time } from "@/components";
 import { ApiError, InvalidArgumentError, type Kanjo, ledger, type Token } from "@kanjo/sdk";
-import {
-  Button,
-  Group,
-  NativeSelect,
-  SegmentedControl,
-  Stack,
-  Text,
-  Textarea,
-  TextInput,
-  type TextInputProps,
-} from "@mantine/core";
+import { Button, Group, NativeSelect, SegmentedControl, Stack, Text, Textarea, TextInput } from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { useNavigate, useSearchParams } from "react-router";
@@ -30,6 +20,7 @@ import {
   useTokenChoice,
   wordsOf,
 } from "../shared";
+import { AmountInput, IdInput } from "../forms";
 import { type Officer, OfficerButton, useOfficer, useSubmission } from "./Officer";
 import { type Dossier, effectOf, proveDraft, transactionOf } from "./proofs";
 import { Review } from "./Review";
@@ -43,14 +34,15 @@ type Kind = (typeof KINDS)[number];
 
 /**
  * Returns what is left of a payment whose transaction made others too, such as one part of a split.
- * Reversing that transaction would undo them all.
+ * Reversing that transaction would undo them all. A payment between banks counts as such a part.
  */
 async function restOfPart(kanjo: Kanjo, payment: string): Promise<bigint | ""> {
+  const { refundable, payer_token } = await kanjo.payment(payment);
   const isOnly = await kanjo.payment(transactionOf(payment)).then(
-    () => true,
+    () => payer_token === null,
     (error: unknown) => (error instanceof ApiError && error.status === 400 ? false : Promise.reject(error)),
   );
-  return isOnly ? "" : (await kanjo.payment(payment)).refundable;
+  return isOnly ? "" : refundable;
 }
 
 /** Throws `InvalidArgumentError` if an id or the amount is malformed. */
@@ -80,12 +72,6 @@ async function draftOf(kanjo: Kanjo, type: Kind, token: Token, form: FormData): 
   });
   return proveDraft(kanjo, request, named);
 }
-
-const IdInput = (props: TextInputProps) => <TextInput required spellCheck={false} autoComplete="off" {...props} />;
-
-const AmountInput = (props: TextInputProps) => (
-  <TextInput name="amount" inputMode="decimal" autoComplete="off" {...props} />
-);
 
 function TargetFields({ initial }: { initial: string }) {
   const [t, [extent, setExtent]] = [useT(), useState("account")];
@@ -235,6 +221,28 @@ function Signature({ dossier, officer }: { dossier: Dossier; officer: Officer })
   );
 }
 
+/** Shows a proven draft, and lets the officer propose it. */
+export function DraftReview({ dossier, onEdit }: { dossier: Dossier; onEdit: () => void }) {
+  const t = useT();
+  return (
+    <Panel
+      title={t("review.title")}
+      actions={<ProofMark query={{ data: dossier.proof, error: null }} covers={t("propose.covers")} />}
+    >
+      <Stack ref={focus} tabIndex={-1} className="focus-target">
+        <Review dossier={dossier} />
+        <Facts items={[[t("inbox.deadline"), <Time ms={dossier.expires_ms} style="full" />]]} />
+        <Signing>{(officer) => <Signature key={officer.user} {...{ dossier, officer }} />}</Signing>
+        <Group justify="center">
+          <Button variant="subtle" color="gray" onClick={onEdit}>
+            {t("propose.edit")}
+          </Button>
+        </Group>
+      </Stack>
+    </Panel>
+  );
+}
+
 function Proposal() {
   const [t, officer, [dossier, setDossier]] = [useT(), useOfficer(), useState<Dossier | null>(null)];
   return (
@@ -246,23 +254,7 @@ function Proposal() {
     >
       <div className="form-page">
         <ProposalForm onReview={setDossier} isHidden={dossier !== null} />
-        {dossier && (
-          <Panel
-            title={t("review.title")}
-            actions={<ProofMark query={{ data: dossier.proof, error: null }} covers={t("propose.covers")} />}
-          >
-            <Stack ref={focus} tabIndex={-1} className="focus-target">
-              <Review dossier={dossier} />
-              <Facts items={[[t("inbox.deadline"), <Time ms={dossier.expires_ms} style="full" />]]} />
-              <Signing>{(officer) => <Signature key={officer.user} {...{ dossier, officer }} />}</Signing>
-              <Group justify="center">
-                <Button variant="subtle" color="gray" onClick={() => setDossier(null)}>
-                  {t("propose.edit")}
-                </Button>
-              </Group>
-            </Stack>
-          </Panel>
-        )}
+        {dossier && <DraftReview dossier={dossier} onEdit={() => setDossier(null)} />}
       </div>
     </ScopedPage>
   );

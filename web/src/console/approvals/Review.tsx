@@ -2,8 +2,8 @@
 
 import { formatDuration, reveal } from "@/app/format";
 import { useLanguage } from "@/app/i18n";
-import { useLedger, useToken } from "@/app/queries";
-import { Amount, Facts, Height, Id, isForged, SafeText, Time } from "@/components";
+import { useLedger } from "@/app/queries";
+import { Amount, Facts, Height, Id, isForged, SafeText, Time, TokenSymbol } from "@/components";
 import { type ledger, stringify } from "@kanjo/sdk";
 import { Stack } from "@mantine/core";
 import type { ReactNode } from "react";
@@ -33,11 +33,6 @@ export function Party({ id, isShort }: { id: string; isShort?: boolean }) {
       <Id value={id} full={!isShort} />
     </span>
   );
-}
-
-export function TokenSymbol({ token }: { token: ledger.TokenId }) {
-  const { data } = useToken(token);
-  return data ? reveal(data.symbol) : `#${token}`;
 }
 
 const Parties = ({ ids }: { ids: string[] }) => ids.map((id) => <Party key={id} id={id} />);
@@ -103,6 +98,12 @@ function useTerms(action: ledger.AdminAction): Item[] {
       return [
         [t("review.block"), <Height value={action.height} />],
         [t("review.header"), <Id value={action.header} full />],
+      ];
+    case "close_period":
+      return [
+        [t("closing.through"), action.through],
+        [t("trial.asOf"), <Height value={action.height} />],
+        [t("closing.digest"), <Id value={action.trial_balance} full />],
       ];
     case "reverse":
       return [];

@@ -64,9 +64,10 @@ const ROLES = {
   set_role: "governor",
   recover: "guardian",
   audit: "auditor",
+  close_period: "accountant",
 } as const satisfies Record<ledger.AdminAction["type"], ledger.Role>;
 
-const TOKEN_ROLES = ["issuer", "freezer", "reverser", "approver", "governor", "auditor"] as const;
+const TOKEN_ROLES = ["issuer", "freezer", "reverser", "approver", "governor", "auditor", "accountant"] as const;
 
 /** The users who decide on an action. */
 export interface Deciders {
@@ -197,7 +198,9 @@ async function paymentOf(kanjo: Kanjo, { proof, changes }: Reversed, id: string)
   const isNamed = payment.id === id || transactionOf(payment.id) === id;
   const signed = { from, to, ...proof.fact.transaction.body.operations[operation] };
   const hasChanged = (wallet: ledger.WalletId) => changes.some((it) => it.wallet === wallet);
-  if (isNamed && signed.from === from && signed.to === to && hasChanged(from) && hasChanged(to)) return payment;
+  // A payer at another bank has paid in another token.
+  const hasPaid = payment.payer_token !== null || hasChanged(from);
+  if (isNamed && signed.from === from && signed.to === to && hasPaid && hasChanged(to)) return payment;
   throw new ProofError("value_mismatch", "The node's payment differs from its proven transaction.");
 }
 
@@ -224,6 +227,10 @@ export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest, na
   const { action } = request;
   const deciders = await proveDeciders(kanjo, authorityOf(action), {});
   if ("target" in action) return { ...request, deciders, reversed: [], proof: await proveSubject(kanjo, action) };
+  if (action.type === "close_period") {
+    const proof = await proveSubject(kanjo, { token: action.token, target: "token" });
+    return { ...request, deciders, reversed: [], proof };
+  }
   if (action.type === "seize") {
     const { token, from, to } = action;
     await proveSubject(kanjo, { token, target: { wallet: to } });

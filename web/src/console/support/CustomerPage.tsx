@@ -2,13 +2,13 @@
 
 import { useKanjo } from "@/app/connection";
 import { useLedger } from "@/app/queries";
-import { Account, Amount, type Column, Facts, Id, Loaded, PagedTable, Panel, SafeText, Time } from "@/components";
+import { Account, BalanceAmount, type Column, Facts, Id, Loaded, PagedTable, Panel, SafeText } from "@/components";
+import { Time, TokenSymbol } from "@/components";
 import { type Kanjo, ledger, walletId } from "@kanjo/sdk";
 import { Badge, Button, Stack } from "@mantine/core";
 import { Snowflake } from "lucide-react";
 import { Link, useParams } from "react-router";
 import { ScopedPage } from "../access";
-import { TokenSymbol } from "../approvals/Review";
 import { useT } from "../messages";
 import type { Options } from "../shared";
 import { proposalRoute } from "./parts";
@@ -66,7 +66,10 @@ function Wallets({ user }: { user: ledger.UserId }) {
   const t = useT();
   const amount = (name: "booked" | "reserved" | "available", wide?: boolean): Column<Holding> => ({
     header: t(`support.${name}`),
-    cell: ({ balance }) => balance && <Amount units={balance[name]} token={balance.token} />,
+    cell: ({ wallet, balance }) =>
+      name === "available" && balance?.category?.normal_side === "debit"
+        ? t("support.needsNoFunds")
+        : balance && <BalanceAmount units={balance[name]} wallet={wallet.id} token={balance.token} />,
     align: "end",
     wide,
   });

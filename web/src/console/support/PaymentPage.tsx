@@ -3,6 +3,7 @@
 import { useCommon } from "@/app/i18n";
 import { useLedger } from "@/app/queries";
 import { Amount, Facts, Id, Loaded, Panel, PaymentBadge, SafeText, Time, Timeline, useHoldAmounts } from "@/components";
+import { usePaymentNotes } from "@/components";
 import { ledger } from "@kanjo/sdk";
 import { Button, Stack, Text } from "@mantine/core";
 import type { ComponentProps, ReactNode } from "react";
@@ -63,6 +64,8 @@ function Hold({ hold }: { hold: ledger.HoldView }) {
 function Payment({ payment }: { payment: ledger.PaymentView }) {
   const [t, common, { id, token, kind, item, failure }] = [useT(), useCommon(), payment];
   const money = (units: bigint) => <Amount units={units} token={token} />;
+  // Between banks, the payee's leg is the one that is refunded or reversed.
+  const received = !failure && payment.payee_token !== null && id.replace(/\d+$/, (it) => `${Number(it) - 1}`);
   const terms: Terms = [
     [t("support.kind"), t.or(`support.kinds.${kind}`, kind)],
     failure && [
@@ -70,6 +73,8 @@ function Payment({ payment }: { payment: ledger.PaymentView }) {
       t.or(`errors.${failure}`, common.or(`errors.${failure}`, REASONS[failure] ?? failure)),
     ],
     [t("amount"), money(payment.amount)],
+    ...usePaymentNotes(payment),
+    received && [t("support.received"), <Id value={received} to={paymentRoute(received)} />],
     payment.fee > 0n && [t("support.fee"), money(payment.fee)],
     payment.refunded > 0n && [common("payment.statuses.refunded"), money(payment.refunded)],
     payment.reversed > 0n && [common("payment.statuses.reversed"), money(payment.reversed)],
@@ -79,7 +84,7 @@ function Payment({ payment }: { payment: ledger.PaymentView }) {
   ];
   return (
     <Details of={payment} terms={terms}>
-      {!failure && kind !== "refund" && (
+      {!failure && !received && kind !== "refund" && (
         <Stack>
           <Refund payment={payment} />
           {payment.refundable > 0n && (

@@ -2,7 +2,7 @@
 
 import { shorten } from "@/app/format";
 import { useLedger } from "@/app/queries";
-import { Amount, Loaded, Panel, SafeText, Time, useName } from "@/components";
+import { Amount, BalanceAmount, Loaded, Panel, SafeText, Time, useName } from "@/components";
 import { graphlib, layout } from "@dagrejs/dagre";
 import type { ledger } from "@kanjo/sdk";
 import { Button } from "@mantine/core";
@@ -38,7 +38,11 @@ function summarize(record: ledger.Record) {
       return [<span className="mono">{shorten(record.id)}</span>, <Time ms={record.time_ms} />];
     case "wallet_state":
       return [
-        <Amount units={record.balance - (record.extra?.overdraft ?? 0n)} token={record.token} />,
+        <BalanceAmount
+          units={record.balance - (record.extra?.overdraft ?? 0n)}
+          wallet={record.wallet}
+          token={record.token}
+        />,
         <Name id={record.wallet} />,
       ];
     case "token":

@@ -6,6 +6,7 @@ import { useLedger } from "@/app/queries";
 import {
   Account,
   Amount,
+  BalanceAmount,
   type Column,
   Columns,
   Facts,
@@ -43,7 +44,7 @@ function Balances({ wallet }: { wallet: string }) {
     <span className="inline-list">
       {held.slice(0, BALANCES_SHOWN).map((it) => (
         <span key={it.token}>
-          <Amount units={it.booked} token={it.token} />
+          <BalanceAmount units={it.booked} wallet={wallet} token={it.token} />
           {it.reserved > 0n && (
             <small className="dimmed sub-line">
               {term("reserved")} <Amount units={it.reserved} token={it.token} />

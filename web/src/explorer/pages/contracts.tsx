@@ -81,8 +81,11 @@ function Balances({ address }: { address: string }) {
     },
     { live: true },
   );
-  const amount = ({ balance, extra, token }: Row<"wallet_state">) => (
-    <Booked of={{ balance: balance - (extra?.overdraft ?? 0n), reserved: extra?.reserved ?? 0n }} token={token} />
+  const amount = ({ balance, extra, wallet, token }: Row<"wallet_state">) => (
+    <Booked
+      of={{ balance: balance - (extra?.overdraft ?? 0n), reserved: extra?.reserved ?? 0n }}
+      {...{ wallet, token }}
+    />
   );
   return (
     <Proven title={t("columns.balances")} query={proof}>

@@ -8,6 +8,7 @@ import { useKanjo } from "@/app/connection";
 import { download, timeZone } from "@/app/format";
 import { useLedger, useToken } from "@/app/queries";
 import { Amount, type Column, DataTable, Facts, Id, Pager, SafeText, Time, useErrorText } from "@/components";
+import { BalanceAmount, PostingNotes, walletOf } from "@/components";
 import {
   type Balances,
   bookedBalance,
@@ -37,29 +38,29 @@ type Period = { from?: string; to?: string };
 /** The other side of a line. */
 function counterpartyOf({ posting: { from, to }, side }: JournalLine) {
   const other = side === "debit" ? to : from;
-  return typeof other === "string" ? other : Object.values(other)[0]!;
+  return typeof other === "string" ? other : "netting" in other ? other.netting : walletOf(other);
 }
 
 /** Leaves out one of the two lines of a hold or a release. */
 export const shownLines = (lines: JournalLine[]) => lines.filter((it) => isBooked(it.posting) || it.side === "credit");
 
 /** The booked balance, and if money is on hold, its two parts. */
-export function Booked({ of, token }: { of: Balances; token: number }) {
+export function Booked({ of, wallet, token }: { of: Balances; wallet: string; token: number }) {
   const term = useTerm();
   return (
     <>
-      <Amount units={bookedBalance(of)} token={token} />
+      <BalanceAmount units={bookedBalance(of)} {...{ wallet, token }} />
       {of.reserved > 0n && (
         <small className="dimmed sub-line">
           {term("reserved")} <Amount units={of.reserved} token={token} /> · {term("available")}{" "}
-          <Amount units={of.balance} token={token} />
+          <BalanceAmount units={of.balance} {...{ wallet, token }} />
         </small>
       )}
     </>
   );
 }
 
-function useLineColumns(token: number): Column<JournalLine>[] {
+function useLineColumns({ wallet, token }: Row<"wallet_state">): Column<JournalLine>[] {
   const [t, term] = [useT(), useTerm()];
   const time = (it: JournalLine) =>
     it.height === 0 ? (
@@ -84,6 +85,7 @@ function useLineColumns(token: number): Column<JournalLine>[] {
       <small className="dimmed sub-line">
         <SafeText>{it.posting.reference}</SafeText>
       </small>
+      <PostingNotes posting={it.posting} />
     </>
   );
   return [
@@ -102,13 +104,13 @@ function useLineColumns(token: number): Column<JournalLine>[] {
     { header: t("columns.amount"), cell: amount, align: "end" },
     {
       header: term("booked"),
-      cell: (it) => <Amount units={bookedBalance(it.after)} token={token} />,
+      cell: (it) => <BalanceAmount units={bookedBalance(it.after)} {...{ wallet, token }} />,
       align: "end",
       wide: true,
     },
     {
       header: term("available"),
-      cell: (it) => <Amount units={it.after.balance} token={token} />,
+      cell: (it) => <BalanceAmount units={it.after.balance} {...{ wallet, token }} />,
       align: "end",
       wide: true,
     },
@@ -183,7 +185,7 @@ function ExportButton({ state: { wallet, token }, period }: { state: Row<"wallet
 }
 
 export function Statement({ state }: { state: Row<"wallet_state"> }) {
-  const [t, columns, { wallet, token }] = [useT(), useLineColumns(state.token), state];
+  const [t, columns, { wallet, token }] = [useT(), useLineColumns(state), state];
   const [{ period, after, page }, setView] = useState({ period: {} as Period, after: null as number | null, page: 0 });
   const isLatest = !period.from && !period.to;
   function read(kanjo: Kanjo, options: { signal: AbortSignal }) {
@@ -211,11 +213,11 @@ export function Statement({ state }: { state: Row<"wallet_state"> }) {
             items={[
               [
                 t(proof.fact.after === null ? "statement.opening" : "statement.broughtForward"),
-                <Booked of={opening} token={token} />,
+                <Booked of={opening} {...{ wallet, token }} />,
               ],
               [
                 t(next === null ? "statement.closing" : "statement.carriedForward"),
-                <Booked of={closing} token={token} />,
+                <Booked of={closing} {...{ wallet, token }} />,
               ],
             ]}
           />

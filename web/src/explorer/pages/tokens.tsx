@@ -241,6 +241,9 @@ export function TokenPage() {
                 "payment_requests",
                 "schedules",
                 "reversals",
+                "categories",
+                "closes",
+                "interbank_agreements",
                 "bridge_transfers",
               ]}
             />

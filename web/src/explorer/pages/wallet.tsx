@@ -3,7 +3,8 @@
 import { useKanjo } from "@/app/connection";
 import { formatNumber } from "@/app/format";
 import { useLedger } from "@/app/queries";
-import { Account, Amount, Columns, Facts, Height, Id, Loaded, Page, SafeText, Time, useName } from "@/components";
+import { Account, Columns, Facts, Height, Id, Loaded, Page, SafeText, Time, useName } from "@/components";
+import { BalanceAmount } from "@/components";
 import { idKey, type Kanjo, type ledger, type Verified, walletAddress, walletOfAddress } from "@kanjo/sdk";
 import { Badge, Stack } from "@mantine/core";
 import { Snowflake } from "lucide-react";
@@ -49,17 +50,17 @@ function Balance({
   isChosen: boolean;
   onChoose: () => void;
 }) {
-  const [term, { token, extra }] = [useTerm(), state];
+  const [term, { wallet, token, extra }] = [useTerm(), state];
   const [own, reserved] = [state.balance - (extra?.overdraft ?? 0n), extra?.reserved ?? 0n];
   const part = (name: string, units: bigint) => (
     <small className="dimmed">
-      {term(name)} <Amount units={units} token={token} />
+      {term(name)} <BalanceAmount {...{ units, wallet, token }} />
     </small>
   );
   return (
     <button className="balance" aria-pressed={isChosen} onClick={onChoose}>
       <strong>
-        <Amount units={own + reserved} token={token} />
+        <BalanceAmount units={own + reserved} {...{ wallet, token }} />
       </strong>
       {reserved > 0n && part("reserved", reserved)}
       {reserved > 0n && part("available", own)}
@@ -186,6 +187,8 @@ export function WalletPage() {
             "freezes",
             "claims",
             "actions",
+            "classifications",
+            "accruals",
             "bridge_transfers",
           ]}
         />
