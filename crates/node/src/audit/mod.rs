@@ -13,6 +13,7 @@
 
 pub(crate) mod member;
 mod snapshot;
+pub mod stream;
 mod uncertified;
 
 use crate::parallel::read_ahead;
