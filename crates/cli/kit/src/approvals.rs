@@ -60,9 +60,7 @@ pub fn holders_of(session: &Session, action: &AdminAction) -> CliResult<(Vec<Use
     match action.scope() {
         Scope::Token(token) => {
             let view = session.client.token(token)?;
-            let found = view.authorities.iter().find(|one| one.role == role);
-            let (mut users, own) =
-                found.map_or((vec![view.issuer], 1), |one| (one.holders.clone(), one.threshold));
+            let (mut users, own) = crate::roles::holders(&view, role);
             let mut threshold = own;
             for affected in &view.authorities {
                 if action.affected_roles().contains(&affected.role) && affected.threshold > own {

@@ -273,6 +273,37 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
         "not_custodian" | "unknown_attribute" | "attribute_erased" => {
             "list the attributes: kanjo attribute list USER"
         }
+        _ => return hint_for_banking_code(code),
+    })
+}
+
+/// Continues [`hint_for_code`] with the codes of books and of payments between banks.
+fn hint_for_banking_code(code: &str) -> Option<&'static str> {
+    Some(match code {
+        "no_books" => "open them: kanjo books open --token SYMBOL --time-zone ZONE",
+        "books_exist" | "category_exists" | "chart_full" => {
+            "see the chart: kanjo books show --token SYMBOL"
+        }
+        "not_accountant" | "not_approver" => "see who holds the role: kanjo token show SYMBOL",
+        "unknown_category" => "define it: kanjo books define CATEGORY --token SYMBOL --side SIDE",
+        "future_date" | "period_closed" | "date_too_early" => {
+            "see today's date and the closed periods: kanjo books show --token SYMBOL"
+        }
+        "period_not_over" => {
+            "see today's date: kanjo books show --token SYMBOL; if the day has ended, the ledger \
+             is idle, and any transaction moves its clock"
+        }
+        "books_changed" => "review what was back-dated, and run the command again",
+        "interest_accrued" => "use a value date after the last period whose interest was paid",
+        "no_interbank_agreement"
+        | "interbank_limit"
+        | "settlement_failed"
+        | "interbank_mismatch"
+        | "interbank_outstanding"
+        | "invalid_settlement" => {
+            "see the banks' terms and what they owe: kanjo interbank show --help"
+        }
+        "zone_wallet_not_empty" => "empty it first: kanjo zone recall --help",
         _ => return hint_for_zone_code(code),
     })
 }

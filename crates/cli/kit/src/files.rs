@@ -15,6 +15,12 @@ const GENESIS_BYTES_MAX: u64 = 64 << 20;
 
 /// Reads a UTF-8 file. Fails if it has more than `bytes_max` bytes.
 pub fn read_text(path: &Path, bytes_max: u64) -> CliResult<String> {
+    let bytes = read_bytes(path, bytes_max)?;
+    String::from_utf8(bytes).map_err(|error| CliError::file(path, error.utf8_error()))
+}
+
+/// Reads a file. Fails if it has more than `bytes_max` bytes.
+pub fn read_bytes(path: &Path, bytes_max: u64) -> CliResult<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes))
@@ -23,7 +29,7 @@ pub fn read_text(path: &Path, bytes_max: u64) -> CliResult<String> {
         let why = format!("the file exceeds the limit of {} MiB", bytes_max >> 20);
         return Err(CliError::file(path, why));
     }
-    String::from_utf8(bytes).map_err(|error| CliError::file(path, error.utf8_error()))
+    Ok(bytes)
 }
 
 /// Reads and validates a genesis file.

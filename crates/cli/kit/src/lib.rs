@@ -12,7 +12,8 @@
 //! | `connect`, `home`, `proven`, `trust` | credentials, keys, names and verified records |
 //! | `progress`, `context` | the state of one invocation |
 //! | `args`, `policy`, `describe` | ledger objects from text and as text |
-//! | `draft`, `submit`, `dry_run`, `approvals`, `governors` | signing and submitting transactions |
+//! | `draft`, `submit`, `dry_run`, `roles`, `keyring` | signing and submitting transactions |
+//! | `approvals`, `governors` | actions that several users approve |
 //! | `settings`, `server`, `sql` | options of servers, and the SQL server's supervisor |
 
 pub mod allocator;
@@ -29,12 +30,14 @@ pub mod files;
 pub mod governors;
 pub mod home;
 pub mod interrupt;
+pub mod keyring;
 pub mod output;
 pub mod parse;
 pub mod policy;
 pub mod process;
 pub mod progress;
 pub mod proven;
+pub mod roles;
 pub mod server;
 pub mod settings;
 pub mod shutdown;

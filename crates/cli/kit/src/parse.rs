@@ -33,7 +33,7 @@ pub enum ArgError {
     /// Not a role grant.
     #[error(
         "expected ROLE=USER,USER:THRESHOLD, such as freezer=alice,bob:2; the roles are issuer, \
-         freezer, reverser, approver, auditor and governor"
+         freezer, reverser, approver, auditor, governor and accountant"
     )]
     Grant,
     /// Not a list of role holders, or its threshold cannot be met.
@@ -63,9 +63,12 @@ pub enum ArgError {
     /// Not a positive percentage.
     #[error("expected an annual rate as a percentage, such as 2.5%")]
     Rate,
-    /// Not a day-count basis.
-    #[error("a year has 360, 365 or 366 days")]
-    Year,
+    /// Not a calendar month.
+    #[error("expected a month, such as 2026-03")]
+    Month,
+    /// Not a range of dates.
+    #[error("expected the first and the last day, such as 2026-03-01/2026-03-31")]
+    Period,
     /// Not the limits of a wallet class.
     #[error("expected limits, such as \"balance=5000,payment=100,day=300\", or \"none\"")]
     ClassLimits,

@@ -396,7 +396,12 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutc
         }
         SubmitOutcome::Recorded { id, height, result, failed_operation, .. } => {
             let is_implied = |one: &&Operation| {
-                matches!(one, Operation::Parties { .. } | Operation::Label { .. })
+                matches!(
+                    one,
+                    Operation::Parties { .. }
+                        | Operation::Label { .. }
+                        | Operation::ValueDate { .. }
+                )
             };
             let count = signed.body.operations.iter().filter(|one| !is_implied(one)).count();
             let at = failed_operation.filter(|_| count > 1);
