@@ -9,7 +9,8 @@ use kanjo_cli_kit::describe::direction_text;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{Align, Table, group_digits, utc};
 use kanjo_cli_kit::say;
-use kanjo_types::Amount;
+use kanjo_types::journal::Side;
+use kanjo_types::{Amount, SignedAmount};
 use serde_json::json;
 
 /// Options of `kanjo balance`.
@@ -52,13 +53,14 @@ pub fn balance(ctx: &Context, args: &BalanceArgs) -> CliResult {
             ["booked", "held", "available"].map(|it| (it, Align::Right));
         let mut table = Table::new(&[("token", Align::Left), booked, held, available]);
         for it in &view.balances {
-            let amounts = [it.booked, it.reserved.into(), it.available.into()];
-            let amounts = amounts.map(|amount| group_digits(&amount.to_decimal(it.decimals)));
-            table.row(std::iter::once(it.symbol.clone()).chain(amounts));
+            let [held, available] =
+                [it.reserved, it.available].map(|sum| group_digits(&sum.to_decimal(it.decimals)));
+            let available = if is_debit_normal(it) { "-".to_owned() } else { available };
+            table.row([it.symbol.clone(), balance_text(it, it.booked), held, available]);
         }
         table.print();
         for it in &view.balances {
-            restrictions(it).iter().for_each(|line| say!("{}: {line}", it.symbol));
+            remarks(it).iter().for_each(|line| say!("{}: {line}", it.symbol));
         }
         if let Some(token) = view.next_token {
             say!("… and more from token {token} on; choose one with --token");
@@ -66,8 +68,23 @@ pub fn balance(ctx: &Context, args: &BalanceArgs) -> CliResult {
     })
 }
 
-/// Describes the claims and freezes that stop a balance from being used, one line each.
-pub(super) fn restrictions(view: &BalanceView) -> Vec<String> {
+/// Returns whether the wallet is in a category such as loans, whose balances normally are debits.
+pub(super) fn is_debit_normal(view: &BalanceView) -> bool {
+    view.category.as_ref().is_some_and(|it| it.normal_side == Side::Debit)
+}
+
+/// Formats a balance: with its side if the normal side is debit, and otherwise with its sign.
+pub(super) fn balance_text(view: &BalanceView, balance: SignedAmount) -> String {
+    let digits = |amount: SignedAmount| group_digits(&amount.to_decimal(view.decimals));
+    match (is_debit_normal(view), balance.gain()) {
+        (false, _) => digits(balance),
+        (true, 0) => format!("{} debit", digits(balance.negated())),
+        (true, _) => format!("{} credit", digits(balance)),
+    }
+}
+
+/// Describes a balance's category, and the claims and freezes that restrict it, one line each.
+pub(super) fn remarks(view: &BalanceView) -> Vec<String> {
     let claims = (view.claims != Amount::ZERO).then(|| {
         let amount = group_digits(&view.claims.to_decimal(view.decimals));
         format!("owes {amount} {} in claims and cannot pay until they are settled", view.symbol)
@@ -81,5 +98,6 @@ pub(super) fn restrictions(view: &BalanceView) -> Vec<String> {
         let until = it.until_ms.map(|ms| format!(" until {}", utc(ms))).unwrap_or_default();
         format!("{} payments are frozen{scope}{until}", direction_text(it.direction))
     };
-    claims.into_iter().chain(view.freezes.iter().map(freeze)).collect()
+    let category = view.category.as_ref().map(|it| format!("in the category {}", it.category));
+    category.into_iter().chain(claims).chain(view.freezes.iter().map(freeze)).collect()
 }

@@ -272,9 +272,10 @@ fn show(ctx: &Context, wallet: &str) -> CliResult {
         ])
         .indented(2);
         for held in &view.balances {
+            let debit = if balance::is_debit_normal(held) { held.overdraft } else { Amount::ZERO };
             table.row([
                 held.symbol.clone(),
-                group_digits(&held.balance.to_decimal(held.decimals)),
+                balance::balance_text(held, SignedAmount::between(debit.0, held.balance.0)),
                 held.version.to_string(),
                 short(&held.state),
             ]);
@@ -297,16 +298,16 @@ fn balance_details(held: &BalanceView) -> Vec<String> {
     let mut lines = Vec::new();
     if held.reserved != Amount::ZERO {
         lines.push(format!("{} on hold", money(held.reserved)));
-        let booked = group_digits(&held.booked.to_decimal(held.decimals));
+        let booked = balance::balance_text(held, held.booked);
         lines.push(format!("{booked} {} booked, including what is on hold", held.symbol));
     }
-    if held.overdraft != Amount::ZERO {
+    if held.overdraft != Amount::ZERO && !balance::is_debit_normal(held) {
         lines.push(format!("overdrawn by {}", money(held.overdraft)));
     }
-    if held.available != held.balance {
+    if held.available != held.balance && !balance::is_debit_normal(held) {
         lines.push(format!("{} available", money(held.available)));
     }
-    lines.extend(balance::restrictions(held));
+    lines.extend(balance::remarks(held));
     if let Some(terms) = held.terms {
         lines.push(describe_terms(terms, &money));
     }

@@ -101,6 +101,8 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
     })?;
     let ReversalParts { originals, trail, evidence } = parts;
     let payment = args.originals.iter().find_map(|it| it.payment);
+    let interbank = interbank_payment(&session, args, &evidence, (token.id, payment))?;
+    let payment = interbank.map(|(id, _)| id).or(payment);
     if payment.is_none() && args.amount.is_none() {
         let count = originals.len();
         let plural = if count == 1 { "" } else { "s" };
@@ -126,7 +128,10 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
     };
     let fee_receiver = token.policy.fee.map(|fee| fee.receiver);
     let proven = (evidence.as_slice(), payments.as_slice());
-    let wallets = path_of(&session, args, proven, (token.id, amount), fee_receiver)?;
+    let wallets = match interbank {
+        Some((_, wallets)) => wallets.to_vec(),
+        None => path_of(&session, args, proven, (token.id, amount), fee_receiver)?,
+    };
     payments.retain(|(_, it)| wallets.starts_with(it));
     if payments.len() > 1 {
         return Err(ambiguous(&payments));
@@ -162,9 +167,44 @@ fn payments_of(evidence: &ReversalEvidence, token: TokenId) -> Vec<Payment> {
             it.token == token && (it.kind.is_payment() || it.kind == PostingKind::Refund)
         })
         .filter_map(|(posting, it)| {
-            Some((PaymentId { transaction, posting }, [it.from.wallet()?, it.to.wallet()?]))
+            Some((PaymentId { transaction, posting }, [it.from.party()?, it.to.wallet()?]))
         })
         .collect()
+}
+
+/// Returns the payment between banks that is meant, if it is one. Only the leg that credits the
+/// payee can be reversed, but the id of either leg names it.
+fn interbank_payment(
+    session: &Session,
+    args: &ReverseArgs,
+    evidence: &[ReversalEvidence],
+    (token, named): (TokenId, Option<PaymentId>),
+) -> CliResult<Option<Payment>> {
+    let Some(first) = evidence.first() else { return Ok(None) };
+    let is_meant = |number| named.is_none_or(|id| [number, number + 1].contains(&id.posting));
+    let mut legs = (0..)
+        .zip(&first.postings)
+        .filter(|(number, it)| it.from.other_token().is_some() && is_meant(*number));
+    let Some((posting, leg)) =
+        legs.find(|(_, it)| [Some(it.token), it.from.other_token()].contains(&Some(token)))
+    else {
+        return Ok(None);
+    };
+    if leg.token != token {
+        let symbol = Labels::of(session).symbol(leg.token);
+        return Err(CliError::new("not_reversible", "the payee is a customer of another bank")
+            .hint(format!("that bank's reverser can reverse it, with --token {symbol}")));
+    }
+    if evidence.len() > 1 || args.from.is_some() || args.to.is_some() {
+        return Err(CliError::usage(
+            "a payment between banks is reversed on its own, without --follow, --from or --to",
+        ));
+    }
+    let payments = payments_of(first, token);
+    if named.is_none() && payments.len() > 1 {
+        return Err(ambiguous(&payments));
+    }
+    Ok(payments.into_iter().find(|(id, _)| id.posting == posting))
 }
 
 fn ambiguous(payments: &[Payment]) -> CliError {

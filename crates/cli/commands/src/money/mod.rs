@@ -14,3 +14,4 @@ pub mod terms;
 pub mod token;
 mod token_rules;
 pub mod tx;
+mod value_date;

@@ -1,5 +1,6 @@
 //! `kanjo pay`: transfers tokens between two wallets, optionally under conditions.
 
+use super::value_date::ValueDateArgs;
 use crate::accounts::label::LabelArgs;
 use crate::accounts::wallet;
 use clap::Args;
@@ -23,6 +24,8 @@ use serde_json::json;
     after_help = "Example:\n  kanjo pay alice bob 12.50 --token VSM --reference \"invoice 7\"\n  \
     kanjo pay alice bob 12.50 --token VSM --dry-run\n  \
     kanjo pay alice bob 12.50 --token VSM --max-fee 0.05\n  \
+    kanjo pay alice bob 12.50 --token VSM --value-date 2026-03-31\n  \
+    kanjo pay alice bob 5000 --token AJPY --payee-token BJPY\n  \
     kanjo pay alice bob 12.50 --token VSM --require \"balance>=500\" \\\n    \
     --require \"bob balance<=20\" --not-after 2026-12-01T00:00:00Z\n\n\
     The owner of the paying wallet signs locally; the private key is never sent. The command\n\
@@ -53,6 +56,11 @@ pub struct PaymentArgs {
     /// data.
     #[arg(long, value_name = "TEXT", default_value = "")]
     reference: String,
+    /// Pay a customer of another bank, at par: the payee receives this token.
+    #[arg(long, value_name = "SYMBOL", conflicts_with = "value_date")]
+    payee_token: Option<String>,
+    #[command(flatten)]
+    date: ValueDateArgs,
     #[command(flatten)]
     conditions: ConditionArgs,
     #[command(flatten)]
@@ -153,14 +161,24 @@ pub fn pay_with(
     let reference = args.reference.clone();
     let mut operations =
         args.conditions.operations(&session, from, &token, amount, (author, sign))?;
+    operations.extend(args.date.operation());
     let position = u32::try_from(operations.len()).unwrap_or(u32::MAX);
-    operations.push(Operation::Transfer { token: token.id, from, to, amount, reference });
-    let operations = args.label.after_payment(operations, position, &[author])?;
-    let Some(sent) = mode.send(ctx, &session, &[author], operations, sign)? else { return Ok(()) };
+    let other = args.payee_token.as_ref().map(|it| session.token(it)).transpose()?;
+    let other = other.filter(|it| it.id != token.id);
+    let payee_token = other.as_ref().map(|it| it.id);
+    operations.push(match (token.id, payee_token) {
+        (token, Some(payee_token)) => {
+            Operation::InterbankTransfer { token, from, payee_token, to, amount, reference }
+        }
+        (token, None) => Operation::Transfer { token, from, to, amount, reference },
+    });
+    let signers = args.date.signers((ctx, &session), &token, vec![author], (sign, mode))?;
+    let operations = args.label.after_payment(operations, position, &signers)?;
+    let Some(sent) = mode.send(ctx, &session, &signers, operations, sign)? else { return Ok(()) };
     let fee = fee(&token, from, amount);
     let json = json!({
         "token": token.id, "symbol": token.symbol, "from": from, "to": to, "amount": amount,
-        "fee": fee, "sent": sent,
+        "fee": fee, "payee_token": payee_token, "value_date": args.date.value_date, "sent": sent,
     });
     ctx.output(&json, || {
         let money = |amount: Amount| {
@@ -170,7 +188,8 @@ pub fn pay_with(
         let (from, to) = (session.wallet_label(from), session.wallet_label(to));
         if matches!(sent, SendOutcome::Recorded { .. }) {
             let fee = fee.map_or_else(String::new, |fee| format!(", and a fee of {}", money(fee)));
-            say!("Paid {} from {from} to {to}{fee}.", bold(&shown));
+            let other = other.map(|it| format!(" in {}", it.symbol)).unwrap_or_default();
+            say!("Paid {} from {from} to {to}{other}{}{fee}.", bold(&shown), args.date.text());
         }
         say!("  {}", dim(&sent.summary()));
     })

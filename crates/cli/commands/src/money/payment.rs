@@ -181,8 +181,14 @@ fn show(ctx: &Context, id: &str) -> CliResult {
         let labels = Labels::of(&session);
         say!("Payment {}", bold(&payment.id.to_string()));
         say!("  status   {}", status_text(&payment));
-        say!("  from     {}", session.wallet_label(payment.from));
-        say!("  to       {}", session.wallet_label(payment.to));
+        let bank = |token: Option<TokenId>| {
+            token.map(|it| format!(", at the bank of {}", labels.symbol(it))).unwrap_or_default()
+        };
+        say!("  from     {}{}", session.wallet_label(payment.from), bank(payment.payer_token));
+        say!("  to       {}{}", session.wallet_label(payment.to), bank(payment.payee_token));
+        if let Some(date) = payment.value_date {
+            say!("  value    {date}");
+        }
         let sums = [
             ("amount", payment.amount),
             ("fee", payment.fee),

@@ -13,7 +13,7 @@ use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs};
-use kanjo_types::{Amount, Operation, UserId};
+use kanjo_types::{Amount, Operation, PaymentId, UserId};
 use serde_json::json;
 
 /// Options of `kanjo refund`.
@@ -52,6 +52,14 @@ pub fn refund(ctx: &Context, args: &RefundArgs) -> CliResult {
             "the node returned another payment, {id}"
         )));
     }
+    // Of a payment between banks, the leg that credits the payee is refunded. It comes first.
+    let paid = match (paid.payee_token, paid.failure, paid.id.posting.checked_sub(1)) {
+        (Some(_), None, Some(posting)) => {
+            let id = PaymentId { posting, ..paid.id };
+            PaymentView { id, ..session.client.payment(id)? }
+        }
+        _ => paid,
+    };
     if let Some(result) = paid.failure {
         let message =
             format!("the payment failed ({}), so there is nothing to refund", result.code());
@@ -98,7 +106,9 @@ pub(crate) fn refund_payment(
         if matches!(sent, SendOutcome::Recorded { .. }) {
             let money = |amount| Labels::of(&session).money(token, amount);
             let (from, to) = (session.wallet_label(from), session.wallet_label(to));
-            say!("Refunded {} from {from} to {to}.", bold(&money(amount)));
+            let other = paid.payer_token.map(|it| Labels::of(&session).symbol(it));
+            let other = other.map(|symbol| format!(" in {symbol}")).unwrap_or_default();
+            say!("Refunded {} from {from} to {to}{other}.", bold(&money(amount)));
             say!("  in total  {} of {}", money(refunded), money(paid.amount));
         }
         say!("  {}", dim(&sent.summary()));

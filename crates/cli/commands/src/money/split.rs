@@ -1,5 +1,6 @@
 //! `kanjo split`: one payment that is divided among several payees.
 
+use super::value_date::ValueDateArgs;
 use crate::accounts::label::LabelArgs;
 use crate::accounts::wallet;
 use clap::Args;
@@ -45,6 +46,8 @@ pub struct SplitArgs {
     #[arg(long, value_name = "TEXT", default_value = "")]
     reference: String,
     #[command(flatten)]
+    date: ValueDateArgs,
+    #[command(flatten)]
     label: LabelArgs,
     #[command(flatten)]
     sign: SignArgs,
@@ -70,9 +73,12 @@ pub fn split(ctx: &Context, args: &SplitArgs) -> CliResult {
     let amount = amount.map(|text| parse_amount(text, view.decimals)).transpose()?;
     let parts = args.parts.iter().map(|part| part.resolve(&session, view.decimals));
     let (parts, reference) = (parts.collect::<CliResult<_>>()?, args.reference.clone());
-    let signers = [wallet::find(&session, from)?.owner];
-    let split = Operation::Split { token, from, amount, parts, reference };
-    let operations = args.label.after_payment(vec![split], 0, &signers)?;
+    let owner = vec![wallet::find(&session, from)?.owner];
+    let signers = args.date.signers((ctx, &session), &view, owner, (&args.sign, &args.mode))?;
+    let mut operations = Vec::from_iter(args.date.operation());
+    let position = u32::from(!operations.is_empty());
+    operations.push(Operation::Split { token, from, amount, parts, reference });
+    let operations = args.label.after_payment(operations, position, &signers)?;
     let Some(sent) = args.mode.send(ctx, &session, &signers, operations, &args.sign)? else {
         return Ok(());
     };
@@ -86,7 +92,7 @@ pub fn split(ctx: &Context, args: &SplitArgs) -> CliResult {
     let (amount, fee) = (sum(|it| it.amount).or(amount), sum(|it| it.fee));
     let json = json!({
         "token": token, "symbol": view.symbol, "from": from, "amount": amount, "fee": fee,
-        "parts": parts, "sent": sent,
+        "parts": parts, "value_date": args.date.value_date, "sent": sent,
     });
     ctx.output(&json, || {
         if let Some((amount, fee)) = amount.zip(fee) {
@@ -94,7 +100,8 @@ pub fn split(ctx: &Context, args: &SplitArgs) -> CliResult {
             let money = |amount| labels.money(token, amount);
             let fees =
                 if fee.0 > 0 { format!(", and fees of {}", money(fee)) } else { String::new() };
-            say!("Paid {} from {}{fees}.", bold(&money(amount)), session.wallet_label(from));
+            let (payer, date) = (session.wallet_label(from), args.date.text());
+            say!("Paid {} from {payer}{date}{fees}.", bold(&money(amount)));
             let (left, right) = (Align::Left, Align::Right);
             let columns = [("to", left), ("amount", right), ("fee", right), ("payment", left)];
             let mut table = Table::new(&columns).indented(2);

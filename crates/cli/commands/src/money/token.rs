@@ -1,6 +1,7 @@
 //! `kanjo token`: create, list, issue, redeem; policy and roles are in `token_rules`.
 
 use super::token_rules::{PolicyCommand, RoleCommand, policy, role, show_rules};
+use super::value_date::ValueDateArgs;
 use clap::{Args, Subcommand};
 use kanjo_api::TokenView;
 use kanjo_cli_kit::approvals::{ProposalArgs, order};
@@ -12,8 +13,9 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits, parse_duration};
 use kanjo_cli_kit::parse::{millis, parse_amount};
 use kanjo_cli_kit::policy::PolicyArgs;
+use kanjo_cli_kit::roles::{self, add_holders};
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, print_sent, send_cosigned};
 use kanjo_types::money::{AdminAction, Role};
 use kanjo_types::policy::Policy;
 use kanjo_types::{Amount, Operation, UserId};
@@ -94,6 +96,8 @@ pub struct SupplyArgs {
     wallet: String,
     /// Amount in tokens, such as 12.50.
     amount: String,
+    #[command(flatten)]
+    date: ValueDateArgs,
     #[command(flatten)]
     order: ProposalArgs,
     #[command(flatten)]
@@ -220,8 +224,7 @@ fn policy_summary(token: &TokenView) -> String {
 
 /// Returns the holders of the issuer role and their approval threshold.
 pub fn issuers(token: &TokenView) -> (Vec<UserId>, u8) {
-    let found = token.authorities.iter().find(|one| one.role == Role::Issuer);
-    found.map_or_else(|| (vec![token.issuer], 1), |one| (one.holders.clone(), one.threshold))
+    roles::holders(token, Role::Issuer)
 }
 
 fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
@@ -232,14 +235,18 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
     let (holders, threshold) = issuers(&token);
     let shown = group_digits(&amount.to_decimal(token.decimals));
     let shown = bold(&format!("{shown} {}", token.symbol));
-    let label = session.wallet_label(wallet);
+    let label = session.wallet_label(wallet) + &args.date.text();
     let done = if issue {
         format!("Issued {shown} to {label}.")
     } else {
         format!("Redeemed {shown} from {label}.")
     };
     let json = json!({ "token": token.id, "wallet": wallet, "amount": amount });
-    if threshold > 1 || args.order.reason.is_some() {
+    let is_dated = args.date.value_date.is_some();
+    if is_dated && args.order.reason.is_some() {
+        return Err(CliError::usage("--reason makes this a proposal, which has no --value-date"));
+    }
+    if !is_dated && (threshold > 1 || args.order.reason.is_some()) {
         if args.mode.dry_run {
             return Err(CliError::usage(
                 "--dry-run cannot try a proposal, which --reason or several issuers make this",
@@ -270,17 +277,18 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
         }
         _ => pick_signer(ctx, &session, &holders, named, sign)?,
     };
-    let Some(sent) = args.mode.send(ctx, &session, &[issuer], vec![operation], sign)? else {
+    let mut signers = vec![issuer];
+    if is_dated {
+        // A proposal has no value date, so several issuers sign together.
+        for name in args.order.signers.iter().skip(1) {
+            signers.push(session.book.user(name)?);
+        }
+        add_holders(ctx, &session, (&token, &[Role::Issuer]), &mut signers, sign)?;
+    }
+    let signers = args.date.signers((ctx, &session), &token, signers, (sign, &args.mode))?;
+    let operations = args.date.operation().into_iter().chain([operation]).collect();
+    let Some(sent) = args.mode.send(ctx, &session, &signers, operations, sign)? else {
         return Ok(());
     };
-    let mut json = json;
-    if let Some(fields) = json.as_object_mut() {
-        fields.insert("sent".to_owned(), json!(sent));
-    }
-    ctx.output(&json, || {
-        if matches!(sent, SendOutcome::Recorded { .. }) {
-            say!("{done}");
-        }
-        say!("  {}", dim(&sent.summary()));
-    })
+    print_sent(ctx, json, &sent, &done, "")
 }

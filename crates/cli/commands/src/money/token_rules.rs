@@ -46,8 +46,8 @@ pub struct SetPolicyArgs {
 pub enum RoleCommand {
     /// Assign a role, as ROLE=USER,USER:THRESHOLD.
     #[command(after_help = "Example:\n  kanjo token role set GBP freezer=alice,bob:2\n\n\
-        The roles are issuer, freezer, reverser, approver, auditor and governor. With ':2',\n\
-        each action needs the approval of two holders (maker-checker).")]
+        The roles are issuer, freezer, reverser, approver, auditor, governor and accountant.\n\
+        With ':2', each action needs the approval of two holders (maker-checker).")]
     Set(SetRoleArgs),
 }
 
