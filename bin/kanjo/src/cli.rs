@@ -7,6 +7,8 @@ use kanjo_cli_commands::accounts::balance::BalanceArgs;
 use kanjo_cli_commands::accounts::key::KeyCommand;
 use kanjo_cli_commands::accounts::user::UserCommand;
 use kanjo_cli_commands::accounts::wallet::WalletCommand;
+use kanjo_cli_commands::books::interest::InterestCommand;
+use kanjo_cli_commands::books::trial_balance::TrialBalanceArgs;
 use kanjo_cli_commands::contract::ContractCommand;
 use kanjo_cli_commands::governance::claim::ClaimCommand;
 use kanjo_cli_commands::governance::freeze::{FreezeArgs, UnfreezeArgs};
@@ -14,14 +16,14 @@ use kanjo_cli_commands::governance::proposal::ActionCommand;
 use kanjo_cli_commands::governance::recovery::RecoveryCommand;
 use kanjo_cli_commands::governance::reverse::ReverseArgs;
 use kanjo_cli_commands::governance::seize::SeizeArgs;
+use kanjo_cli_commands::import::ImportArgs;
 use kanjo_cli_commands::inspect::block::BlockCommand;
 use kanjo_cli_commands::inspect::proof::ProofCommand;
-use kanjo_cli_commands::inspect::statement::{StatementArgs, TrialBalanceArgs};
+use kanjo_cli_commands::inspect::statement::StatementArgs;
 use kanjo_cli_commands::inspect::status::GenesisArgs;
 use kanjo_cli_commands::interbank::InterbankCommand;
 use kanjo_cli_commands::money::bundle::BundleCommand;
 use kanjo_cli_commands::money::hold::HoldCommand;
-use kanjo_cli_commands::money::interest::InterestCommand;
 use kanjo_cli_commands::money::pay::PayArgs;
 use kanjo_cli_commands::money::payment::PaymentCommand;
 use kanjo_cli_commands::money::refund::RefundArgs;
@@ -39,6 +41,7 @@ use kanjo_cli_kit::external::ExternalArgs;
 use kanjo_cli_operate::api_key::ApiKeyCommand;
 use kanjo_cli_operate::archive::ArchiveArgs;
 use kanjo_cli_operate::backup::{BackupArgs, RestoreArgs};
+use kanjo_cli_operate::books::BooksCommand;
 use kanjo_cli_operate::gateway::GatewayArgs;
 use kanjo_cli_operate::init::InitArgs;
 use kanjo_cli_operate::node::NodeArgs;
@@ -158,7 +161,7 @@ pub enum Command {
     /// A wallet's terms for a token: approval, class, credit limit, minimum balance.
     #[command(subcommand)]
     Terms(TermsCommand),
-    /// Pay interest on balances.
+    /// Interest on end-of-day balances: show, pay, charge.
     #[command(subcommand)]
     Interest(InterestCommand),
     /// Reverse payments, wholly or in part, if the token's policy permits it.
@@ -178,8 +181,13 @@ pub enum Command {
     Balance(BalanceArgs),
     /// Show a wallet's statement for a range of dates, proven to be complete.
     Statement(StatementArgs),
-    /// Show a token's trial balance by account category.
+    /// Show a token's trial balance as of a date, by category.
     TrialBalance(TrialBalanceArgs),
+    /// A token's books: open them, keep the chart, close periods, verify the closes.
+    #[command(subcommand)]
+    Books(BooksCommand),
+    /// Move a ledger in from CSV: customers, opening balances and dated history.
+    Import(ImportArgs),
     /// Transactions: show one, or collect signatures from several keys.
     #[command(subcommand)]
     Tx(TxCommand),

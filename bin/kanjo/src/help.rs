@@ -21,7 +21,7 @@ const TOPICS: &[(&str, &[&str])] = &[
             "terms",
         ],
     ),
-    ("Accounting", &["balance", "payment", "statement", "trial-balance"]),
+    ("Accounting", &["balance", "payment", "statement", "trial-balance", "books", "import"]),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "seize", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),
     ("Zones", &["zone", "relay", "bank", "interbank"]),

@@ -21,7 +21,7 @@ mod cluster;
 pub mod help;
 
 use cli::{Cli, Command};
-use kanjo_cli_commands::{accounts, contract, governance, inspect, interbank, money, zone};
+use kanjo_cli_commands::{accounts, books, contract, governance, import, inspect, interbank, money, zone};
 use kanjo_cli_devnet::{demo, dev};
 use kanjo_cli_kit::context::{Context, run_command};
 use kanjo_cli_kit::error::CliResult;
@@ -69,7 +69,9 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Request(command) => money::request::request(ctx, command),
         Command::Balance(args) => accounts::balance::balance(ctx, &args),
         Command::Statement(args) => inspect::statement::statement(ctx, &args),
-        Command::TrialBalance(args) => inspect::statement::trial_balance(ctx, &args),
+        Command::TrialBalance(args) => books::trial_balance::trial_balance(ctx, &args),
+        Command::Books(command) => kanjo_cli_operate::books::books(ctx, &command),
+        Command::Import(args) => import::import(ctx, &args),
         Command::Payment(command) => money::payment::payment(ctx, command),
         Command::Refund(args) => money::refund::refund(ctx, &args),
         Command::Hold(command) => money::hold::hold(ctx, command),
@@ -79,7 +81,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Freeze(args) => governance::freeze::freeze(ctx, &args),
         Command::Unfreeze(args) => governance::freeze::unfreeze(ctx, &args),
         Command::Terms(command) => money::terms::terms(ctx, command),
-        Command::Interest(command) => money::interest::interest(ctx, &command),
+        Command::Interest(command) => books::interest::interest(ctx, &command),
         Command::Reverse(args) => governance::reverse::reverse(ctx, &args),
         Command::Seize(args) => governance::seize::seize(ctx, &args),
         Command::Claim(command) => governance::claim::claim(ctx, command),

@@ -209,7 +209,6 @@ fn a_refund_without_an_amount_returns_the_rest_once() {
     fixture.run_ok(&format!("reverse {reversed} --token EUR --reason FRAUD"));
     fixture.refused(&format!("refund {reversed}"), "already_reversed");
     assert_eq!(fixture.balance("alice", "EUR"), "50000");
-    fixture.usage("interest pay --token EUR --from shop --rate 5% --days 365 alice alice");
 }
 
 #[test]

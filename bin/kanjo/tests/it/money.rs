@@ -413,14 +413,6 @@ fn terms_interest_and_scheduled_payments_work() {
     assert!(fixture.run_ok("terms show bob --token EUR").contains("floor     500.00 EUR"));
     assert!(fixture.run_ok("terms list EUR").contains("credit 50.00 EUR"));
 
-    fixture.run_ok("terms set operator --token EUR --approve --class 1");
-    fixture.run_ok("token issue EUR operator 100");
-    let line = "interest pay --token EUR --from operator --rate 2.5% --days 365";
-    assert!(fixture.run_ok(&format!("{line} bob")).contains("Interest paid"));
-    assert_eq!(fixture.balance("bob", "EUR"), "55350");
-    fixture.refused(&format!("{line} alice"), "nothing_to_pay");
-    fixture.usage("interest pay --token EUR --from operator --rate 2.5 --days 365 bob");
-
     fixture.run_ok("token issue JPY bob 7");
     let once = fixture.json("schedule new bob alice 5 --token JPY --first 1s");
     let line = format!("schedule show {}", id(&once, "schedule"));

@@ -8,15 +8,18 @@
 //! | `inspect` | status, blocks, proofs and statements |
 //! | `accounts` | keys, users and wallets |
 //! | `money` | tokens, payments and transactions |
+//! | `books`, `import` | charts, trial balances, interest, closes, and moving a ledger in |
 //! | `governance` | proposals, freezes, reversals and key recovery |
 //! | `contract`, `interbank`, `zone` | smart contracts, agreements between banks, and zones |
 #![forbid(unsafe_code)]
 
 pub mod accounts;
 pub mod attributes;
+pub mod books;
 pub mod contract;
 pub mod ethereum;
 pub mod governance;
+pub mod import;
 pub mod inspect;
 pub mod interbank;
 mod listing;

@@ -22,7 +22,7 @@ pub(crate) fn verification_error(report: &Report, silent: bool) -> CliError {
     CliError::new(if silent { ALREADY_REPORTED } else { code }, text).hint(hint)
 }
 
-fn location(finding: &Finding) -> String {
+pub(crate) fn location(finding: &Finding) -> String {
     let height = finding.height.map(|height| format!("block {height}"));
     let position = finding.position.map(|position| format!("transaction {position}"));
     let location: Vec<String> = height.into_iter().chain(position).collect();

@@ -7,7 +7,7 @@
 //! | `error`, `config`, `audit` | a member's errors and settings, the progress of an audit |
 //! | `init`, `api_key`, `tls` | a new ledger, its credentials and certificates |
 //! | `attestor`, `broker`, `clock`, `confinement`, `crypto`, `sign_up`, `split`, `web` | options |
-//! | `archive`, `backup`, `verify` | copies of a ledger, and their verification |
+//! | `archive`, `backup`, `verify`, `books` | copies of a ledger, and their verification |
 //! | `member`, `cluster`, `provision`, `upgrade` | the life cycle of a cluster |
 //! | `gateway`, `node` | the servers |
 //! | `disaster` | recovery from one survivor |
@@ -18,6 +18,7 @@ pub mod archive;
 pub mod attestor;
 mod audit;
 pub mod backup;
+pub mod books;
 pub mod broker;
 mod clock;
 pub mod cluster;

@@ -200,6 +200,9 @@ pub fn approve(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
     let record = fetch_action(&session, args.action)?;
     let labels = Labels::of(&session);
+    if let AdminAction::ClosePeriod { token, through, trial_balance, .. } = record.action {
+        crate::books::check_digest(&session, (token, through), trial_balance)?;
+    }
     let candidates = remaining_approvers(&session, &record)?;
     let outcome = advance_proposal(ctx, &session, &candidates, args, |signers| {
         let evidence = reversal_proofs(&session, &record, signers)?;

@@ -1,4 +1,4 @@
-//! `kanjo statement` and `kanjo trial-balance`: the reports of the journal.
+//! `kanjo statement`: a wallet's entries for a range of dates.
 //!
 //! A statement is computed from proofs, so a node can neither omit nor invent an entry. Only the
 //! labels and payee names in its files are the node's word.
@@ -6,16 +6,14 @@
 use crate::lookup;
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
-use kanjo_api::TokenRef;
-use kanjo_api::books::TrialBalanceQuery;
-use kanjo_api::journal::{AccountKind, JournalEntry, Period, Statement, TokenUnit};
+use kanjo_api::journal::{JournalEntry, Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::{MessageHeader, camt};
 use kanjo_bank_files::statement::{Holder, OffLedger};
 use kanjo_bank_files::{WriteError, zengin};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{
-    Align, Table, bold, dim, green, group_digits, grouped, line, note, short, utc, write_file,
+    Align, Table, bold, dim, green, group_digits, line, note, short, utc, write_file,
 };
 use kanjo_cli_kit::proven::untrusted;
 use kanjo_cli_kit::say;
@@ -81,16 +79,6 @@ enum BankFormat {
     Camt054,
     /// Zengin statement (type 03), in Shift_JIS.
     Zengin,
-}
-
-/// Options of `kanjo trial-balance`.
-#[derive(Debug, Args)]
-#[command(after_help = "Example:\n  kanjo trial-balance --token JPY\n\n\
-    A wallet without a category has that of its owner. The sums are the node's, not proven.")]
-pub struct TrialBalanceArgs {
-    /// Token symbol or number.
-    #[arg(long, value_name = "SYMBOL")]
-    token: String,
 }
 
 /// A page of a statement that has been verified.
@@ -307,40 +295,4 @@ fn print_statement(session: &Session, statement: &Statement, period: &Period) {
         let text = format!("Pending, not booked: {held} held on {date}  {item}  {reference}");
         line(text.trim_end());
     }
-}
-
-/// Runs `kanjo trial-balance`.
-pub fn trial_balance(ctx: &Context, args: &TrialBalanceArgs) -> CliResult {
-    let session = ctx.session()?;
-    let token = session.token(&args.token)?;
-    let trial = session.client.trial_balance(&TrialBalanceQuery {
-        token: TokenRef::Number(token.id),
-        ..Default::default()
-    })?;
-    ctx.output(&trial, || {
-        say!("{}", bold(&format!("Trial balance of {} at block {}", token.symbol, trial.height)));
-        let (left, right) = (|title| (title, Align::Left), |title| (title, Align::Right));
-        let mut table = Table::new(&[
-            left("account"),
-            left("category"),
-            right("accounts"),
-            right("debit"),
-            right("credit"),
-        ]);
-        let amounts =
-            |amounts: [Amount; 2]| amounts.map(|it| group_digits(&it.to_decimal(token.decimals)));
-        for line in &trial.lines {
-            let category = line.category.as_deref().unwrap_or_default().escape_debug().to_string();
-            let cells = [account_text(line.account), category, grouped(line.accounts)];
-            table.row(cells.into_iter().chain(amounts([line.debit, line.credit])));
-        }
-        let total = ["total", "", ""].map(str::to_owned).into_iter();
-        table.row(total.chain(amounts([trial.total_debit, trial.total_credit])));
-        table.print();
-    })
-}
-
-/// Returns an account's name in a table. JSON, CSV and SQL call held funds `reserved`.
-fn account_text(account: AccountKind) -> String {
-    if account == AccountKind::Reserved { "held" } else { account.name() }.to_owned()
 }

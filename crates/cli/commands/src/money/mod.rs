@@ -3,7 +3,6 @@
 pub mod bundle;
 mod calendar;
 pub mod hold;
-pub mod interest;
 pub mod pay;
 pub mod payment;
 pub mod refund;

@@ -1,0 +1,193 @@
+//! End-to-end tests of books, value dates, interest, closes and payments between banks.
+
+use crate::accounting::assert_prints;
+use crate::lying_node::proxy;
+use crate::money::{Fixture, id};
+use kanjo_client::keys::KeyStore;
+use kanjo_client::{Client, TransactionBuilder, now_ms};
+use serde_json::{Value, json};
+
+const VERIFY: &str =
+    "books verify --token EUR --genesis ledger/genesis.json --api-key-file ledger/auth/admin.key";
+
+/// Starts a ledger with the books of EUR, which has two debit categories.
+pub fn with_books(users: &[&str], options: &str) -> Fixture {
+    let fixture = Fixture::with(users);
+    let create = "token create EUR --name Euro --decimals 2 --issuer operator --credit --freezable";
+    fixture.run_ok(&format!("{create} {options}"));
+    fixture.run_ok("books open --token EUR --time-zone Asia/Tokyo");
+    fixture.run_ok("books define assets:loans expenses --token EUR --side debit");
+    fixture
+}
+
+/// Runs a command that must exit with 1, and returns its JSON output.
+pub fn failing(fixture: &Fixture, line: &str) -> Value {
+    let output = fixture.command_at(&fixture.api, line, true).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{line}\n{output:?}");
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+/// Submits operations that no command would build, and returns the transaction's id.
+fn submit(fixture: &Fixture, user: &str, operations: Value) -> String {
+    let client = Client::new(&fixture.api).unwrap();
+    let key = KeyStore::new(fixture.dir().join("ledger/home/keys")).load(user).unwrap();
+    let author = id(&fixture.json(&format!("user show {user}")), "id").parse().unwrap();
+    let operations: Vec<kanjo_types::Operation> = serde_json::from_value(operations).unwrap();
+    let builder = TransactionBuilder::new(client.status().unwrap().chain, author);
+    let signed = builder.operations(operations).sign(&key.unlock(None).unwrap()).unwrap();
+    assert_eq!(json!(client.submit(&signed).unwrap())["result"], "ok");
+    signed.body.id().to_string()
+}
+
+fn wrong_close(fixture: &Fixture, through: &str) -> Value {
+    let action = json!({
+        "type": "close_period", "token": 3, "through": through,
+        "height": fixture.json("status")["height"], "trial_balance": "11".repeat(32),
+    });
+    let reason = json!({ "code": "CLOSE", "reference": "" });
+    let request = json!({ "action": action, "reason": reason, "expires_ms": now_ms() + 3_600_000 });
+    json!([{ "type": "action", "request": request }])
+}
+
+fn wallet(fixture: &Fixture, name: &str) -> Value {
+    fixture.json(&format!("wallet show {name}"))["id"].take()
+}
+
+/// Returns the status and the amount of each wallet in the output of `kanjo interest`.
+fn statuses(report: &Value) -> Vec<String> {
+    let wallets = report["wallets"].as_array().unwrap().iter();
+    wallets.map(|it| format!("{} {}", id(it, "status"), id(it, "amount"))).collect()
+}
+
+#[test]
+fn interest_is_paid_once_on_daily_balances_and_goes_on_past_a_frozen_wallet() {
+    let fixture = with_books(&["alice", "bob", "cleo"], "");
+    fixture.run_ok("books classify operator --category expenses --token EUR --since 2024-01-01");
+    fixture.run_ok("token issue EUR alice 10000 --value-date 2024-02-01");
+    fixture.run_ok(
+        "split alice 4000 --token EUR --to bob=remainder --value-date 2024-02-20 --external-id s",
+    );
+    fixture.run_ok("token issue EUR cleo 1000000");
+    fixture.run_ok("freeze alice --token EUR --reason FRAUD");
+    let pay = |period: &str| {
+        format!(
+            "interest pay alice bob cleo --token EUR --from operator --rate 2% --day-count act/act --rounding half-up {period}"
+        )
+    };
+    // 250,000 and 40,000 euro-days at 2% in a year of 366 days: 13.661 and 2.186.
+    let february = pay("--month 2024-02");
+    assert_eq!(statuses(&failing(&fixture, &february)), ["failed 1366", "paid 219", "zero 0"]);
+    fixture.run_ok("unfreeze alice --token EUR --reason CLEARED");
+    assert_eq!(statuses(&fixture.json(&february)), ["paid 1366", "already_accrued 219", "zero 0"]);
+    assert_eq!(failing(&fixture, &pay("--period 2024-02-15/2024-03-15"))["unpaid"], 2);
+    assert_eq!(
+        [fixture.balance("alice", "EUR"), fixture.balance("bob", "EUR")],
+        ["601366", "400219"]
+    );
+    assert_prints(
+        &fixture,
+        "wallet show operator",
+        &["EUR 15.85 debit", "in the category expenses"],
+    );
+    assert_prints(&fixture, "statement bob --token EUR", &["(value 2024-02-29) interest"]);
+    // 6,013.66 at 36% for ten days of 1/360.
+    let recent = "interest show alice --token EUR --rate 36% --days 10 --day-count ACT/360";
+    assert_eq!(fixture.json(recent)["total"], "6013");
+    fixture.refused("pay alice bob 1 --token EUR --value-date 2024-02-29", "interest_accrued");
+    fixture.refused(&pay("--month 9000-01"), "period_not_over");
+    fixture.usage("interest pay alice alice --token EUR --from operator --rate 2% --days 1");
+    assert_eq!(fixture.json(VERIFY)["interest_payments"], 2);
+}
+
+#[test]
+fn the_auditor_finds_a_wrong_close_and_a_wrong_interest_payment() {
+    let fixture = with_books(&["alice"], "");
+    fixture.run_ok("token issue EUR alice 3650 --value-date 2024-01-01");
+    fixture.run_ok("token issue EUR operator 50 --value-date 2024-01-01");
+    fixture.run_ok("books classify alice --category liabilities --token EUR --since 2024-02-01");
+    fixture.run_ok("hold create alice operator 7 --token EUR");
+    let close = "books close --token EUR --through 2024-01-31 --idempotency-key january";
+    fixture.refused(&format!("{close} --digest {}", "11".repeat(32)), "wrong_trial_balance");
+    assert_eq!(fixture.json(close)["action"], fixture.json(close)["action"]);
+    fixture.run_ok("books close --token EUR --through 2024-02-01");
+    assert_eq!(fixture.json(VERIFY)["closes"], json!(["2024-01-31", "2024-02-01"]));
+    let csv = fixture.run_ok("trial-balance --token EUR --date 2024-01-31 --csv");
+    assert!(
+        csv.starts_with('\u{feff}')
+            && csv.contains("\nliabilities:customers,2,credit,0.00,3700.00,"),
+        "{csv}"
+    );
+
+    let mut due = fixture.json("interest show alice --token EUR --rate 1% --month 2024-03");
+    let overpaid = json!([{
+        "type": "pay_interest", "token": 3, "wallet": wallet(&fixture, "alice"), "side": "credit",
+        "counterparty": wallet(&fixture, "operator"), "terms": due["terms"].take(),
+        "amount": "311", "height": fixture.json("status")["height"],
+    }]);
+    submit(&fixture, "operator", overpaid);
+    submit(&fixture, "operator", wrong_close(&fixture, "2024-03-31"));
+    let found = failing(&fixture, VERIFY)["discrepancies"].take();
+    assert_eq!(
+        [&found[0]["computed"], &found[1]["through"]],
+        [&json!("310"), &json!("2024-03-31")]
+    );
+    failing(&fixture, "trial-balance --token EUR --date 2024-03-31");
+
+    // A node that claims another time zone, or that leaves the first blocks out.
+    for (from, to) in [("JST-9", "JST-8"), ("blocks?from=0", "blocks?from=1")] {
+        let url = proxy(&fixture.api, move |text| text.replace(from, to), |_| true);
+        let output = fixture.command_at(&url, VERIFY, true).output().unwrap();
+        let error = serde_json::from_slice::<Value>(&output.stdout).unwrap()["error"].take();
+        assert_eq!(error["code"], "invalid_proof", "{error}");
+    }
+}
+
+#[test]
+fn a_close_with_a_wrong_digest_is_not_approved() {
+    let fixture = with_books(&["ann", "ben"], "--grant accountant=ann,ben:2");
+    fixture.run_ok("token issue EUR ann 5 --value-date 2024-01-01");
+    let transaction = submit(&fixture, "ann", wrong_close(&fixture, "2024-01-31"));
+    let wrong = kanjo_types::ActionId::derive(transaction.parse().unwrap(), 0, 0);
+    fixture.refused(&format!("action approve {wrong}"), "wrong_trial_balance");
+    let right = fixture.json("books close --token EUR --through 2024-01-31");
+    assert_eq!(fixture.json(&format!("action approve {}", id(&right, "action")))["status"], "done");
+    fixture.refused("pay ann ben 1 --token EUR --value-date 2024-01-31", "period_closed");
+    fixture.refused("pay ann ben 1 --token EUR --value-date 9000-01-01", "future_date");
+    fixture.refused("pay ann ben 1 --token EUR --value-date 2024-02-01 --key ann", "no_key");
+}
+
+#[test]
+fn a_payment_between_banks_is_refunded_and_reversed_by_any_of_its_ids() {
+    let fixture = Fixture::with(&["north", "south", "alice", "bob"]);
+    for (bank, symbol) in [("north", "NJPY"), ("south", "SJPY")] {
+        fixture.run_ok(&format!(
+            "token create {symbol} --name {bank} --decimals 0 --issuer {bank} --as operator --reversible 7d --clawback claim"
+        ));
+    }
+    fixture.run_ok("token issue NJPY alice 1000");
+    let pay = "pay alice bob 100 --token NJPY --payee-token SJPY";
+    fixture.refused(pay, "no_interbank_agreement");
+    for (bank, token, other) in [("north", 3, 4), ("south", 4, 3)] {
+        let terms = json!({
+            "enabled": true, "limit": "1000", "settlement_token": 2, "mode": "netting",
+            "wallet": wallet(&fixture, bank),
+        });
+        let agree = json!([{ "type": "set_interbank_terms", "token": token, "other": other, "terms": terms }]);
+        submit(&fixture, bank, agree);
+    }
+    let paid = id(&fixture.json(pay)["sent"], "id").to_owned();
+    assert_prints(&fixture, &format!("payment show {paid}-1"), &["bob, at the bank of SJPY"]);
+    fixture.refused(&format!("reverse {paid} --token NJPY --reason FRAUD"), "not_reversible");
+    for leg in ["", "-0", "-1"] {
+        assert_prints(
+            &fixture,
+            &format!("refund {paid}{leg} 10"),
+            &["10 SJPY from bob to alice in NJPY"],
+        );
+        fixture.run_ok(&format!("reverse {paid}{leg} --token SJPY --reason FRAUD --amount 5"));
+    }
+    assert_eq!(fixture.balance("bob", "SJPY"), "55");
+    let rest = format!("reverse {paid} --token SJPY --reason FRAUD");
+    assert_prints(&fixture, &rest, &["55 SJPY recovered from bob"]);
+    assert_eq!(fixture.balance("alice", "NJPY"), "1000");
+}

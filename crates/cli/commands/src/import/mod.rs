@@ -1,0 +1,266 @@
+//! `kanjo import`: moves a ledger in from CSV files.
+//!
+//! # Invariants
+//! - Nothing is written unless every row passes the checks.
+//! - The only state is on the ledger. Each transaction with entries takes an external id, which is
+//!   unique for ever, so no run can repeat it. The label of an empty wallet of the sponsor, the
+//!   manifest, ties the import's name to the digest of its files.
+//! - The final totals are read from the ledger's blocks, not counted while sending.
+
+mod batch;
+mod check;
+mod plan;
+mod source;
+mod table;
+mod writer;
+
+use crate::books::{books_of, signers_for};
+use check::Checker;
+use clap::Args;
+use kanjo_api::accounts::AccountQuery;
+use kanjo_cli_kit::args::parse_amount_or_zero;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::keyring::{Keyring, parties};
+use kanjo_cli_kit::output::format::{per_second, seconds};
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, group_digits, grouped, red};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::SignArgs;
+use kanjo_types::hash::{TAG_ITEM, digest_of};
+use kanjo_types::journal::Side;
+use kanjo_types::label::LabelTarget;
+use kanjo_types::money::Role;
+use kanjo_types::{Operation, SignedAmount, WalletId};
+use plan::{Plan, Presence, number_from};
+use serde_json::json;
+use source::{FileArgs, Source, is_valid, net, signed};
+use std::collections::BTreeSet;
+use std::time::Instant;
+use table::Problems;
+use writer::Totals;
+
+/// Number of categories that one transaction defines.
+const DEFINITIONS_MAX: usize = 4_096;
+
+/// Options of `kanjo import`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    kanjo import --token JPY --customers customers.csv --balances balances.csv --dry-run\n  \
+    kanjo import --token JPY --customers customers.csv --balances balances.csv \\\n    \
+    --control-count 120000 --control-sum 8451200300\n\n\
+    Files are CSV with a header, in UTF-8 or Shift_JIS. A positive amount is a credit, and a\n\
+    negative one a debit. Nothing is written if any row is bad. To resume, repeat the command.\n\
+    The issuer and the accountant sign. A credential needs the scopes 'submit' and 'read-all';\n\
+    with 'replicate', the import is faster.")]
+pub struct ImportArgs {
+    /// Token symbol or number. Its books must be open.
+    #[arg(long, value_name = "SYMBOL")]
+    token: String,
+    #[command(flatten)]
+    files: FileArgs,
+    /// The number of accounts in the files, according to the old ledger.
+    #[arg(long, value_name = "N", required_unless_present = "dry_run")]
+    control_count: Option<u64>,
+    /// The sum of their balances according to the old ledger: the credits less the debits.
+    #[arg(
+        long,
+        value_name = "AMOUNT",
+        required_unless_present = "dry_run",
+        allow_negative_numbers = true
+    )]
+    control_sum: Option<String>,
+    /// Check every row, list all that are bad, and write nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// A name for a further import into the same token, with other rows.
+    #[arg(long)]
+    name: Option<String>,
+    /// The customers' sponsor, such as the user of a Wallets Manager; repeat to add signers.
+    /// Customers without a public key get the sponsor's. Default: the issuer.
+    #[arg(long = "as", value_name = "USER")]
+    signers: Vec<String>,
+    /// Signing key, by name or path; can be repeated. Default: those of the home directory.
+    #[arg(long = "key", value_name = "KEY")]
+    keys: Vec<String>,
+}
+
+/// Returns the operations that create the manifest; none if an earlier run has.
+fn manifest(session: &Session, plan: &Plan, name: Option<&String>) -> CliResult<Vec<Operation>> {
+    let name = name.map(|name| format!(":{name}")).unwrap_or_default();
+    let (external_id, digest) =
+        (format!("import:{}{name}", plan.token.symbol), plan.digest().to_string());
+    let query = AccountQuery { external_id: Some(external_id.clone()), ..AccountQuery::default() };
+    let labels = plan.client.wallets(&query)?.wallets.into_iter().filter_map(|it| it.label);
+    let another = "for other rows, choose another name with --name NAME";
+    match labels.max_by_key(|it| it.namespace == plan.sponsor) {
+        Some(it) if it.namespace != plan.sponsor => {
+            let user = session.user_label(it.namespace);
+            Err(CliError::new("import_exists", format!("{user} has begun {external_id}"))
+                .hint(format!("resume it with --as {user}; {another}")))
+        }
+        Some(it) if it.metadata.get("digest") != Some(&digest) => {
+            Err(CliError::new("import_changed", format!("{external_id} was begun with other rows"))
+                .hint(format!("resume it with the files as they were; {another}")))
+        }
+        Some(_) => Ok(Vec::new()),
+        None => {
+            let (owner, number) = (plan.sponsor, number_from(digest_of(TAG_ITEM, &external_id)));
+            let label = Operation::Label {
+                target: LabelTarget::Wallet(WalletId::derive(plan.chain, owner, number)),
+                external_id: Some(external_id),
+                category: None,
+                metadata: [("digest".to_owned(), digest)].into(),
+            };
+            if !is_valid(label.clone()) {
+                return Err(CliError::usage("--name is too long, or not printable"));
+            }
+            Ok(vec![Operation::CreateWallet { owner, number }, label])
+        }
+    }
+}
+
+/// Reads the files, and finds the users who sign.
+fn prepare(
+    ctx: &Context,
+    session: &Session,
+    args: &ImportArgs,
+    problems: &mut Problems,
+) -> CliResult<Plan> {
+    let token = session.token(&args.token)?;
+    let books = books_of(session, token.id)?;
+    let source = Source::read(&args.files, token.decimals, problems)?;
+    let sides = source.categories.iter().map(|it| (&it.name, it.normal_side));
+    let sides = sides.chain(books.categories.iter().map(|it| (&it.category, it.normal_side)));
+    let debit: BTreeSet<_> = sides.filter(|it| it.1 == Side::Debit).map(|it| it.0).collect();
+    let lends =
+        source.accounts.iter().any(|it| it.category.as_ref().is_some_and(|it| debit.contains(it)));
+    let roles = [Role::Issuer, Role::Accountant].into_iter().chain(lends.then_some(Role::Approver));
+    let sign = SignArgs { keys: args.keys.clone(), ..SignArgs::default() };
+    let signers =
+        signers_for((ctx, session), (&token, &roles.collect::<Vec<_>>()), &args.signers, &sign)?;
+    Plan::new(session, (token, books), signers, source)
+}
+
+/// Runs `kanjo import`.
+pub fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
+    let (session, started, mut problems) = (ctx.session()?, Instant::now(), Problems::default());
+    let mut plan = prepare(ctx, &session, args, &mut problems)?;
+    let (source, decimals) = (&plan.source, plan.token.decimals);
+    let (accounts, entries) = (source.accounts.len() as u64, source.entries.len() as u64);
+    let files = Totals { accounts, entries, sum: signed(net(&source.entries)) };
+    let control_sum = args.control_sum.as_deref().map(|text| {
+        let sum = SignedAmount::from(parse_amount_or_zero(
+            text.strip_prefix('-').unwrap_or(text),
+            decimals,
+        )?);
+        Ok::<_, CliError>(if text.starts_with('-') { sum.negated() } else { sum })
+    });
+    let (accounts, sum) = (args.control_count.unwrap_or(accounts), control_sum.transpose()?);
+    let control = Totals { accounts, entries, sum: sum.unwrap_or(files.sum) };
+    // Rows that cannot be read are missing from the totals.
+    if problems.is_empty() && control != files {
+        let text =
+            |it: Totals| format!("{} accounts and {}", it.accounts, it.sum.to_decimal(decimals));
+        problems.add(
+            None,
+            format!("the control totals are {}, but the files have {}", text(control), text(files)),
+        );
+    }
+    let setup = manifest(&session, &plan, args.name.as_ref())?;
+    let mut keyring = Keyring::new(ctx, &session, &args.keys)?;
+    keyring.require(&session, &plan.signers)?;
+    plan.resolve(&session, &mut problems)?;
+    Checker { session: &session, plan: &mut plan, keyring: &mut keyring, problems: &mut problems }
+        .check()?;
+    if args.dry_run || !problems.is_empty() {
+        return report_check(ctx, &plan, files, &mut problems);
+    }
+    keyring.unlock(ctx)?;
+    let write = || {
+        let definitions = plan.definitions();
+        for operations in
+            definitions.chunks(DEFINITIONS_MAX).chain([&*setup]).filter(|it| !it.is_empty())
+        {
+            let parties = parties(plan.sponsor, plan.signers.iter().copied());
+            writer::send(
+                &plan,
+                &keyring,
+                parties.into_iter().chain(operations.to_vec()).collect(),
+            )?;
+        }
+        writer::write_all(&plan, &keyring)
+    };
+    let ledger = write()
+        .map_err(|error| error.hint("remove the cause, and repeat the command to resume"))?;
+    report_result(ctx, &plan, (control, ledger), started)
+}
+
+/// Returns the number of customers to create, and of the transactions that earlier runs wrote.
+fn counts(plan: &Plan) -> (usize, usize) {
+    let new = plan.targets.iter().filter(|it| it.presence == Presence::New).count();
+    (new, plan.written.iter().flatten().count())
+}
+
+fn report_check(ctx: &Context, plan: &Plan, files: Totals, problems: &mut Problems) -> CliResult {
+    let (problems, (new, written)) = (problems.sorted(), counts(plan));
+    let json = json!({
+        "ok": problems.is_empty(), "problems": problems, "files": files, "new_customers": new,
+        "written_earlier": written,
+    });
+    ctx.output(&json, || {
+        for it in &problems {
+            let place = it.file.zip(it.line).map(|(file, line)| format!("{file}:{line}: "));
+            say!("{}{}", place.unwrap_or_default(), it.reason);
+        }
+        if problems.is_empty() {
+            say!("{} {}", green("✓"), bold("Dry run: every row is good. Nothing was written."));
+            say!("  accounts  {} ({} new)", grouped(files.accounts), grouped(new as u64));
+            say!("  entries   {}", grouped(files.entries));
+            say!("  sum       {}", group_digits(&files.sum.to_decimal(plan.token.decimals)));
+        }
+    })?;
+    let code = if ctx.json { ALREADY_REPORTED } else { "bad_rows" };
+    let error =
+        CliError::new(code, format!("problems found: {}. Nothing was written.", problems.len()));
+    if problems.is_empty() { Ok(()) } else { Err(error) }
+}
+
+fn report_result(
+    ctx: &Context,
+    plan: &Plan,
+    (control, ledger): (Totals, Totals),
+    started: Instant,
+) -> CliResult {
+    let (is_ok, (new, written), took) = (control == ledger, counts(plan), started.elapsed());
+    let rate = per_second(new as u64, took);
+    let json = json!({
+        "ok": is_ok, "control": control, "ledger": ledger, "new_customers": new,
+        "written_earlier": written, "seconds": seconds(took), "customers_per_second": rate,
+    });
+    ctx.output(&json, || {
+        let (mark, verdict) =
+            if is_ok { (green("✓"), "matches") } else { (red("✗"), "differs from") };
+        say!("{mark} {}", bold(&format!("Imported. The ledger {verdict} the control totals.")));
+        let [accounts, entries, sum] = ["accounts", "entries", "sum"].map(|it| (it, Align::Right));
+        let mut table = Table::new(&[("", Align::Left), accounts, entries, sum]).indented(2);
+        for (name, it) in [("control", control), ("ledger", ledger)] {
+            let sum = group_digits(&it.sum.to_decimal(plan.token.decimals));
+            table.row([name.to_owned(), grouped(it.accounts), grouped(it.entries), sum]);
+        }
+        table.print();
+        if written > 0 {
+            say!(
+                "  Written earlier and not repeated: {written} of {} transactions.",
+                plan.batches.len()
+            );
+        }
+        let (new, took) = (grouped(new as u64), seconds(took));
+        say!("  {}", dim(&format!("{new} new customers in {took} s, {} a second", grouped(rate))));
+    })?;
+    let code = if ctx.json { ALREADY_REPORTED } else { "not_reconciled" };
+    if is_ok {
+        Ok(())
+    } else {
+        Err(CliError::new(code, "the ledger differs from the control totals"))
+    }
+}
