@@ -35,7 +35,7 @@
 //! | `posting`, `split` | single movements of money, and the division of one among several payees |
 //! | `block` + `sub_chain` | headers, which hold sub-blocks and determine the next ones |
 //! | `membership` + `quorum` | the cluster; a membership holds quorums, which count its members |
-//! | `money` + `calendar` + `books` + `interbank` + `quota` + `zone` + `bridge` + `record` | tables |
+//! | `money` + `calendar` + `books` + `interbank` + `quota` + `zone` + `bridge` + `record` | rows |
 //! | `transaction` | operations, their stateless aspects, and transactions |
 //! | `genesis`, `governors` | the first state, and the governors' certificates |
 //! | `journal` + `stored` | the journal and stored blocks; each is rebuilt from the other |

@@ -85,7 +85,8 @@ codes! {
         NotParty = 25, "not_party", "Only a party to the bundle may do this.";
         NotScheduleOwner = 26, "not_schedule_owner", "Only the payer, the payee or an operator may cancel a scheduled payment.";
         NotCustodian = 27, "not_custodian", "Only the user, its sponsor or the attribute's custodian may do this.";
-        ApprovalNeeded = 28, "approval_needed", "This role requires several holders: have them sign together, or propose an action for them to approve.";
+        ApprovalNeeded = 28, "approval_needed", "This role requires several holders: have them sign together, or \
+            propose an action for them to approve.";
         PolicyForbids = 29, "policy_forbids", "The token's policy does not permit this.";
         AgainstCharter = 30, "against_charter", "The change is stricter for holders than the token's charter allows.";
         InvalidTime = 31, "invalid_time", "The time is in the past or too far in the future.";
@@ -434,7 +435,8 @@ codes! {
         NoValueDate = 58, "no_value_date", "A value date must be followed by transfers, splits, issuances, redemptions or interest \
             payments, and by nothing else but their labels and conditions.";
         InvalidImport = 59, "invalid_import", "An import needs 1 to 20,000 entries.";
-        InvalidInterbank = 60, "invalid_interbank", "The two banks' tokens and the settlement token must all differ, and a limit is at most 2^106.";
+        InvalidInterbank = 60, "invalid_interbank", "The two banks' tokens and the settlement token must all differ, and a \
+            limit is at most 2^106.";
     }
 }
 
