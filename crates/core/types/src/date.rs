@@ -29,11 +29,17 @@ impl Date {
     /// The last date.
     pub const MAX: Self = Self(civil::date(9998, 12, 31));
 
-    /// Returns the date in `zone` at a time in milliseconds since 1970-01-01 UTC, or [`Date::MAX`].
+    /// Returns the last date that has started in `zone` by a time in milliseconds since 1970-01-01
+    /// UTC, or [`Date::MAX`]. A day that has ended does not return when the clocks are set back
+    /// across midnight, because its period may have been closed meanwhile.
     #[must_use]
     pub fn at(time_ms: u64, zone: &TimeZone) -> Self {
         let time = i64::try_from(time_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-        time.map_or(Self::MAX, |time| Self(zone.to_datetime(time).date()).min(Self::MAX))
+        let Some(time) = time else { return Self::MAX };
+        let in_utc = Self(TimeZone::UTC.to_datetime(time).date());
+        // An offset is less than 26 hours.
+        let mut dates = (-2..=2).rev().filter_map(|days| in_utc.plus_days(days));
+        dates.find(|date| date.start_ms(zone) <= time_ms).unwrap_or(Self::MAX)
     }
 
     /// Returns the first millisecond of the date in `zone`, or 0 if that is before 1970.
@@ -163,6 +169,30 @@ mod tests {
             assert_eq!(end - start, hours * 3_600_000);
             let days = [start - 1, start, end - 1, end].map(|ms| Date::at(ms, &berlin));
             assert_eq!(days.map(|it| it.days_since(date)), [-1, 0, 0, 1]);
+        }
+    }
+
+    #[test]
+    fn a_day_that_has_ended_does_not_return() {
+        // Until 2011, Newfoundland set its clocks back from 00:01 to 23:01.
+        let zone = TimeZone::posix("NST3:30NDT,M3.2.0/0:01,M11.1.0/0:01").unwrap();
+        let sunday: Date = "2010-11-07".parse().unwrap();
+        for minutes in [0, 1, 30, 60] {
+            assert_eq!(Date::at(sunday.start_ms(&zone) + minutes * 60_000, &zone), sunday);
+        }
+    }
+
+    #[test]
+    fn every_time_has_a_date_in_the_farthest_zones() {
+        let dates = |time_ms| {
+            let zones = ["AAA24:59:59", "UTC0", "AAA-24:59:59"].map(TimeZone::posix);
+            zones.map(|zone| Date::at(time_ms, &zone.unwrap()).number())
+        };
+        assert_eq!(dates(0), [19_691_230, 19_700_101, 19_700_102]);
+        assert_eq!(dates(10 * 86_400_000), [19_700_109, 19_700_111, 19_700_112]);
+        assert_eq!(dates(10 * 86_400_000 - 1), [19_700_109, 19_700_110, 19_700_112]);
+        for time_ms in [253_402_000_000_000, u64::MAX] {
+            assert_eq!(dates(time_ms), [Date::MAX.number(); 3]);
         }
     }
 }
