@@ -119,8 +119,8 @@ pub struct InterbankRecord {
     pub links: Links,
     /// This bank's terms.
     pub terms: InterbankTerms,
-    /// How often the owner of the settlement wallet had revoked its standing authority when it
-    /// signed the terms. A later revocation voids them.
+    /// How often the token's issuer and the owner of the settlement wallet had revoked their
+    /// standing authority when the terms were set. A later revocation voids them.
     pub revocations: u64,
     /// The payments to the other bank's customers.
     pub sent: InterbankFlow,

@@ -1,9 +1,12 @@
 //! Agreements between banks, transfers between their customers, and the settlement of what the
 //! banks owe each other.
 //!
-//! # Invariant
-//! An obligation is settled in one way only, because the mode cannot change while one is open.
+//! # Invariants
+//! - An obligation is settled in one way only, because the mode cannot change while one is open.
+//! - A settlement is final, because its token can never be reversed.
+//! - A bank can always disable its terms.
 
+use crate::ops::money::queue::{can_be_reversed, check_nettable};
 use crate::ops::money::transfer::Payment;
 use crate::ops::netting::{find_netting, netting_account};
 use crate::transaction::money::Movement;
@@ -36,11 +39,14 @@ pub(crate) fn set_interbank_terms(
     tx.check_not_zone_money(other, &[])?;
     tx.check_not_zone_money(terms.settlement_token, &[])?;
     // A guest token's supply follows its bridge.
-    if tx.is_guest_token(token) {
+    if tx.is_guest_token(token) || can_be_reversed(tx, terms.settlement_token) {
         return Err(ResultCode::PolicyForbids);
     }
+    if terms.enabled && terms.mode == SettlementMode::Netting {
+        check_nettable(tx, terms.settlement_token)?;
+    }
     let [own, theirs, settlement] = decimals;
-    if own != theirs || own != settlement || !fits_netting(tx, &terms)? {
+    if own != theirs || own != settlement || terms.enabled && !fits_netting(tx, &terms)? {
         return Err(ResultCode::InterbankMismatch);
     }
     let old = tx.get::<InterbankRecord>(RowKey::interbank(token, other));
@@ -49,7 +55,7 @@ pub(crate) fn set_interbank_terms(
     if !is_settled && old.is_some_and(|old| !old.terms.settle_like(&terms)) {
         return Err(ResultCode::InterbankOutstanding);
     }
-    let (links, revocations) = (Links::default(), tx.revocations(owner));
+    let (links, revocations) = (Links::default(), tx.revocations_of_bank(token, terms.wallet));
     tx.put(InterbankRecord { token, other, links, terms, revocations, sent, received });
     Ok(())
 }
@@ -146,6 +152,7 @@ pub(crate) fn net_interbank(
     settlement_token: TokenId,
 ) -> OperationResult {
     let members = round_members(tx, token, settlement_token)?;
+    check_nettable(tx, settlement_token)?;
     tx.charge_work(OPERATION * members.len().saturating_pow(2).min(u32::MAX as usize))?;
     let pairs = members.iter().flat_map(|own| members.iter().map(move |other| (*own, *other)));
     let pairs = pairs.filter(|(own, other)| own < other);
@@ -159,11 +166,6 @@ pub(crate) fn net_interbank(
         } else if amount <= WAITING_MAX && tx.check_movement(&debtor.settlement(amount)).is_ok() {
             debts.push((debtor, amount));
         }
-    }
-    // Limits and fees apply to individual payments, which netting merges.
-    let policy = tx.policy(settlement_token, tx.time_ms());
-    if policy.is_some_and(|it| !it.classes.is_empty() || it.fee.is_some()) {
-        return Err(ResultCode::PolicyForbids);
     }
     let owners: Vec<_> =
         debts.iter().map(|(it, _)| tx.owner_of_actor(it.own.terms.wallet)).collect();

@@ -11,6 +11,7 @@
 //! | hold | disputed, see [`crate::ops::money::hold`] |
 //! | agreement to a bundle, approval of a proposal | no longer counts |
 //! | allowance | zero, because a facade keeps allowances under the number of revocations |
+//! | terms for another bank | void, until they are set again |
 //! | guardians | removed |
 //! | grants on the user's tables | removed, up to [`TABLES_WEIGHT_MAX`] |
 //! | the first four in a business zone | the next sync revokes for the mirror user too |

@@ -62,6 +62,20 @@ fn netting_limit<'t>(
         .filter(|it| it.max_amount.is_some())
 }
 
+/// Returns whether a token's charter permits reversals, whatever its present policy.
+pub(crate) fn can_be_reversed(tx: &Transaction<'_>, token: TokenId) -> bool {
+    let rules = tx.token_record(token).and_then(|record| record.rules.as_deref());
+    rules.is_some_and(|rules| rules.charter.reversal.is_some())
+}
+
+/// Checks that a token has no reversals, limits or fees. They apply to individual payments, which
+/// netting merges.
+pub(crate) fn check_nettable(tx: &Transaction<'_>, token: TokenId) -> OperationResult {
+    let policy = tx.policy(token, tx.time_ms());
+    let has_rules = policy.is_some_and(|it| !it.classes.is_empty() || it.fee.is_some());
+    if has_rules || can_be_reversed(tx, token) { Err(ResultCode::PolicyForbids) } else { Ok(()) }
+}
+
 pub(crate) fn net_payments(
     tx: &mut Transaction<'_>,
     token: TokenId,
@@ -69,13 +83,7 @@ pub(crate) fn net_payments(
 ) -> OperationResult {
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
     tx.writes.weight = tx.writes.weight.saturating_add(schedules.len());
-    let policy = tx.policy(token, tx.time_ms());
-    // Reversals, limits and fees apply to individual payments, which netting merges.
-    let charter = tx.token_record(token).and_then(|record| record.rules.as_deref());
-    let is_reversible = charter.is_some_and(|rules| rules.charter.reversal.is_some());
-    if is_reversible || policy.is_some_and(|it| !it.classes.is_empty() || it.fee.is_some()) {
-        return Err(ResultCode::PolicyForbids);
-    }
+    check_nettable(tx, token)?;
     let mut waiting = waiting_payments(tx, token, schedules)?;
     tx.depend_on_funds_of(waiting.iter().map(|one| one.payer));
     waiting.sort_unstable_by_key(|one| (one.first_ms, one.id));

@@ -134,10 +134,9 @@ pub(crate) fn reverse_postings(
     amount: Amount,
 ) -> OperationResult {
     tx.charge_work(ROW_SCANNED * postings.len())?;
-    // The settlement of a claim completes a reversal, and that between banks pays for money that
-    // was issued. Neither can be undone.
+    // The settlement of a claim completes a reversal, and cannot be undone.
     let is_between = |it: &Posting| {
-        !matches!(it.kind, PostingKind::Claim | PostingKind::Settlement)
+        it.kind != PostingKind::Claim
             && (it.from.party(), it.to.wallet()) == (Some(payer), Some(payee))
     };
     let postings: Vec<_> = postings.iter().filter(|(_, it)| is_between(it)).collect();

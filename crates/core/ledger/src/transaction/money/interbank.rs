@@ -19,7 +19,7 @@ use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
-use kanjo_types::{Amount, TokenId};
+use kanjo_types::{Amount, TokenId, WalletId};
 
 /// Both banks' sides of an agreement.
 pub(crate) struct Agreement {
@@ -48,10 +48,17 @@ impl Transaction<'_> {
         Some(Agreement { own: side(token, other)?, other: side(other, token)? })
     }
 
+    /// Returns the revocations of both users behind a bank's terms. A thief with the issuer's keys
+    /// can name a settlement wallet of its own, and then have the token issued from another bank.
+    pub(crate) fn revocations_of_bank(&self, token: TokenId, wallet: WalletId) -> u64 {
+        let issuer = self.token_record(token).map(|it| it.issuer);
+        issuer.into_iter().chain([self.owner_of_actor(wallet)]).map(|it| self.revocations(it)).sum()
+    }
+
     /// Returns whether the banks agree on how to settle, and neither has revoked its authority.
     pub(crate) fn can_settle(&self, Agreement { own, other }: &Agreement) -> bool {
         let is_authorised = |it: &InterbankRecord| {
-            self.revocations(self.owner_of_actor(it.terms.wallet)) == it.revocations
+            self.revocations_of_bank(it.token, it.terms.wallet) == it.revocations
         };
         own.terms.settle_like(&other.terms)
             && own.terms.wallet != other.terms.wallet
@@ -108,8 +115,10 @@ impl Transaction<'_> {
         }
         if own.terms.mode == SettlementMode::Immediate {
             own.sent.settled = own.sent.total;
-            // The customer must not read the bank's freeze or lack of funds as its own.
-            self.move_money(agreement.settlement(amount)).or(Err(ResultCode::SettlementFailed))?;
+            // The customer must not take a bank's freeze, limit or lack of funds for its own.
+            // Without a savepoint, a balance limit would be reported only at the very end.
+            let settled = self.atomically(|tx| tx.move_money(agreement.settlement(amount)));
+            settled.or(Err(ResultCode::SettlementFailed))?;
         }
         self.put_agreement(agreement);
         Ok(())

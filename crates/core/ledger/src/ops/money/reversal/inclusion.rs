@@ -12,7 +12,7 @@
 use crate::receipts::{receipt_hashes, rows_root};
 use kanjo_proof::merkle;
 use kanjo_types::block::Header;
-use kanjo_types::journal::{Balances, Posting, PostingIndex, PostingKind, StateJournal};
+use kanjo_types::journal::{Balances, Posting, PostingIndex, StateJournal};
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::ClaimRecord;
@@ -101,8 +101,7 @@ impl ProvenEffects {
     /// Returns whether only single payments of the transaction can be undone. A whole reversal
     /// looks at one token, and would leave the other parts of a payment between banks standing.
     pub(crate) fn needs_partial_reversal(&self) -> bool {
-        let involves_banks = |it: &Posting| it.is_interbank() || it.kind == PostingKind::Settlement;
-        self.is_order_batch || self.postings.iter().any(|(_, it)| involves_banks(it))
+        self.is_order_batch || self.postings.iter().any(|(_, it)| it.is_interbank())
     }
 
     /// Returns the first posting, or the one with the number `only`, in which `payer` at another
