@@ -1743,7 +1743,7 @@ class InterbankRecord:
     other: TokenId  # The other bank's token.
     links: Links  # Version and hash links.
     terms: InterbankTerms  # This bank's terms.
-    revocations: int  # How often the owner of the settlement wallet had revoked its standing authority when it signed the terms. A later revocation voids them.
+    revocations: int  # How often the token's issuer and the owner of the settlement wallet had revoked their standing authority when the terms were set. A later revocation voids them.
     sent: InterbankFlow  # The payments to the other bank's customers.
     received: InterbankFlow  # The payments from them.
 
