@@ -47,6 +47,12 @@ pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &Operation) -> O
     if tx.value_date.is_some_and(|date| date < period.last) {
         return Err(ResultCode::DateTooEarly);
     }
+    // Interest is owed to a holder who has since left the allow list, but it admits nobody.
+    let has_allow_list = tx.policy(token, tx.time_ms()).is_some_and(|policy| policy.allow_list);
+    let is_new = tx.committed().state_hash(to, token).is_none();
+    if has_allow_list && is_new && !tx.terms(to, token).approved {
+        return Err(ResultCode::NotApproved);
+    }
     let posting = payment.posting(PostingKind::Interest).with_item(Item::Period(period));
     tx.move_money(Movement::new(MoveReason::Interest, posting))?;
     match side {
