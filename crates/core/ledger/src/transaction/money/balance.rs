@@ -176,13 +176,22 @@ impl Transaction<'_> {
         Balances::new(balance, &extra).balance
     }
 
+    fn has_debit_category(&self, wallet: WalletId, token: TokenId) -> bool {
+        let classification = self.get::<ClassificationRecord>(RowKey::wallet_state(wallet, token));
+        classification.is_some_and(|it| it.normal_side == Side::Debit)
+    }
+
+    /// Returns whether a wallet's normal side is debit, under a policy that permits that.
+    pub(crate) fn is_debit_normal(&self, wallet: WalletId, token: TokenId) -> bool {
+        self.policy(token, self.time_ms()).is_some_and(|policy| policy.credit)
+            && self.has_debit_category(wallet, token)
+    }
+
     /// Returns a wallet's terms, without the credit or floor if `policy` does not permit them. A
     /// wallet whose normal side is debit needs no credit line.
     pub(super) fn terms_under(&self, policy: &Policy, wallet: WalletId, token: TokenId) -> Terms {
         let terms = self.terms(wallet, token);
-        let classification =
-            || self.get::<ClassificationRecord>(RowKey::wallet_state(wallet, token));
-        if policy.credit && classification().is_some_and(|it| it.normal_side == Side::Debit) {
+        if policy.credit && self.has_debit_category(wallet, token) {
             return Terms { credit: DEBIT_BALANCE_MAX, floor: Amount::ZERO, ..terms };
         }
         let credit = if policy.credit { terms.credit } else { Amount::ZERO };

@@ -138,7 +138,7 @@ impl Transaction<'_> {
         self.check_restrictions(&movement, rules, policy)?;
         let is_limited = policy.is_some_and(|policy| !policy.classes.is_empty());
         let tariff = policy.and_then(|policy| policy.fee);
-        let terms = policy.zip(movement.payer_under(rules.terms));
+        let terms = policy.zip(self.payer_with_terms(&movement, rules.terms));
         let terms = terms.map(|(policy, payer)| self.terms_under(policy, payer.wallet, token));
 
         if let Some(payer) = movement.payer_under(rules.payment_limits).filter(|_| is_limited) {
@@ -244,6 +244,16 @@ impl Transaction<'_> {
         });
         (self.defers_funds_check, self.value_date) = (false, None);
         moved
+    }
+
+    /// Returns the payer if its terms apply. A reversal uses no credit line, but a debit balance is
+    /// not one: undoing the repayment of a loan restores the loan.
+    fn payer_with_terms(&self, movement: &Movement, rule: Rule) -> Option<Actor> {
+        if movement.reason != MoveReason::Reversal {
+            return movement.payer_under(rule);
+        }
+        let payer = movement.payer_under(Rule::Yes);
+        payer.filter(|payer| self.is_debit_normal(payer.wallet, movement.posting.token))
     }
 
     fn fee_of(

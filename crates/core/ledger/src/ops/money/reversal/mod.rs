@@ -142,7 +142,7 @@ fn reverse_between_banks(
     let received = payment.changes.iter().find(|it| it.wallet == payee);
     let taken = Change { delta: amount.into(), ..*received.ok_or(ResultCode::BadEvidence)? };
     stage_reversal(tx, action, token, payment, ReversalKind::Partial, vec![undone(&taken)])?;
-    if release_to_cover(tx, payee, token, amount)? < amount {
+    if make_available(tx, payee, token, amount)? < amount {
         return Err(ResultCode::FundsMoved);
     }
     let accounts = (Account::Balance(payee), Account::Balance(payer));
@@ -390,6 +390,20 @@ fn claw_back(
     create_claims(tx, token, action, &match_debts(&shortfalls, &missing))
 }
 
+/// Returns as much of `needed` as can be taken from a wallet, and releases its holds for that. One
+/// whose normal side is debit never has the funds, so a claim against it could not be settled.
+fn make_available(
+    tx: &mut Transaction<'_>,
+    wallet: WalletId,
+    token: TokenId,
+    needed: Amount,
+) -> Result<Amount, ResultCode> {
+    if tx.is_debit_normal(wallet, token) {
+        return Ok(needed);
+    }
+    release_to_cover(tx, wallet, token, needed)
+}
+
 /// Returns what can be taken from the wallets that must return money, and their shortfalls.
 /// Releases their holds as far as that takes.
 fn collect(
@@ -401,7 +415,7 @@ fn collect(
     let (mut taken, mut shortfalls) = (WalletAmounts::new(), WalletAmounts::new());
     for (wallet, delta) in net.iter().filter(|(_, delta)| delta.gain() > 0) {
         tx.touch_state(*wallet, token);
-        let available = release_to_cover(tx, *wallet, token, Amount(delta.gain()))?.0;
+        let available = make_available(tx, *wallet, token, Amount(delta.gain()))?.0;
         taken.push((*wallet, available));
         if available < delta.gain() {
             if clawback != ClawbackPolicy::Claim {
