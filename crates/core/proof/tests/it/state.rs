@@ -69,7 +69,7 @@ fn a_leaf(number: u64) -> Leaf {
 fn the_empty_state_is_pinned() {
     let empty = StateTree::new();
     assert_eq!(empty.root(), naive_root(&BTreeMap::new()));
-    let pinned = "b5e6286d691d7d0b10af90bad53939d1bdd20040ac8e2ca7fe5e488b95c338f3";
+    let pinned = "7492dbb9ce46647167a4cbf0c83d13ac8a6cc79be7d56ab27b715e17934970c9";
     assert_eq!(empty.root().to_string(), pinned);
 }
 
@@ -81,7 +81,7 @@ fn a_fixed_sequence_is_pinned() {
     ledger.put((0..300).map(|number| balance(number, 1, 7, zero)).collect());
     ledger.put((100..700).map(|number| balance(number, 1, 8, zero)).collect());
     assert_eq!(ledger.tree.root(), naive_root(&ledger.leaves));
-    let pinned = "d4d1407e0b6a0796f1cc1b0be3da91e5fe6149d7f7d6efb1806e3f45c7c8ab68";
+    let pinned = "5eed773078090800b49dc71c5c82e7f1a272236f1244c93944d5e0bf2332fceb";
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 

@@ -387,8 +387,8 @@ fn vectors_cover_every_operation_record_and_table() {
         let of_kind = vectors.iter().filter(|vector| vector.r#type == kind);
         of_kind.map(|vector| vector.bytes[..2].to_owned()).collect()
     };
-    assert_eq!(tags("Operation").len(), 68);
-    assert_eq!(tags("Record").len(), 43);
+    assert_eq!(tags("Operation").len(), 77);
+    assert_eq!(tags("Record").len(), 49);
     assert_eq!(tags("Value").len(), 14);
     let defined = vectors.iter().filter(|vector| vector.name.starts_with("define: "));
     let changes: BTreeSet<&str> = defined
@@ -397,7 +397,7 @@ fn vectors_cover_every_operation_record_and_table() {
     assert_eq!(changes.len(), 7);
     let actions = vectors.iter().filter(|vector| vector.name.starts_with("action: "));
     let actions: BTreeSet<&str> = actions.map(|vector| &vector.bytes[2..4]).collect();
-    assert_eq!(actions.len(), 12);
+    assert_eq!(actions.len(), 13);
     let tables = vectors.iter().filter_map(|vector| vector.derived.get("table"));
     assert_eq!(tables.collect::<BTreeSet<_>>().len(), kanjo_types::Table::ALL.len());
 }

@@ -4,6 +4,7 @@
 #![allow(missing_docs, dead_code, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
+mod books;
 mod codes;
 pub mod common;
 mod ecdsa;

@@ -299,7 +299,7 @@ fn fixtures() -> Vec<Fixture> {
 
 /// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
 /// format.
-const PINNED: &str = "25cccd5b724ca0cf1824eb3510fdd63dcb7c52b1b108fa76ed81c3ac86cc0a7f";
+const PINNED: &str = "2957d07b5dfa1746a3324ac7d9e3018974a24dc73a5aafcff682524d0aeeafd7";
 
 #[test]
 #[ignore = "writes spec/vectors/blocks.json"]

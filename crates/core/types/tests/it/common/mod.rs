@@ -3,6 +3,7 @@
 
 pub mod accounts;
 pub mod auxiliary;
+pub mod banking;
 pub mod cluster;
 pub mod money;
 pub mod netting;
@@ -145,6 +146,7 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         1 => money::reversal().boxed(),
         1 => cluster::operation().boxed(),
         1 => accounts::operation().boxed(),
+        2 => banking::operation().boxed(),
     ]
 }
 
@@ -187,6 +189,7 @@ pub fn record() -> impl Strategy<Value = Record> {
         1 => plain_record().boxed(),
         1 => auxiliary::record().boxed(),
         1 => accounts::record().boxed(),
+        1 => banking::record().boxed(),
         1 => cluster::membership().prop_map(|row| Record::Membership(Box::new(row))),
     ]
 }

@@ -197,6 +197,11 @@ pub fn action() -> impl Strategy<Value = AdminAction> {
                 posting: None
             }
         ),
+        (token(), banking::date(), any::<u64>(), hash()).prop_map(
+            |(token, through, height, trial_balance)| {
+                AdminAction::ClosePeriod { token, through, height, trial_balance }
+            }
+        ),
         (token(), policy())
             .prop_map(|(token, policy)| AdminAction::SetPolicy { token, policy: Box::new(policy) }),
         (token(), grant()).prop_map(|(token, grant)| AdminAction::SetRole { token, grant }),

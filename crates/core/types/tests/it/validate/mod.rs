@@ -9,6 +9,7 @@
 )]
 
 mod accounts;
+mod banking;
 mod money;
 
 use crate::common;
@@ -310,6 +311,7 @@ fn scenarios() -> Vec<Scenario> {
     let wallet = Operation::CreateWallet { owner: UserId([1; 16]), number: u64::MAX };
     all.push(("wallet", wallet, None));
     all.extend(money::scenarios());
+    all.extend(banking::scenarios());
     all.extend(memberships());
     all
 }
@@ -332,9 +334,9 @@ fn every_operation_is_refused_for_the_stated_reason_and_field() {
 fn every_stateless_refusal_has_a_scenario() {
     let seen: BTreeSet<Refusal> =
         scenarios().into_iter().filter_map(|(_, _, expected)| Some(expected?.0)).collect();
-    let expected: BTreeSet<Refusal> =
-        Refusal::ALL.iter().copied().filter(|r| (6..=25).contains(&(*r as u8))).collect();
-    assert_eq!(seen, expected, "ZeroAmount … SystemOnly");
+    let basic = Refusal::ALL.iter().copied().filter(|r| (6..=25).contains(&(*r as u8)));
+    let banking = [Refusal::InvalidCategory, Refusal::InvalidImport, Refusal::InvalidInterbank];
+    assert_eq!(seen, basic.chain(banking).collect(), "from ZeroAmount to SystemOnly, and these");
 }
 
 #[test]
@@ -413,9 +415,10 @@ proptest! {
     fn a_body_is_valid_exactly_when_all_its_operations_are(body in common::body()) {
         let mut body = body;
         (body.version, body.idempotency_key) = (1, None);
-        // The label of a payment is valid only together with that payment.
+        // The label of a payment and a value date are valid only together with a payment.
         let mut labels = body.operations.iter().filter_map(Operation::as_label);
         prop_assume!(!labels.any(|(target, _)| matches!(target, kanjo_types::label::LabelTarget::Operation(_))));
+        prop_assume!(!body.operations.iter().any(|it| matches!(it, Operation::ValueDate { .. })));
         let alone = |operation: &Operation| {
             let operations = vec![operation.clone()];
             TransactionBody { operations, ..body.clone() }.validate()
