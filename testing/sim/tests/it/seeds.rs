@@ -13,14 +13,16 @@ const SEEDS: u64 = 18;
 const OPERATIONS: &str = "CreateUser CreateToken Issue Transfer Parties Require Reserve \
     ProposeBundle Schedule RunSchedule SetAttribute SetGuardians Refund Action/Freeze \
     Action/SetTerms Action/SetRole Action/Reverse Define Write RegisterZone RelayPackets \
-    RelayPackets/Order Zone/Allow Zone/Bind Zone/Charge Zone/Recall Zone/Sync";
+    RelayPackets/Order Zone/Allow Zone/Bind Zone/Charge Zone/Recall Zone/Sync OpenBooks \
+    SetInterbankTerms InterbankTransfer";
 
 /// The kinds that need rarer states, and must succeed within [`SEEDS_FOR_RARE_OPERATIONS`].
 const RARE_OPERATIONS: &str = "CreateWallet Redeem RotateKeys Post Void ExpirePending AgreeBundle \
     DeclineBundle CancelSchedule CancelSchedules NetPayments LimitNetting EraseAttribute \
     ApproveAction RejectAction FinishAction SettleClaim PayInterest SetQuota SuspendUser \
     ResumeUser Label CloseWallet Action/Issue Action/Redeem Action/Unfreeze Action/SetPolicy \
-    Action/Recover Action/Audit ChangeMembership ApplyNotice";
+    Action/Recover Action/Audit ChangeMembership ApplyNotice Classify ValueDate ImportEntries \
+    NetInterbank Action/ClosePeriod";
 const SEEDS_FOR_RARE_OPERATIONS: u64 = 300;
 
 fn seeds() -> u64 {

@@ -107,6 +107,7 @@ struct Coverage {
     loss_checks: usize,
     predicted: usize,
     taken_from_frozen: usize,
+    backdated_after_close: usize,
 }
 
 impl Coverage {
@@ -128,6 +129,7 @@ impl Coverage {
         }
         self.predicted += run.chain.predicted;
         self.taken_from_frozen += run.chain.freezes.taken;
+        self.backdated_after_close += run.chain.dates.backdated_after_close;
         self.postings.extend(&run.chain.books.kinds);
         self.due += run.executed.iter().map(|executed| executed.due.len()).sum::<usize>();
     }
@@ -164,9 +166,10 @@ fn random_histories_keep_all_invariants() {
     );
     println!("{:?}\n{:?}\nretired: {:?}", coverage.done, coverage.codes, coverage.retired);
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(coverage.done.len(), 51, "every kind of operation succeeded: {:?}", coverage.done);
+    assert_eq!(coverage.done.len(), 59, "every kind of operation succeeded: {:?}", coverage.done);
     assert!(coverage.postings.len() >= 13, "most rules moved money: {:?}", coverage.postings);
-    assert!(["pay_in", "bridge", "seizure"].iter().all(|kind| coverage.postings.contains(kind)));
+    let rare = ["pay_in", "bridge", "seizure", "import", "interest", "settlement"];
+    assert!(rare.iter().all(|kind| coverage.postings.contains(kind)));
     assert!(coverage.codes.len() > 40, "many ways to fail: {:?}", coverage.codes);
     assert!(coverage.predicted > 500, "enough outcomes were compared with a dry run");
     assert!(coverage.loss_checks > 1_000, "enough entries were checked for losses");
@@ -176,5 +179,7 @@ fn random_histories_keep_all_invariants() {
         coverage.retired
     );
     assert!(coverage.taken_from_frozen > 0, "the issuer took money from frozen wallets");
+    assert!(coverage.backdated_after_close > 0, "entries were dated after a closed period");
+    assert!(coverage.codes.contains_key(&ResultCode::PeriodClosed), "and into one");
     assert!(coverage.due as u64 > cases, "enough timers fired");
 }

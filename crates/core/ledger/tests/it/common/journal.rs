@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 pub struct Books {
     balances: BTreeMap<(TokenId, Vec<u8>), u128>,
+    /// What each token has received from each other bank, less what it has sent, modulo 2¹²⁸.
+    positions: BTreeMap<(TokenId, TokenId), u128>,
     /// The kinds of postings so far.
     pub kinds: BTreeSet<&'static str>,
 }
@@ -42,7 +44,8 @@ impl Books {
             }
             check_items(entry, &postings);
             for (payment, fee) in postings.iter().zip(postings.iter().skip(1)) {
-                let is_charged = payment.kind.is_payment() || payment.kind == PostingKind::Bridge;
+                let is_charged = payment.kind.is_payment()
+                    || matches!(payment.kind, PostingKind::Bridge | PostingKind::Settlement);
                 let is_its_fee = is_charged && payment.from == fee.from;
                 assert!(fee.kind != PostingKind::Fee || is_its_fee, "a fee follows its payment");
             }
@@ -61,6 +64,10 @@ impl Books {
             for total in [balance, sums.entry(token).or_default()] {
                 *total = total.wrapping_add(change);
             }
+            if let Some(other) = line.account().other_token() {
+                let position = self.positions.entry((token, other)).or_default();
+                *position = position.wrapping_sub(change);
+            }
             let running = line
                 .after
                 .map(|it| (it.balance.gain().wrapping_sub(it.balance.loss()), it.reserved.0));
@@ -77,6 +84,13 @@ impl Books {
             sums.keys().all(|token| self.of(*token, Account::Clearing) == 0),
             "clearing is zero"
         );
+        let negated =
+            |(token, other)| self.positions.get(&(other, token)).map(|it| it.wrapping_neg());
+        assert!(self.positions.iter().all(|(key, it)| negated(*key) == Some(*it)), "both legs");
+        self.check_rows(rows);
+    }
+
+    fn check_rows(&self, rows: &[Row]) {
         for row in rows {
             match &row.record {
                 Record::WalletState(it) => {
@@ -88,10 +102,14 @@ impl Books {
                     );
                 }
                 Record::Token(it) => {
-                    assert_eq!(
-                        self.of(it.id, Account::Issuance),
-                        it.redeemed.0.wrapping_sub(it.issued.0)
-                    );
+                    let by_issuer = self.of(it.id, Account::Issuance).wrapping_neg();
+                    let positions = self.positions.iter().filter(|(key, _)| key.0 == it.id);
+                    let supply = positions.fold(by_issuer, |sum, (_, it)| sum.wrapping_add(*it));
+                    assert_eq!(it.issued.0 - it.redeemed.0, supply, "deposits + net position");
+                }
+                Record::Interbank(it) => {
+                    let position = self.positions.get(&(it.token, it.other)).unwrap_or(&0);
+                    assert_eq!(it.received.total.0.wrapping_sub(it.sent.total.0), *position);
                 }
                 Record::Netting(it) => {
                     assert_eq!(self.of(it.token, Account::Netting(it.id)), it.held.0)

@@ -9,6 +9,7 @@
 
 pub mod checkpoints;
 pub mod cluster;
+mod dates;
 mod dry_run;
 mod freezes;
 mod journal;
@@ -181,9 +182,11 @@ pub struct Chain {
     pub predicted: usize,
     pub books: journal::Books,
     pub freezes: freezes::Freezes,
+    pub dates: dates::Dates,
     /// Overdrafts by wallet-state key.
     overdrafts: BTreeMap<RowKey, u128>,
     credits: BTreeMap<RowKey, u128>,
+    debit_normal: BTreeSet<RowKey>,
     latest: BTreeMap<(Table, RowKey), LatestVersion>,
     recorded_ids: BTreeSet<Hash>,
 }
@@ -212,6 +215,8 @@ impl Chain {
             predicted: 0,
             books: journal::Books::default(),
             freezes: freezes::Freezes::default(),
+            dates: dates::Dates::default(),
+            debit_normal: BTreeSet::new(),
             overdrafts: BTreeMap::new(),
             credits: BTreeMap::new(),
             latest: BTreeMap::new(),
@@ -396,6 +401,7 @@ impl Chain {
         for (position, entry) in (0u32..).zip(&block.entries) {
             self.check_entry(entry, Location { height: block.header.height, position });
             self.freezes.check(entry);
+            self.dates.check(entry);
         }
         self.books.check(block);
         let tokens: Vec<SupplyChange> = block.header.supply.clone();

@@ -2,12 +2,14 @@
 
 use super::Chain;
 use kanjo_ledger::Ledger;
+use kanjo_types::interbank::{InterbankFlow, InterbankRecord};
+use kanjo_types::journal::Side;
 use kanjo_types::quota::{Quotas, Resource};
 use kanjo_types::record::auxiliary::{
     ActionStatus, BundleStatus, ClaimRecord, PaymentRequestStatus, PendingRecord, PendingStatus,
     ScheduleStatus,
 };
-use kanjo_types::record::{RowKey, StateExtra};
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey, StateExtra};
 use kanjo_types::stored::Row;
 use kanjo_types::{Record, Table, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
@@ -95,6 +97,20 @@ fn check_chains(ledger: &Ledger) {
     }
 }
 
+/// Asserts that two banks agree on what they have sent each other.
+fn check_agreements(ledger: &Ledger) {
+    for record in records(ledger, Table::InterbankAgreements) {
+        let Record::Interbank(own) = record else { panic!("{record:?} among the agreements") };
+        let key = RowKey::interbank(own.other, own.token);
+        let received = match ledger.auxiliary(Table::InterbankAgreements).get(&key) {
+            Some(row) => InterbankRecord::from_record(&row.record).unwrap().received,
+            None => InterbankFlow::default(),
+        };
+        assert_eq!(own.sent, received);
+        assert!(received.settled <= received.total, "no more is settled than was owed");
+    }
+}
+
 /// Returns a user's recorded usage.
 pub fn used(ledger: &Ledger, user: UserId) -> Quotas {
     match ledger.auxiliary(Table::Quotas).get(&RowKey::user(user)).map(|row| &row.record) {
@@ -172,6 +188,7 @@ pub fn check(ledger: &Ledger) {
     );
     let is_within = |it: &Record| matches!(it, Record::Refund(it) if it.refunded.0 + it.reversed.0 <= it.paid.0);
     assert!(records(ledger, Table::Refunds).all(is_within), "no more is refunded than was paid");
+    check_agreements(ledger);
     check_chains(ledger);
     check_quotas(ledger);
     super::cluster::check(ledger);
@@ -179,7 +196,7 @@ pub fn check(ledger: &Ledger) {
 
 impl Chain {
     /// Asserts that no overdraft grows beyond the credit limit in force before or after the
-    /// transaction. Call it before [`Chain::record_overdrafts`].
+    /// transaction, unless the normal side is debit. Call it before [`Chain::record_overdrafts`].
     pub fn check_overdrafts(&self, rows: &[Row]) {
         let terms = |row: &Row| match &row.record {
             Record::Terms(terms) => Some(((terms.wallet, terms.token), terms.credit.0)),
@@ -194,7 +211,11 @@ impl Chain {
             let after = state.extra.as_deref().map_or(0, |extra: &StateExtra| extra.overdraft.0);
             let old = self.credits.get(&row_key.1).copied().unwrap_or(0);
             let credit = new_terms.get(&key).copied().unwrap_or(0).max(old);
-            assert!(after <= before || after <= credit, "overdrawn by {after}, allowed {credit}");
+            let is_classified =
+                |row: &Row| row.record.table_and_key() == Some((Table::Classifications, row_key.1));
+            if !self.debit_normal.contains(&row_key.1) && !rows.iter().any(is_classified) {
+                assert!(after <= before.max(credit), "overdrawn by {after}, allowed {credit}");
+            }
         }
     }
 
@@ -209,6 +230,11 @@ impl Chain {
                 Record::Terms(terms) => {
                     let key = RowKey::wallet_state(terms.wallet, terms.token);
                     self.credits.insert(key, terms.credit.0);
+                }
+                Record::Classification(it) => {
+                    let key = RowKey::wallet_state(it.wallet, it.token);
+                    self.debit_normal.remove(&key);
+                    self.debit_normal.extend((it.normal_side == Side::Debit).then_some(key));
                 }
                 _ => {}
             }

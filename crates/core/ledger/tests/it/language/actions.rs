@@ -1,7 +1,7 @@
 //! Scenario syntax for administrative actions and reversal proofs.
 
 use super::state::ScenarioState;
-use super::words::{Words, amount, ledger_time, seconds};
+use super::words::{Words, amount, date, ledger_time, seconds};
 use crate::common::evidence_of;
 use kanjo_types::money::{
     ActionRequest, AdminAction, Direction, FreezeTarget, Grant, Reason, ReversalEvidence, Role,
@@ -16,6 +16,7 @@ fn role(text: &str) -> Role {
         "approver" => Role::Approver,
         "auditor" => Role::Auditor,
         "governor" => Role::Governor,
+        "accountant" => Role::Accountant,
         "guardian" => Role::Guardian,
         other => panic!("role '{other}'"),
     }
@@ -103,6 +104,12 @@ impl ScenarioState {
             "reverses" => return self.reversal(words),
             "freezes" | "unfreezes" => self.freeze(words),
             "sets" => self.terms(words),
+            "closes" => AdminAction::ClosePeriod {
+                height: self.computed_height(words),
+                through: date(words.clause("through").expect("through which date")),
+                token: self.token(words.0[1]),
+                trial_balance: Hash([0x7b; 32]),
+            },
             "makes" => {
                 let threshold = words.clause("threshold");
                 let names = words.names("makes").expect("whom");

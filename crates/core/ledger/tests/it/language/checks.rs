@@ -106,6 +106,9 @@ impl ScenarioState {
                     _ => "unknown".to_owned(),
                 }
             }
+            "dated" | "closed" | "debts" | "accrued" | "categories" => {
+                self.banking_text(what, name, expected)
+            }
             "refunded" => self.refund_text(name),
             "labels" => self.label_text(name),
             "wallets" => {

@@ -3,6 +3,7 @@
 
 mod accounts;
 mod actions;
+mod banking;
 mod checks;
 mod cluster;
 mod operations;

@@ -21,19 +21,29 @@ impl ScenarioState {
             return operations.iter().cycle().take(times * operations.len()).cloned().collect();
         }
         let first = text.split_whitespace().next().unwrap_or_default();
+        let second = text.split_whitespace().nth(1).unwrap_or_default();
         let one = match first {
+            "defines" => return self.definitions(text),
+            "opens" if second == "books" => self.books_operation(text),
+            "classifies" | "dates" | "imports" => self.books_operation(text),
+            "gives" | "charges" => self.interest(who, text),
+            "closes" if text.contains(" through ") => self.action_operation(who, text),
+            "offers" | "wires" | "confirms" => self.interbank_operation(who, text),
+            "nets" | "creates" if matches!(second, "banks" | "netting") => {
+                self.interbank_operation(who, text)
+            }
             "inserts" | "updates" | "deletes" | "alters" => self.table_operation(text),
             "leases" | "stages" | "validates" | "publishes" | "aborts" => {
                 self.staging_operation(text)
             }
             "requires" if text.starts_with("requires rows") => self.unchanged_operation(text),
-            "creates" if matches!(text.split(' ').nth(1), Some("table" | "view" | "sequence")) => {
+            "creates" if matches!(second, "table" | "view" | "sequence") => {
                 self.table_operation(text)
             }
             "sets" if text.starts_with("sets quota") => self.quota_operation(text),
             "suspends" | "resumes" => self.quota_operation(text),
             "creates" | "opens" | "changes" => self.registration(who, text),
-            _ if text.split(' ').nth(1) == Some("request") => self.payment_request(who, text),
+            _ if second == "request" => self.payment_request(who, text),
             "issues" | "redeems" | "pays" => self.payment(who, text),
             "splits" => self.split(who, text),
             "requests" => self.payment_request(who, text),
@@ -51,7 +61,7 @@ impl ScenarioState {
             "admits" | "removes" | "readmits" | "allows" | "disallows" | "floors" => {
                 self.change_membership(text)
             }
-            "commits" | "erases" | "settles" | "gives" => self.other(who, text),
+            "commits" | "erases" | "settles" => self.other(text),
             _ => self.action_operation(who, text),
         };
         vec![one]
@@ -118,9 +128,6 @@ impl ScenarioState {
                 amount: amount(value),
                 reference: if long { LONG.to_owned() } else { String::new() },
             },
-            ["pays", ppm, "ppm", "interest", "on", symbol] => {
-                panic!("{}: {ppm} {symbol}: 'gives' interest", self.location)
-            }
             _ => panic!("{}: '{text}' is not understood", self.location),
         }
     }
@@ -280,10 +287,8 @@ impl ScenarioState {
     fn state_after(&mut self, wallet: &str, symbol: &str, name: &str) -> Hash {
         let row_key =
             (Table::WalletStates, RowKey::wallet_state(self.wallet(wallet), self.token(symbol)));
-        let id = self.transaction(name);
-        let mut entries = self.chain().blocks.iter().flat_map(|block| &block.entries);
-        let entry = entries.find(|entry| entry.record.id == id).expect("was recorded");
-        let row = entry.rows.iter().find(|row| row.record.table_and_key() == Some(row_key));
+        let row =
+            self.entry(name).rows.iter().find(|it| it.record.table_and_key() == Some(row_key));
         row.expect("it touched the wallet").hash
     }
 
@@ -386,10 +391,8 @@ impl ScenarioState {
         ClaimId::derive(id, operation, part.parse::<u32>().unwrap() - 1)
     }
 
-    fn other(&mut self, who: &str, text: &str) -> Operation {
+    fn other(&mut self, text: &str) -> Operation {
         let mut words = Words::new(text);
-        let from = words.clause("from").unwrap_or(who);
-        let to = words.names("to").unwrap_or_default();
         let value = words.clause("being").unwrap_or("x");
         match words.0[..] {
             ["commits", name, "of", user] => Operation::SetAttribute {
@@ -401,30 +404,6 @@ impl ScenarioState {
                 Operation::EraseAttribute { user: self.user(user), name: name.to_owned() }
             }
             ["settles", claim] => Operation::SettleClaim { claim: self.claim_id(claim) },
-            ["gives", _, "ppm", "interest", "on", symbol, "for", _, "days", "of", _] => {
-                let to: Vec<_> = to.iter().filter(|name| **name != "none").copied().collect();
-                let mut to: Vec<_> = to.iter().map(|wallet| self.wallet(wallet)).collect();
-                if value == "many" {
-                    to = vec![to[0]; 1_001];
-                }
-                Operation::PayInterest {
-                    token: self.token(symbol),
-                    wallet: to[0],
-                    side: kanjo_types::journal::Side::Credit,
-                    counterparty: self.wallet(from),
-                    terms: kanjo_types::interest::InterestTerms {
-                        period: kanjo_types::interest::InterestPeriod {
-                            first: kanjo_types::Date::MIN,
-                            last: kanjo_types::Date::MIN,
-                        },
-                        rate_ppm: 10_000,
-                        day_count: kanjo_types::interest::DayCount::Act365,
-                        rounding: kanjo_types::interest::Rounding::Down,
-                    },
-                    amount: kanjo_types::Amount(1),
-                    height: 0,
-                }
-            }
             _ => panic!("{}: '{text}' is not understood", self.location),
         }
     }

@@ -2,7 +2,7 @@
 
 use super::start::DeferredToken;
 use super::tables::Tables;
-use super::words::{seconds, wallet_ref};
+use super::words::{ledger_time, seconds, wallet_ref};
 use crate::common::{self, Chain, KeySet, START_MS};
 use crate::contracts::{outcome, transfer_input};
 use kanjo_ledger::{BlockContext, DryRunOutcome, VerifiedTransaction};
@@ -202,11 +202,14 @@ impl ScenarioState {
     }
 
     /// Replaces transfers by calls. That excludes the transactions which the ledger refuses unseen,
-    /// those beyond the gas limit, labels, which name a transfer, and tokens that have no facade.
-    /// A call checks the payer's signature before the receiver, so one of them must be right.
+    /// those beyond the gas limit, labels and value dates, which need a transfer, and tokens that
+    /// have no facade. A call checks the payer's signature before the receiver, so one of them must
+    /// be right.
     fn use_facade(&mut self, body: &mut TransactionBody) {
-        let has_label = body.operations.iter().any(|it| matches!(it, Operation::Label { .. }));
-        if body.validate().is_err() || body.operations.len() > 100 || has_label {
+        let needs_transfer =
+            |it| matches!(it, &Operation::Label { .. } | &Operation::ValueDate { .. });
+        let is_excluded = body.operations.len() > 100 || body.operations.iter().any(needs_transfer);
+        if is_excluded || body.validate().is_err() {
             return;
         }
         for operation in &mut body.operations {
@@ -252,7 +255,7 @@ impl ScenarioState {
     fn row(&mut self, time: &str, who: &str, does: &str, expected: &str) {
         self.chain();
         if !time.is_empty() {
-            self.time_ms = START_MS + seconds(time);
+            self.time_ms = ledger_time(time);
         }
         let (does, name) = match does.rsplit_once(" as ") {
             Some((does, name)) if !name.contains(' ') => (does, Some(name.to_owned())),

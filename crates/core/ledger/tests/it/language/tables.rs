@@ -536,5 +536,9 @@ impl ScenarioState {
 }
 
 /// Codes that no small scenario can produce. See `tests/it/tables.rs` for the limits on tables.
-pub const NOT_COVERED_BY_SCENARIOS: [ResultCode; 3] =
-    [ResultCode::LimitExceeded, ResultCode::TokensExhausted, ResultCode::CallerFrozen];
+pub const NOT_COVERED_BY_SCENARIOS: [ResultCode; 4] = [
+    ResultCode::LimitExceeded,
+    ResultCode::TokensExhausted,
+    ResultCode::CallerFrozen,
+    ResultCode::ZoneWalletNotEmpty,
+];

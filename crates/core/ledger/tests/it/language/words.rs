@@ -1,8 +1,8 @@
 //! Parsing helpers: numbers, times, and clauses that may appear anywhere in an operation.
 
 use crate::common::START_MS;
-use kanjo_types::Amount;
 use kanjo_types::signature::KeyKind;
+use kanjo_types::{Amount, Date};
 
 pub fn amount(text: &str) -> Amount {
     match text {
@@ -28,9 +28,17 @@ pub fn seconds(text: &str) -> u64 {
     whole.parse::<u64>().unwrap_or_else(|_| panic!("time '{text}'")) * 1_000 + fraction
 }
 
-/// Parses seconds after the genesis into ledger time. `ever` is the latest possible time and
-/// `long-ago` the earliest.
+pub fn date(text: &str) -> Date {
+    text.parse().unwrap_or_else(|_| panic!("date '{text}'"))
+}
+
+/// Parses seconds after the genesis, or a time in UTC such as `2023-11-15 14:59:59`, into ledger
+/// time. `ever` is the latest possible time and `long-ago` the earliest.
 pub fn ledger_time(text: &str) -> u64 {
+    if let Some((day, time)) = text.split_once(' ') {
+        let days = u64::try_from(date(day).days_since(date("1970-01-01"))).unwrap();
+        return days * 86_400_000 + time.split(':').fold(0, |sum, part| sum * 60 + seconds(part));
+    }
     match text {
         "ever" => kanjo_types::transaction::NUMBER_MAX,
         "long-ago" => 0,

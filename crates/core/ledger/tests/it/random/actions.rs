@@ -1,5 +1,6 @@
 //! Turns plans into administrative actions.
 
+use super::banking::days_ago;
 use super::operations::one_of;
 use super::run::{Run, charter};
 use super::{Kind, Plan, SECOND_MS, USERS};
@@ -16,6 +17,17 @@ use kanjo_types::{Amount, Hash, Operation, Record, TokenId, TransactionId, UserI
 use std::collections::{BTreeMap, BTreeSet};
 
 type OperationWithSigners = Option<(Operation, Vec<UserId>)>;
+
+fn wallet_terms(
+    &Plan { pick, amount, .. }: &Plan,
+    token: TokenId,
+    wallet: WalletId,
+) -> AdminAction {
+    let class = if token.0 == 2 { pick % 3 } else { 0 };
+    let credit = Amount(if pick % 2 == 0 { amount } else { 0 });
+    let floor = Amount(if pick % 6 == 1 && token.0 == 2 { amount } else { 0 });
+    AdminAction::SetTerms { token, wallet, approved: token.0 == 2, class, credit, floor }
+}
 
 impl Run {
     fn holders_of(&self, scope: Scope, role: Role) -> Vec<UserId> {
@@ -82,19 +94,7 @@ impl Run {
                 until_ms: (pick % 4 > 0).then_some(time_ms + u64::from(pick) * 40),
             },
             Kind::Unfreeze => return self.unfreeze(plan),
-            Kind::Terms => {
-                let class = if token.0 == 2 { pick % 3 } else { 0 };
-                let credit = Amount(if pick % 2 == 0 { amount } else { 0 });
-                let floor = Amount(if pick % 6 == 1 && token.0 == 2 { amount } else { 0 });
-                AdminAction::SetTerms {
-                    token,
-                    wallet,
-                    approved: token.0 == 2,
-                    class,
-                    credit,
-                    floor,
-                }
-            }
+            Kind::Terms => wallet_terms(plan, token, wallet),
             Kind::SetPolicy => {
                 let policy = self.policy(token, pick);
                 AdminAction::SetPolicy { token, policy: Box::new(policy) }
@@ -102,11 +102,15 @@ impl Run {
             Kind::SetRole => {
                 let mut holders = vec![self.user(0), self.user(1 + pick % (USERS - 1))];
                 holders.sort_unstable();
-                let role = Role::TOKEN_ROLES[usize::from(pick % 6)];
+                let role = Role::TOKEN_ROLES[usize::from(pick) % Role::TOKEN_ROLES.len()];
                 AdminAction::SetRole {
                     token,
                     grant: Grant { role, holders, threshold: if pick % 4 > 0 { 2 } else { 1 } },
                 }
+            }
+            Kind::ClosePeriod => {
+                let (through, height) = (days_ago(time_ms, pick % 8), self.chain.height());
+                AdminAction::ClosePeriod { token, through, height, trial_balance: Hash::ZERO }
             }
             Kind::Recover => self.recovery(plan)?,
             Kind::Reverse => return self.reversal(plan, token),
@@ -250,7 +254,7 @@ impl Run {
     ) -> Option<(AdminAction, Vec<ReversalEvidence>)> {
         let (payment, paid) = self.recent_payment(plan.pick, |paid| paid.token == token)?;
         let (transactions, amount) = (vec![payment.transaction], Amount(plan.amount / 2));
-        let wallets = vec![paid.from.wallet()?, paid.to.wallet()?];
+        let wallets = vec![paid.from.party()?, paid.to.wallet()?];
         let evidence = vec![evidence_of(&self.chain, payment.transaction)?];
         Some((
             AdminAction::ReversePart { token, transactions, wallets, amount, posting: None },

@@ -33,7 +33,7 @@ fn takes_from_others(operation: &Operation) -> bool {
 }
 
 /// Returns the wallets that an entry may debit under an earlier authorization: the payers of
-/// pending payments that it posts and of a schedule that it runs.
+/// pending payments that it posts and of a schedule that it runs, and the banks that it settles.
 fn agreed_earlier(entry: &Entry) -> Vec<WalletId> {
     let postings = entry.postings().unwrap();
     let is_captured = |hold| {
@@ -42,6 +42,10 @@ fn agreed_earlier(entry: &Entry) -> Vec<WalletId> {
     };
     let payer = |record: &Record| match record {
         Record::Pending(one) if is_captured(one.id) => Some(one.from),
+        Record::Interbank(one) => {
+            let settles = (PostingKind::Settlement, Some(one.terms.wallet));
+            postings.iter().find(|it| (it.kind, it.from.wallet()) == settles).and(settles.1)
+        }
         Record::Schedule(one) => {
             let ScheduleRecord { from, last_attempt, .. } = **one;
             last_attempt.filter(|run| run.result.is_ok()).map(|_| from)

@@ -8,6 +8,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod actions;
+mod banking;
 mod loss;
 mod operations;
 mod payments;
@@ -78,6 +79,14 @@ pub enum Kind {
     Request,
     PayRequest,
     CancelRequest,
+    Classify,
+    DatedPayment,
+    Import,
+    ClosePeriod,
+    InterbankTerms,
+    InterbankPayment,
+    NetBanks,
+    Confirm,
 }
 
 /// The plan of an operation. Its numbers select among the objects that exist at execution time.
@@ -119,7 +128,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
         1 => Just(Kind::OpenWallet), 1 => Just(Kind::Rotate), 2 => Just(Kind::Require),
         5 => Just(Kind::Reserve), 6 => Just(Kind::Post), 3 => Just(Kind::Void),
         3 => Just(Kind::Propose), 6 => Just(Kind::Agree), 1 => Just(Kind::Decline),
-        4 => Just(Kind::Schedule), 1 => Just(Kind::Cancel), 1 => Just(Kind::Interest),
+        4 => Just(Kind::Schedule), 1 => Just(Kind::Cancel),
         5 => Just(Kind::Net), 1 => Just(Kind::Limit), 1 => Just(Kind::Label),
         1 => Just(Kind::Close), 4 => Just(Kind::Refund), 3 => Just(Kind::Allow),
         4 => Just(Kind::Spend), 5 => Just(Kind::Netting), 5 => Just(Kind::Bridge),
@@ -138,7 +147,12 @@ fn kinds() -> impl Strategy<Value = Kind> {
         3 => Just(Kind::Split), 3 => Just(Kind::Request), 3 => Just(Kind::PayRequest),
         1 => Just(Kind::CancelRequest), 2 => Just(Kind::Reserve),
     ];
-    prop_oneof![5 => money, 3 => actions, 1 => payments]
+    let banking = prop_oneof![
+        2 => Just(Kind::Classify), 4 => Just(Kind::DatedPayment), 2 => Just(Kind::Import),
+        2 => Just(Kind::ClosePeriod), 2 => Just(Kind::Interest), 1 => Just(Kind::InterbankTerms),
+        8 => Just(Kind::InterbankPayment), 2 => Just(Kind::NetBanks), 1 => Just(Kind::Confirm),
+    ];
+    prop_oneof![5 => money, 3 => actions, 1 => payments, 1 => banking]
 }
 
 fn amounts() -> impl Strategy<Value = u128> {

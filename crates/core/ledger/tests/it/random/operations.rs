@@ -12,10 +12,10 @@ use kanjo_types::money::{
 };
 use kanjo_types::quota::Resource;
 use kanjo_types::record::Table;
-use kanjo_types::record::auxiliary::{BundleStatus, ScheduleStatus};
+use kanjo_types::record::auxiliary::{BundleStatus, ClaimRecord, ScheduleStatus};
 use kanjo_types::{
-    Address, Amount, BundleId, ClaimId, Hash, Operation, PaymentId, Record, ScheduleId, TokenId,
-    UserId, WalletId, codec,
+    Address, Amount, BundleId, Hash, Operation, PaymentId, Record, ScheduleId, TokenId, UserId,
+    WalletId, codec,
 };
 
 /// Picks one item, or returns `None` if there are none.
@@ -33,7 +33,7 @@ impl Run {
         let issuer = self.user(0);
         let (payer, receiver) = (self.wallet(from, pick), self.wallet(to, pick.wrapping_mul(7)));
         Some(match kind {
-            Kind::Pay => return self.pay(plan, token),
+            Kind::Pay | Kind::DatedPayment => return self.pay(plan, token),
             Kind::Issue => (
                 Operation::Issue { token, to: receiver, amount },
                 self.holders(token, Role::Issuer),
@@ -101,7 +101,12 @@ impl Run {
                 (Operation::RevokeAuthority { user: self.user(from) }, vec![self.user(from)])
             }
             Kind::Settle => return self.settle(plan),
-            Kind::Interest => return self.interest(plan, token),
+            Kind::Classify | Kind::Import | Kind::Interest => {
+                self.bookkeeping(plan, token, time_ms)
+            }
+            Kind::InterbankTerms | Kind::InterbankPayment | Kind::NetBanks | Kind::Confirm => {
+                return self.interbank(plan);
+            }
             _ => return self.action_operation(plan, token, time_ms),
         })
     }
@@ -173,7 +178,7 @@ impl Run {
     /// Refunds part of one of the latest payments.
     fn refund(&self, plan: &Plan) -> OperationWithSigners {
         let (payment, paid) = self.recent_payment(plan.pick, |_| true)?;
-        let (from, to) = (paid.to.wallet()?, paid.from.wallet()?);
+        let (from, to) = (paid.to.wallet()?, paid.from.party()?);
         let evidence = codec::to_bytes(&payment_evidence(&self.chain, payment).expect("a payment"));
         let (token, amount, reference) = (paid.token, Amount(plan.amount / 2), String::new());
         let refund = Operation::Refund { payment, token, from, to, amount, reference, evidence };
@@ -326,36 +331,20 @@ impl Run {
         Some((Operation::EraseAttribute { user, name }, vec![user]))
     }
 
-    fn settle(&self, plan: &Plan) -> OperationWithSigners {
-        let Plan { from, pick, flag, .. } = *plan;
-        let all = claims(&self.chain.ledger);
-        let open: Vec<ClaimId> =
-            all.filter(|claim| claim.paid < claim.amount || flag).map(|claim| claim.id).collect();
-        Some((Operation::SettleClaim { claim: one_of(&open, pick)? }, vec![self.user(from)]))
+    fn claim(&self, plan: &Plan) -> Option<&ClaimRecord> {
+        let open = claims(&self.chain.ledger).filter(|it| it.paid < it.amount || plan.flag);
+        one_of(&open.collect::<Vec<_>>(), plan.pick)
     }
 
-    fn interest(&self, plan: &Plan, token: TokenId) -> OperationWithSigners {
-        let to = self.wallet(plan.to, 0);
-        let interest = Operation::PayInterest {
-            token,
-            wallet: to,
-            side: kanjo_types::journal::Side::Credit,
-            counterparty: self.wallet(0, 0),
-            terms: kanjo_types::interest::InterestTerms {
-                period: kanjo_types::interest::InterestPeriod {
-                    first: kanjo_types::Date::MIN,
-                    last: kanjo_types::Date::MIN,
-                },
-                rate_ppm: 10_000,
-                day_count: kanjo_types::interest::DayCount::Act365,
-                rounding: kanjo_types::interest::Rounding::Down,
-            },
-            amount: Amount(1),
-            height: 0,
-        };
-        let mut signers = self.holders(token, Role::Issuer);
-        signers.push(self.user(0));
-        Some((interest, signers))
+    /// Issues money to the debtor of the claim that a plan settles, who rarely has any.
+    pub fn fund_debtor(&self, plan: &Plan) -> OperationWithSigners {
+        let &ClaimRecord { token, debtor: to, .. } = self.claim(plan)?;
+        let issue = Operation::Issue { token, to, amount: Amount(plan.amount) };
+        Some((issue, self.holders(token, Role::Issuer)))
+    }
+
+    fn settle(&self, plan: &Plan) -> OperationWithSigners {
+        Some((Operation::SettleClaim { claim: self.claim(plan)?.id }, vec![self.user(plan.from)]))
     }
 
     pub fn owner(&self, wallet: WalletId) -> UserId {

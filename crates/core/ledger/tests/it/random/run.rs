@@ -1,5 +1,6 @@
 //! Runs a history on a chain and records what is needed to replay it in other ways.
 
+use super::banking::BANKS;
 use super::{History, Kind, Plan, TOKENS, TransactionPlan, USERS};
 use crate::common::checkpoints::Checkpoints;
 use crate::common::{self, Chain, KeySet, START_MS};
@@ -154,7 +155,7 @@ impl Run {
     }
 
     /// Returns the first transaction, which creates the tokens with rules, approves and funds
-    /// wallets, and grants some credit.
+    /// wallets, grants some credit, opens the books and connects the banks.
     pub fn setup(&mut self, time_ms: u64) -> SignedTransaction {
         let mut operations = Vec::new();
         for token in 2..=TOKENS {
@@ -185,6 +186,7 @@ impl Run {
                 }
             }
         }
+        operations.extend(self.banking_setup());
         for (token, role, other) in [
             (2, Role::Freezer, 3),
             (4, Role::Reverser, 2),
@@ -197,7 +199,8 @@ impl Run {
             let action = AdminAction::SetRole { token: TokenId(token), grant };
             operations.push(ordered(action, time_ms + VALID_MS));
         }
-        self.signed(&[self.user(0)], operations, time_ms)
+        let signers: Vec<_> = (0..BANKS).map(|bank| self.user(bank)).collect();
+        self.signed(&signers, operations, time_ms)
     }
 
     /// Returns transactions that create and finish holds, bundles and schedules in many partitions,
@@ -339,14 +342,16 @@ impl Run {
         let mut signers: Vec<UserId> = Vec::new();
         for plan in &planned.plans {
             let token = if plan.amount % 5 < 3 { focus } else { plan.token };
-            let funds = (plan.kind == Kind::Net).then(|| self.fund_waiting(plan.pick)).flatten();
-            if let Some((issue, issuers)) = funds {
-                operations.push(issue);
-                signers.extend(issuers);
+            let plan = Plan { token, ..plan.clone() };
+            let before = match plan.kind {
+                Kind::Net => self.fund_waiting(plan.pick),
+                Kind::Settle if plan.to > 1 => self.fund_debtor(&plan),
+                _ => self.value_date(&plan, time_ms),
+            };
+            for (operation, needed) in before.into_iter().chain([self.operation(&plan, time_ms)?]) {
+                operations.push(operation);
+                signers.extend(needed);
             }
-            let (operation, needed) = self.operation(&Plan { token, ..plan.clone() }, time_ms)?;
-            operations.push(operation);
-            signers.extend(needed);
         }
         if !planned.all_sign {
             signers.truncate(1);
