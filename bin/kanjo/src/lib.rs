@@ -21,7 +21,9 @@ mod cluster;
 pub mod help;
 
 use cli::{Cli, Command};
-use kanjo_cli_commands::{accounts, books, contract, governance, import, inspect, interbank, money, zone};
+use kanjo_cli_commands::{
+    accounts, books, contract, governance, import, inspect, interbank, money, zone,
+};
 use kanjo_cli_devnet::{demo, dev};
 use kanjo_cli_kit::context::{Context, run_command};
 use kanjo_cli_kit::error::CliResult;

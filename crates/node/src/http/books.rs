@@ -314,22 +314,16 @@ pub(super) async fn accruals(
         let (reader, height) = (&*api.reader, tip.height);
         let (first, is_exact) = first_height_from(reader, terms.period.first.start_ms(&zone))?;
         let first_height = if is_exact { first } else { 0 };
-        let mut accruer = Accruer {
-            reader,
-            token,
-            zone,
-            terms,
-            side,
-            height,
-            first_height,
-            entries_read: 0,
-            cancellation,
+        let accruer =
+            Accruer { reader, token, zone, terms, side, height, first_height, cancellation };
+        let states = wallets.iter().filter_map(|(wallet, state, _)| Some((*wallet, (*state)?)));
+        let amounts = accruer.interest(&states.collect())?;
+        let accrual = |(wallet, _, accrued_through)| Accrual {
+            wallet,
+            amount: amounts.get(&wallet).copied().unwrap_or_default(),
+            accrued_through,
         };
-        let accrue = |(wallet, state, accrued_through): (_, Option<NewestState>, _)| {
-            let amount = state.map_or(Ok(Amount::ZERO), |it| accruer.interest(wallet, it))?;
-            Ok(Accrual { wallet, amount, accrued_through })
-        };
-        let accruals = wallets.into_iter().map(accrue).collect::<Result<_, AccrualError>>()?;
+        let accruals = wallets.into_iter().map(accrual).collect();
         Ok(Json(AccrualPage { token, side, terms, height, accruals, next_cursor }))
     })
     .await

@@ -5,7 +5,7 @@
 
 use crate::persist::blocks::HistoryError;
 use crate::query::reader::Reader;
-use crate::query::state_history::{Cancellation, ScanError, StateHistory};
+use crate::query::state_history::{Cancellation, ScanError, VersionReader};
 use jiff::tz::TimeZone;
 use kanjo_api::PAGE_MAX;
 use kanjo_api::journal::booked_balance;
@@ -15,7 +15,7 @@ use kanjo_ledger::state::table::{Row as _, Slot};
 use kanjo_proof::account_statement::StatementVersion;
 use kanjo_types::books::{ClassificationRecord, lineage};
 use kanjo_types::interest::InterestTerms;
-use kanjo_types::journal::{Balances, Side};
+use kanjo_types::journal::{Balances, JournalLine, Side};
 use kanjo_types::record::{AuxiliaryRecord as _, PARTITIONS, RowKey};
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, Date, SignedAmount, Table, TokenId, WalletId};
@@ -40,7 +40,6 @@ pub(crate) enum AccrualError {
 /// The current version of a wallet's state.
 #[derive(Clone, Copy)]
 pub(crate) struct NewestState {
-    version: u64,
     pub at: Location,
     booked: SignedAmount,
 }
@@ -48,7 +47,7 @@ pub(crate) struct NewestState {
 impl NewestState {
     pub(crate) fn of(state: &StateRow) -> Self {
         let booked = booked_balance(Balances::new(state.balance, &state.extra()));
-        Self { version: state.version, at: state.location(), booked }
+        Self { at: state.location(), booked }
     }
 }
 
@@ -96,54 +95,82 @@ pub(crate) struct Accruer<'a> {
     pub height: u64,
     /// All blocks below this height are from before the period.
     pub first_height: u64,
-    pub entries_read: usize,
     pub cancellation: Cancellation,
 }
 
+/// A wallet's booked balance before the entries that were read, and what they add to each day.
+#[derive(Default)]
+struct DailyBalances {
+    opening: SignedAmount,
+    changes: BTreeMap<Date, SignedAmount>,
+}
+
 impl Accruer<'_> {
-    /// Returns the interest on a wallet whose newest version is final.
+    /// Returns the interest on each wallet. Their newest versions must be final.
     pub(crate) fn interest(
-        &mut self,
-        wallet: WalletId,
-        newest: NewestState,
-    ) -> Result<Amount, AccrualError> {
-        let (opening, mut changes) = self.read_history(wallet, newest)?;
+        &self,
+        wallets: &BTreeMap<WalletId, NewestState>,
+    ) -> Result<BTreeMap<WalletId, Amount>, AccrualError> {
         let on_side = |it: SignedAmount| if self.side == Side::Debit { it.negated() } else { it };
-        changes.values_mut().for_each(|change| *change = on_side(*change));
-        self.terms.interest(on_side(opening), &changes).ok_or(AccrualError::TooLarge)
+        let interest = |(wallet, mut it): (WalletId, DailyBalances)| {
+            it.changes.values_mut().for_each(|change| *change = on_side(*change));
+            let amount = self.terms.interest(on_side(it.opening), &it.changes);
+            Ok((wallet, amount.ok_or(AccrualError::TooLarge)?))
+        };
+        self.read_history(wallets)?.into_iter().map(interest).collect()
     }
 
-    /// Returns the booked balance when the period began, and what each of its days adds to that.
+    /// Walks back through the versions of all wallets together, until the period began. A
+    /// transaction that paid thousands of them, such as an import, is then decoded only once.
     fn read_history(
-        &mut self,
-        wallet: WalletId,
-        newest: NewestState,
-    ) -> Result<(SignedAmount, BTreeMap<Date, SignedAmount>), AccrualError> {
-        let (key, period) = ((wallet, self.token), self.terms.period);
-        let (mut opening, mut changes) = (newest.booked, BTreeMap::<Date, SignedAmount>::new());
-        let mut history = StateHistory::new(self.reader, key, (newest.version, newest.at), None);
-        let mut next = Some(newest.at);
-        while let Some(at) = next.filter(|at| at.height >= self.first_height) {
+        &self,
+        wallets: &BTreeMap<WalletId, NewestState>,
+    ) -> Result<BTreeMap<WalletId, DailyBalances>, AccrualError> {
+        let (mut balances, mut unread) = (BTreeMap::new(), BTreeMap::<Location, Vec<_>>::new());
+        for (wallet, newest) in wallets {
+            balances.insert(
+                *wallet,
+                DailyBalances { opening: newest.booked, changes: BTreeMap::new() },
+            );
+            unread.entry(newest.at).or_default().push((*wallet, self.token));
+        }
+        let (mut reader, mut entries_read) = (VersionReader::new(self.reader), 0);
+        while let Some((at, mut keys)) =
+            unread.pop_last().filter(|it| it.0.height >= self.first_height)
+        {
             self.cancellation.check()?;
             let damaged = || ScanError::from(HistoryError::NoSuchVersion { height: at.height });
-            let (stored, previous_at) =
-                history.read(at).map_err(ScanError::from)?.ok_or_else(damaged)?;
-            let StatementVersion { state, journal } = stored.version;
-            let lines = journal.lines(&state).map_err(|_| damaged())?.1;
-            self.entries_read += lines.len().max(1);
-            if self.entries_read > ENTRIES_MAX {
-                return Err(AccrualError::TooManyEntries);
+            keys.sort_unstable();
+            let versions = reader.read(at, &keys, None).map_err(ScanError::from)?;
+            if versions.len() != keys.len() {
+                return Err(damaged().into());
             }
-            for line in lines.iter().rev() {
-                opening = opening.checked_sub(line.change()).ok_or(AccrualError::TooLarge)?;
-                let day = line.posting.bears_interest_from(line.value_date(&self.zone));
-                if at.height <= self.height && day <= period.last {
-                    let sum = changes.entry(day.max(period.first)).or_default();
-                    *sum = sum.checked_add(line.change()).ok_or(AccrualError::TooLarge)?;
+            for (stored, previous_at) in versions {
+                let StatementVersion { state, journal } = stored.version;
+                let lines = journal.lines(&state).map_err(|_| damaged())?.1;
+                entries_read += lines.len().max(1);
+                if entries_read > ENTRIES_MAX {
+                    return Err(AccrualError::TooManyEntries);
+                }
+                let own = balances.entry(state.wallet).or_default();
+                let undone = lines.iter().rev().try_for_each(|line| self.undo(own, line));
+                undone.ok_or(AccrualError::TooLarge)?;
+                if state.version > 1 {
+                    unread.entry(previous_at).or_default().push(state.key());
                 }
             }
-            next = (state.version > 1).then_some(previous_at);
         }
-        Ok((opening, changes))
+        Ok(balances)
+    }
+
+    /// Moves a line from the opening balance to its day. Returns `None` on overflow.
+    fn undo(&self, balances: &mut DailyBalances, line: &JournalLine) -> Option<()> {
+        balances.opening = balances.opening.checked_sub(line.change())?;
+        let day = line.posting.bears_interest_from(line.value_date(&self.zone));
+        if line.height <= self.height && day <= self.terms.period.last {
+            let sum = balances.changes.entry(day.max(self.terms.period.first)).or_default();
+            *sum = sum.checked_add(line.change())?;
+        }
+        Some(())
     }
 }

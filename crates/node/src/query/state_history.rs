@@ -102,9 +102,7 @@ pub(crate) struct StateHistory<'a> {
     newest: (u64, Location),
     /// The reader of labels, if they are wanted.
     labels: Option<TransactionReader<'a>>,
-    /// The block that was read last.
-    block: Option<IndexedBlock>,
-    read_bytes: usize,
+    versions: VersionReader<'a>,
 }
 
 impl<'a> StateHistory<'a> {
@@ -115,7 +113,7 @@ impl<'a> StateHistory<'a> {
         labels_for: Option<Viewer<'a>>,
     ) -> Self {
         let labels = labels_for.map(|viewer| TransactionReader::new(reader, viewer));
-        Self { reader, key, newest, labels, block: None, read_bytes: 0 }
+        Self { reader, key, newest, labels, versions: VersionReader::new(reader) }
     }
 
     /// Returns the base and the versions from `start` on, oldest first. The page ends with the
@@ -144,7 +142,8 @@ impl<'a> StateHistory<'a> {
                     return Ok(page);
                 }
             }
-            let read_bytes = self.read_bytes + self.labels.as_ref().map_or(0, |it| it.read_bytes);
+            let read_bytes =
+                self.versions.read_bytes + self.labels.as_ref().map_or(0, |it| it.read_bytes);
             if last != stride * VERSION_STRIDE || read_bytes > READ_BYTES_MAX {
                 return Ok(page);
             }
@@ -206,35 +205,69 @@ impl<'a> StateHistory<'a> {
     }
 
     /// Returns the version that was written at `at`, and the location of the previous one.
+    fn read(&mut self, at: Location) -> Result<Option<(StoredVersion, Location)>, HistoryError> {
+        let mut versions = self.versions.read(at, &[self.key], self.labels.as_mut())?;
+        Ok(versions.pop())
+    }
+}
+
+/// A reader of the versions that one transaction wrote.
+pub(crate) struct VersionReader<'a> {
+    reader: &'a Reader,
+    /// The block that was read last.
+    block: Option<IndexedBlock>,
+    read_bytes: usize,
+}
+
+impl<'a> VersionReader<'a> {
+    pub(crate) fn new(reader: &'a Reader) -> Self {
+        Self { reader, block: None, read_bytes: 0 }
+    }
+
+    /// Returns the versions of `keys` that were written at `at`, each with the location of its
+    /// previous one. `keys` must be in ascending order.
     pub(crate) fn read(
         &mut self,
         at: Location,
-    ) -> Result<Option<(StoredVersion, Location)>, HistoryError> {
-        let (key, height) = (self.key, at.height);
-        let is_own = |row: &Row| row.state().is_some_and(|state| state.key() == key);
-        let stored = |row: &Row, journal, labels| {
-            let version = StatementVersion { state: row.state()?.clone(), journal };
-            Some((StoredVersion { version, labels }, row.previous_at))
+        keys: &[(WalletId, TokenId)],
+        mut labels: Option<&mut TransactionReader<'_>>,
+    ) -> Result<Vec<(StoredVersion, Location)>, HistoryError> {
+        let wanted = |row: &Row| {
+            let state = row.state().filter(|state| keys.binary_search(&state.key()).is_ok())?;
+            Some((state.clone(), row.previous_at))
         };
-        if height == 0 {
+        let mut versions = Vec::new();
+        let mut push = |(state, previous_at), journal, labels| {
+            let version = StatementVersion { state, journal };
+            versions.push((StoredVersion { version, labels }, previous_at));
+        };
+        if at.height == 0 {
             let block = self.reader.store.log.read(0)?;
             let genesis = (block.header.chain, block.header.time_ms);
-            let found = block.genesis_rows.iter().enumerate().find(|(_, row)| is_own(row));
-            return Ok(found.and_then(|(index, row)| {
-                let journal = StateJournal::of_genesis(genesis, index, key, row.state()?.balance);
-                stored(row, journal, PostingLabels::new())
-            }));
+            for (index, row) in block.genesis_rows.iter().enumerate() {
+                let Some(found) = wanted(row) else { continue };
+                let journal =
+                    StateJournal::of_genesis(genesis, index, found.0.key(), found.0.balance);
+                push(found, journal, PostingLabels::new());
+            }
+            return Ok(versions);
         }
         let entry = self.entry(at)?;
-        let Ok((signed, _)) = decode_signed(&entry.raw) else { return Ok(None) };
+        let Ok((signed, _)) = decode_signed(&entry.raw) else { return Ok(Vec::new()) };
         let postings = all_postings(&signed.body.operations, &entry.stored_postings);
-        let journal = StateJournal::new(&entry.record, &PostingIndex::new(&postings), key);
-        let wanted: Vec<u32> = journal.postings.iter().map(|it| it.number).collect();
-        let labels = match &mut self.labels {
-            Some(history) => posting_labels(history, (&entry, &signed.body), &postings, &wanted)?,
-            None => PostingLabels::new(),
-        };
-        Ok(entry.rows.iter().find(|row| is_own(row)).and_then(|row| stored(row, journal, labels)))
+        let index = PostingIndex::new(&postings);
+        for found in entry.rows.iter().filter_map(wanted) {
+            let journal = StateJournal::new(&entry.record, &index, found.0.key());
+            let numbers: Vec<u32> = journal.postings.iter().map(|it| it.number).collect();
+            let labels = match labels.as_deref_mut() {
+                Some(history) => {
+                    posting_labels(history, (&entry, &signed.body), &postings, &numbers)?
+                }
+                None => PostingLabels::new(),
+            };
+            push(found, journal, labels);
+        }
+        Ok(versions)
     }
 
     fn entry(&mut self, Location { height, position }: Location) -> Result<Entry, HistoryError> {
