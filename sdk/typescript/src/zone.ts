@@ -232,12 +232,8 @@ export class Zone {
   async payment(id: OrderId, options?: args.Cancellable): Promise<PaymentView> {
     const path = `orders/${parseField("id", OrderId, id)}`;
     const order = await this.financial.get(OrderView, path, { zone: this.id }, options);
-    const { entries } = await this.financial.transaction(order.transaction_id, options);
-    const credit = entries.find(
-      (it) => it.item === order.id && it.direction === "credit" && it.wallet && it.payment_id,
-    );
-    if (!credit) throw new ApiError("unknown_payment", "The order was not paid, or its payee is not readable.", 404);
-    return this.financial.payment(credit.payment_id!, options);
+    if (!order.payment) throw new ApiError("unknown_payment", "The order was not paid.", 404);
+    return this.financial.payment(order.payment, options);
   }
 
   /** Returns all or part of an order, as its payee. The payer gets the money back in the zone. */

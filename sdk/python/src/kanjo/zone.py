@@ -291,12 +291,9 @@ class Zone:
         """Returns the payment with which the financial zone has credited the payee of an order."""
         path = f"/v1/orders/{checked('OrderId', order_id)}"
         order = self.financial._transport.read(t.OrderView, path, {"zone": self.id})
-        for it in self.financial.transaction(order.transaction_id).entries:
-            if (it.item, it.direction) == (order.id, "credit") and it.wallet and it.payment_id:
-                return self.financial.payment(it.payment_id)
-        raise ApiError(
-            404, "unknown_payment", "the order was not paid, or its payee is not readable"
-        )
+        if order.payment is None:
+            raise ApiError(404, "unknown_payment", "the order was not paid")
+        return self.financial.payment(order.payment)
 
     def refund(
         self,

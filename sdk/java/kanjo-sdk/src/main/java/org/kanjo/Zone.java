@@ -153,10 +153,10 @@ public final class Zone {
    */
   public PaymentView payment(OrderId order) {
     OrderView view = financial.transport().get("/v1/orders/" + order + "?zone=" + id, OrderView.CODEC);
-    return financial.transaction(view.transactionId()).entries().stream()
-        .filter(it -> order.toString().equals(it.item()) && it.direction() == Side.CREDIT && it.wallet() != null && it.paymentId() != null)
-        .findFirst().map(it -> financial.payment(it.paymentId()))
-        .orElseThrow(() -> new ApiException(404, "unknown_payment", "the order was not paid, or its payee is not readable", ""));
+    if (view.payment() == null) {
+      throw new ApiException(404, "unknown_payment", "the order was not paid", "");
+    }
+    return financial.payment(view.payment());
   }
 
   Kanjo financial() {
