@@ -11,7 +11,7 @@
 
 use crate::amount::{Amount, SignedAmount};
 use crate::field::FieldResult;
-use crate::id::{NettingId, TokenId, WalletId};
+use crate::id::{NettingId, TokenId, UserId, WalletId};
 use crate::money::WAITING_MAX;
 use crate::outcome::Refusal;
 use crate::row_key::{Links, RowKey};
@@ -43,7 +43,7 @@ pub struct InterbankTerms {
     /// If false, no payment passes in either direction. What is owed can still be settled.
     pub enabled: bool,
     /// The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement,
-    /// it limits each payment.
+    /// it limits each payment. In a confidential netting, nothing is offset against it.
     pub limit: Amount,
     /// The token in which the banks settle.
     pub settlement_token: TokenId,
@@ -119,8 +119,10 @@ pub struct InterbankRecord {
     pub links: Links,
     /// This bank's terms.
     pub terms: InterbankTerms,
-    /// How often the token's issuer and the owner of the settlement wallet had revoked their
-    /// standing authority when the terms were set. A later revocation voids them.
+    /// The issuers who signed the terms, and the owner of the settlement wallet.
+    pub signers: Vec<UserId>,
+    /// How often they had revoked their standing authority by then. A later revocation voids the
+    /// terms.
     pub revocations: u64,
     /// The payments to the other bank's customers.
     pub sent: InterbankFlow,

@@ -12,12 +12,13 @@ use crate::ops::netting::{find_netting, netting_account};
 use crate::transaction::money::Movement;
 use crate::transaction::money::interbank::Agreement;
 use crate::transaction::money::reason::MoveReason;
+use crate::transaction::roles::role_assignment;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_netting::gridlock::{Limits, QueuedPayment, resolve};
 use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::journal::PostingKind;
-use kanjo_types::money::{Role, WAITING_MAX};
+use kanjo_types::money::{Role, Scope, WAITING_MAX};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
@@ -55,8 +56,11 @@ pub(crate) fn set_interbank_terms(
     if !is_settled && old.is_some_and(|old| !old.terms.settle_like(&terms)) {
         return Err(ResultCode::InterbankOutstanding);
     }
-    let (links, revocations) = (Links::default(), tx.revocations_of_bank(token, terms.wallet));
-    tx.put(InterbankRecord { token, other, links, terms, revocations, sent, received });
+    let issuers =
+        role_assignment(tx, Scope::Token(token), Role::Issuer).map_or(&[][..], |it| it.users);
+    let signers: Vec<_> = tx.signers().filter(|it| *it == owner || issuers.contains(it)).collect();
+    let (links, revocations) = (Links::default(), tx.revocations_of(&signers));
+    tx.put(InterbankRecord { token, other, links, terms, signers, revocations, sent, received });
     Ok(())
 }
 

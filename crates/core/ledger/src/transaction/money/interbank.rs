@@ -19,7 +19,7 @@ use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
-use kanjo_types::{Amount, TokenId, WalletId};
+use kanjo_types::{Amount, TokenId, UserId};
 
 /// Both banks' sides of an agreement.
 pub(crate) struct Agreement {
@@ -48,18 +48,16 @@ impl Transaction<'_> {
         Some(Agreement { own: side(token, other)?, other: side(other, token)? })
     }
 
-    /// Returns the revocations of both users behind a bank's terms. A thief with the issuer's keys
-    /// can name a settlement wallet of its own, and then have the token issued from another bank.
-    pub(crate) fn revocations_of_bank(&self, token: TokenId, wallet: WalletId) -> u64 {
-        let issuer = self.token_record(token).map(|it| it.issuer);
-        issuer.into_iter().chain([self.owner_of_actor(wallet)]).map(|it| self.revocations(it)).sum()
+    /// Returns how often the signers of a bank's terms have revoked their standing authority. A
+    /// thief with an issuer's keys could otherwise keep issuing the token, from another of its own.
+    pub(crate) fn revocations_of(&self, signers: &[UserId]) -> u64 {
+        signers.iter().map(|user| self.revocations(*user)).sum()
     }
 
     /// Returns whether the banks agree on how to settle, and neither has revoked its authority.
     pub(crate) fn can_settle(&self, Agreement { own, other }: &Agreement) -> bool {
-        let is_authorised = |it: &InterbankRecord| {
-            self.revocations_of_bank(it.token, it.terms.wallet) == it.revocations
-        };
+        let is_authorised =
+            |it: &InterbankRecord| self.revocations_of(&it.signers) == it.revocations;
         own.terms.settle_like(&other.terms)
             && own.terms.wallet != other.terms.wallet
             && is_authorised(own)
@@ -110,7 +108,12 @@ impl Transaction<'_> {
     fn record_obligation(&mut self, mut agreement: Agreement, amount: Amount) -> OperationResult {
         let own = &mut agreement.own;
         own.sent.total = own.sent.total.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
-        if own.unsettled().loss() > agreement.other.terms.limit.0 {
+        let owed = match own.terms.mode {
+            // This bank could make the other seem to owe it, by not confirming what was settled.
+            SettlementMode::Confidential(_) => own.sent.outstanding().0,
+            SettlementMode::Immediate | SettlementMode::Netting => own.unsettled().loss(),
+        };
+        if owed > agreement.other.terms.limit.0 {
             return Err(ResultCode::InterbankLimit);
         }
         if own.terms.mode == SettlementMode::Immediate {

@@ -122,7 +122,17 @@ pub fn record() -> impl Strategy<Value = Record> {
         ),
         (token(), token(), links(), terms(), any::<u64>(), flow(), flow()).prop_map(
             |(token, other, links, terms, revocations, sent, received)| {
-                InterbankRecord { token, other, links, terms, revocations, sent, received }.into()
+                InterbankRecord {
+                    token,
+                    other,
+                    links,
+                    terms,
+                    revocations,
+                    sent,
+                    received,
+                    signers: vec![kanjo_types::UserId([7; 16])],
+                }
+                .into()
             }
         ),
     ]

@@ -90,8 +90,16 @@ pub fn records() -> Vec<(&'static str, Record)> {
     let (trial_balance, action) = (filled(0x7b), ActionId([0xac; 16]));
     let flow = |total, settled| InterbankFlow { total: Amount(total), settled: Amount(settled) };
     let (terms, sent, received) = (terms(SettlementMode::Immediate), flow(900, 700), flow(50, 0));
-    let side =
-        InterbankRecord { token, other: OTHER, links, terms, revocations: 1, sent, received };
+    let side = InterbankRecord {
+        token,
+        other: OTHER,
+        links,
+        terms,
+        revocations: 1,
+        sent,
+        received,
+        signers: vec![ids().1],
+    };
     vec![
         ("books", books.into()),
         ("category", CategoryRecord { token, category: category(), links, normal_side }.into()),
