@@ -1091,8 +1091,8 @@ export type InterbankFlow = { total: Amount; settled: Amount };
 export const InterbankFlow: c.Codec<InterbankFlow> = c.struct({ total: Amount, settled: Amount });
 
 /** One bank's side of its agreement with another. */
-export type InterbankRecord = { token: TokenId; other: TokenId; links: Links; terms: InterbankTerms; revocations: number; sent: InterbankFlow; received: InterbankFlow };
-export const InterbankRecord: c.Codec<InterbankRecord> = c.struct({ token: TokenId, other: TokenId, links: Links, terms: InterbankTerms, revocations: c.u64, sent: InterbankFlow, received: InterbankFlow });
+export type InterbankRecord = { token: TokenId; other: TokenId; links: Links; terms: InterbankTerms; signers: UserId[]; revocations: number; sent: InterbankFlow; received: InterbankFlow };
+export const InterbankRecord: c.Codec<InterbankRecord> = c.struct({ token: TokenId, other: TokenId, links: Links, terms: InterbankTerms, signers: c.list(UserId), revocations: c.u64, sent: InterbankFlow, received: InterbankFlow });
 
 /** A version of a row of any table. */
 export type Record =
@@ -3532,12 +3532,14 @@ export type BindingView = {
   reserved: Amount;
   /** In a business zone: what was recalled but could not be taken from the balance. */
   shortfall: Amount;
+  /** False if the owner has unbound it. Orders then neither pay from it nor to it. */
+  is_bound: boolean;
   /** In the financial zone: whether the business zone has confirmed the latest change. */
   synced: boolean | null;
   /** In the financial zone: why the last attempt to inform the business zone failed. */
   sync_error: ResultCode | null;
 };
-export const BindingView: c.Codec<BindingView> = c.struct({ owner: UserId, user: UserId, wallet: WalletId, home: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: Amount, shortfall: Amount, synced: c.option(c.bool), sync_error: c.option(ResultCode) });
+export const BindingView: c.Codec<BindingView> = c.struct({ owner: UserId, user: UserId, wallet: WalletId, home: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: Amount, shortfall: Amount, is_bound: c.bool, synced: c.option(c.bool), sync_error: c.option(ResultCode) });
 
 /** A page of bindings. */
 export type BindingPage = {
@@ -3568,6 +3570,8 @@ export type Order = {
   payee: Payee;
   /** Token id in this ledger. */
   token: TokenId;
+  /** The token of the payee's bank, if that is another one, by its id in the financial zone. */
+  payee_token: TokenId | null;
   /** Amount in the token's smallest unit. */
   amount: Amount;
   /** The greatest fee that the payer accepts. */
@@ -3581,7 +3585,7 @@ export type Order = {
   /** In the business zone: when it accepted the order, in milliseconds since 1970-01-01 UTC. */
   accepted_ms: number | null;
 };
-export const Order: c.Codec<Order> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, payee: Payee, token: TokenId, amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64) });
+export const Order: c.Codec<Order> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, payee: Payee, token: TokenId, payee_token: c.option(TokenId), amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64) });
 
 /** An order, and the transaction that gave it its status. */
 export type OrderView = {
@@ -3603,6 +3607,8 @@ export type OrderView = {
   payee: Payee;
   /** Token id in this ledger. */
   token: TokenId;
+  /** The token of the payee's bank, if that is another one, by its id in the financial zone. */
+  payee_token: TokenId | null;
   /** Amount in the token's smallest unit. */
   amount: Amount;
   /** The greatest fee that the payer accepts. */
@@ -3621,6 +3627,14 @@ export type OrderView = {
   symbol: string | null;
   /** Decimal places of the token. */
   decimals: number;
+  /** The symbol that `payee_token` has in this ledger; absent if it has no mirror here. */
+  payee_symbol: string | null;
+  /** In the financial zone: the payment that settled the order, by which it is refunded or reversed. Between banks, it is the leg in the payee's token. */
+  payment: PaymentId | null;
+  /** In the financial zone: the sum of that payment's refunds so far. */
+  refunded: Amount | null;
+  /** In the financial zone: the sum of that payment's reversals so far. */
+  reversed: Amount | null;
   /** Id of the transaction. */
   transaction_id: TransactionId;
   /** Height of its block. */
@@ -3628,7 +3642,7 @@ export type OrderView = {
   /** Time of that block, in milliseconds since 1970-01-01 UTC. */
   time_ms: number;
 };
-export const OrderView: c.Codec<OrderView> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, payee: Payee, token: TokenId, amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64), zone: c.string, symbol: c.option(c.string), decimals: c.u8, transaction_id: TransactionId, height: c.u64, time_ms: c.u64 });
+export const OrderView: c.Codec<OrderView> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, payee: Payee, token: TokenId, payee_token: c.option(TokenId), amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64), zone: c.string, symbol: c.option(c.string), decimals: c.u8, payee_symbol: c.option(c.string), payment: c.option(PaymentId), refunded: c.option(Amount), reversed: c.option(Amount), transaction_id: TransactionId, height: c.u64, time_ms: c.u64 });
 
 /** A page of the orders exchanged with a zone, newest first. */
 export type OrderPage = {

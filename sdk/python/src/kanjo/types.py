@@ -1725,7 +1725,7 @@ SettlementMode: TypeAlias = Literal["immediate", "netting"] | SettlementModeConf
 class InterbankTerms:
     "What a bank has agreed to with another. Payments need both banks' terms, with the same settlement token and mode."
     enabled: bool  # If false, no payment passes in either direction. What is owed can still be settled.
-    limit: Amount  # The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement, it limits each payment.
+    limit: Amount  # The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement, it limits each payment. In a confidential netting, nothing is offset against it.
     settlement_token: TokenId  # The token in which the banks settle.
     wallet: WalletId  # The wallet from and to which this bank settles.
     mode: SettlementMode  # How the banks settle.
@@ -1743,7 +1743,8 @@ class InterbankRecord:
     other: TokenId  # The other bank's token.
     links: Links  # Version and hash links.
     terms: InterbankTerms  # This bank's terms.
-    revocations: int  # How often the token's issuer and the owner of the settlement wallet had revoked their standing authority when the terms were set. A later revocation voids them.
+    signers: List[UserId]  # The issuers who signed the terms, and the owner of the settlement wallet.
+    revocations: int  # How often they had revoked their standing authority by then. A later revocation voids the terms.
     sent: InterbankFlow  # The payments to the other bank's customers.
     received: InterbankFlow  # The payments from them.
 
@@ -4284,6 +4285,7 @@ class BindingView:
     balance: Amount  # Balance in the token's smallest unit.
     reserved: Amount  # In a business zone: the amount held for accepted orders; not included in the balance.
     shortfall: Amount  # In a business zone: what was recalled but could not be taken from the balance.
+    is_bound: bool  # False if the owner has unbound it. Orders then neither pay from it nor to it.
     synced: bool | None = None  # In the financial zone: whether the business zone has confirmed the latest change.
     sync_error: ResultCode | None = None  # In the financial zone: why the last attempt to inform the business zone failed.
 
@@ -4305,6 +4307,7 @@ class Order:
     payer: UserId  # The payer's id in the financial zone.
     payee: Payee  # The receiver, by its id in the financial zone.
     token: TokenId  # Token id in this ledger.
+    payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one, by its id in the financial zone.
     amount: Amount  # Amount in the token's smallest unit.
     max_fee: Amount  # The greatest fee that the payer accepts.
     fee: Amount | None = None  # The fee that the financial zone charged, once it is known to have paid.
@@ -4324,6 +4327,7 @@ class OrderView:
     payer: UserId  # The payer's id in the financial zone.
     payee: Payee  # The receiver, by its id in the financial zone.
     token: TokenId  # Token id in this ledger.
+    payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one, by its id in the financial zone.
     amount: Amount  # Amount in the token's smallest unit.
     max_fee: Amount  # The greatest fee that the payer accepts.
     fee: Amount | None = None  # The fee that the financial zone charged, once it is known to have paid.
@@ -4333,6 +4337,10 @@ class OrderView:
     zone: str  # This ledger's name for the other zone.
     symbol: str | None = None  # Token symbol; absent if a corrupt zone named a token that does not exist.
     decimals: int  # Decimal places of the token.
+    payee_symbol: str | None = None  # The symbol that `payee_token` has in this ledger; absent if it has no mirror here.
+    payment: PaymentId | None = None  # In the financial zone: the payment that settled the order, by which it is refunded or reversed. Between banks, it is the leg in the payee's token.
+    refunded: Amount | None = None  # In the financial zone: the sum of that payment's refunds so far.
+    reversed: Amount | None = None  # In the financial zone: the sum of that payment's reversals so far.
     transaction_id: TransactionId  # Id of the transaction.
     height: int  # Height of its block.
     time_ms: int  # Time of that block, in milliseconds since 1970-01-01 UTC.
