@@ -205,7 +205,7 @@ pub struct AccrualQuery {
     pub token: TokenRef,
     /// The wallets, separated by commas.
     pub wallets: Option<String>,
-    /// Instead of `wallets`: all that are now in this category or below it.
+    /// Instead of `wallets`: all that are in this category or below it on the last day.
     pub category: Option<String>,
     /// The side whose balances bear interest; by default credit.
     pub side: Option<Side>,

@@ -7,7 +7,8 @@ use super::limits::{CancelOnDrop, caller, run_blocking};
 use super::lookup::{blocking, parse, unknown_cursor, unknown_wallet, wait_final};
 use super::responses::TrackedReader;
 use super::{Api, ApiResult};
-use crate::query::accruals::{AccrualError, Accruer, NewestState, wallets_in};
+use crate::query::accruals::{AccrualError, Accruer, NewestState, next_wallets};
+use crate::query::categories::{Categories, Category, Lookup};
 use crate::query::payment_list::first_height_from;
 use crate::query::reader::Reader;
 use crate::query::trial_balance::{Cutoff, TrialScan};
@@ -220,12 +221,21 @@ pub(super) async fn trial_balance(
     blocking(finish).await
 }
 
+/// A wallet of a page of accruals. If it has a look-up, its category is still to be checked.
+type Candidate = (WalletId, Option<Lookup>);
+
+/// Returns whether a wallet's category is `wanted` or below it.
+fn is_within(category: &Category, default_category: &str, wanted: &str) -> bool {
+    lineage(category.classified.as_deref().unwrap_or(default_category)).any(|it| it == wanted)
+}
+
 /// Returns the wallets of a page of accruals, and the cursor of the next one.
 fn select_wallets(
     rows: &mut TrackedReader<'_>,
     books: &BooksRecord,
     query: &AccrualQuery,
-) -> Result<(Vec<WalletId>, Option<String>), ApiError> {
+    categories: &mut Categories,
+) -> Result<(Vec<Candidate>, Option<String>), ApiError> {
     match (&query.wallets, &query.category, &query.cursor) {
         (Some(wallets), None, None) => {
             let wallets = wallets.split(',').map(|it| parse(it, "wallets"));
@@ -239,6 +249,7 @@ fn select_wallets(
                 ));
             }
             let are_known = wallets.iter().all(|it| rows.ledger.wallets().get(it).is_some());
+            let wallets = wallets.into_iter().map(|it| (it, None)).collect();
             if are_known { Ok((wallets, None)) } else { Err(unknown_wallet().field("wallets")) }
         }
         (None, Some(category), cursor) => {
@@ -250,9 +261,17 @@ fn select_wallets(
                     let slot = slot.parse().ok().filter(|slot| *slot > 0)?;
                     Some(Slot { partition: partition.parse().ok()?, slot })
                 });
-            let of = (books.token, books.default_category.as_str());
-            let (wallets, next) =
-                wallets_in(rows.ledger, of, category, start.ok_or_else(unknown_cursor)?);
+            let (ledger, start) = (rows.ledger, start.ok_or_else(unknown_cursor)?);
+            let keep = |wallet, owner| match categories.look_up(ledger, wallet, owner) {
+                Lookup::Known(own) => {
+                    is_within(&own, &books.default_category, category).then_some((wallet, None))
+                }
+                Lookup::Earlier(versions) => {
+                    versions.iter().for_each(|(_, _, at)| rows.track(*at));
+                    Some((wallet, Some(Lookup::Earlier(versions))))
+                }
+            };
+            let (wallets, next) = next_wallets(ledger, (books.token, start), keep);
             Ok((wallets, next.map(|it| format!("{}.{}", it.partition, it.slot))))
         }
         _ => Err(ApiError::bad_request(
@@ -269,7 +288,7 @@ fn select_wallets(
         ("token" = Option<TokenRef>, Query, description = "The token; by default token 1."),
         ("wallets" = Option<String>, Query, description = "At most 100 wallets, separated by commas."),
         ("category" = Option<String>, Query, example = "liabilities:customers",
-            description = "Instead of `wallets`: all that are now in this category or below it."),
+            description = "Instead of `wallets`: all that are in this category or below it on the last day."),
         ("side" = Option<schema::Side>, Query, description = "The side whose balances bear interest; by default credit."),
         ("from" = schema::Date, Query, description = "The first day."),
         ("to" = schema::Date, Query, description = "The last day."),
@@ -291,18 +310,20 @@ pub(super) async fn accruals(
         )
     })?;
     let (side, tip) = (query.side.unwrap_or(Side::Credit), api.reader.tip());
+    let mut categories = Categories::new(token, (tip.height, Some(terms.period.last)), 0);
     let read = |rows: &mut TrackedReader<'_>| {
         let books = rows.get::<BooksRecord>(RowKey::token(token)).ok_or_else(no_books)?;
-        let (wallets, next_cursor) = select_wallets(rows, books, &query)?;
-        let state_of = |wallet| {
+        let (wallets, next_cursor) = select_wallets(rows, books, &query, &mut categories)?;
+        let state_of = |(wallet, lookup)| {
             let state = rows.ledger.states().get(&(wallet, token)).map(NewestState::of);
             state.inspect(|it| rows.track(it.at));
             let accrual = rows.get::<AccrualRecord>(RowKey::wallet_state(wallet, token));
-            (wallet, state, accrual.and_then(|it| it.through(side)))
+            (lookup, (wallet, state, accrual.and_then(|it| it.through(side))))
         };
-        Ok((books.zone(), wallets.into_iter().map(state_of).collect::<Vec<_>>(), next_cursor))
+        Ok((books.clone(), wallets.into_iter().map(state_of).collect::<Vec<_>>(), next_cursor))
     };
-    let (zone, wallets, next_cursor) = read_final(&api, read).await?;
+    let (books, candidates, next_cursor) = read_final(&api, read).await?;
+    let zone = books.zone();
     if tip.time_ms < terms.period.last.end_ms(&zone) {
         let message = "The ledger has no block after the period's last day. Wait until that has \
             ended; if the ledger is idle, submit any transaction.";
@@ -312,6 +333,14 @@ pub(super) async fn accruals(
     let cancellation = request.0.clone();
     run_blocking(&HISTORY_SCANS, move || {
         let (reader, height) = (&*api.reader, tip.height);
+        let (mut wallets, mut cursor) = (Vec::new(), reader.cursor());
+        for (lookup, wallet) in candidates {
+            let own = lookup.map(|it| categories.resolve(&mut cursor, it)).transpose()?;
+            let wanted = own.as_ref().zip(query.category.as_deref());
+            if wanted.is_none_or(|(own, it)| is_within(own, &books.default_category, it)) {
+                wallets.push(wallet);
+            }
+        }
         let (first, is_exact) = first_height_from(reader, terms.period.first.start_ms(&zone))?;
         let first_height = if is_exact { first } else { 0 };
         let accruer =

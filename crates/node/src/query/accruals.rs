@@ -13,12 +13,11 @@ use kanjo_ledger::Ledger;
 use kanjo_ledger::state::rows::StateRow;
 use kanjo_ledger::state::table::{Row as _, Slot};
 use kanjo_proof::account_statement::StatementVersion;
-use kanjo_types::books::{ClassificationRecord, lineage};
 use kanjo_types::interest::InterestTerms;
 use kanjo_types::journal::{Balances, JournalLine, Side};
-use kanjo_types::record::{AuxiliaryRecord as _, PARTITIONS, RowKey};
+use kanjo_types::record::PARTITIONS;
 use kanjo_types::stored::Location;
-use kanjo_types::{Amount, Date, SignedAmount, Table, TokenId, WalletId};
+use kanjo_types::{Amount, Date, SignedAmount, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 
 /// Number of entries that one request reads.
@@ -51,14 +50,13 @@ impl NewestState {
     }
 }
 
-/// Returns the next wallets that have held `token` and are now in `category` or below it, from the
-/// state in `start` on, and the slot at which to continue. A state never leaves its slot.
-pub(crate) fn wallets_in(
+/// Returns what `keep` makes of the next wallets that have held `token`, from the state in `start`
+/// on, and the slot at which to continue. A state never leaves its slot.
+pub(crate) fn next_wallets<T>(
     ledger: &Ledger,
-    (token, default_category): (TokenId, &str),
-    category: &str,
-    start: Slot,
-) -> (Vec<WalletId>, Option<Slot>) {
+    (token, start): (TokenId, Slot),
+    mut keep: impl FnMut(WalletId, UserId) -> Option<T>,
+) -> (Vec<T>, Option<Slot>) {
     let (mut wallets, mut next) = (Vec::new(), start);
     for _ in 0..STATES_MAX {
         if usize::from(next.partition) >= PARTITIONS {
@@ -72,15 +70,10 @@ pub(crate) fn wallets_in(
             next = Slot { partition: next.partition + 1, slot: 1 };
             continue;
         };
+        let wallet = ledger.wallets().at(Slot { slot: state.wallet_slot, ..next });
+        wallets
+            .extend(wallet.filter(|_| state.token == token).and_then(|it| keep(it.id, it.owner)));
         next.slot += 1;
-        let row = ledger
-            .auxiliary(Table::Classifications)
-            .get(&RowKey::wallet_state(state.wallet, token));
-        let own = row.and_then(|row| ClassificationRecord::from_record(&row.record));
-        let own = own.map_or(default_category, |it| &it.category);
-        if state.token == token && lineage(own).any(|it| it == category) {
-            wallets.push(state.wallet);
-        }
     }
     (wallets, Some(next))
 }

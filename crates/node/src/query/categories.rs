@@ -47,7 +47,8 @@ pub(crate) struct Categories {
     height: u64,
     /// The last date whose classifications count.
     date: Option<Date>,
-    /// The first block whose labels do not count. They cannot be back-dated.
+    /// The first block whose labels do not count. They cannot be back-dated. With 0, they are not
+    /// looked at.
     labels_before: u64,
     chart: BTreeSet<Arc<str>>,
     labels: BTreeSet<Arc<str>>,
@@ -99,7 +100,8 @@ impl Categories {
             (Table::Labels, RowKey::label(LabelSubject::User(owner))),
         ];
         let mut earlier = Vec::new();
-        for (table, key) in keys {
+        let has_labels = self.labels_before > 0;
+        for (table, key) in keys.into_iter().filter(|it| has_labels || it.0 != Table::Labels) {
             let rows = Some(ledger.auxiliary(table)).filter(|rows| !rows.is_empty());
             let Some(row) = rows.and_then(|rows| rows.get(&key)) else { continue };
             let counts = self.counts(&row.record, row.location().height);

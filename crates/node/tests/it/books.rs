@@ -370,7 +370,16 @@ fn interest_accrues_on_the_balances_at_local_midnight_across_a_leap_day_and_a_cl
     it.run(0, [dated("2028-02-20"), it.pay(0, 4, 3_650), dated("2028-03-31"), it.pay(0, 4, 7_300)]);
     assert_eq!(it.interest(&[4], february, "act_365"), [10]);
     assert_eq!(it.interest(&[4, 0], march, "act_365"), [50 + 31 + 2, 0]);
+    // A category has the wallets of the period's last day, wherever they are now.
+    let swap = |debtor, other| {
+        [
+            it.classify(debtor, "assets:loans", "2028-04-01"),
+            it.classify(other, CUSTOMERS, "2028-04-01"),
+        ]
+    };
+    it.run(0, swap(1, 0));
     let charged = it.get(&format!("{early}&side=debit")).json();
+    it.run(0, swap(0, 1));
     assert_eq!(
         (charged["accruals"][0]["amount"].as_str(), charged["accruals"].get(1)),
         (Some("83"), None)
