@@ -81,7 +81,8 @@ pub struct CategoryRecord {
     pub normal_side: Side,
 }
 
-/// The category of a wallet in one token, from a date on. Earlier versions have earlier dates.
+/// The category of a wallet in one token, from a date on. The category on a date is that of the
+/// newest version that has begun by then.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ClassificationRecord {
     /// The wallet.

@@ -112,7 +112,7 @@ codes! {
         BadEvidence = 49, "bad_evidence", "The supplied proofs do not prove the listed transactions on this ledger, in this \
             order.";
         NotReversible = 50, "not_reversible", "One of the transactions failed, issued or redeemed money, moved nothing in \
-            this token, or settled several zone orders at once.";
+            this token, settled several zone orders at once, or paid between banks. Reverse a single payment of it instead.";
         FundsMoved = 51, "funds_moved", "The funds were already spent, and the token's policy does not allow recovering \
             the shortfall.";
         ClaimSettled = 52, "claim_settled", "The claim was already paid in full.";
@@ -319,17 +319,15 @@ codes! {
         UnknownCategory = 209, "unknown_category", "The token's chart lacks this category, or its parent; define it first.";
         CategoryExists = 210, "category_exists", "The token's chart already has this category, which cannot be changed.";
         ChartFull = 211, "chart_full", "A chart has at most 10,000 categories.";
-        FutureDate = 212, "future_date", "The date is after today in the time zone of the token's books; schedule the payment \
-            instead.";
+        FutureDate = 212, "future_date", "The date is after today in the time zone of the token's books.";
         PeriodClosed = 213, "period_closed", "The date is in a closed period; book a correction with a later date.";
         PeriodNotOver = 214, "period_not_over", "The period's last day has not ended in the time zone of the token's books.";
         BooksChanged = 215, "books_changed", "Something was back-dated after the height at which this was computed; compute it again.";
         InterestAccrued = 216, "interest_accrued", "Interest was already paid on the wallet for this date or a later one; use a \
             later date.";
-        DateTooEarly = 217, "date_too_early", "A category cannot start before the wallet's present one, and interest cannot be \
-            dated before the last day of its period.";
+        DateTooEarly = 217, "date_too_early", "Interest cannot be dated before the last day of its period.";
         NoInterbankAgreement = 218, "no_interbank_agreement", "The two tokens' banks have no agreement in force: both must enable \
-            terms with the same settlement token and mode.";
+            terms with the same settlement token and mode, under which they can still settle.";
         InterbankLimit = 219, "interbank_limit", "The payer's bank would owe the payee's bank more than their limit; try again \
             after they have settled.";
         SettlementFailed = 220, "settlement_failed", "The payer's bank cannot settle with the payee's bank at present.";
@@ -341,6 +339,8 @@ codes! {
             total received.";
         ZoneWalletNotEmpty = 224, "zone_wallet_not_empty", "The zone wallet holds money; recall it before binding another home \
             wallet.";
+        InterbankUnfunded = 225, "interbank_unfunded", "The payer's bank has lent out its token, and its supply does not cover the \
+            payment. The bank must first issue against its own or borrowed funds.";
     }
 }
 

@@ -1,9 +1,9 @@
 //! Bindings, charges, recalls and syncs, and that no other rule gets at zone money.
 
 use crate::economy::{
-    Business, Economy, FUNDS, Financial, GOODS, MAKER, PLAIN, YEN, action, create_token, freeze,
-    import, interest, keys_of, leg, mirror_of, open_books, partial_reversal, policy, reason,
-    refund, reversal, rows, state, terms, transfer, zone,
+    Business, Economy, FEE, FUNDS, Financial, GOODS, MAKER, PLAIN, YEN, action, create_token,
+    freeze, import, interest, keys_of, leg, mirror_of, open_books, partial_reversal, policy,
+    reason, refund, reversal, rows, state, terms, transfer, zone,
 };
 use kanjo_ledger::{BlockContext, prepare_value, verify};
 use kanjo_types::ResultCode::{self, *};
@@ -366,14 +366,30 @@ fn reversals_claims_and_interest_reach_the_mirror() {
     zones.ok(Financial, &["bob"], zones.recall("bob", YEN, Some(200)));
     zones.ok(Financial, &[GOVERNOR], reversal(&zones.fz, YEN, &settlement));
     zones.sync();
-    assert_eq!(zones.balances("ann", YEN)[1..], [800, 800]);
+    // What Bob had recalled comes from his home wallet.
+    assert_eq!(zones.balances("ann", YEN)[1..], [1_000, 1_000]);
     assert_eq!(zones.balances("bob", YEN)[1..], [0, 0]);
+    assert!(rows(&zones.fz, Table::Claims).next().is_none());
 
-    zones.ok(Financial, &["bob"], zones.charge("bob", YEN, 250));
-    assert_eq!(zones.code(Financial, &["bob"], zones.recall("bob", YEN, None)), ClaimOpen);
+    // What that lacks too is a claim against it, which stops a charge.
+    zones.ok(Business, &["ann"], zones.purchase(600, Vec::new()));
+    let settlement = zones.fz.relay_from(&zones.bz);
+    zones.finish();
+    zones.ok(Financial, &["bob"], zones.recall("bob", YEN, Some(200)));
+    let (from, to) = (zones.fz.wallet("bob"), zones.fz.wallet("ann"));
+    let amount = Amount(zones.balances("bob", YEN)[0] - FEE);
+    let transfer =
+        |from, to| Operation::Transfer { token: YEN, from, to, amount, reference: String::new() };
+    zones.ok(Financial, &["bob"], transfer(from, to));
+    zones.ok(Financial, &[GOVERNOR], reversal(&zones.fz, YEN, &settlement));
+    zones.sync();
+    assert_eq!(zones.balances("ann", YEN)[1..], [800, 800]);
+    zones.ok(Financial, &["ann"], transfer(to, from));
+    assert_eq!(zones.code(Financial, &["bob"], zones.charge("bob", YEN, 1)), ClaimOpen);
     let Some(Record::Claim(claim)) = rows(&zones.fz, Table::Claims).next() else {
         panic!("no claim")
     };
+    assert_eq!((claim.debtor, claim.amount), (from, Amount(200)));
     zones.ok(Financial, &[RELAYER], Operation::SettleClaim { claim: claim.id });
     let (to, amount) = (zones.fz.wallet(GOVERNOR), Amount(10));
     zones.ok(Financial, &[GOVERNOR], Operation::Issue { token: YEN, to, amount });
@@ -382,7 +398,6 @@ fn reversals_claims_and_interest_reach_the_mirror() {
     zones.ok(Financial, &[GOVERNOR], interest(&zones.fz, YEN, earner, to, 10));
     zones.sync();
     assert_eq!(zones.balances("ann", YEN)[1..], [1_010, 1_010]);
-    assert_eq!(zones.balances("bob", YEN)[1..], [50, 50]);
 }
 
 #[test]

@@ -95,10 +95,6 @@ pub(crate) fn classify(
         tx.check_not_escrow(wallet)?;
     }
     tx.use_date(token, since)?;
-    let present = tx.get::<ClassificationRecord>(RowKey::wallet_state(wallet, token));
-    if present.is_some_and(|it| it.since > since) {
-        return Err(ResultCode::DateTooEarly);
-    }
     let (category, links) = (category.to_owned(), Links::default());
     tx.put(ClassificationRecord { wallet, token, links, category, normal_side, since });
     Ok(())

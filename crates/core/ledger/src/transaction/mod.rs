@@ -71,6 +71,8 @@ pub(crate) struct Transaction<'a> {
     deferred_limit: Option<DeferredLimit>,
     /// The value date of the postings from now on.
     pub value_date: Option<Date>,
+    /// The first day whose interest the dated postings so far have changed.
+    pub first_backdated_day: Option<Date>,
     /// The first operation whose outcome depends on the funds of a user who did not sign.
     first_with_hidden_funds: Option<u32>,
     /// Present if the transaction is unsigned and will be discarded.
@@ -91,6 +93,7 @@ impl<'a> Transaction<'a> {
             defers_funds_check: false,
             deferred_limit: None,
             value_date: None,
+            first_backdated_day: None,
             first_with_hidden_funds: None,
             dry_run: None,
             writes,

@@ -757,8 +757,8 @@ pub enum Operation {
         wallet: WalletId,
         /// The category.
         category: String,
-        /// The first date on which it applies; today if absent. It must not be in a closed period,
-        /// or before that of the wallet's present category.
+        /// The first date on which it applies; today if absent. It must not be in a closed period.
+        /// It replaces the categories that the wallet had from then on.
         #[serde(default)]
         since: Option<Date>,
     },

@@ -15,8 +15,8 @@ use kanjo_types::books::AccrualRecord;
 use kanjo_types::journal::{Item, PostingKind, Side};
 use kanjo_types::money::Role;
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{RowKey, Table};
 
 pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
     let &Operation::PayInterest { token, wallet, side, counterparty, terms, amount, height } =
@@ -37,11 +37,8 @@ pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &Operation) -> O
         return Err(ResultCode::InterestAccrued);
     }
     check_computed_from(tx, token, period.last, height)?;
-    // The amount cannot have included what this transaction has paid for an earlier period.
-    let is_earlier = |through: Option<_>| through.is_some_and(|day| day < period.last);
-    if tx.is_staged((Table::Accruals, key))
-        && is_earlier(accrual.paid_through.max(accrual.charged_through))
-    {
+    // The amount cannot have included what this transaction has dated into the period.
+    if tx.first_backdated_day.is_some_and(|day| day <= period.last) {
         return Err(ResultCode::BooksChanged);
     }
     if tx.value_date.is_some_and(|date| date < period.last) {

@@ -71,9 +71,8 @@ pub(crate) fn can_be_reversed(tx: &Transaction<'_>, token: TokenId) -> bool {
 /// Checks that a token has no reversals, limits or fees. They apply to individual payments, which
 /// netting merges.
 pub(crate) fn check_nettable(tx: &Transaction<'_>, token: TokenId) -> OperationResult {
-    let policy = tx.policy(token, tx.time_ms());
-    let has_rules = policy.is_some_and(|it| !it.classes.is_empty() || it.fee.is_some());
-    if has_rules || can_be_reversed(tx, token) { Err(ResultCode::PolicyForbids) } else { Ok(()) }
+    let is_nettable = tx.can_be_netted(token) && !can_be_reversed(tx, token);
+    if is_nettable { Ok(()) } else { Err(ResultCode::PolicyForbids) }
 }
 
 pub(crate) fn net_payments(

@@ -276,13 +276,13 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Checks that the supply is not negative, and if it has grown, that it is within its cap.
-    pub(super) fn check_supply(&self, token: TokenId, is_issued: bool) -> OperationResult {
+    /// Checks that the supply is not negative, and optionally that it is within its cap.
+    pub(super) fn check_supply(&self, token: TokenId, is_capped: bool) -> OperationResult {
         let cap = self.policy(token, self.time_ms()).and_then(|policy| policy.supply_cap);
         let record = self.token_record(token).ok_or(ResultCode::UnknownToken)?;
         // With overdrafts, wallets can hold more than was issued.
         let supply = record.issued.checked_sub(record.redeemed).ok_or(ResultCode::NothingIssued)?;
-        if is_issued && cap.is_some_and(|cap| supply > cap) {
+        if is_capped && cap.is_some_and(|cap| supply > cap) {
             return Err(ResultCode::SupplyCap);
         }
         Ok(())

@@ -14,9 +14,10 @@ use crate::state::State;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::money::{FeeCharge, Movement};
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::interbank::{InterbankRecord, SettlementMode};
+use kanjo_types::interbank::{InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Posting, PostingKind};
+use kanjo_types::netting::NettingRecord;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
 use kanjo_types::{Amount, TokenId, UserId};
@@ -65,8 +66,29 @@ impl Transaction<'_> {
     }
 
     fn active_agreement(&self, token: TokenId, other: TokenId) -> Option<Agreement> {
-        let agreement = self.agreement(token, other);
-        agreement.filter(|it| it.own.terms.enabled && it.other.terms.enabled && self.can_settle(it))
+        let is_usable = |terms: InterbankTerms| terms.enabled && self.can_be_paid_under(terms);
+        let agreement = self.agreement(token, other).filter(|it| self.can_settle(it));
+        agreement.filter(|it| is_usable(it.own.terms) && is_usable(it.other.terms))
+    }
+
+    /// Returns whether a new debt could be settled under a bank's terms. A freeze or a lack of
+    /// funds only delays that, whereas these causes last until the banks change their terms.
+    fn can_be_paid_under(&self, terms: InterbankTerms) -> bool {
+        !self.is_closed(terms.wallet)
+            && match terms.mode {
+                SettlementMode::Immediate => true,
+                SettlementMode::Netting => self.can_be_netted(terms.settlement_token),
+                SettlementMode::Confidential(id) => self
+                    .get::<NettingRecord>(RowKey::item(id.0))
+                    .is_some_and(|netting| netting.wound_down_ms.is_none()),
+            }
+    }
+
+    /// Returns whether a token has neither limits nor a fee. Those apply to individual payments,
+    /// which netting merges.
+    pub(crate) fn can_be_netted(&self, token: TokenId) -> bool {
+        self.policy(token, self.time_ms())
+            .is_none_or(|it| it.classes.is_empty() && it.fee.is_none())
     }
 
     /// Stages both rows with the flows of `own`.
@@ -98,7 +120,11 @@ impl Transaction<'_> {
         // restrictions are still reported first, as in any payment.
         self.check_movement(&debit)?;
         self.move_money(credit)?;
-        let fee = self.move_money(debit)?;
+        // The supply is the bank's cash. Only money that it has lent can exceed it.
+        let fee = self.move_money(debit).map_err(|code| match code {
+            ResultCode::NothingIssued => ResultCode::InterbankUnfunded,
+            code => code,
+        })?;
         if !self.skips_others_rules() {
             self.record_obligation(agreement, amount)?;
         }

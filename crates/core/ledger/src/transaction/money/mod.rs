@@ -157,7 +157,9 @@ impl Transaction<'_> {
         self.book_supply(&movement.posting)?;
         let changes_supply = from.changes_supply() || to.changes_supply();
         if changes_supply && amount > Amount::ZERO && movement.reason != MoveReason::Import {
-            self.check_supply(token, from.changes_supply())?;
+            // A reversal from another bank only returns what this one had issued before.
+            let is_capped = from.changes_supply() && movement.reason != MoveReason::Reversal;
+            self.check_supply(token, is_capped)?;
         }
 
         let item = movement.posting.item;

@@ -42,6 +42,7 @@ impl Transaction<'_> {
     pub(super) fn check_value_date(&mut self, posting: &Posting, date: Date) -> OperationResult {
         self.use_date(posting.token, date)?;
         let first_day = Some(posting.bears_interest_from(date));
+        self.first_backdated_day = first_day.into_iter().chain(self.first_backdated_day).min();
         let has_accrued = |(wallet, token)| {
             let accrual = self.get::<AccrualRecord>(RowKey::wallet_state(wallet, token));
             accrual.is_some_and(|it| it.paid_through.max(it.charged_through) >= first_day)

@@ -104,10 +104,14 @@ impl ScenarioState {
             let is_netted = words.flag("netted");
             return if is_netted { SettlementMode::Netting } else { SettlementMode::Immediate };
         }
-        SettlementMode::Confidential(match records(&self.chain().ledger, Table::Nettings).next() {
+        SettlementMode::Confidential(self.only_netting())
+    }
+
+    fn only_netting(&mut self) -> NettingId {
+        match records(&self.chain().ledger, Table::Nettings).next() {
             Some(Record::Netting(netting)) => netting.id,
             _ => NettingId([0xbb; 16]),
-        })
+        }
     }
 
     pub fn interbank_operation(&mut self, who: &str, text: &str) -> Operation {
@@ -140,6 +144,9 @@ impl ScenarioState {
                 other: self.token(other),
                 settled: amount(value),
             },
+            ["winds", "down", "netting"] => {
+                Operation::WindDownNetting { netting: self.only_netting() }
+            }
             ["creates", "netting", "in", token] => {
                 let member = |(number, name): (u8, &str)| NettingMember {
                     user: self.user(name),

@@ -20,6 +20,7 @@ use crate::ops::money::claim::{Debt, create_claims};
 use crate::ops::money::hold::{recoverable_funds, release_to_cover};
 use crate::ops::money::refund::{cancel_refunds, refunds_of_transaction, reverse_postings};
 use crate::ops::money::reversal::inclusion::{Change, ProvenEffects};
+use crate::ops::zone::binding::home_of;
 use crate::state::table::Row as _;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
@@ -142,13 +143,18 @@ fn reverse_between_banks(
     let received = payment.changes.iter().find(|it| it.wallet == payee);
     let taken = Change { delta: amount.into(), ..*received.ok_or(ResultCode::BadEvidence)? };
     stage_reversal(tx, action, token, payment, ReversalKind::Partial, vec![undone(&taken)])?;
-    if make_available(tx, payee, token, amount)? < amount {
-        return Err(ResultCode::FundsMoved);
-    }
-    let accounts = (Account::Balance(payee), Account::Balance(payer));
-    let posting = Posting::new(PostingKind::Reversal, token, accounts, amount);
-    let movement = Movement::new(MoveReason::Reversal, posting.with_item(Item::Action(action)));
-    tx.move_money(Movement { payee_token: from.other_token(), ..movement }).map(drop)
+    let share = home_share(tx, (payee, token), amount.0)?;
+    let mut take = |from, to, amount, payee_token| {
+        if make_available(tx, from, token, amount)? < amount {
+            return Err(ResultCode::FundsMoved);
+        }
+        let accounts = (Account::Balance(from), Account::Balance(to));
+        let posting = Posting::new(PostingKind::Reversal, token, accounts, amount);
+        let movement = Movement::new(MoveReason::Reversal, posting.with_item(Item::Action(action)));
+        tx.move_money(Movement { payee_token, ..movement }).map(drop)
+    };
+    share.map_or(Ok(()), |(home, missing)| take(home, payee, missing, None))?;
+    take(payee, payer, amount, from.other_token())
 }
 
 fn add_to(net: &mut NetPositions, wallet: WalletId, change: SignedAmount) -> OperationResult {
@@ -361,6 +367,7 @@ fn claw_back(
     net: &NetPositions,
     has_one_payer: bool,
 ) -> OperationResult {
+    let net = &with_home_wallets(tx, token, net)?;
     let (taken, shortfalls) = collect(tx, token, clawback, net)?;
     let collected = taken.iter().try_fold(0u128, |sum, (_, amount)| sum.checked_add(*amount));
     let mut collected = collected.ok_or(ResultCode::BalanceOverflow)?;
@@ -402,6 +409,39 @@ fn make_available(
         return Ok(needed);
     }
     release_to_cover(tx, wallet, token, needed)
+}
+
+/// Returns the home wallet of a zone wallet that has less than `amount`, and what is missing. The
+/// owner could otherwise keep the money by recalling it, and leave the claim to an empty wallet.
+fn home_share(
+    tx: &Transaction<'_>,
+    (wallet, token): (WalletId, TokenId),
+    amount: u128,
+) -> Result<Option<(WalletId, Amount)>, ResultCode> {
+    let missing = Amount(amount.saturating_sub(tx.current_state(wallet, token).0.0));
+    if missing == Amount::ZERO || !tx.is_zone_wallet(wallet) {
+        return Ok(None);
+    }
+    Ok(Some((home_of(tx, wallet, token)?, missing)))
+}
+
+/// Passes what zone wallets cannot return on to their home wallets. A home wallet that gets money
+/// back, as when a charge is reversed, would only pay itself.
+fn with_home_wallets(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    net: &NetPositions,
+) -> Result<NetPositions, ResultCode> {
+    let mut passed = net.clone();
+    for (wallet, delta) in net {
+        if let Some((home, missing)) = home_share(tx, (*wallet, token), delta.gain())?
+            && net.get(&home).is_none_or(|it| it.loss() == 0)
+        {
+            add_to(&mut passed, *wallet, SignedAmount::from(missing).negated())?;
+            add_to(&mut passed, home, missing.into())?;
+        }
+    }
+    Ok(passed)
 }
 
 /// Returns what can be taken from the wallets that must return money, and their shortfalls.
