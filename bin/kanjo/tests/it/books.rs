@@ -100,6 +100,23 @@ fn interest_is_paid_once_on_daily_balances_and_goes_on_past_a_frozen_wallet() {
 }
 
 #[test]
+fn interest_does_not_pass_over_unpaid_days_unless_they_are_given_up() {
+    let fixture = with_books(&["alice", "bob"], "");
+    for wallet in ["alice", "bob", "operator"] {
+        fixture.run_ok(&format!("token issue EUR {wallet} 3650 --value-date 2024-01-01"));
+    }
+    let pay = |rest: &str| format!("interest pay --token EUR --from operator --rate 1% {rest}");
+    fixture.run_ok(&pay("alice bob --month 2024-01"));
+    let march = failing(&fixture, &pay("alice bob --month 2024-03"));
+    assert_eq!(statuses(&march), ["gap 310", "gap 310"]);
+    fixture.run_ok(&pay("alice --period 2024-02-01/2024-02-29"));
+    let march = failing(&fixture, &pay("alice bob --month 2024-03"));
+    assert_eq!(statuses(&march), ["paid 310", "gap 310"]);
+    fixture.run_ok(&pay("bob --month 2024-03 --forgo-unpaid-days"));
+    assert_eq!(statuses(&failing(&fixture, &pay("bob --month 2024-02"))), ["later_period 290"]);
+}
+
+#[test]
 fn the_auditor_finds_a_wrong_close_and_a_wrong_interest_payment() {
     let fixture = with_books(&["alice"], "");
     fixture.run_ok("token issue EUR alice 3650 --value-date 2024-01-01");

@@ -3,6 +3,7 @@
 //! # Invariants
 //! - The ledger pays a wallet only once for a day, so a run can be repeated after any failure.
 //! - Every selected wallet is either paid or reported with the reason why not.
+//! - Periods only move forward, so no payment passes over unpaid days unless that is asked for.
 
 use super::{SideArg, books_of, failure, is_frozen, no_operation, signers_for};
 use crate::accounts::wallet;
@@ -20,13 +21,13 @@ use kanjo_cli_kit::proven::untrusted;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, send_cosigned};
 use kanjo_client::Limits;
-use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
+use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, PERIOD_DAYS_MAX, Rounding};
 use kanjo_types::journal::Side;
 use kanjo_types::money::Role;
 use kanjo_types::{Amount, Date, Operation, ResultCode, UserId, WalletId};
 use serde::Serialize;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -112,7 +113,7 @@ pub struct AccrualArgs {
     /// Wallet ids or local names.
     #[arg(value_name = "WALLET")]
     wallets: Vec<String>,
-    /// Instead of wallets: all that are now in this category or below it.
+    /// Instead of wallets: all that are in this category or below it on the period's last day.
     #[arg(long)]
     category: Option<String>,
     /// Token symbol or number.
@@ -136,6 +137,9 @@ pub struct AccrualArgs {
     /// How each wallet's sum for the period is rounded.
     #[arg(long, value_enum, default_value = "down")]
     rounding: RoundingArg,
+    /// Give up, for good, the interest of the days between a wallet's last period and this one.
+    #[arg(long)]
+    forgo_unpaid_days: bool,
 }
 
 /// Options of `kanjo interest pay` and `charge`.
@@ -179,6 +183,7 @@ struct Accruals<'a> {
     terms: InterestTerms,
     wallets: Vec<WalletId>,
     category: Option<String>,
+    forgoes_unpaid_days: bool,
 }
 
 impl<'a> Accruals<'a> {
@@ -212,12 +217,18 @@ impl<'a> Accruals<'a> {
             RoundingArg::Up => Rounding::Up,
         };
         let terms = InterestTerms { period, rate_ppm: args.rate, day_count, rounding };
-        Ok(Self { session, token, books, side, terms, wallets, category: args.category.clone() })
+        let (category, forgoes_unpaid_days) = (args.category.clone(), args.forgo_unpaid_days);
+        Ok(Self { session, token, books, side, terms, wallets, category, forgoes_unpaid_days })
     }
 
     /// Computes the interest on `wallets`, or without any on a page of the category.
-    fn page(&self, wallets: &[WalletId], cursor: Option<String>) -> CliResult<AccrualPage> {
-        let InterestTerms { period, rate_ppm, day_count, rounding } = self.terms;
+    fn page(
+        &self,
+        period: InterestPeriod,
+        wallets: &[WalletId],
+        cursor: Option<String>,
+    ) -> CliResult<AccrualPage> {
+        let InterestTerms { rate_ppm, day_count, rounding, .. } = self.terms;
         let names: Vec<_> = wallets.iter().map(ToString::to_string).collect();
         let limits = Limits { read: ACCRUALS_TIMEOUT, ..Limits::default() };
         let page = self.session.client.limited(limits).accruals(&AccrualQuery {
@@ -242,10 +253,10 @@ impl<'a> Accruals<'a> {
     fn all(&self) -> CliResult<Vec<Accrual>> {
         let (mut all, mut cursor) = (Vec::new(), None);
         for wallets in self.wallets.chunks(GROUP_MAX) {
-            all.extend(self.page(wallets, None)?.accruals);
+            all.extend(self.page(self.terms.period, wallets, None)?.accruals);
         }
         while self.category.is_some() {
-            let page = self.page(&[], cursor)?;
+            let page = self.page(self.terms.period, &[], cursor)?;
             all.extend(page.accruals);
             cursor = page.next_cursor;
             if cursor.is_none() {
@@ -255,10 +266,44 @@ impl<'a> Accruals<'a> {
         Ok(all)
     }
 
+    /// Returns the wallets that are due, but whose days since their last period bear interest too.
+    fn gaps(&self, accruals: &[Accrual]) -> CliResult<BTreeMap<WalletId, InterestPeriod>> {
+        let mut gaps = BTreeMap::new();
+        let Some(last) = self.terms.period.first.plus_days(-1) else { return Ok(gaps) };
+        let mut by_start = BTreeMap::<Date, Vec<WalletId>>::new();
+        for it in accruals.iter().filter(|it| matches!(self.status(it), Status::Due)) {
+            let first = it.accrued_through.and_then(|through| through.plus_days(1));
+            if let Some(first) = first.filter(|first| *first <= last) {
+                by_start.entry(first).or_default().push(it.wallet);
+            }
+        }
+        for (first, wallets) in by_start {
+            let gap = InterestPeriod { first, last };
+            for wallets in wallets.chunks(GROUP_MAX) {
+                // The node cannot compute so long a period, so it counts as unpaid.
+                if last.days_since(first) >= PERIOD_DAYS_MAX {
+                    gaps.extend(wallets.iter().map(|wallet| (*wallet, gap)));
+                    continue;
+                }
+                let found = self.page(gap, wallets, None)?.accruals;
+                let unpaid = found.iter().filter(|it| it.amount != Amount::ZERO);
+                gaps.extend(unpaid.map(|it| (it.wallet, gap)));
+            }
+        }
+        Ok(gaps)
+    }
+
     fn status(&self, accrual: &Accrual) -> Status {
         match accrual.accrued_through {
-            Some(through) if through >= self.terms.period.last => {
+            Some(through) if through == self.terms.period.last => {
                 Status::AlreadyAccrued { through }
+            }
+            Some(through) if through > self.terms.period.last => {
+                if accrual.amount == Amount::ZERO {
+                    Status::Zero
+                } else {
+                    Status::LaterPeriod { through }
+                }
             }
             Some(through) if through >= self.terms.period.first => Status::Overlap { through },
             _ if accrual.amount == Amount::ZERO => Status::Zero,
@@ -345,6 +390,14 @@ enum Status {
     Overlap {
         through: Date,
     },
+    /// A later period is booked. The ledger does not say whether these days were.
+    LaterPeriod {
+        through: Date,
+    },
+    /// The days between the last period and this one bear interest, which a payment would forfeit.
+    Gap {
+        unpaid: InterestPeriod,
+    },
     NoKey,
     Failed {
         result: ResultCode,
@@ -353,7 +406,14 @@ enum Status {
 
 impl Status {
     fn is_left_unpaid(self) -> bool {
-        matches!(self, Self::Overlap { .. } | Self::NoKey | Self::Failed { .. })
+        matches!(
+            self,
+            Self::Overlap { .. }
+                | Self::LaterPeriod { .. }
+                | Self::Gap { .. }
+                | Self::NoKey
+                | Self::Failed { .. }
+        )
     }
 
     fn text(self) -> String {
@@ -368,6 +428,14 @@ impl Status {
             Self::Overlap { through } => {
                 format!("not booked: start its period after {through}, when the last one ended")
             }
+            Self::LaterPeriod { through } => format!(
+                "not booked now: a later period is booked, through {through}, so these days can \
+                 no longer be booked as interest; if they were left out, they need a transfer"
+            ),
+            Self::Gap { unpaid } => format!(
+                "not booked: earlier days are unpaid; book them first with --period {unpaid}, or \
+                 give them up with --forgo-unpaid-days"
+            ),
             Self::NoKey => "not booked: its owner must sign, but has no key here".to_owned(),
             Self::Failed { result } => format!("not booked: {}", result.code()),
         }
@@ -455,9 +523,13 @@ impl<'a> Run<'a> {
     fn pay_all(&mut self, outcomes: &mut [Outcome]) -> CliResult {
         let (session, is_draft) = (self.accruals.session, self.sign.draft.is_some());
         let mut groups: Vec<(BTreeSet<UserId>, Vec<&mut Outcome>)> = Vec::new();
-        for it in outcomes.iter_mut().filter(|it| matches!(it.status, Status::Due)) {
-            if it.wallet == self.counterparty {
+        for it in outcomes {
+            if it.wallet == self.counterparty
+                && matches!(it.status, Status::Due | Status::Gap { .. })
+            {
                 it.status = Status::Counterparty;
+            }
+            if !matches!(it.status, Status::Due) {
                 continue;
             }
             if self.accruals.side == Side::Debit {
@@ -491,8 +563,8 @@ impl<'a> Run<'a> {
         let (mut attempts, mut is_screened) = (0, false);
         while !group.is_empty() {
             // The previous group was back-dated, so a height from before it is out of date.
-            let page =
-                accruals.page(&group.iter().map(|it| it.wallet).collect::<Vec<_>>(), None)?;
+            let wallets: Vec<_> = group.iter().map(|it| it.wallet).collect();
+            let page = accruals.page(accruals.terms.period, &wallets, None)?;
             for (it, accrual) in group.iter_mut().zip(&page.accruals) {
                 (it.amount, it.status) = (accrual.amount, accruals.status(accrual));
             }
@@ -583,13 +655,17 @@ fn concerns_wallet(result: ResultCode, side: Side) -> bool {
 }
 
 fn outcomes_of(accruals: &Accruals<'_>) -> CliResult<Vec<Outcome>> {
+    let all = accruals.all()?;
+    let gaps = if accruals.forgoes_unpaid_days { BTreeMap::new() } else { accruals.gaps(&all)? };
     let outcome = |it: Accrual| Outcome {
         wallet: it.wallet,
         amount: it.amount,
-        status: accruals.status(&it),
+        status: gaps
+            .get(&it.wallet)
+            .map_or(accruals.status(&it), |gap| Status::Gap { unpaid: *gap }),
         payer: None,
     };
-    Ok(accruals.all()?.into_iter().map(outcome).collect())
+    Ok(all.into_iter().map(outcome).collect())
 }
 
 /// Runs `kanjo interest`.
@@ -625,9 +701,9 @@ pub fn interest(ctx: &Context, command: &InterestCommand) -> CliResult {
             let code = if ctx.json { ALREADY_REPORTED } else { "interest_incomplete" };
             Err(CliError::new(
                 code,
-                format!("the interest on {count} of the wallets is not booked"),
+                format!("this run did not book the interest on {count} of the wallets"),
             )
-            .hint("remove the cause and repeat the command, before you go on to a later period"))
+            .hint("see each wallet's status, and settle it before you go on to a later period"))
         }
     }
 }
