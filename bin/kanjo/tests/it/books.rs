@@ -28,7 +28,7 @@ pub fn failing(fixture: &Fixture, line: &str) -> Value {
 }
 
 /// Submits operations that no command would build, and returns the transaction's id.
-fn submit(fixture: &Fixture, user: &str, operations: Value) -> String {
+pub fn submit(fixture: &Fixture, user: &str, operations: Value) -> String {
     let client = Client::new(&fixture.api).unwrap();
     let key = KeyStore::new(fixture.dir().join("ledger/home/keys")).load(user).unwrap();
     let author = id(&fixture.json(&format!("user show {user}")), "id").parse().unwrap();
@@ -49,7 +49,7 @@ fn wrong_close(fixture: &Fixture, through: &str) -> Value {
     json!([{ "type": "action", "request": request }])
 }
 
-fn wallet(fixture: &Fixture, name: &str) -> Value {
+pub fn wallet(fixture: &Fixture, name: &str) -> Value {
     fixture.json(&format!("wallet show {name}"))["id"].take()
 }
 
@@ -121,13 +121,15 @@ fn the_auditor_finds_a_wrong_close_and_a_wrong_interest_payment() {
     let fixture = with_books(&["alice"], "");
     fixture.run_ok("token issue EUR alice 3650 --value-date 2024-01-01");
     fixture.run_ok("token issue EUR operator 50 --value-date 2024-01-01");
+    // The second classification starts earlier, and so replaces the first.
+    fixture.run_ok("books classify alice --category expenses --token EUR --since 2024-02-10");
     fixture.run_ok("books classify alice --category liabilities --token EUR --since 2024-02-01");
     fixture.run_ok("hold create alice operator 7 --token EUR");
     let close = "books close --token EUR --through 2024-01-31 --idempotency-key january";
     fixture.refused(&format!("{close} --digest {}", "11".repeat(32)), "wrong_trial_balance");
     assert_eq!(fixture.json(close)["action"], fixture.json(close)["action"]);
-    fixture.run_ok("books close --token EUR --through 2024-02-01");
-    assert_eq!(fixture.json(VERIFY)["closes"], json!(["2024-01-31", "2024-02-01"]));
+    fixture.run_ok("books close --token EUR --through 2024-02-10");
+    assert_eq!(fixture.json(VERIFY)["closes"], json!(["2024-01-31", "2024-02-10"]));
     let csv = fixture.run_ok("trial-balance --token EUR --date 2024-01-31 --csv");
     assert!(
         csv.starts_with('\u{feff}')

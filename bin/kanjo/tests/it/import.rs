@@ -1,6 +1,6 @@
 //! End-to-end tests of `kanjo import`.
 
-use crate::books::{failing, with_books};
+use crate::books::{failing, submit, wallet, with_books};
 use crate::lying_node::proxy;
 use crate::money::{Fixture, id};
 use serde_json::json;
@@ -146,4 +146,38 @@ fn a_killed_import_resumes_without_duplicates_unless_its_files_have_changed() {
     let trial = fixture.json("trial-balance --token EUR --date 2024-01-01");
     assert_eq!([&trial["categories"][0]["balance"], &trial["total_credit"]], ["3400", "504900"]);
     assert_eq!(fixture.json("token show EUR")["supply"], "502000");
+}
+
+#[test]
+fn a_further_import_cannot_precede_a_category_or_an_opening_balance() {
+    let fixture = with_books(&["alice", "eve"], "");
+    // A stranger's label is no manifest.
+    let label = json!({
+        "type": "label", "target": { "wallet": wallet(&fixture, "eve") },
+        "external_id": "import:EUR", "category": null, "metadata": {},
+    });
+    submit(&fixture, "eve", json!([label]));
+    let customers = "external_id,category\nL,assets:loans\nA,\n";
+    let balances = "account,date,balance\nA,2024-02-01,100\n";
+    let entries = "date,account,amount\n2024-01-05,A,1\n2024-01-05,alice,1\n";
+    write(&fixture, [customers, balances, entries].map(str::as_bytes));
+    let import = |rest: &str| format!("import --token EUR {rest}");
+    fixture
+        .run_ok(&import("--customers c.csv --balances b.csv --control-count 2 --control-sum 100"));
+    let classify = "books classify alice --category expenses --token EUR";
+    fixture.run_ok(classify);
+    let problems = |rest: &str| failing(&fixture, &import(rest))["problems"].to_string();
+    let found = problems("--entries e.csv --name more --dry-run");
+    assert!(found.contains("on 2024-02-01 includes it"), "{found}");
+    assert!(found.contains("--since 2024-01-05"), "{found}");
+
+    fixture.run_ok(&format!("{classify} --since 2024-01-05"));
+    let entries = "date,account,amount\n2024-02-05,L,-30\n2024-01-05,alice,1\n";
+    write(&fixture, [customers, balances, entries].map(str::as_bytes));
+    let found = problems("--entries e.csv --entries ./e.csv --name more --dry-run");
+    assert!(found.contains("has the same entries as"), "{found}");
+    fixture.run_ok(&import("--entries e.csv --name more --control-count 2 --control-sum -29"));
+    let trial = fixture.json("trial-balance --token EUR --date 2024-02-05");
+    let assets = &trial["categories"][0];
+    assert_eq!([&assets["category"], &assets["balance"]], ["assets", "3000"]);
 }

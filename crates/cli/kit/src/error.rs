@@ -286,7 +286,8 @@ fn hint_for_banking_code(code: &str) -> Option<&'static str> {
         }
         "not_accountant" | "not_approver" => "see who holds the role: kanjo token show SYMBOL",
         "unknown_category" => "define it: kanjo books define CATEGORY --token SYMBOL --side SIDE",
-        "future_date" | "period_closed" | "date_too_early" => {
+        "date_too_early" => "choose a --value-date on or after the period's last day",
+        "future_date" | "period_closed" => {
             "see today's date and the closed periods: kanjo books show --token SYMBOL"
         }
         "period_not_over" => {

@@ -3,15 +3,17 @@
 
 use super::batch::{Phase, SIGNERS_MAX};
 use super::plan::{Plan, Presence, optional};
-use super::source::{net, signed};
+use super::source::{OPENING_REFERENCE, net, signed};
 use super::table::{Origin, Problems};
 use crate::books::is_frozen;
 use kanjo_api::dry_run::DryRunRequest;
+use kanjo_api::{PAGE_MAX, TokenRef};
 use kanjo_cli_kit::context::Session;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::keyring::{Keyring, parties};
+use kanjo_client::Page;
 use kanjo_types::books::{CATEGORIES_MAX, CATEGORY_SEPARATOR};
-use kanjo_types::journal::Side;
+use kanjo_types::journal::{PostingKind, Side};
 use kanjo_types::quota::Resource;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Amount, Date, Operation, Record, ResultCode, WalletId};
@@ -52,6 +54,7 @@ impl Checker<'_> {
             if presence == Presence::Existing {
                 self.check_alias(index, &mut wallets);
                 self.check_classification(index, *pending)?;
+                self.check_start(index, *pending)?;
                 self.check_existing(index, *pending)?;
             } else if presence != Presence::Unknown {
                 self.check_new(index, *pending);
@@ -213,13 +216,87 @@ impl Checker<'_> {
             };
             changes = account.category.as_ref() != Some(&present);
             if changes && pending.first_date.is_some_and(|date| date < since) {
-                let reason =
-                    format!("its entries start before {since}, when it was put in {present}");
+                let reason = format!(
+                    "its entries start before {since}, when it was put in {present}; to replace \
+                     that category, use kanjo books classify --since"
+                );
                 self.problems.add(account.origin, reason);
             }
         }
         if let Some(target) = self.plan.targets.get_mut(index) {
             target.needs_classifying = changes;
+        }
+        Ok(())
+    }
+
+    /// Returns the date on which an account's first category starts, with that category, unless it
+    /// has none or has one on `date`.
+    fn later_category(&self, index: usize, date: Date) -> CliResult<Option<(Date, String)>> {
+        let Plan { client, token, .. } = &*self.plan;
+        let key = RowKey::wallet_state(self.plan.account(index).1.wallet, token.id);
+        let (table, mut first) = (Table::Classifications, None::<(Date, String)>);
+        let mut next = optional(client.record_history(table, key, Page::default()))?;
+        while let Some(page) = next {
+            for version in page.versions {
+                let Record::Classification(it) = version.record else { continue };
+                if it.since <= date {
+                    return Ok(None);
+                }
+                if first.as_ref().is_none_or(|(since, _)| it.since < *since) {
+                    first = Some((it.since, it.category));
+                }
+            }
+            let more = |it: String| client.record_history_from_cursor(table, key, &it, PAGE_MAX);
+            next = page.next_cursor.map(more).transpose()?;
+        }
+        Ok(first)
+    }
+
+    /// Returns the date of the opening balance that an earlier import gave an account. It is among
+    /// the imported entries with which the journal starts.
+    fn earlier_opening(&self, index: usize) -> CliResult<Option<Date>> {
+        let (wallet, token) =
+            (self.plan.account(index).1.wallet, TokenRef::Number(self.plan.token.id));
+        let mut cursor = None::<String>;
+        loop {
+            let page = self.plan.client.journal(wallet, &token, cursor.as_deref(), PAGE_MAX);
+            let Some(page) = optional(page)? else { return Ok(None) };
+            for it in &page.entries {
+                if it.kind != PostingKind::Import {
+                    return Ok(None);
+                }
+                if it.reference == OPENING_REFERENCE {
+                    return Ok(it.value_date.parse().ok());
+                }
+            }
+            cursor = page.next_cursor;
+            if cursor.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Checks that no entry of an existing wallet precedes its opening balance or its category.
+    fn check_start(&mut self, index: usize, pending: Pending) -> CliResult {
+        let Some(first_date) = pending.first_date else { return Ok(()) };
+        let (opened, category) =
+            (self.earlier_opening(index)?, self.later_category(index, first_date)?);
+        let (plan, (account, target)) = (&*self.plan, self.plan.account(index));
+        let category =
+            category.filter(|it| !target.needs_classifying && it.1 != plan.books.default_category);
+        let (name, symbol, wallet) = (&account.name, &plan.token.symbol, target.wallet);
+        for it in plan.history(index).iter().filter(|it| it.entry.date >= first_date) {
+            let date = it.entry.date;
+            if let Some(opened) = opened.filter(|opened| date < *opened) {
+                let reason = format!("the opening balance of {name:?} on {opened} includes it");
+                self.problems.add(it.origin, reason);
+            } else if let Some((since, category)) = category.as_ref().filter(|it| date < it.0) {
+                let reason = format!(
+                    "{name:?} is in {category} only since {since}; first run: kanjo books classify \
+                     {wallet} --category {category} --token {symbol} --since {first_date}"
+                );
+                self.problems.add(it.origin, reason);
+            }
         }
         Ok(())
     }

@@ -17,21 +17,23 @@ mod writer;
 use crate::books::{books_of, signers_for};
 use check::Checker;
 use clap::Args;
-use kanjo_api::accounts::AccountQuery;
+use kanjo_api::accounts::{AccountQuery, LabelView};
 use kanjo_cli_kit::args::parse_amount_or_zero;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
 use kanjo_cli_kit::keyring::{Keyring, parties};
 use kanjo_cli_kit::output::format::{per_second, seconds};
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, group_digits, grouped, red};
+use kanjo_cli_kit::roles::holders;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::SignArgs;
 use kanjo_types::hash::{TAG_ITEM, digest_of};
 use kanjo_types::journal::Side;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::Role;
+use kanjo_types::record::{self, RowKey};
 use kanjo_types::{Operation, SignedAmount, WalletId};
-use plan::{Plan, Presence, number_from};
+use plan::{Plan, Presence, number_from, optional};
 use serde_json::json;
 use source::{FileArgs, Source, is_valid, net, signed};
 use std::collections::BTreeSet;
@@ -84,15 +86,56 @@ pub struct ImportArgs {
     keys: Vec<String>,
 }
 
+/// Returns whether the token's issuer or accountant signed the creation of a wallet.
+fn is_signed_for_token(plan: &Plan, wallet: WalletId) -> CliResult<bool> {
+    let created = optional(plan.client.record(record::Table::Wallets, RowKey::wallet(wallet)))?;
+    let Some(created) = created else { return Ok(false) };
+    let Some(view) = optional(plan.client.transaction(created.transaction_id))? else {
+        return Ok(false);
+    };
+    let body = view.transaction.body;
+    let mut signers = vec![body.author];
+    for operation in body.operations {
+        if let Operation::Parties { users } = operation {
+            signers.extend(users);
+        }
+    }
+    let holds = |role| holders(&plan.token, role).0.iter().any(|user| signers.contains(user));
+    Ok(holds(Role::Issuer) || holds(Role::Accountant))
+}
+
+/// Returns the label of the sponsor's manifest, or else that of another sponsor's. Anybody can take
+/// the external id, so another's counts only if a role holder signed it.
+fn find_manifest(plan: &Plan, external_id: &str) -> CliResult<Option<LabelView>> {
+    for namespace in [Some(plan.sponsor), None] {
+        let external_id = Some(external_id.to_owned());
+        let mut query = AccountQuery { external_id, namespace, ..AccountQuery::default() };
+        loop {
+            let page = plan.client.wallets(&query)?;
+            for wallet in page.wallets {
+                let Some(label) = wallet.label else { continue };
+                if label.namespace == plan.sponsor
+                    || (label.namespace == wallet.owner && is_signed_for_token(plan, wallet.id)?)
+                {
+                    return Ok(Some(label));
+                }
+            }
+            query.cursor = page.next_cursor;
+            if query.cursor.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(None)
+}
+
 /// Returns the operations that create the manifest; none if an earlier run has.
 fn manifest(session: &Session, plan: &Plan, name: Option<&String>) -> CliResult<Vec<Operation>> {
     let name = name.map(|name| format!(":{name}")).unwrap_or_default();
     let (external_id, digest) =
         (format!("import:{}{name}", plan.token.symbol), plan.digest().to_string());
-    let query = AccountQuery { external_id: Some(external_id.clone()), ..AccountQuery::default() };
-    let labels = plan.client.wallets(&query)?.wallets.into_iter().filter_map(|it| it.label);
     let another = "for other rows, choose another name with --name NAME";
-    match labels.max_by_key(|it| it.namespace == plan.sponsor) {
+    match find_manifest(plan, &external_id)? {
         Some(it) if it.namespace != plan.sponsor => {
             let user = session.user_label(it.namespace);
             Err(CliError::new("import_exists", format!("{user} has begun {external_id}"))

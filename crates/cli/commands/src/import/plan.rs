@@ -17,7 +17,7 @@ use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::Side;
 use kanjo_types::label::{LabelKind, LabelTarget};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{Access, ChainId, Hash, Operation, TransactionId, UserId, WalletId};
+use kanjo_types::{Access, ChainId, Date, Hash, Operation, TransactionId, UserId, WalletId};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// Whether an account is on the ledger.
@@ -273,7 +273,12 @@ impl Plan {
             ]);
         }
         if let Some(category) = account.category.as_ref().filter(|_| needs_classifying) {
-            let since = self.history(index).first().map(|it| it.entry.date);
+            // A new customer's category also covers the history that a later import adds.
+            let since = if presence == Presence::New {
+                self.books.closed_through.map_or(Some(Date::MIN), |it| it.plus_days(1))
+            } else {
+                self.history(index).first().map(|it| it.entry.date)
+            };
             let (token, category) = (self.token.id, category.clone());
             operations.push(Operation::Classify { token, wallet, category, since });
         }

@@ -16,6 +16,9 @@ use kanjo_types::{
 use std::collections::HashMap;
 use std::path::PathBuf;
 
+/// The reference of the entry that is an opening balance.
+pub(super) const OPENING_REFERENCE: &str = "opening balance";
+
 /// The files of an import.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
@@ -72,6 +75,15 @@ pub(super) fn net(entries: &[Entry]) -> i128 {
     entries.iter().map(|it| signed(&it.entry)).sum()
 }
 
+/// Extends a digest by entries.
+fn digest_entries(mut digest: Hash, entries: &[Entry]) -> Hash {
+    for entries in entries.chunks(4_096) {
+        let rows = entries.iter().map(|it| (it.account as u64, &it.entry));
+        digest = digest_of(TAG_ITEM, &(digest, "entries", rows.collect::<Vec<_>>()));
+    }
+    digest
+}
+
 /// Converts a sum for display.
 pub(super) fn signed(sum: i128) -> SignedAmount {
     let amount = SignedAmount::from(Amount(sum.unsigned_abs()));
@@ -113,15 +125,23 @@ impl Source {
             let columns = (&["account", "date", "balance"][..], &[][..]);
             read_rows(path, columns, problems, |row| it.add_opening(row, decimals))?;
         }
-        let mut ids = HashMap::new();
-        for (position, path) in files.entries.iter().enumerate() {
-            if files.entries.iter().take(position).any(|other| other == path) {
-                problems.add(None, format!("{} is named twice", path.display()));
-                continue;
-            }
+        let (mut ids, mut contents) = (HashMap::new(), HashMap::new());
+        for path in &files.entries {
+            let (start, known_ids) = (it.entries.len(), ids.len());
             let columns =
                 (&["date", "amount"][..], &["account", "from", "to", "reference", "id"][..]);
             read_rows(path, columns, problems, |row| it.add_entry(row, decimals, &mut ids))?;
+            let added = it.entries.get(start..).unwrap_or_default();
+            let digest = digest_entries(Hash::ZERO, added);
+            // Rows with new ids are other entries, even if they look the same.
+            if !added.is_empty()
+                && let Some(other) = contents.insert(digest, path)
+                && ids.len() == known_ids
+            {
+                let (path, other) = (path.display(), other.display());
+                problems.add(None, format!("{path} has the same entries as {other}"));
+                it.entries.truncate(start);
+            }
         }
         it.categories.sort_by(|a, b| a.name.cmp(&b.name));
         it.entries.sort_unstable_by_key(|it| (it.account, it.entry.date, it.origin));
@@ -136,11 +156,7 @@ impl Source {
             let rows = accounts.iter().map(|it| (&it.name, it.is_customer, &it.key, &it.category));
             digest = digest_of(TAG_ITEM, &(digest, "accounts", rows.collect::<Vec<_>>()));
         }
-        for entries in self.entries.chunks(4_096) {
-            let rows = entries.iter().map(|it| (it.account as u64, &it.entry));
-            digest = digest_of(TAG_ITEM, &(digest, "entries", rows.collect::<Vec<_>>()));
-        }
-        digest
+        digest_entries(digest, &self.entries)
     }
 
     fn add_category(
@@ -219,7 +235,7 @@ impl Source {
         }
         account.is_incomplete |= date.zip(amount).is_none();
         account.opening = Some((date?, row.origin));
-        self.push(row.origin, index, (date?, amount?, "opening balance".to_owned()));
+        self.push(row.origin, index, (date?, amount?, OPENING_REFERENCE.to_owned()));
         Some(())
     }
 

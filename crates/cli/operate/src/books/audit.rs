@@ -68,7 +68,7 @@ struct WalletHistory {
     reserved: Changes,
     /// Both accounts, by the first day on which a change bears interest.
     interest_base: Changes,
-    /// Each category with its first date, in order.
+    /// Each category with its first date, oldest version first. The newest that has started counts.
     categories: Vec<(Date, String)>,
 }
 
