@@ -11,7 +11,7 @@ export interface Period {
   from?: string;
   /** The last date, which is included. Default: no end. */
   to?: string;
-  /** An IANA name, such as `Asia/Tokyo`. Default: UTC. */
+  /** An IANA name, such as `Asia/Tokyo`. Default: that of the token's books, or else UTC; for a proof, UTC. */
   timeZone?: string;
 }
 

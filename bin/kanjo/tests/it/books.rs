@@ -117,6 +117,22 @@ fn interest_does_not_pass_over_unpaid_days_unless_they_are_given_up() {
 }
 
 #[test]
+fn books_take_a_rule_for_their_statements_and_any_name_for_a_category() {
+    let fixture = Fixture::with(&["alice"]);
+    fixture.run_ok("token create EUR --name Euro --decimals 2 --issuer operator");
+    fixture.usage("books open --token EUR --time-zone UTC+9");
+    fixture.run_ok("books open --token EUR --time-zone JST-9 --default-category issuance");
+    fixture.run_ok("token issue EUR alice 5");
+    let statement = fixture.json("statement alice --token EUR --from 2024-01-01");
+    assert_eq!(statement["time_zone"], "JST-9");
+    assert_eq!(statement["from_ms"], 1_704_034_800_000_u64);
+    assert_prints(&fixture, "trial-balance --token EUR", &["issuance (category)"]);
+    let csv = fixture.run_ok("trial-balance --token EUR --csv");
+    assert!(csv.contains("issuance,1,credit,0.00,5.00,5.00,category"), "{csv}");
+    assert!(csv.contains("issuance,1,debit,5.00,0.00,5.00,account"), "{csv}");
+}
+
+#[test]
 fn the_auditor_finds_a_wrong_close_and_a_wrong_interest_payment() {
     let fixture = with_books(&["alice"], "");
     fixture.run_ok("token issue EUR alice 3650 --value-date 2024-01-01");

@@ -41,6 +41,15 @@ pub fn rule(name: &str) -> Result<String, TimeZoneError> {
     look_up(name).map(|zone| zone.rule)
 }
 
+/// Returns whether a text is a POSIX TZ rule, other than one like `UTC+9`, which looks as if it
+/// were ahead of UTC but is behind it.
+#[must_use]
+pub fn is_rule(text: &str) -> bool {
+    let upper = text.to_ascii_uppercase();
+    let offset = upper.strip_prefix("UTC").or_else(|| upper.strip_prefix("GMT"));
+    offset.is_none_or(|it| it.starts_with('0')) && TimeZone::posix(text).is_ok()
+}
+
 /// Returns the zone with an IANA name, in any letter case, and the rule that holds from now on.
 ///
 /// # Errors

@@ -62,9 +62,10 @@ pub(super) fn unit_of(api: &Api, token: &TokenRef) -> Result<TokenUnit, ApiError
     token_unit(&api.reader.ledger.read(), id).ok_or_else(unknown_token)
 }
 
-fn parse_period(dates: [&Option<String>; 3]) -> Result<Period, ApiError> {
+fn parse_period(dates: [&Option<String>; 3], unit: &TokenUnit) -> Result<Period, ApiError> {
     let [from, to, zone] = dates.map(Option::as_deref);
-    Period::parse(from, to, zone).map_err(|it| ApiError::bad_request(it.to_string(), it.field()))
+    Period::of_token(from, to, zone, unit)
+        .map_err(|it| ApiError::bad_request(it.to_string(), it.field()))
 }
 
 /// Returns the number and location of the newest version of a wallet's state, once it is final and
@@ -217,7 +218,8 @@ pub(super) async fn journal(
     Query(query): Query<JournalQuery>,
 ) -> ApiResult<JournalPage> {
     caller.check_wallet(&api, wallet)?;
-    let (unit, period) = (unit_of(&api, &query.token)?, parse_period([&None; 3])?);
+    let unit = unit_of(&api, &query.token)?;
+    let period = parse_period([&None; 3], &unit)?;
     let (cursor, limit) = (parse_cursor(&api, query.cursor.as_deref())?, page_limit(query.limit));
     let selection = Selection { wallet, unit, period, cursor, limit, is_statement: false };
     let (_, page) = selection.read(api, caller).await?;
@@ -257,7 +259,8 @@ pub(super) struct StatementQuery {
         ("token" = Option<TokenRef>, Query, description = "The token; by default token 1."),
         ("from" = Option<String>, Query, format = Date, example = "2026-03-01", description = "The first date; by default none."),
         ("to" = Option<String>, Query, format = Date, example = "2026-03-31", description = "The last date; by default none."),
-        ("time_zone" = Option<String>, Query, example = "Asia/Tokyo", description = "The IANA time zone; by default UTC."),
+        ("time_zone" = Option<String>, Query, example = "Asia/Tokyo",
+            description = "The IANA time zone; by default that of the token's books, or else UTC."),
         ("format" = inline(Option<StatementFormat>), Query, description = "The format; by default JSON."),
         ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+(@(0|[1-9][0-9]*))?$",
             description = "The previous page's `next_cursor`."),
@@ -272,8 +275,8 @@ pub(super) async fn statement(
     Query(query): Query<StatementQuery>,
 ) -> Result<Response, ApiError> {
     caller.check_wallet(&api, wallet)?;
-    let (unit, period) =
-        (unit_of(&api, &query.token)?, parse_period([&query.from, &query.to, &query.time_zone])?);
+    let unit = unit_of(&api, &query.token)?;
+    let period = parse_period([&query.from, &query.to, &query.time_zone], &unit)?;
     let is_csv = query.format == StatementFormat::Csv;
     let limit_max = if is_csv { CSV_ENTRIES_MAX } else { PAGE_MAX };
     let (cursor, limit) = (
@@ -312,12 +315,12 @@ pub(super) struct StatementProofQuery {
 
 impl StatementProofQuery {
     /// Returns the first millisecond of the range and the first one after it.
-    fn range(&self) -> Result<(u64, u64), ApiError> {
+    fn range(&self, unit: &TokenUnit) -> Result<(u64, u64), ApiError> {
         let dates = [&self.from, &self.to, &self.time_zone];
         if self.from_ms.or(self.to_ms).is_some() && dates.iter().any(|it| it.is_some()) {
             return Err(ApiError::bad_request("Specify either dates or milliseconds.", "from_ms"));
         }
-        let period = parse_period(dates)?;
+        let period = parse_period(dates, unit)?;
         let (from_ms, to_ms) =
             (self.from_ms.unwrap_or(period.from_ms), self.to_ms.unwrap_or(period.to_ms));
         if from_ms >= to_ms || to_ms > period.to_ms {
@@ -366,7 +369,8 @@ fn add_versions(
         ("token" = Option<TokenRef>, Query, description = "The token; by default token 1."),
         ("from" = Option<String>, Query, format = Date, example = "2026-03-01", description = "The first date; by default none."),
         ("to" = Option<String>, Query, format = Date, example = "2026-03-31", description = "The last date; by default none."),
-        ("time_zone" = Option<String>, Query, example = "Asia/Tokyo", description = "The IANA time zone; by default UTC."),
+        ("time_zone" = Option<String>, Query, example = "Asia/Tokyo",
+            description = "The IANA time zone; by default that of the token's books, or else UTC."),
         ("from_ms" = Option<u64>, Query, description = "Instead of dates: the first millisecond of the range."),
         ("to_ms" = Option<u64>, Query, description = "Instead of dates: the first millisecond after the range."),
         ("after" = Option<u64>, Query, description = "The last version of the previous page.")),
@@ -378,8 +382,8 @@ pub(super) async fn statement_proof(
     Query(query): Query<StatementProofQuery>,
 ) -> ApiResult<ProofFile> {
     caller.check_wallet(&api, wallet)?;
-    let (unit, (from_ms, to_ms), after) =
-        (unit_of(&api, &query.token)?, query.range()?, query.after);
+    let unit = unit_of(&api, &query.token)?;
+    let ((from_ms, to_ms), after) = (query.range(&unit)?, query.after);
     let answer = query_state(&api, ProofTarget::State(wallet, unit.id)).await?;
     newest_version(&api, wallet, &unit).await?;
     blocking_file(api, move |reader| {

@@ -6,7 +6,7 @@ use crate::order::References;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
-use kanjo_api::journal::{JournalEntry, Period, Statement};
+use kanjo_api::journal::{JournalEntry, Statement};
 use kanjo_types::journal::{PostingKind, Side};
 use kanjo_types::{TokenId, TransactionId, WalletId};
 use std::collections::HashMap;
@@ -124,8 +124,10 @@ impl<'a> BankStatement<'a> {
         {
             return Err(WriteError::value("date", from, "periods that have begun"));
         }
-        let unknown = |_| WriteError::value("time zone", &statement.time_zone, "IANA names");
-        let zone = Period::parse(None, None, Some(&statement.time_zone)).map_err(unknown)?.zone;
+        let unknown = |_| {
+            WriteError::value("time zone", &statement.time_zone, "IANA names and POSIX TZ rules")
+        };
+        let zone = statement.zone().map_err(unknown)?;
         let entries = statement.entries.as_slice();
         let firsts = entries.first().into_iter().chain(statement.hold_entries.first());
         let to_ms = as_of_ms.min(statement.to_ms.saturating_sub(1)).max(statement.from_ms);

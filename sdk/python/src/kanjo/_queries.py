@@ -314,9 +314,12 @@ class Queries(ABC):
         *,
         from_: date | None = None,
         to: date | None = None,
-        time_zone: str = "UTC",
+        time_zone: str | None = None,
     ) -> t.Statement:
-        """Returns a wallet's whole statement. Both dates are included."""
+        """Returns a wallet's whole statement. Both dates are included.
+
+        The default time zone is that of the token's books, or else UTC.
+        """
         query = {"token": self.token(token).id, "from": from_, "to": to, "time_zone": time_zone}
         pages, count = [], 0
         for page in self._pages(
@@ -343,7 +346,7 @@ class Queries(ABC):
         *,
         from_: date | None = None,
         to: date | None = None,
-        time_zone: str = "UTC",
+        time_zone: str | None = None,
     ) -> str:
         """Returns the same statement as CSV, with decimal amounts and a byte order mark."""
         query = {"token": self.token(token).id, "from": from_, "to": to, "time_zone": time_zone}

@@ -62,7 +62,7 @@ struct AccountantArgs {
 /// Options of `kanjo books open`.
 #[derive(Debug, Args)]
 pub struct OpenArgs {
-    /// The IANA time zone in which a day ends, such as Asia/Tokyo. It is permanent.
+    /// The time zone in which a day ends, such as Asia/Tokyo or the rule JST-9. It is permanent.
     #[arg(long, value_name = "ZONE")]
     time_zone: String,
     /// The category of the wallets that are not classified. It is permanent.
@@ -193,7 +193,10 @@ impl AccountantArgs {
 
 fn open(ctx: &Context, session: &Session, args: &OpenArgs) -> CliResult {
     let token = session.token(&args.by.token)?;
-    let time_zone = kanjo_api::time_zone::rule(&args.time_zone).map_err(CliError::usage)?;
+    let time_zone = match kanjo_api::time_zone::rule(&args.time_zone) {
+        Err(_) if kanjo_api::time_zone::is_rule(&args.time_zone) => args.time_zone.clone(),
+        rule => rule.map_err(CliError::usage)?,
+    };
     let default_category = args.default_category.clone();
     let json =
         json!({ "token": token.id, "time_zone": time_zone, "default_category": default_category });

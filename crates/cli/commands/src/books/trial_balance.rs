@@ -36,9 +36,14 @@ pub struct TrialBalanceArgs {
     csv: bool,
 }
 
+/// The names that stand for something else than a category in a trial balance.
+const SUMMARY_NAMES: [&str; 5] = ["total", "issuance", "netting", "interbank", "held"];
+
 /// A row of the tree. The rows of level 1 add up to the totals.
 struct TreeRow<'a> {
     name: &'a str,
+    /// Whether it is a category, and not an account that has none.
+    is_category: bool,
     normal_side: Side,
     /// The debit balances, the credit balances, and their difference on the normal side.
     amounts: [SignedAmount; 3],
@@ -48,6 +53,7 @@ struct TreeRow<'a> {
 fn tree(trial: &TrialBalance) -> impl Iterator<Item = TreeRow<'_>> {
     let categories = trial.categories.iter().map(|it| TreeRow {
         name: &it.category,
+        is_category: true,
         normal_side: it.normal_side,
         amounts: [it.debit.into(), it.credit.into(), it.balance],
     });
@@ -58,7 +64,7 @@ fn tree(trial: &TrialBalance) -> impl Iterator<Item = TreeRow<'_>> {
             _ => (Side::Credit, net),
         };
         let amounts = [it.debit.into(), it.credit.into(), balance];
-        TreeRow { name: it.account.name(), normal_side, amounts }
+        TreeRow { name: it.account.name(), is_category: false, normal_side, amounts }
     });
     categories.chain(others)
 }
@@ -74,7 +80,10 @@ pub(super) fn print_tree(trial: &TrialBalance, decimals: u8) {
     let [debit, credit, balance] = ["debit", "credit", "balance"].map(|it| (it, Align::Right));
     let mut table = Table::new(&[("category", Align::Left), debit, credit, balance]);
     for row in tree(trial) {
-        table.row([indented(row.name)].into_iter().chain(row.amounts.map(digits)));
+        let name = indented(row.name);
+        let is_ambiguous = row.is_category && SUMMARY_NAMES.contains(&name.trim_start());
+        let name = if is_ambiguous { format!("{name} (category)") } else { name };
+        table.row([name].into_iter().chain(row.amounts.map(digits)));
     }
     let totals = [trial.total_debit, trial.total_credit].map(|it| digits(it.into()));
     table.row(["total".to_owned()].into_iter().chain(totals));
@@ -104,9 +113,13 @@ fn to_csv(trial: &TrialBalance, decimals: u8) -> String {
         let level = row.name.split(CATEGORY_SEPARATOR).count().to_string();
         let [debit, credit, balance] = row.amounts.map(|it| it.to_decimal(decimals));
         let side = row.normal_side.name().to_owned();
-        [spreadsheet::escape(row.name), level, side, debit, credit, balance]
+        let kind = if row.is_category { "category" } else { "account" }.to_owned();
+        [spreadsheet::escape(row.name), level, side, debit, credit, balance, kind]
     });
-    spreadsheet::to_csv(["category", "level", "normal_side", "debit", "credit", "balance"], rows)
+    spreadsheet::to_csv(
+        ["category", "level", "normal_side", "debit", "credit", "balance", "kind"],
+        rows,
+    )
 }
 
 /// Runs `kanjo trial-balance`.

@@ -45,9 +45,9 @@ pub struct StatementArgs {
     /// The last date. Default: none.
     #[arg(long, value_name = "DATE")]
     to: Option<String>,
-    /// The IANA time zone of the dates.
-    #[arg(long, value_name = "ZONE", default_value = "UTC")]
-    time_zone: String,
+    /// The IANA time zone of the dates. Default: that of the token's books, or else UTC.
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
     /// Print CSV for a spreadsheet instead of a table.
     #[arg(long, conflicts_with = "json")]
     csv: bool,
@@ -126,8 +126,6 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     if args.zengin_account.is_some() && args.format != Some(BankFormat::Zengin) {
         return Err(CliError::usage("--zengin-account needs --format zengin"));
     }
-    let period = Period::parse(args.from.as_deref(), args.to.as_deref(), Some(&args.time_zone));
-    let period = period.map_err(CliError::usage)?;
     let session = ctx.session()?;
     let (wallet, token) = (lookup::wallet(&session, &args.wallet)?, session.token(&args.token)?);
     let symbol = args.currency.clone().unwrap_or(token.symbol);
@@ -136,6 +134,8 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
         _ => None,
     };
     let unit = TokenUnit { id: token.id, symbol, decimals: token.decimals, books_zone };
+    let [from, to, zone] = [&args.from, &args.to, &args.time_zone].map(Option::as_deref);
+    let period = Period::of_token(from, to, zone, &unit).map_err(CliError::usage)?;
     let fetch = |after| ProvenPage::fetch(&session, (wallet, &unit, &period), after);
     let mut whole = fetch(None)?;
     while let Some(after) = whole.statement.next {

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use kanjo_api::journal::{self, AccountKind, JournalEntry, StatementQuery};
+use kanjo_api::journal::{self, AccountKind, JournalEntry, Period, PeriodError, StatementQuery};
 use kanjo_api::{TokenRef, schema};
 use kanjo_http::ApiError;
 use kanjo_http::extract::{Path, Query};
@@ -40,7 +40,7 @@ pub(super) struct StatementParameters {
     /// The last date, which is included; by default the statement has no end.
     #[param(format = Date)]
     to: Option<String>,
-    /// The IANA time zone of the dates; UTC by default.
+    /// The IANA time zone of the dates; by default that of the token's books, or else UTC.
     #[param(example = "Asia/Tokyo")]
     time_zone: Option<String>,
     /// `json`, which is the default, or `csv`.
@@ -102,7 +102,7 @@ pub(super) struct Statement {
     /// The token's symbol.
     #[schema(examples("JPY"))]
     token: String,
-    /// The IANA time zone of the dates.
+    /// The time zone of the dates: an IANA name, or the POSIX TZ rule of the token's books.
     #[schema(examples("Asia/Tokyo"))]
     time_zone: String,
     /// The booked balance at the start, which includes the held money.
@@ -199,7 +199,10 @@ pub(super) async fn statement(
 ) -> Result<Response> {
     let StatementParameters { token, from, to, time_zone, format, cursor } = parameters;
     let query = StatementQuery { token, from, to, time_zone };
-    let period = query.period().map_err(|it| ApiError::bad_request(it.to_string(), it.field()))?;
+    let invalid = |it: PeriodError| ApiError::bad_request(it.to_string(), it.field());
+    // A rule that is not that of the token's books is left for the node to refuse.
+    let name = query.time_zone.as_deref().filter(|it| !kanjo_api::time_zone::is_rule(it));
+    Period::parse(query.from.as_deref(), query.to.as_deref(), name).map_err(invalid)?;
     api.blocking(move |manager| {
         let wallet = manager.own_party(&path.customer, "customer")?.wallet;
         manager.token(&query.token)?;
@@ -210,7 +213,7 @@ pub(super) async fn statement(
             entry.label.take_if(|label| label.namespace != manager.user);
         }
         let Some(Format::Csv) = format else { return Ok(Json(in_decimals(page)).into_response()) };
-        let csv = page.to_csv(&period.zone);
+        let csv = page.to_csv(&page.zone().map_err(invalid)?);
         Ok(([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], csv).into_response())
     })
     .await
