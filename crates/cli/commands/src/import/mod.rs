@@ -86,36 +86,43 @@ pub struct ImportArgs {
     keys: Vec<String>,
 }
 
-/// Returns whether the token's issuer or accountant signed the creation of a wallet.
-fn is_signed_for_token(plan: &Plan, wallet: WalletId) -> CliResult<bool> {
+/// Returns whether the token's issuer or accountant signed a transaction that both created a wallet
+/// and gave it its external id.
+fn is_signed_for_token(plan: &Plan, wallet: WalletId, id: &str) -> CliResult<bool> {
     let created = optional(plan.client.record(record::Table::Wallets, RowKey::wallet(wallet)))?;
     let Some(created) = created else { return Ok(false) };
     let Some(view) = optional(plan.client.transaction(created.transaction_id))? else {
         return Ok(false);
     };
     let body = view.transaction.body;
-    let mut signers = vec![body.author];
+    let (mut signers, mut is_labelled) = (vec![body.author], false);
     for operation in body.operations {
-        if let Operation::Parties { users } = operation {
-            signers.extend(users);
+        match operation {
+            Operation::Parties { users } => signers.extend(users),
+            Operation::Label { target, external_id, .. } => {
+                is_labelled |=
+                    target == LabelTarget::Wallet(wallet) && external_id.as_deref() == Some(id);
+            }
+            _ => {}
         }
     }
     let holds = |role| holders(&plan.token, role).0.iter().any(|user| signers.contains(user));
-    Ok(holds(Role::Issuer) || holds(Role::Accountant))
+    Ok(is_labelled && (holds(Role::Issuer) || holds(Role::Accountant)))
 }
 
 /// Returns the label of the sponsor's manifest, or else that of another sponsor's. Anybody can take
 /// the external id, so another's counts only if a role holder signed it.
-fn find_manifest(plan: &Plan, external_id: &str) -> CliResult<Option<LabelView>> {
+fn find_manifest(plan: &Plan, id: &str) -> CliResult<Option<LabelView>> {
     for namespace in [Some(plan.sponsor), None] {
-        let external_id = Some(external_id.to_owned());
+        let external_id = Some(id.to_owned());
         let mut query = AccountQuery { external_id, namespace, ..AccountQuery::default() };
         loop {
             let page = plan.client.wallets(&query)?;
             for wallet in page.wallets {
                 let Some(label) = wallet.label else { continue };
                 if label.namespace == plan.sponsor
-                    || (label.namespace == wallet.owner && is_signed_for_token(plan, wallet.id)?)
+                    || (label.namespace == wallet.owner
+                        && is_signed_for_token(plan, wallet.id, id)?)
                 {
                     return Ok(Some(label));
                 }
