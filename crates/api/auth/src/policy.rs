@@ -118,6 +118,21 @@ impl Viewer<'_> {
         self.reads_ledger() || self.owns(rows, wallet)
     }
 
+    /// Returns whether the client may read the position of the bank that issues `token`. `wallets`
+    /// are the settlement wallets of its agreements.
+    #[must_use]
+    pub fn may_read_position(
+        self,
+        rows: &dyn Rows,
+        (token, issuer): (TokenId, UserId),
+        wallets: &[WalletId],
+    ) -> bool {
+        let audience = ViewerAudience { viewer: self, rows };
+        self.may_read_user(issuer)
+            || audience.holds(Scope::Token(token), Role::Issuer)
+            || (!wallets.is_empty() && wallets.iter().all(|it| self.owns(rows, *it)))
+    }
+
     /// Returns whether the client may read the rows of a user table.
     #[must_use]
     pub fn may_select(self, rows: &dyn Rows, relation: RelationId) -> bool {

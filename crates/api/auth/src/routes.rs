@@ -133,7 +133,7 @@ route_table! {
         get "/v1/trial-balance" READ_ALL => books::trial_balance,
         get "/v1/books" READ_ALL => books::books,
         get "/v1/accruals" READ_ALL => books::accruals,
-        get "/v1/interbank" READ_ALL => interbank::position,
+        get "/v1/interbank" READ_OWN => interbank::position,
         get "/v1/journal" READ_ALL => references::references,
         get "/v1/activity" PUBLIC => statistics::activity,
         get "/v1/tokens/{id}/holders" READ_ALL => statistics::holders,

@@ -144,6 +144,26 @@ impl ProvenRecords {
         self.prove(table, key, |client| Ok(client.proof_of_last_version(table, key)?.0))
     }
 
+    /// Returns a row like [`Self::record`], of a table whose state only the scope `read-all` can
+    /// prove. Without it, this proves the version that the node names as the latest. `None` is then
+    /// unproven, and also stands for a row that the client may not read.
+    pub fn own_record(&self, table: Table, key: RowKey) -> CliResult<Option<Record>> {
+        let client = match (self.record(table, key), &self.client) {
+            (Err(error), Some(client)) if error.code == "forbidden" => client,
+            (found, _) => return found,
+        };
+        let version = match client.record(table, key) {
+            Err(error) if error.is_not_found() => return Ok(None),
+            view => view?.record.version(),
+        };
+        let text = client.proof_of_record_version(table, key, version)?;
+        let proof = ProofFile::from_json(&text).map_err(untrusted)?;
+        match self.check(&proof, Some(Subject::Version { table, key, version }))?.fact {
+            Fact::Version { record, .. } | Fact::State { record } => Ok(Some(record)),
+            _ => Err(untrusted("the proof does not show a version of the row")),
+        }
+    }
+
     /// Returns a token's record, like [`Self::record`].
     pub fn token(&self, id: TokenId) -> CliResult<TokenRecord> {
         match self.prove(Table::Tokens, RowKey::token(id), |client| client.proof_of_token(id))? {

@@ -1,9 +1,11 @@
 //! A bank's agreements with other banks, and what is owed under them.
 
+use super::access::{Caller, forbidden};
 use super::books::{TokenQuery, read_final};
 use super::extract::{Query, unknown_token};
 use super::responses::TrackedReader;
 use super::{Api, ApiResult};
+use crate::query::rows::LedgerRows;
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::TokenRef;
@@ -17,11 +19,15 @@ use std::sync::Arc;
 
 /// Returns the agreements of the bank that issues a token, with what each side owes and the share
 /// of the supply that has come from other banks.
+///
+/// Without the scope `read-all`, the client must read the token's issuer, a holder of its issuer
+/// role, or the owner of all its settlement wallets.
 #[utoipa::path(get, path = "/v1/interbank", tag = "tokens", operation_id = "get_interbank_position",
     params(("token" = Option<TokenRef>, Query, description = "The bank's token; by default token 1.")),
     responses((status = 200, body = InterbankPosition, description = "The position."), (status = 404)))]
 pub(super) async fn position(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Query(query): Query<TokenQuery>,
 ) -> ApiResult<InterbankPosition> {
     let token = api.token(&query.token)?;
@@ -30,6 +36,14 @@ pub(super) async fn position(
         let row = ledger.tokens().get(&token).ok_or_else(unknown_token)?;
         rows.track(row.location());
         let sides = rows.rows_of_token::<InterbankRecord>(token);
+        let wallets: Vec<_> = sides.iter().map(|(it, _)| it.terms.wallet).collect();
+        let bank = (token, row.record.issuer);
+        if !caller.0.viewer().may_read_position(&LedgerRows(ledger), bank, &wallets) {
+            return Err(forbidden(
+                "A bank's position needs the scope read-all, or a credential for its token's \
+                 issuer or for the owner of its settlement wallets.",
+            ));
+        }
         let mut positions = sides.iter().map(|(it, _)| it.net_position());
         let net_position = positions.try_fold(SignedAmount::default(), SignedAmount::checked_add);
         let view = |(it, _): (&InterbankRecord, _)| AgreementView {

@@ -175,6 +175,16 @@ fn each_party_gets_one_event_in_its_own_token_and_nothing_of_the_banks() {
 }
 
 #[test]
+fn a_position_is_read_by_the_issuer_and_by_the_owner_of_the_settlement_wallets() {
+    let it = start(SettlementMode::Netting);
+    for (user, statuses) in [(0, [200, 200, 200]), (3, [403, 200, 403]), (PAYER, [403, 403, 403])] {
+        let key = it.bank.key(&format!("u{user}"), &[Scope::ReadOwn], user);
+        let get = |token| it.bank.send(Some(&key), "GET", &format!("/v1/interbank?token={token}"));
+        assert_eq!(["EUR", "OTHER", "RES"].map(|token| get(token).status), statuses, "{user}");
+    }
+}
+
+#[test]
 fn a_dry_run_has_one_movement_and_hides_the_banks_limit_from_a_customer() {
     let it = start(SettlementMode::Netting);
     let (admin, payer) = (&it.bank.admin, &it.customer(PAYER));
