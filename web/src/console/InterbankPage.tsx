@@ -24,12 +24,15 @@ function Agreements({ position: { token, agreements } }: { position: ledger.Inte
     const isEnabled = terms.enabled && other_terms?.enabled;
     const status = is_active ? "active" : !other_terms ? "waiting" : isEnabled ? "unfit" : "disabled";
     return (
-      <span className="party">
-        <strong>
-          <TokenSymbol token={other} />
-        </strong>
-        <Badge color={is_active ? "green" : "yellow"}>{t(`interbank.statuses.${status}`)}</Badge>
-      </span>
+      <>
+        <span className="party">
+          <strong>
+            <TokenSymbol token={other} />
+          </strong>
+          <Badge color={is_active ? "green" : "yellow"}>{t(`interbank.statuses.${status}`)}</Badge>
+        </span>
+        {status === "unfit" && <div className="dimmed">{t("interbank.unfitHint")}</div>}
+      </>
     );
   };
   const settlement = ({ terms }: ledger.AgreementView) => (

@@ -50,13 +50,14 @@ function PaymentReceipt({ payment }: { payment: ledger.PaymentView }) {
   const [t, common, { wallet }, proof] = [useT(), useCommon(), useOwner(), usePaymentProof(payment)];
   const { token, amount, fee, refunded, reversed, failure } = payment;
   const money = (units: bigint) => <Amount units={units} token={token} />;
+  const paidFee = <Amount units={fee} token={payment.payer_token ?? token} />;
   const isPayer = payment.from === wallet && payment.payer_token === null;
   const terms: Term[] = [
     [common("payment.time"), <Time ms={payment.time_ms} style="full" />],
     ...usePaymentNotes(payment),
     payment.kind !== "payment" && [t("receipt.kind"), t.or(`kinds.${payment.kind}`, payment.kind)],
     failure && [t("receipt.failure"), t.or(`errors.${failure}`, common.or(`errors.${failure}`, failure))],
-    !failure && [t(isPayer ? "pay.fee" : "receipt.payersFee"), money(fee)],
+    !failure && [t(isPayer ? "pay.fee" : "receipt.payersFee"), paidFee],
     !failure && isPayer && [t("pay.total"), money(amount + fee)],
     refunded > 0n && [common("payment.statuses.refunded"), money(refunded)],
     reversed > 0n && [common("payment.statuses.reversed"), money(reversed)],

@@ -225,4 +225,57 @@ fn a_payment_between_banks_is_refunded_and_reversed_by_any_of_its_ids() {
     let rest = format!("reverse {paid} --token SJPY --reason FRAUD");
     assert_prints(&fixture, &rest, &["55 SJPY recovered from bob"]);
     assert_eq!(fixture.balance("alice", "NJPY"), "1000");
+
+    let transfer = json!({
+        "type": "transfer", "token": 3, "from": wallet(&fixture, "alice"),
+        "to": wallet(&fixture, "bob"), "amount": "30", "reference": "",
+    });
+    let mut across = transfer.clone();
+    across["type"] = json!("interbank_transfer");
+    across["payee_token"] = json!(4);
+    let mixed = submit(&fixture, "alice", json!([transfer, across]));
+    let reverse = |options: &str| failing(&fixture, &format!("reverse {mixed}{options}"));
+    let error = reverse(" --token NJPY --reason FRAUD")["error"].take();
+    assert!(error["message"].as_str().unwrap().ends_with(&format!(": {mixed}-0")), "{error}");
+    fixture.run_ok(&format!("reverse {mixed}-0 --token NJPY --reason FRAUD"));
+    assert_prints(&fixture, &format!("payment show {mixed}-0"), &["still owed as a claim"]);
+    fixture.run_ok("pay bob south 30 --token SJPY");
+    let error = reverse("-1 --token SJPY --reason FRAUD")["error"].take();
+    assert_eq!(error["code"], "funds_moved");
+    assert!(error["hint"].as_str().unwrap().contains("--amount"), "{error}");
+}
+
+#[test]
+fn banks_with_their_own_credentials_agree_and_settle_and_a_fee_is_in_the_payers_token() {
+    let fixture = Fixture::with(&["north", "south", "alice", "bob"]);
+    let create = |symbol: &str, bank: &str, options: &str| {
+        let issuer = format!("--issuer {bank} --as operator {options}");
+        fixture.run_ok(&format!("token create {symbol} --name {bank} --decimals 0 {issuer}"));
+    };
+    create("NJPY", "north", "--reversible 7d --fee-flat 10 --fee-to north");
+    create("SJPY", "south", "--reversible 7d");
+    create("CASH", "operator", "");
+    fixture.run_ok("token issue NJPY alice 1000");
+    fixture.run_ok("token issue CASH north 1000");
+    for (bank, tokens) in [("north", "NJPY SJPY"), ("south", "SJPY NJPY")] {
+        let rights = format!("--scope submit,read-own --user {bank} --out {bank}.key");
+        fixture.run_ok(&format!("api-key create {bank} --data ledger {rights}"));
+        let agree = format!("interbank agree {tokens} --api-key-file {bank}.key");
+        let terms = format!("--mode netting --settlement-token CASH --wallet {bank}");
+        fixture.run_ok(&format!("{agree} --limit 5 {terms}"));
+        assert_eq!(fixture.json(&format!("{agree} --limit 500"))["terms"]["mode"], "netting");
+    }
+    fixture.refused("interbank show NJPY --api-key-file south.key", "forbidden");
+    fixture.run_ok("api-key create app --data ledger --scope submit,read-own --user alice --out k");
+    let pay = "pay alice bob 100 --token NJPY --payee-token SJPY";
+    let tried = format!("{pay} --dry-run --api-key-file k");
+    assert_prints(&fixture, &tried, &["The limit between the banks"]);
+
+    fixture.run_ok("api-key create all --data ledger --scope submit,read-all --out all.key");
+    let paid = id(&fixture.json(&format!("{pay} --api-key-file all.key"))["sent"], "id").to_owned();
+    let show = format!("payment show {paid} --api-key-file all.key");
+    assert_prints(&fixture, &show, &["amount 100 SJPY", "fee 10 NJPY"]);
+    fixture.run_ok("interbank confirm SJPY NJPY --total 40 --api-key-file south.key");
+    let net = "interbank net NJPY --api-key-file north.key";
+    assert_prints(&fixture, net, &["Neither bank owes the other."]);
 }

@@ -69,6 +69,7 @@ pub struct DryRun {
     pub movements: Vec<DryRunMovement>,
     /// False if rules about the wallets of others were skipped, because the client may not read
     /// them. The payee may then still be frozen, closed, not approved or at its balance limit.
+    /// Between banks, their limit and their settlement are skipped too.
     pub is_complete: bool,
     /// Height of the block whose state it ran on.
     pub height: u64,

@@ -36,8 +36,10 @@ pub struct AgreementView {
     /// Its symbol.
     #[schema(examples("BJPY"))]
     pub other_symbol: String,
-    /// Whether payments can pass: both banks have enabled terms that fit together, and neither has
-    /// revoked its authority since.
+    /// Whether payments can pass: both banks have enabled terms that fit together, neither has
+    /// revoked its authority since, and they can settle. They cannot while a settlement wallet is
+    /// closed, their confidential netting is wound down, or the token that they net in has a fee or
+    /// limits.
     pub is_active: bool,
     /// This bank's terms.
     #[schema(value_type = schema::InterbankTerms)]

@@ -142,14 +142,15 @@ fn position_of(session: &Session, token: TokenId) -> CliResult<InterbankPosition
     Ok(session.client.interbank_position(&TokenRef::Number(token))?)
 }
 
-/// Returns the proven terms that the bank of `token` has set for `other`.
+/// Returns the proven terms that the bank of `token` has set for `other`. Without the scope
+/// `read-all`, only the owner of their settlement wallet finds them.
 fn terms_of(
     session: &Session,
     token: TokenId,
     other: TokenId,
 ) -> CliResult<Option<InterbankTerms>> {
     let key = RowKey::interbank(token, other);
-    match session.proven.record(LedgerTable::InterbankAgreements, key)? {
+    match session.proven.own_record(LedgerTable::InterbankAgreements, key)? {
         Some(Record::Interbank(record)) => Ok(Some(record.terms)),
         Some(_) => Err(unexpected_record()),
         None => Ok(None),
@@ -200,7 +201,17 @@ fn position_after(
 
 fn agree(ctx: &Context, session: &Session, args: &AgreeArgs) -> CliResult {
     let (token, other) = (session.token(&args.token)?, session.token(&args.other)?);
-    let terms = args.terms(session, &token, terms_of(session, token.id, other.id)?)?;
+    let before = terms_of(session, token.id, other.id)?;
+    // The position is unproven, so nothing is taken from it into the terms that are signed.
+    let has_terms = |it: InterbankPosition| it.agreements.iter().any(|it| it.other == other.id);
+    let is_explicit = args.enable || args.disable;
+    if before.is_none() && !is_explicit && position_of(session, token.id).is_ok_and(has_terms) {
+        return Err(CliError::usage(
+            "this credential cannot prove the present terms, because it does not read their \
+             settlement wallet; pass every setting, with --enable or --disable",
+        ));
+    }
+    let terms = args.terms(session, &token, before)?;
     let mut signers = pick_signers(ctx, session, issuers(&token), &args.signers, &args.sign)?;
     signers.push(wallet::find(session, terms.wallet)?.owner);
     let operation = Operation::SetInterbankTerms { token: token.id, other: other.id, terms };
@@ -282,7 +293,20 @@ fn status_text(agreement: &AgreementView) -> &'static str {
             "inactive: the banks name different settlement tokens or modes"
         }
         Some(other) if other.wallet == terms.wallet => "inactive: both banks name the same wallet",
-        Some(_) => "inactive: a bank has revoked its authority, and must set its terms again",
+        Some(_) => match terms.mode {
+            SettlementMode::Immediate => {
+                "inactive: a settlement wallet is closed, or a bank has revoked its authority and \
+                 must set its terms again"
+            }
+            SettlementMode::Netting => {
+                "inactive: a settlement wallet is closed, the settlement token has a fee or \
+                 limits, or a bank has revoked its authority and must set its terms again"
+            }
+            SettlementMode::Confidential(_) => {
+                "inactive: a settlement wallet is closed, the netting is wound down, or a bank \
+                 has revoked its authority and must set its terms again"
+            }
+        },
     }
 }
 

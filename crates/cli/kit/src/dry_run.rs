@@ -86,5 +86,8 @@ fn print(session: &Session, outcome: &DryRun) {
     if !outcome.is_complete {
         say!("  Rules about other users' wallets were skipped: this credential cannot read them.");
         say!("  Such a wallet may be frozen, closed, not approved or at a limit.");
+        if outcome.movements.iter().any(|it| it.payee_token.is_some()) {
+            say!("  The limit between the banks and their settlement were skipped too.");
+        }
     }
 }

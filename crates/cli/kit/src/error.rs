@@ -304,6 +304,10 @@ fn hint_for_banking_code(code: &str) -> Option<&'static str> {
         | "invalid_settlement" => {
             "see the banks' terms and what they owe: kanjo interbank show --help"
         }
+        "interbank_unfunded" => {
+            "the payer's bank must first issue against its own funds or borrowing: \
+             kanjo token issue --help"
+        }
         "zone_wallet_not_empty" => "empty it first: kanjo zone recall --help",
         _ => return hint_for_zone_code(code),
     })

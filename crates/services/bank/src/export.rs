@@ -40,7 +40,7 @@ fn iso_reason(code: &str) -> &'static str {
         "not_approved" | "not_wallet_owner" | "signer_suspended" => "AG01",
         "no_interbank_agreement" => "CNOR",
         "interbank_limit" => "AM23",
-        "settlement_failed" => "ED05",
+        "settlement_failed" | "interbank_unfunded" => "ED05",
         _ => "NARR",
     }
 }

@@ -64,6 +64,7 @@ function Hold({ hold }: { hold: ledger.HoldView }) {
 function Payment({ payment }: { payment: ledger.PaymentView }) {
   const [t, common, { id, token, kind, item, failure }] = [useT(), useCommon(), payment];
   const money = (units: bigint) => <Amount units={units} token={token} />;
+  const fee = <Amount units={payment.fee} token={payment.payer_token ?? token} />;
   // Between banks, the payee's leg is the one that is refunded or reversed.
   const received = !failure && payment.payee_token !== null && id.replace(/\d+$/, (it) => `${Number(it) - 1}`);
   const terms: Terms = [
@@ -75,7 +76,7 @@ function Payment({ payment }: { payment: ledger.PaymentView }) {
     [t("amount"), money(payment.amount)],
     ...usePaymentNotes(payment),
     received && [t("support.received"), <Id value={received} to={paymentRoute(received)} />],
-    payment.fee > 0n && [t("support.fee"), money(payment.fee)],
+    payment.fee > 0n && [t("support.fee"), fee],
     payment.refunded > 0n && [common("payment.statuses.refunded"), money(payment.refunded)],
     payment.reversed > 0n && [common("payment.statuses.reversed"), money(payment.reversed)],
     item?.startsWith("kjp1") && [t("support.hold"), <Id value={item} to={paymentRoute(item)} />],

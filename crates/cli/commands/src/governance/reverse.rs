@@ -78,6 +78,10 @@ type Payment = (PaymentId, [WalletId; 2]);
 /// Number of a token's most recent claims that are searched for those of a reversal.
 const CLAIMS_SEARCHED_MAX: usize = 300;
 
+/// The hint for a transaction of which several payments can be meant.
+const NAME_ONE_PAYMENT: &str =
+    "pass the id of one instead of the transaction's; see them: kanjo tx show TX";
+
 /// Runs `kanjo reverse`.
 pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
     if args.originals.len() > 1 && (args.amount.is_some() || args.names_payment()) {
@@ -149,7 +153,9 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
             posting: payment.filter(|_| number == 0).map(|it| it.posting),
         };
         let reversal = (token.id, action, evidence.to_vec());
-        results.push(order_reversal(ctx, &session, reversal, args, &done)?);
+        let result = order_reversal(ctx, &session, reversal, args, &done);
+        let result = if interbank.is_some() { result.map_err(without_trail) } else { result };
+        results.push(result?);
     }
     let mut json = results.pop().unwrap_or_default();
     if let Some(fields) = json.as_object_mut() {
@@ -190,6 +196,16 @@ fn interbank_payment(
     else {
         return Ok(None);
     };
+    let payments = payments_of(first, token);
+    if named.is_none() && payments.iter().any(|(id, _)| id.posting != posting) {
+        let ids: Vec<String> = payments.iter().map(|(id, _)| id.to_string()).collect();
+        let message = format!(
+            "a transaction that paid between banks is not reversed as a whole; these payments can \
+             be reversed one by one: {}",
+            ids.join(", ")
+        );
+        return Err(CliError::new("ambiguous_payment", message).hint(NAME_ONE_PAYMENT));
+    }
     if leg.token != token {
         let symbol = Labels::of(session).symbol(leg.token);
         return Err(CliError::new("not_reversible", "the payee is a customer of another bank")
@@ -200,17 +216,22 @@ fn interbank_payment(
             "a payment between banks is reversed on its own, without --follow, --from or --to",
         ));
     }
-    let payments = payments_of(first, token);
-    if named.is_none() && payments.len() > 1 {
-        return Err(ambiguous(&payments));
-    }
     Ok(payments.into_iter().find(|(id, _)| id.posting == posting))
 }
 
 fn ambiguous(payments: &[Payment]) -> CliError {
     let ids: Vec<String> = payments.iter().map(|(id, _)| id.to_string()).collect();
     CliError::new("ambiguous_payment", format!("several payments can be meant: {}", ids.join(", ")))
-        .hint("pass the id of one instead of the transaction's; see them: kanjo tx show TX")
+        .hint(NAME_ONE_PAYMENT)
+}
+
+/// Replaces the hint to follow the funds, for a payment whose funds cannot be followed.
+fn without_trail(error: CliError) -> CliError {
+    if error.code == "funds_moved" {
+        error.hint("reverse no more than the payee still has: --amount AMOUNT")
+    } else {
+        error
+    }
 }
 
 /// Returns what is left of a payment. A retry must repeat the amount of the first attempt, which
@@ -427,5 +448,6 @@ pub(crate) fn reverse_order(
     let money = Labels::of(session).money(token, amount);
     let done = bold(&format!("Reversed {money} of order {}.", settled.order.id));
     let reversal = (token, settled.reversal(amount), vec![evidence]);
-    ctx.output(&order_reversal(ctx, session, reversal, &args, &done)?, || {})
+    let json = order_reversal(ctx, session, reversal, &args, &done).map_err(without_trail)?;
+    ctx.output(&json, || {})
 }

@@ -190,13 +190,18 @@ fn show(ctx: &Context, id: &str) -> CliResult {
             say!("  value    {date}");
         }
         let sums = [
-            ("amount", payment.amount),
-            ("fee", payment.fee),
-            ("refunded", payment.refunded),
-            ("reversed", payment.reversed),
+            ("amount", payment.token, payment.amount),
+            ("fee", payment.payer_token.unwrap_or(payment.token), payment.fee),
+            ("refunded", payment.token, payment.refunded),
+            ("reversed", payment.token, payment.reversed),
         ];
-        for (name, amount) in sums.into_iter().filter(|(_, amount)| *amount != Amount::ZERO) {
-            say!("  {name:8} {}", labels.money(payment.token, amount));
+        for (name, token, amount) in sums.into_iter().filter(|it| it.2 != Amount::ZERO) {
+            say!("  {name:8} {}", labels.money(token, amount));
+        }
+        // A reversal between banks leaves no claim.
+        if payment.reversed != Amount::ZERO && payment.payer_token.or(payment.payee_token).is_none()
+        {
+            say!("           {}", dim("This includes anything that is still owed as a claim."));
         }
         if !payment.reference.is_empty() {
             say!("  for      {}", payment.reference);

@@ -245,6 +245,11 @@ impl Zones {
         }
         for (name, sum) in progress.financial.iter().flat_map(returns) {
             say!("  {name:<10} {}", money(sum));
+            // A reversal between banks leaves no claim.
+            if name == "reversed" && order.payee_token.is_none() {
+                let caveat = dim("This includes anything that is still owed as a claim.");
+                say!("             {caveat}");
+            }
         }
     }
 }

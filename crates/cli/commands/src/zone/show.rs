@@ -252,6 +252,9 @@ fn print_orders(session: &Session, names: &AddressBook, page: &OrderPage) {
         say!();
         table.print();
     }
+    if page.orders.iter().flat_map(returns).any(|(name, _)| name == "reversed") {
+        say!("{}", dim("A reversed sum includes anything that is still owed as a claim."));
+    }
     if page.orders.len() < ORDERS_SHOWN && page.next_cursor.is_some() {
         say!("{}", dim("There may be earlier orders, in blocks that this node does not hold."));
     }

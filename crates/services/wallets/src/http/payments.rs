@@ -132,7 +132,7 @@ pub(super) struct PaymentDetails {
     failure: Option<ResultCode>,
     /// The time of its block, in milliseconds since 1970-01-01 UTC.
     time_ms: u64,
-    /// The fee that the payer paid on top.
+    /// The fee that the payer paid on top: in `payer_token` if there is one, otherwise in `token`.
     fee: Decimal,
     /// The sum of its refunds.
     refunded: Decimal,
