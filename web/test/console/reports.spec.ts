@@ -80,7 +80,10 @@ test.describe("with the sample", () => {
     await inspect(page, "console-trial-balance-ja");
     await page.getByRole("link", { name: "承認", exact: true }).click();
     await inspect(page, "console-inbox-ja");
-    await page.getByRole("table", { name: "承認待ち" }).getByRole("link", { name: /^組戻し/ }).click();
+    await page
+      .getByRole("table", { name: "承認待ち" })
+      .getByRole("link", { name: /^組戻し/ })
+      .click();
     await expect(page.getByText("この取引による残高の増減")).toBeVisible();
     await button(page, "署名鍵を読み込む").click();
     await page.getByLabel("鍵ファイル").setInputFiles(join(node.data, "home/keys/checker.json"));
