@@ -53,7 +53,7 @@ export const ResultCodeMessages = {
   reversal_too_late: "The token's reversal window has passed for one of the transactions.",
   already_reversed: "One of the transactions was already reversed or clawed back.",
   bad_evidence: "The supplied proofs do not prove the listed transactions on this ledger, in this order.",
-  not_reversible: "One of the transactions failed, issued or redeemed money, moved nothing in this token, or settled several zone orders at once.",
+  not_reversible: "One of the transactions failed, issued or redeemed money, moved nothing in this token, settled several zone orders at once, or paid between banks. Reverse a single payment of it instead.",
   funds_moved: "The funds were already spent, and the token's policy does not allow recovering the shortfall.",
   claim_settled: "The claim was already paid in full.",
   attribute_erased: "The attribute was already erased.",
@@ -215,19 +215,20 @@ export const ResultCodeMessages = {
   unknown_category: "The token's chart lacks this category, or its parent; define it first.",
   category_exists: "The token's chart already has this category, which cannot be changed.",
   chart_full: "A chart has at most 10,000 categories.",
-  future_date: "The date is after today in the time zone of the token's books; schedule the payment instead.",
+  future_date: "The date is after today in the time zone of the token's books.",
   period_closed: "The date is in a closed period; book a correction with a later date.",
   period_not_over: "The period's last day has not ended in the time zone of the token's books.",
   books_changed: "Something was back-dated after the height at which this was computed; compute it again.",
   interest_accrued: "Interest was already paid on the wallet for this date or a later one; use a later date.",
-  date_too_early: "A category cannot start before the wallet's present one, and interest cannot be dated before the last day of its period.",
-  no_interbank_agreement: "The two tokens' banks have no agreement in force: both must enable terms with the same settlement token and mode.",
+  date_too_early: "Interest cannot be dated before the last day of its period.",
+  no_interbank_agreement: "The two tokens' banks have no agreement in force: both must enable terms with the same settlement token and mode, under which they can still settle.",
   interbank_limit: "The payer's bank would owe the payee's bank more than their limit; try again after they have settled.",
   settlement_failed: "The payer's bank cannot settle with the payee's bank at present.",
   interbank_mismatch: "Both banks' tokens and the settlement token must have the same decimal places, and a confidential netting must be in that token and have the bank as a member.",
   interbank_outstanding: "The banks must settle what they owe each other before either changes the settlement token or mode.",
   invalid_settlement: "The settled total must be above the last confirmed one, and at most the total received.",
   zone_wallet_not_empty: "The zone wallet holds money; recall it before binding another home wallet.",
+  interbank_unfunded: "The payer's bank has lent out its token, and its supply does not cover the payment. The bank must first issue against its own or borrowed funds.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -1066,7 +1067,7 @@ export const Side: c.Codec<Side> = c.union(["debit", null], ["credit", null]);
 export type CategoryRecord = { token: TokenId; category: string; links: Links; normal_side: Side };
 export const CategoryRecord: c.Codec<CategoryRecord> = c.struct({ token: TokenId, category: c.string, links: Links, normal_side: Side });
 
-/** The category of a wallet in one token, from a date on. Earlier versions have earlier dates. */
+/** The category of a wallet in one token, from a date on. The category on a date is that of the newest version that has begun by then. */
 export type ClassificationRecord = { wallet: WalletId; token: TokenId; links: Links; category: string; normal_side: Side; since: Date };
 export const ClassificationRecord: c.Codec<ClassificationRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, category: c.string, normal_side: Side, since: Date });
 
@@ -2432,7 +2433,7 @@ export type Statement = {
   from: string | null;
   /** The last date, if one was given. */
   to: string | null;
-  /** The IANA time zone of the dates. */
+  /** The time zone of the dates: an IANA name, or the POSIX TZ rule of the token's books. */
   time_zone: string;
   /** The start of the period, in milliseconds since 1970-01-01 UTC. */
   from_ms: number;
@@ -2680,7 +2681,7 @@ export type DryRun = {
   failed_operation: number | null;
   /** The movements of the wallets that the client may read. If it would fail, none is made, and the list ends with the one that failed. */
   movements: DryRunMovement[];
-  /** False if rules about the wallets of others were skipped, because the client may not read them. The payee may then still be frozen, closed, not approved or at its balance limit. */
+  /** False if rules about the wallets of others were skipped, because the client may not read them. The payee may then still be frozen, closed, not approved or at its balance limit. Between banks, their limit and their settlement are skipped too. */
   is_complete: boolean;
   /** Height of the block whose state it ran on. */
   height: number;
@@ -2844,7 +2845,7 @@ export type AgreementView = {
   other: TokenId;
   /** Its symbol. */
   other_symbol: string;
-  /** Whether payments can pass: both banks have enabled terms that fit together, and neither has revoked its authority since. */
+  /** Whether payments can pass: both banks have enabled terms that fit together, neither has revoked its authority since, and they can settle. They cannot while a settlement wallet is closed, their confidential netting is wound down, or the token that they net in has a fee or limits. */
   is_active: boolean;
   /** This bank's terms. */
   terms: InterbankTerms;
