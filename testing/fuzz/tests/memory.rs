@@ -85,7 +85,9 @@ fn allocated(work: impl FnOnce()) -> usize {
 fn per_byte_max(target: &str) -> usize {
     match target {
         // Serde buffers tagged enums, and these targets parse their input twice.
-        "transaction_json" | "record_json" | "proof_json" | "genesis_json" => 256,
+        // A transaction nests them three deep, and each level is buffered again.
+        "transaction_json" => 512,
+        "record_json" | "proof_json" | "genesis_json" => 256,
         // A null takes 32 bytes in a list that may be half empty, and is decoded three times.
         "decode_signed_transaction" => 320,
         // An absent tally has three bytes. The ledger limits a message to 64 KiB.

@@ -92,7 +92,7 @@ fn interest_is_paid_once_on_daily_balances_and_goes_on_past_a_frozen_wallet() {
     assert_prints(&fixture, "statement bob --token EUR", &["(value 2024-02-29) interest"]);
     // 6,013.66 at 36% for ten days of 1/360.
     let recent = "interest show alice --token EUR --rate 36% --days 10 --day-count ACT/360";
-    assert_eq!(fixture.json(recent)["total"], "6013");
+    assert_eq!(fixture.json(&format!("{recent} --forgo-unpaid-days"))["total"], "6013");
     fixture.refused("pay alice bob 1 --token EUR --value-date 2024-02-29", "interest_accrued");
     fixture.refused(&pay("--month 9000-01"), "period_not_over");
     fixture.usage("interest pay alice alice --token EUR --from operator --rate 2% --days 1");

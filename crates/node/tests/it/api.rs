@@ -718,6 +718,10 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
         _ if path.ends_with("/transactions") => format!("?ids={id}"),
         _ if path.ends_with("/payments") => format!("?external_id=1&namespace={}", ledger.users[0]),
         "/v1/journal" => "?reference=tea".to_owned(),
+        "/v1/accruals" => {
+            let terms = "rate_ppm=1&day_count=act_365&rounding=down";
+            format!("?wallets={wallet}&from=1960-01-01&to=1960-01-31&{terms}")
+        }
         "/v1/feed/retirements" => {
             format!("?table=bundles&from={}&to={}", "00".repeat(32), "ff".repeat(32))
         }
@@ -768,6 +772,10 @@ fn the_openapi_document_and_the_router_agree() {
     let members = kanjo_types::Membership::from_genesis(&ledger.genesis);
     let trust = kanjo_types::zone::client::ClientTrust::new(&members, 0);
     let zone = ledger.draft(0).operation(kanjo_client::zones::register("peer", PEER_CHAIN, trust));
+    let (time_zone, default_category) = ("UTC0".to_owned(), "customers".to_owned());
+    let token = kanjo_types::TokenId(1);
+    let zone =
+        zone.operation(kanjo_types::Operation::OpenBooks { token, time_zone, default_category });
     client.submit(&zone.sign(&key(0)).expect("a transaction")).expect("final");
     let document = get(address, "/v1/openapi.json");
     assert_eq!(document.status, 200);
