@@ -9,7 +9,7 @@ use kanjo_cli_kit::output::text::bold;
 use kanjo_cli_kit::parse::{ArgError, parse_amount};
 use kanjo_cli_kit::say;
 use kanjo_client::{ReversalParts, Subject};
-use kanjo_types::journal::{Balances, PostingKind};
+use kanjo_types::journal::{Balances, PostingKind, Side};
 use kanjo_types::money::{AdminAction, ORIGINALS_MAX, ReversalEvidence};
 use kanjo_types::record::auxiliary::{ActionStatus, ClaimRecord, ReversalRecord};
 use kanjo_types::record::{Record, RowKey, Table, WalletStateRecord};
@@ -339,7 +339,6 @@ fn order_reversal(
     done: &str,
 ) -> CliResult<Value> {
     let reversed = action.reversed_transactions();
-    let earlier = reversal_records(session, token, &reversed)?;
     let outcome = order(ctx, session, action, evidence, &args.order, None)?;
     let is_done = outcome.record.as_ref().is_some_and(|record| record.status == ActionStatus::Done);
     let (reversals, claims) = if is_done {
@@ -357,23 +356,12 @@ fn order_reversal(
         return Ok(json);
     }
     outcome.print(ctx, session, done)?;
-    let (labels, before) = (Labels::of(session), totals_by_wallet(&earlier));
-    for (wallet, total) in totals_by_wallet(&reversals) {
-        let change = total.checked_sub(before.get(&wallet).copied().unwrap_or_default());
-        // The records include what is only claimed, which has not moved.
-        let moved = |due: u128, party: fn(&ClaimRecord) -> WalletId| {
-            let own = claims.iter().filter(|claim| party(claim) == wallet);
-            own.fold(due, |rest, claim| rest.saturating_sub(claim.amount.0))
-        };
-        let (change, name) = (change.unwrap_or_default(), session.wallet_label(wallet));
-        let recovered = moved(change.loss(), |claim| claim.debtor);
-        if recovered > 0 {
-            say!("  {} recovered from {name}", labels.money(token, Amount(recovered)));
-        }
-        let returned = moved(change.gain(), |claim| claim.creditor);
-        if returned > 0 {
-            say!("  {} returned to {name}", labels.money(token, Amount(returned)));
-        }
+    let labels = Labels::of(session);
+    let moved = if is_done { moved_by(session, outcome.sent.id())? } else { BTreeMap::new() };
+    for ((wallet, token), change) in moved.into_iter().filter(|(_, change)| !change.is_zero()) {
+        let verb = if change.loss() > 0 { "recovered from" } else { "returned to" };
+        let money = labels.money(token, Amount(change.loss().max(change.gain())));
+        say!("  {money} {verb} {}", session.wallet_label(wallet));
     }
     for claim in &claims {
         let (debtor, creditor) =
@@ -387,15 +375,23 @@ fn order_reversal(
     Ok(json)
 }
 
-/// Sums what the reversals have given to each wallet, less what they have taken from it. A wallet
-/// that passed funds on is liable only for what it kept.
-fn totals_by_wallet(reversals: &[ReversalRecord]) -> Changes {
-    let mut net = Changes::new();
-    for one in reversals.iter().flat_map(|reversal| &reversal.moves) {
-        let sum = net.entry(one.wallet).or_default();
-        *sum = sum.checked_add(SignedAmount::between(one.taken.0, one.given.0)).unwrap_or(*sum);
+/// Sums what a reversal has given to each wallet, less what it has taken. Its records do not say
+/// that: they include what is only claimed, and name a zone wallet for which its home has paid.
+fn moved_by(
+    session: &Session,
+    reversal: TransactionId,
+) -> CliResult<BTreeMap<(WalletId, TokenId), SignedAmount>> {
+    let mut net = BTreeMap::<_, SignedAmount>::new();
+    for entry in session.client.transaction(reversal)?.entries {
+        let Some(wallet) = entry.wallet.filter(|_| entry.kind == PostingKind::Reversal) else {
+            continue;
+        };
+        let amount = SignedAmount::from(entry.amount);
+        let change = if entry.direction == Side::Debit { amount.negated() } else { amount };
+        let sum = net.entry((wallet, entry.token)).or_default();
+        *sum = sum.checked_add(change).unwrap_or(*sum);
     }
-    net
+    Ok(net)
 }
 
 /// Returns the reversal records of those of the transactions that have one.
