@@ -4,7 +4,9 @@ use super::error::ApiError;
 use super::extract::Query;
 use super::journal::{STATE_SCANS, too_large, unit_of};
 use super::limits::{CancelOnDrop, caller, run_blocking};
-use super::lookup::{blocking, parse, unknown_cursor, unknown_wallet, wait_final};
+use super::lookup::{
+    blocking, parse, read_final, unknown_block, unknown_cursor, unknown_wallet, wait_final,
+};
 use super::responses::TrackedReader;
 use super::{Api, ApiResult};
 use crate::query::accruals::{AccrualError, Accruer, NewestState, next_wallets};
@@ -21,11 +23,11 @@ use kanjo_api::books::{
 };
 use kanjo_api::journal::{Period, TokenUnit, TotalTooLarge};
 use kanjo_api::{PAGE_MAX, TokenRef, schema};
-use kanjo_ledger::state::table::Slot;
+use kanjo_ledger::state::table::{Row as _, Slot};
 use kanjo_limits::FairSemaphore;
 use kanjo_types::books::{AccrualRecord, BooksRecord, CategoryRecord, CloseRecord, lineage};
 use kanjo_types::journal::Side;
-use kanjo_types::record::RowKey;
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
 use kanjo_types::{Amount, Date, Refusal, TokenId, WalletId};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,19 +53,6 @@ impl From<AccrualError> for ApiError {
 
 fn no_books() -> ApiError {
     ApiError::not_found("no_books", "The token has no books; open them first.", "token")
-}
-
-/// Reads current rows, and waits until they are final.
-pub(super) async fn read_final<T>(
-    api: &Api,
-    read: impl FnOnce(&mut TrackedReader<'_>) -> Result<T, ApiError>,
-) -> Result<T, ApiError> {
-    let (found, newest) = {
-        let ledger = api.reader.ledger.read();
-        let mut rows = TrackedReader::new(&ledger, api.reader.time_ms());
-        (read(&mut rows)?, rows.newest)
-    };
-    wait_final(api, newest).await.map(|()| found)
 }
 
 fn chart(rows: &mut TrackedReader<'_>, token: TokenId) -> Vec<CategoryView> {
@@ -129,13 +118,7 @@ fn cutoff(
         return Err(ApiError::bad_request("The date is in the future.", "date"));
     }
     let (height, time_ms) = match query.height {
-        Some(height) if height > tip.height => {
-            return Err(ApiError::not_found(
-                "unknown_block",
-                "No final block has this height.",
-                "height",
-            ));
-        }
+        Some(height) if height > tip.height => return Err(unknown_block(height, tip.height)),
         Some(height) => (height, reader.store.log.signed_header(height)?.header.time_ms),
         None => (tip.height, tip.time_ms),
     };
@@ -182,9 +165,11 @@ pub(super) async fn trial_balance(
     let ((height, time_ms, is_over), mut scan) = run_blocking(&STATE_SCANS, start).await?;
     wait_final(&api, scan.newest_height).await?;
     let read = |rows: &mut TrackedReader<'_>| {
-        let closes = rows.rows_of_token::<CloseRecord>(token).into_iter();
-        let mut closes = closes.filter(|(it, at)| Some(it.through) == date && at.height <= height);
-        Ok((chart(rows, token), closes.next().map(|(it, _)| it.trial_balance)))
+        let closes = rows.ledger.auxiliary(Table::Closes);
+        let close = date.and_then(|date| closes.get(&RowKey::close(token, date)));
+        let close = close.filter(|row| row.location().height <= height);
+        let close = close.and_then(|row| CloseRecord::from_record(&row.record));
+        Ok((chart(rows, token), close.map(|it| it.trial_balance)))
     };
     let (chart, closed_with) = read_final(&api, read).await?;
     let cancellation = request.0.clone();

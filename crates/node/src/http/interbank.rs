@@ -1,8 +1,9 @@
 //! A bank's agreements with other banks, and what is owed under them.
 
 use super::access::{Caller, forbidden};
-use super::books::{TokenQuery, read_final};
+use super::books::TokenQuery;
 use super::extract::{Query, unknown_token};
+use super::lookup::read_final;
 use super::responses::TrackedReader;
 use super::{Api, ApiResult};
 use crate::query::rows::LedgerRows;

@@ -116,6 +116,19 @@ pub(super) async fn blocking<T: Send + 'static>(
     run_blocking(&READERS, work).await
 }
 
+/// Reads current rows, and waits until they are final.
+pub(super) async fn read_final<T>(
+    api: &Api,
+    read: impl FnOnce(&mut TrackedReader<'_>) -> Result<T, ApiError>,
+) -> Result<T, ApiError> {
+    let (found, newest) = {
+        let ledger = api.reader.ledger.read();
+        let mut rows = TrackedReader::new(&ledger, api.reader.time_ms());
+        (read(&mut rows)?, rows.newest)
+    };
+    wait_final(api, newest).await.map(|()| found)
+}
+
 pub(super) fn unknown_wallet() -> ApiError {
     ApiError::not_found("unknown_wallet", "There is no such wallet in the ledger.", "wallet")
 }
@@ -435,15 +448,12 @@ pub(super) async fn user(
     if !caller.0.viewer().may_read_user(id) {
         return Err(unknown().withheld());
     }
-    let (at, label, quotas, suspension, newest) = {
-        let ledger = api.reader.ledger.read();
-        let at = ledger.users().get(&id).ok_or_else(unknown)?.location();
-        let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
-        reader.track(at);
-        let label = reader.label(LabelSubject::User(id));
-        (at, label, reader.quotas(id), reader.suspension(id), reader.newest)
+    let read = |rows: &mut TrackedReader<'_>| {
+        let at = rows.ledger.users().get(&id).ok_or_else(unknown)?.location();
+        rows.track(at);
+        Ok((at, rows.label(LabelSubject::User(id)), rows.quotas(id), rows.suspension(id)))
     };
-    wait_final(&api, newest).await?;
+    let (at, label, quotas, suspension) = read_final(&api, read).await?;
     wait_indexed(&api).await?;
     let view = blocking(move || {
         let mut block_cursor = api.reader.cursor();
@@ -499,14 +509,11 @@ pub(super) async fn token(
     Path(id): Path<String>,
 ) -> ApiResult<TokenView> {
     let id = api.token(&parse(&id, "token")?)?;
-    let found = {
-        let ledger = api.reader.ledger.read();
-        let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
-        ledger.tokens().get(&id).map(|row| (reader.token(row), reader.newest))
+    let read = |rows: &mut TrackedReader<'_>| {
+        let row = rows.ledger.tokens().get(&id).ok_or_else(unknown_token)?;
+        Ok(rows.token(row))
     };
-    let (view, height) = found.ok_or_else(unknown_token)?;
-    wait_final(&api, height).await?;
-    Ok(Json(view))
+    read_final(&api, read).await.map(Json)
 }
 
 #[derive(Debug, Deserialize)]
