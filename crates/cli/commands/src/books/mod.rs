@@ -159,8 +159,11 @@ pub(crate) fn books_of(session: &Session, token: TokenId) -> CliResult<BooksView
 
 /// Returns whether a freeze blocks the entries of one side.
 pub(crate) fn is_frozen(balance: &BalanceView, side: Side) -> bool {
-    let blocked = if side == Side::Credit { Direction::Incoming } else { Direction::Outgoing };
-    balance.frozen.is_some_and(|it| it == blocked || it == Direction::Both)
+    let stops = match side {
+        Side::Credit => Direction::stops_incoming,
+        Side::Debit => Direction::stops_outgoing,
+    };
+    balance.frozen.is_some_and(stops)
 }
 
 /// Returns the users in `names`, and as many further holders of `roles` as must sign.
