@@ -99,7 +99,7 @@ impl Admission {
         let queue = if lane == Lane::Fast { &self.jobs } else { &self.slow_lane };
         let is_running =
             || matches!(context.health.current(), Health::Running | Health::StorageFull);
-        while let Some(task) = queue.take() {
+        for task in std::iter::from_fn(|| queue.take()).flatten() {
             let stop = |job| refuse(context, job, Refusal::Stopping, "node");
             let checked: Vec<CheckedJob> = match task {
                 Task::Refuse(jobs) => {
@@ -116,10 +116,8 @@ impl Admission {
                     checked.filter_map(|checked| checked.map_or_else(divert, Some)).collect()
                 }
             };
-            for checked in checked {
-                if sequencer.send(ToSequencer::Checked(checked)).is_err() {
-                    return;
-                }
+            if !checked.is_empty() && sequencer.send(ToSequencer::Checked(checked)).is_err() {
+                return;
             }
             cpu.lap();
         }

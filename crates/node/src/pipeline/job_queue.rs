@@ -1,18 +1,22 @@
 //! The fair queue in front of signature verification. Workers cut a small job off the request that
 //! is due, so a large request delays a payment by one job and not by its whole length.
 //!
+//! While many payments are in flight, more are about to arrive. A worker then waits up to
+//! [`GATHER_TIME`] for enough signatures to fill a SIMD batch.
+//!
 //! # Invariants
 //! - A request has at most one entry in the fair queue, however many parts of it are waiting.
-//! - Only jobs of connections with a good record share a signature batch, because one invalid
-//!   signature makes the whole batch slower.
+//! - One invalid signature makes its whole batch slower. So connections with a good record share a
+//!   batch only with each other, and those without a record share only a small one.
+//! - A payment that is alone in flight never waits.
 
 use crate::pipeline::submission::Submission;
 use bytes::Bytes;
-use kanjo_limits::FairQueue;
+use kanjo_limits::{FairQueue, Sharing};
 use parking_lot::{Condvar, Mutex};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Maximum number of transactions in a job.
 const JOB_MAX: usize = 512;
@@ -32,6 +36,16 @@ const BUSY_TRANSACTIONS: usize = 1_024;
 const BYTES_PER_COST: usize = 512;
 /// Cost of a job in the slow lane, in unbatched Ed25519 verifications: a few milliseconds.
 pub(crate) const SLOW_JOB_COST: usize = 70;
+/// Number of queued transactions for which a worker waits, and the longest that it does.
+const GATHER_COUNT: usize = 64;
+const GATHER_TIME: Duration = Duration::from_millis(1);
+/// Number of transactions in flight from which a worker waits for more. With fewer, it could not
+/// get a batch that is worth the delay.
+const GATHER_IN_FLIGHT_MIN: usize = 16;
+/// The most transactions of connections without a good record that a worker takes at a time from
+/// several requests, and the most from each of those.
+const DOUBTFUL_MAX: usize = 64;
+const DOUBTFUL_JOB_MAX: usize = 4;
 
 /// Consecutive transactions of one submission.
 pub(crate) struct Job {
@@ -43,7 +57,7 @@ pub(crate) struct Job {
     pub slow_cost: Option<usize>,
 }
 
-/// A worker's next task.
+/// A step of a worker. It passes the results on before it takes the next step.
 pub(crate) enum Task {
     /// Verify these jobs as one batch.
     Verify(Vec<Job>),
@@ -56,7 +70,20 @@ struct Turn {
     submission: Arc<Submission>,
     count: usize,
     bytes: usize,
-    may_share_batch: bool,
+    sharing: Sharing,
+    is_slow: bool,
+}
+
+impl Turn {
+    /// Returns the number of its transactions whose connection has no good record.
+    fn doubtful(&self) -> usize {
+        if self.sharing == Sharing::Proven { 0 } else { self.count }
+    }
+
+    /// Returns whether a worker may take it together with other turns.
+    fn may_join(&self) -> bool {
+        !self.is_slow && self.doubtful() <= DOUBTFUL_JOB_MAX
+    }
 }
 
 #[derive(Default)]
@@ -65,6 +92,8 @@ struct State {
     /// The waiting parts of each request, by its id.
     parts: HashMap<u64, VecDeque<Job>>,
     transactions: usize,
+    /// The time until which the queued transactions wait for more.
+    gather_until: Option<Instant>,
     is_closed: bool,
 }
 
@@ -79,32 +108,52 @@ pub(crate) struct JobQueue {
 impl JobQueue {
     /// Queues a part of a request, which must not be empty. Returns it if the queue is closed.
     pub(crate) fn push(&self, part: Job) -> Result<(), Job> {
+        self.push_at(part, Instant::now())
+    }
+
+    fn push_at(&self, part: Job, now: Instant) -> Result<(), Job> {
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(part);
         }
-        let id = part.submission.id;
+        let (id, is_first) = (part.submission.id, state.turns.is_empty());
+        if is_first {
+            let in_flight = part.submission.caller.limiter().transactions.used();
+            let gathers = in_flight >= GATHER_IN_FLIGHT_MIN && part.slow_cost.is_none();
+            state.gather_until = gathers.then(|| now + GATHER_TIME);
+        }
         state.transactions += part.raws.len();
+        if state.transactions >= GATHER_COUNT {
+            state.gather_until = None;
+        }
         let parts = state.parts.entry(id).or_default();
         parts.push_back(part);
         if parts.len() == 1 {
-            state.queue_turn(id);
+            state.queue_turn(id, now);
         }
-        self.changed.notify_one();
+        // The worker that the first payment woke is still waiting for the others.
+        if is_first || state.gather_until.is_none() {
+            self.changed.notify_one();
+        }
         Ok(())
     }
 
     /// Blocks until there is work. Returns `None` once the queue is closed and empty.
-    pub(crate) fn take(&self) -> Option<Task> {
+    pub(crate) fn take(&self) -> Option<Vec<Task>> {
         let mut state = self.state.lock();
-        while state.turns.is_empty() && !state.is_closed {
-            self.changed.wait(&mut state);
+        while !state.is_closed {
+            match state.gather_until.filter(|until| Instant::now() < *until) {
+                Some(until) => drop(self.changed.wait_until(&mut state, until)),
+                None if state.turns.is_empty() => self.changed.wait(&mut state),
+                None => break,
+            }
         }
-        let task = state.next_task();
+        state.gather_until = None;
+        let tasks = state.next_tasks(Instant::now());
         if !state.turns.is_empty() {
             self.changed.notify_one();
         }
-        task
+        tasks
     }
 
     /// Refuses further parts. The workers end once the queue is empty.
@@ -116,13 +165,13 @@ impl JobQueue {
 
 impl State {
     /// Sizes the request's next job and queues it by its cost.
-    fn queue_turn(&mut self, id: u64) {
+    fn queue_turn(&mut self, id: u64, now: Instant) {
         let Some(part) = self.parts.get(&id).and_then(VecDeque::front) else {
             self.parts.remove(&id);
             return;
         };
         let caller = &part.submission.caller;
-        let (trust, unit) = (caller.trust(Instant::now()), part.slow_cost.unwrap_or(1).max(1));
+        let (trust, unit) = (caller.trust(now), part.slow_cost.unwrap_or(1).max(1));
         let count_max = part.slow_cost.map_or(JOB_MAX, |_| SLOW_JOB_COST.div_ceil(unit));
         let (mut count, mut bytes) = (0, 0);
         for raw in part.raws.iter().take(count_max.min(trust.job_max)) {
@@ -133,29 +182,45 @@ impl State {
             (count, bytes) = (count + 1, bytes + raw.len());
         }
         let cost = (count * unit + bytes / BYTES_PER_COST) as u64 * trust.weight;
-        let may_share_batch = trust.may_share_batch && part.slow_cost.is_none();
-        let turn = Turn { submission: part.submission.clone(), count, bytes, may_share_batch };
+        let (submission, is_slow) = (part.submission.clone(), part.slow_cost.is_some());
+        let turn = Turn { submission, count, bytes, sharing: trust.sharing, is_slow };
         self.turns.push(caller.client(), cost, turn);
     }
 
-    fn next_task(&mut self) -> Option<Task> {
-        let turn = self.turns.pop()?;
-        if turn.submission.caller.trust(Instant::now()).is_refused {
-            let parts = self.parts.remove(&turn.submission.id)?;
-            self.transactions -= parts.iter().map(|part| part.raws.len()).sum::<usize>();
-            return Some(Task::Refuse(parts.into()));
-        }
-        let (mut count, mut bytes, mut jobs) = (turn.count, turn.bytes, vec![self.cut(&turn)?]);
-        while turn.may_share_batch && self.wants_more(count, jobs.len()) {
-            let fits = |next: &Turn| next.may_share_batch && bytes + next.bytes <= JOB_BYTES_MAX;
-            if !self.turns.peek().is_some_and(fits) {
+    /// Takes the turns that are due, and sorts them into batches. The most trusted comes first, so
+    /// that it does not wait for the others.
+    fn next_tasks(&mut self, now: Instant) -> Option<Vec<Task>> {
+        let (mut proven, mut unproven, mut alone) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut count, mut doubtful, mut bytes) = (0, 0, 0);
+        let mut turn = self.turns.pop()?;
+        loop {
+            if turn.submission.caller.trust(now).is_refused {
+                let parts = self.parts.remove(&turn.submission.id).unwrap_or_default();
+                self.transactions -= parts.iter().map(|part| part.raws.len()).sum::<usize>();
+                alone.push(Task::Refuse(parts.into()));
+            } else {
+                let job = self.cut(&turn, now)?;
+                match turn.sharing {
+                    Sharing::Proven => proven.push(job),
+                    Sharing::Unproven => unproven.push(job),
+                    Sharing::Alone => alone.push(Task::Verify(vec![job])),
+                }
+            }
+            (count, bytes) = (count + turn.count, bytes + turn.bytes);
+            doubtful += turn.doubtful();
+            let fits = |next: &Turn| {
+                next.may_join()
+                    && bytes + next.bytes <= JOB_BYTES_MAX
+                    && doubtful + next.doubtful() <= DOUBTFUL_MAX
+            };
+            let wants_more = turn.may_join() && self.wants_more(count, proven.len());
+            if !wants_more || !self.turns.peek().is_some_and(fits) {
                 break;
             }
-            let next = self.turns.pop()?;
-            (count, bytes) = (count + next.count, bytes + next.bytes);
-            jobs.push(self.cut(&next)?);
+            turn = self.turns.pop()?;
         }
-        Some(Task::Verify(jobs))
+        let shared = [proven, unproven].into_iter().filter(|jobs| !jobs.is_empty());
+        Some(shared.map(Task::Verify).chain(alone).collect())
     }
 
     fn wants_more(&self, transactions: usize, jobs: usize) -> bool {
@@ -166,7 +231,7 @@ impl State {
     }
 
     /// Takes the job of `turn` from its request, and queues the request's next turn.
-    fn cut(&mut self, turn: &Turn) -> Option<Job> {
+    fn cut(&mut self, turn: &Turn, now: Instant) -> Option<Job> {
         let parts = self.parts.get_mut(&turn.submission.id)?;
         let part = parts.front_mut()?;
         let raws = part.raws.drain(..turn.count).collect();
@@ -176,7 +241,7 @@ impl State {
             parts.pop_front();
         }
         self.transactions -= turn.count;
-        self.queue_turn(turn.submission.id);
+        self.queue_turn(turn.submission.id, now);
         Some(job)
     }
 }
@@ -185,18 +250,77 @@ impl State {
 mod tests {
     use super::*;
     use crate::pipeline::tests::{callers, submission};
-    use kanjo_limits::Caller;
+    use kanjo_limits::{Caller, ClientId, Limiter, Limits};
 
-    fn push(queue: &JobQueue, caller: &Caller, count: usize, slow_cost: Option<usize>) {
+    fn job(caller: &Caller, count: usize, slow_cost: Option<usize>) -> Job {
         let raws = vec![Bytes::from_static(&[0; 200]); count];
-        let submission = submission(caller, &raws);
-        assert!(queue.push(Job { submission, first: 0, raws: raws.into(), slow_cost }).is_ok());
+        Job { submission: submission(caller, &raws), first: 0, raws: raws.into(), slow_cost }
     }
 
-    /// Returns the connection and the length of each job in the next batch.
+    fn push(queue: &JobQueue, caller: &Caller, count: usize, slow_cost: Option<usize>) {
+        assert!(queue.push(job(caller, count, slow_cost)).is_ok());
+    }
+
+    /// Returns the connection and the length of each job, for each batch of the next worker.
+    fn batches(queue: &JobQueue) -> Vec<Vec<(u64, usize)>> {
+        let describe = |task| {
+            let Task::Verify(jobs) = task else { panic!("a job was refused") };
+            jobs.iter().map(|job| (job.submission.caller.connection(), job.raws.len())).collect()
+        };
+        queue.take().expect("work").into_iter().map(describe).collect()
+    }
+
     fn batch(queue: &JobQueue) -> Vec<(u64, usize)> {
-        let Some(Task::Verify(jobs)) = queue.take() else { panic!("nothing to verify") };
-        jobs.iter().map(|job| (job.submission.caller.connection(), job.raws.len())).collect()
+        let [only] = batches(queue).try_into().expect("one batch");
+        only
+    }
+
+    /// Returns clients 0 to `count` - 1, each on the connection of its number.
+    fn clients(count: u8) -> Vec<Caller> {
+        let limiter = Limiter::new(Limits::default());
+        let client = |n: u8| limiter.caller(ClientId::of_address([127, 0, 1, n].into()), n.into());
+        (0..count).map(client).collect()
+    }
+
+    #[test]
+    fn single_payments_share_a_batch_only_with_connections_of_the_same_standing() {
+        let (queue, clients, now) = (JobQueue::default(), clients(6), Instant::now());
+        for [forger, _new, regular] in clients.as_chunks().0 {
+            forger.note_signatures(0, 50, now);
+            regular.note_signatures(1, 0, now);
+        }
+        clients.iter().for_each(|client| push(&queue, client, 1, None));
+        let expected = [vec![(2, 1), (5, 1)], vec![(1, 1), (4, 1)], vec![(0, 1)], vec![(3, 1)]];
+        assert_eq!(batches(&queue), expected);
+    }
+
+    #[test]
+    fn a_batch_of_connections_without_a_record_is_small() {
+        let queue = JobQueue::default();
+        clients(100).iter().for_each(|client| push(&queue, client, 1, None));
+        assert_eq!([batch(&queue).len(), batch(&queue).len()], [DOUBTFUL_MAX, 100 - DOUBTFUL_MAX]);
+    }
+
+    #[test]
+    fn a_worker_waits_for_a_batch_only_while_others_are_in_flight() {
+        let (queue, clients) = (JobQueue::default(), clients(64));
+        // The wait would end in an hour, so a worker that waits in vain hangs the test.
+        let later = Instant::now() + Duration::from_hours(1);
+        let push = |client| assert!(queue.push_at(job(client, 1, None), later).is_ok());
+        push(&clients[0]);
+        assert_eq!(batch(&queue), [(0, 1)]);
+
+        let _in_flight = clients[0].take_transactions(GATHER_IN_FLIGHT_MIN).unwrap();
+        push(&clients[0]);
+        std::thread::scope(|scope| {
+            let worker = scope.spawn(|| batch(&queue).len());
+            std::thread::sleep(Duration::from_millis(20));
+            clients[1..].iter().for_each(push);
+            assert_eq!(worker.join().unwrap(), GATHER_COUNT);
+        });
+
+        assert!(queue.push(job(&clients[0], 1, None)).is_ok());
+        assert_eq!(batch(&queue), [(0, 1)], "the wait ends although nothing else arrives");
     }
 
     #[test]
@@ -209,7 +333,8 @@ mod tests {
         push(&queue, &honest, 2, None);
         assert_eq!(batch(&queue), [(1, 1), (1, 2)]);
         flood.note_signatures(0, 2_000, Instant::now());
-        let Some(Task::Refuse(rest)) = queue.take() else { panic!("the flood is still verified") };
+        let tasks = queue.take().unwrap();
+        let [Task::Refuse(rest)] = &tasks[..] else { panic!("the flood is still verified") };
         assert_eq!((rest[0].first, rest[0].raws.len()), (64, 60_000 - 64));
         queue.close();
         assert!(queue.take().is_none());

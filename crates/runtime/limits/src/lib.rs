@@ -39,5 +39,5 @@ pub use memory::Memory;
 pub use pool::{Lease, Pool};
 pub use quota::{Permit, Quota, QuotaError};
 pub use recent::RecentMap;
-pub use reputation::Trust;
+pub use reputation::{Sharing, Trust};
 pub use settings::{Limits, SettingError, raise_descriptor_limit};

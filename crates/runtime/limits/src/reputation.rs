@@ -5,8 +5,8 @@
 //!
 //! | failures | consequence |
 //! |---|---|
-//! | 64 of a client | Its jobs are small and are not batched with others. Its connections without a
-//! good record have a low priority. |
+//! | 1 of a client | Its connections without a good record are not batched with others. |
+//! | 64 of a client | None is. Its jobs are small, and have a low priority without a good record. |
 //! | 1,024 of a connection | The connection is refused for five seconds. |
 //! | 1,024 of a client | Its connections are refused after 16 failures each. |
 //! | 4,000 of a credential or user | Its connections without a good record are refused. |
@@ -36,13 +36,24 @@ const SUSPECT_WEIGHT: u64 = 16;
 /// Time for which a connection is refused.
 pub(crate) const PENALTY: Duration = Duration::from_secs(5);
 
+/// The requests with which a connection's transactions may share a signature batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sharing {
+    /// The connection has a good record, and shares with others that have one.
+    Proven,
+    /// The connection has no record, and its client no recent failure. It shares with its like.
+    Unproven,
+    /// It shares with nobody.
+    Alone,
+}
+
 /// How admission should treat a request's next transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trust {
     /// The most transactions to verify at a time.
     pub job_max: usize,
-    /// Whether they may share a signature batch with other requests.
-    pub may_share_batch: bool,
+    /// The requests with which they may share a signature batch.
+    pub sharing: Sharing,
     /// The factor for their cost in a fair queue.
     pub weight: u64,
     /// Whether to refuse them without verification.
@@ -95,7 +106,13 @@ impl ConnectionRecord {
             } else {
                 credit.max(FIRST_JOB)
             },
-            may_share_batch: credit > 0 && !is_suspect,
+            sharing: if credit > 0 && !is_suspect {
+                Sharing::Proven
+            } else if client_failures == 0 {
+                Sharing::Unproven
+            } else {
+                Sharing::Alone
+            },
             weight: if is_suspect && credit == 0 { SUSPECT_WEIGHT } else { 1 },
             is_refused: self.refused_until.is_some_and(|until| now < until)
                 || (is_named && credit == 0 && client_failures >= BANNED),
@@ -122,16 +139,18 @@ mod tests {
     fn reconnecting_gains_little_and_honest_connections_go_on() {
         let (mut client, now) = (ClientRecord::default(), Instant::now());
         let (fresh, mut honest) = (ConnectionRecord::default(), ConnectionRecord::default());
+        assert_eq!(fresh.trust(client, false, now).sharing, Sharing::Unproven);
         honest.add(&mut client, 1_000, 1, now);
-        let before = honest.trust(client, false, now);
-        assert!(before.may_share_batch && !fresh.trust(client, false, now).may_share_batch);
+        assert_eq!(honest.trust(client, false, now).sharing, Sharing::Proven);
+        assert_eq!(fresh.trust(client, false, now).sharing, Sharing::Alone);
         assert!((HOSTILE - PROBE..=HOSTILE).contains(&flood(&mut client, now)));
         assert!((0..300).all(|_| flood(&mut client, now) == PROBE));
-        let during = Trust { job_max: 64, may_share_batch: false, weight: 1, is_refused: false };
+        let during = Trust { job_max: 64, sharing: Sharing::Alone, weight: 1, is_refused: false };
         assert_eq!(honest.trust(client, true, now), during);
         assert_eq!(fresh.trust(client, false, now), Trust { job_max: 16, weight: 16, ..during });
         assert!(fresh.trust(client, true, now).is_refused, "a credential is one party");
-        assert!(honest.trust(client, true, now + Duration::from_mins(5)).may_share_batch);
+        let later = now + Duration::from_mins(5);
+        assert_eq!(honest.trust(client, true, later).sharing, Sharing::Proven);
     }
 
     #[test]

@@ -45,7 +45,7 @@ impl Member {
         let (item, estimate_us) = self.admit(raw).unwrap_or_else(|why| (Item::Refused(why), 0));
         let items = vec![item].into_iter();
         let job = CheckedJob { submission, first: 0, end: 1, items, estimate_us, memory: None };
-        self.inboxes.sequencer.send(Message::Checked(job)).ok()?;
+        self.inboxes.sequencer.send(Message::Checked(vec![job])).ok()?;
         Some(match response.await.ok()?.0.pop()? {
             SubmitOutcome::Recorded { id, height, position, result, .. } => {
                 Outcome::Recorded { id, height, position, result }

@@ -83,8 +83,9 @@ const STOP_GRACE: Duration = Duration::from_secs(10);
 
 /// A message to the sequencer. `Q` is the type of [queries](Environment::Query).
 pub enum Message<Q> {
-    /// A job from admission.
-    Checked(CheckedJob),
+    /// The jobs that admission has verified together. They arrive as one message, so that the first
+    /// does not get a small block of its own.
+    Checked(Vec<CheckedJob>),
     /// A membership notice; only a leader records it.
     Notice(Notice, Vec<NoticeSignature>),
     /// A height that the cluster has committed.
@@ -531,7 +532,7 @@ impl<E: Environment> Sequencer<E> {
 
     fn handle(&mut self, message: Message<E::Query>) {
         match message {
-            Message::Checked(checked) => self.run_queue.add(checked),
+            Message::Checked(jobs) => jobs.into_iter().for_each(|job| self.run_queue.add(job)),
             Message::Notice(notice, statements) => self.record_notice(notice, statements),
             Message::Query(query) => self.open.queries.push(query),
             Message::Checkpoint(partition, in_flight) => {
