@@ -19,7 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
+/// The time for which a server trusts that its credentials file has not changed. Asking the kernel
+/// for every request would cost as much as the rest of the access check.
+pub const FILE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum length of a credential's name, in bytes.
 const NAME_BYTES_MAX: usize = 64;
 /// Maximum number of users of one credential. A proxy passes them on in a header.
@@ -386,7 +390,8 @@ impl Credentials {
         Ok(parsed)
     }
 
-    /// Replaces a credentials file atomically.
+    /// Replaces a credentials file atomically. Returns after [`FILE_CHECK_INTERVAL`], so that a
+    /// server which reads the file judges every later request with the new contents.
     ///
     /// # Errors
     /// Returns [`AuthError`] if the file cannot be written, or would be too large to be read.
@@ -395,7 +400,9 @@ impl Credentials {
         if json.len() as u64 > FILE_BYTES_MAX {
             return Err(AuthError::content(path, "too many credentials"));
         }
-        write_private(path, json.as_bytes())
+        write_private(path, json.as_bytes())?;
+        std::thread::sleep(FILE_CHECK_INTERVAL);
+        Ok(())
     }
 
     /// Returns all credentials in order of their names, including revoked ones.

@@ -43,7 +43,8 @@ mod tls;
 pub use admin::AdminError;
 pub use client::{ClientAuth, LocalApi, PlannerAddress};
 pub use credentials::{
-    Credential, Credentials, Fingerprint, Scope, Scopes, add_credential, client_of,
+    Credential, Credentials, FILE_CHECK_INTERVAL, Fingerprint, Scope, Scopes, add_credential,
+    client_of,
 };
 pub use denial::Denial;
 pub use error::AuthError;

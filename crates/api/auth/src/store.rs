@@ -9,18 +9,20 @@
 //! has ever seen in a file of its own, so replacing the first with an old copy changes nothing.
 //!
 //! # Invariants
-//! - A request that starts after `credentials.json` was replaced is judged with its contents.
+//! - A request that starts [`FILE_CHECK_INTERVAL`] after `credentials.json` was replaced is judged
+//!   with its contents. [`Credentials::write`] returns only after that time.
 //! - It fails closed: while that file is unusable, no credential is accepted.
 //! - The set stays below [`SET_BYTES_MAX`], except for revocations, which are always accepted.
 
 use crate::AuthError;
-use crate::credentials::{Credential, Credentials, Fingerprint, file_text};
+use crate::credentials::{Credential, Credentials, FILE_CHECK_INTERVAL, Fingerprint, file_text};
 use crate::files::{FILE_BYTES_MAX, FileVersion, write_private};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 /// Maximum size of a server's credentials as JSON, in bytes. The rest of a file is for revocations.
 pub const SET_BYTES_MAX: usize = FILE_BYTES_MAX as usize / 2;
@@ -129,6 +131,8 @@ impl Index {
 #[derive(Debug)]
 struct Loaded {
     version: FileVersion,
+    /// The time at which `version` was last compared with the file.
+    checked_at: Option<Instant>,
     /// The names in the last usable version of the file.
     listed: Vec<String>,
     index: Arc<Index>,
@@ -209,8 +213,14 @@ impl CredentialStore {
         let read = |path: Option<&Path>| path.map_or(Ok(Credentials::default()), Credentials::read);
         let index = Arc::new(Index::new(read(known.as_deref())?, &Index::default()));
         let version = source.as_deref().map_or(FileVersion::Missing, FileVersion::of);
-        let mut loaded =
-            Loaded { version, listed: Vec::new(), index, is_usable: true, is_dirty: false };
+        let mut loaded = Loaded {
+            version,
+            checked_at: None,
+            listed: Vec::new(),
+            index,
+            is_usable: true,
+            is_dirty: false,
+        };
         loaded.load(&read(source.as_deref())?, drop);
         let run = getrandom::u64().map_err(|_| AuthError::Randomness)?;
         Ok(Self { source, known, run, loaded: Mutex::new(loaded), has_failed: Mutex::new(false) })
@@ -219,8 +229,12 @@ impl CredentialStore {
     /// Returns the current credentials, or `None` while the file is unusable. Passes a description
     /// of each change to `record`.
     pub(crate) fn current(&self, record: impl Fn(String)) -> Option<Arc<Index>> {
-        let version = self.source.as_deref().map_or(FileVersion::Missing, FileVersion::of);
-        let mut loaded = self.loaded.lock();
+        let (mut loaded, now) = (self.loaded.lock(), Instant::now());
+        let mut version = loaded.version;
+        if !loaded.is_usable || loaded.checked_at.is_none_or(|at| now - at >= FILE_CHECK_INTERVAL) {
+            loaded.checked_at = Some(now);
+            version = self.source.as_deref().map_or(FileVersion::Missing, FileVersion::of);
+        }
         if let Some(path) = self.source.as_deref().filter(|_| version != loaded.version) {
             match Credentials::read(path) {
                 Ok(file) => {

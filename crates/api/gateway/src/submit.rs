@@ -28,8 +28,8 @@ const INLINE_ITEMS_MAX: usize = 1_024;
 /// The decoded size up to which a JSON body is covered by the limits on requests, in bytes.
 const UNCHARGED_BYTES_MAX: usize = 16 << 10;
 
-/// Limits large JSON conversions to one at a time.
-static CONVERTERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
+/// Limits large JSON conversions to a quarter of the cores.
+static CONVERTERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::per_four_cores(1));
 
 /// The transactions of a submit request.
 pub struct Transactions {

@@ -37,7 +37,7 @@ const POLL_WAIT: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Limits concurrent scans. They do not queue with other reads, which many streams would delay.
-static SCANS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(2));
+static SCANS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::per_four_cores(2));
 
 /// A client's selection of events.
 #[derive(Clone)]

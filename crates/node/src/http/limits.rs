@@ -21,8 +21,6 @@ use std::sync::Arc;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinSet;
 
-/// Number of threads that run query handlers and streams.
-const QUERY_THREADS: usize = 2;
 /// Cheap queries that probes, gateways and the SQL server wait for. They keep the normal priority.
 const URGENT: [&str; 5] =
     ["/health/live", "/health/ready", "/v1/cluster", "/v1/feed/tip", "/v1/feed/blocks"];
@@ -47,10 +45,9 @@ pub(super) fn in_request<F: Future>(work: F) -> impl Future<Output = F::Output> 
     CALLER.scope(caller(), work)
 }
 
-/// Creates the runtime for queries.
+/// Creates the runtime for query handlers and streams, with a thread for each core.
 pub(super) fn query_runtime() -> io::Result<Runtime> {
     Builder::new_multi_thread()
-        .worker_threads(QUERY_THREADS)
         .thread_name("kanjo-query")
         .on_thread_start(lower_priority)
         .enable_all()

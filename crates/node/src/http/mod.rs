@@ -77,8 +77,6 @@ const SUBMIT: &str = "/transactions";
 const POST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for completed responses to be sent before a rollback closes the connections.
 const FLUSH_GRACE: Duration = Duration::from_millis(100);
-/// Number of HTTP worker threads.
-const HTTP_THREADS: usize = 2;
 
 /// What the OpenAPI document provides to the server.
 struct Contract {
@@ -202,8 +200,7 @@ pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Ser
     let cluster = api.cluster.as_ref().map(Arc::downgrade).unwrap_or_default();
     queries.spawn(payee_name::sweep(api.reader.payee_names.clone(), cluster));
     let router = router(Arc::new(api), queries.handle().clone());
-    let service =
-        HttpService::start("kanjo-http", Some(HTTP_THREADS), listener, router, gate, limiter)?;
+    let service = HttpService::start("kanjo-http", listener, router, gate, limiter)?;
     Ok(Server { service: Some(service), queries: Some(queries) })
 }
 

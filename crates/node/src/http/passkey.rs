@@ -33,14 +33,14 @@ const ADDRESS_SHARES: u32 = 10;
 /// The node's state for phones.
 pub(super) struct Phones {
     sponsor: Option<Sponsor>,
-    /// Limits the verification of strangers' signatures to one thread.
+    /// Limits the verification of strangers' signatures to a quarter of the cores.
     verifier: FairSemaphore,
     sign_ups: Mutex<SignUpWindow>,
 }
 
 impl Phones {
     pub(super) fn new(sponsor: Option<Sponsor>) -> Self {
-        Self { sponsor, verifier: FairSemaphore::new(1), sign_ups: Mutex::default() }
+        Self { sponsor, verifier: FairSemaphore::per_four_cores(1), sign_ups: Mutex::default() }
     }
 }
 

@@ -9,7 +9,7 @@
 //!   the transaction was valid.
 //! - `nonce_too_low` is reported only if the index lacks the id. An Ethereum transaction does not
 //!   expire, so that refusal does not exclude that it is in a gap of the index.
-//! - Anyone can resend, so these lookups use one thread of low priority, which clients share
+//! - Anyone can resend, so these lookups use few threads of low priority, which clients share
 //!   fairly, and a request gets a bounded time and number of blocks.
 
 use super::access::Caller;
@@ -44,7 +44,7 @@ const LOOKUP_TIME_MAX: Duration = Duration::from_secs(3);
 /// Number of transactions that are looked up in one turn.
 const TURN_TRANSACTIONS_MAX: usize = 1_024;
 
-static LOOKUPS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
+static LOOKUPS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::per_four_cores(1));
 
 /// Values that belong to transactions of a request, with their positions in it.
 type ByPosition<T> = Vec<(usize, T)>;
@@ -152,7 +152,7 @@ async fn look_up(
     Ok(())
 }
 
-/// Applies `work` to every item on the lookup thread, and lets other clients in between.
+/// Applies `work` to every item on a lookup thread, and lets other clients in between.
 async fn in_turns<T: Send + 'static, U: Send + 'static>(
     api: &Api,
     items: ByPosition<T>,

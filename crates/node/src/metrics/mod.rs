@@ -112,9 +112,22 @@ fn cpu_ns(clock: ClockId) -> u64 {
     seconds * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap_or(0)
 }
 
-/// Returns the CPU time that the calling thread has used.
-pub(crate) fn thread_cpu_time() -> Duration {
-    Duration::from_nanos(cpu_ns(ClockId::ThreadCPUTime))
+/// The CPU time of one thread, for code that reads it for every payment. Only a system call can
+/// tell it, so for [`CpuClock::PRECISION`] after each the thread is assumed to have been running.
+#[derive(Default)]
+pub(crate) struct CpuClock(Option<(std::time::Instant, Duration)>);
+
+impl CpuClock {
+    const PRECISION: Duration = Duration::from_micros(100);
+
+    /// Returns the CPU time that the calling thread has used, or up to the precision more.
+    pub(crate) fn read(&mut self) -> Duration {
+        let now = std::time::Instant::now();
+        match self.0 {
+            Some((at, used)) if now - at < Self::PRECISION => used + (now - at),
+            _ => self.0.insert((now, Duration::from_nanos(cpu_ns(ClockId::ThreadCPUTime)))).1,
+        }
+    }
 }
 
 impl CpuMeter {

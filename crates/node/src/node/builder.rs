@@ -228,6 +228,7 @@ impl NodeBuilder {
         let split = self.config.split_policy();
         let pool = SubChainPool::new(split.sub_chains_max, self.metrics.clone());
         let handles = SequencerHandles {
+            cpu_clock: Default::default(),
             pool: pool.map_err(StartError::Thread)?,
             messages,
             sealer,

@@ -3,7 +3,7 @@
 
 use crate::clock::NodeClock;
 use crate::health::HealthMonitor;
-use crate::metrics::{Metrics, Stage, thread_cpu_time};
+use crate::metrics::{CpuClock, Metrics, Stage};
 use crate::persist::store::BlockStore;
 use crate::pipeline::sub_chains::SubChainPool;
 use crate::query::proofs::{ProofQuery, ResolvedQuery};
@@ -40,6 +40,7 @@ pub(crate) struct SequencerHandles {
     pub health: HealthMonitor,
     pub metrics: Arc<Metrics>,
     pub pool: SubChainPool,
+    pub cpu_clock: CpuClock,
 }
 
 impl Environment for SequencerHandles {
@@ -58,7 +59,7 @@ impl Environment for SequencerHandles {
     }
 
     fn cpu_time(&mut self) -> Duration {
-        thread_cpu_time()
+        self.cpu_clock.read()
     }
 
     fn block_time_ms(&self, last_ms: u64) -> Option<u64> {

@@ -130,6 +130,14 @@ impl FairSemaphore {
         Self(Arc::new(Mutex::new(Waiters { free: permits, queue: FairQueue::default() })))
     }
 
+    /// Creates a semaphore for work that needs only processor time. It has `permits` for every four
+    /// cores of the machine, and at least that many.
+    #[must_use]
+    pub fn per_four_cores(permits: usize) -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        Self::new(permits.max(permits * cores / 4))
+    }
+
     /// Waits for a permit. Cancelling the wait loses none.
     pub async fn acquire(&self, caller: &Caller) -> FairPermit {
         let (cost, (sender, granted)) = (caller.read_cost_us(), oneshot::channel());

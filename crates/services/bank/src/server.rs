@@ -184,7 +184,7 @@ impl Server {
         )?;
         let gate = Arc::new(gate);
         let router = http::router(bank.clone(), gate.clone(), limiter.clone());
-        let service = HttpService::start("kanjo-bank", None, listener, router, gate, limiter)?;
+        let service = HttpService::start("kanjo-bank", listener, router, gate, limiter)?;
         let mut server = Self { bank, threads: Vec::new(), service };
         let others: [fn(&Bank); 2] = [Bank::reconcile_daily, Bank::apply_zone_rules];
         for task in others.into_iter().chain([Bank::work as fn(&Bank); WORKERS]) {

@@ -127,7 +127,7 @@ impl Signer {
         let limiter = Limiter::new(Limits::default().within_descriptors(raise_descriptor_limit()));
         let router = Router::new().route("/health/live", get(async || "live\n"));
         let router = router.route(ATTESTATIONS, post(attest)).with_state(Arc::new(self));
-        Ok(HttpService::start("kanjo-signer", None, listener, router, gate, limiter)?)
+        Ok(HttpService::start("kanjo-signer", listener, router, gate, limiter)?)
     }
 }
 

@@ -75,7 +75,7 @@ impl Server {
         let manager = Manager::open(keyring, client, policy)?;
         let user = manager.user;
         let router = http::router(manager, gate.clone(), limiter.clone());
-        let service = HttpService::start("kanjo-wallets", None, listener, router, gate, limiter)?;
+        let service = HttpService::start("kanjo-wallets", listener, router, gate, limiter)?;
         Ok(Self { service, user, _lock: lock })
     }
 

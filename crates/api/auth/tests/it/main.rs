@@ -105,6 +105,7 @@ fn anonymous_requests_end_with_the_first_client_credential_and_never_return() {
     server.add("shop", &[Scope::Submit]);
     assert!(server.status(&[]).is_err() && server.status(&stranger).is_err() && !stream.is_valid());
     fs::remove_file(AuthDir::of(server.data.path()).credentials()).unwrap();
+    std::thread::sleep(kanjo_auth::FILE_CHECK_INTERVAL);
     assert_eq!(server.status(&[]), Err(Denial::NoCredential));
     assert!(server.send("GET /health/ready", &[]).is_ok());
 }
@@ -130,11 +131,13 @@ fn revocation_expiry_and_an_unusable_file_take_effect_at_once() {
     let dir = AuthDir::of(server.data.path());
     let admin = ApiKey::read(&dir.admin_key()).unwrap().header();
     fs::set_permissions(dir.credentials(), fs::Permissions::from_mode(0o666)).unwrap();
+    std::thread::sleep(kanjo_auth::FILE_CHECK_INTERVAL);
     assert_eq!(server.status(&[("authorization", &bank)]), Err(Denial::CredentialsUnavailable));
     assert!(server.status(&[("authorization", admin.to_str().unwrap())]).is_ok());
     fs::set_permissions(dir.credentials(), fs::Permissions::from_mode(0o600)).unwrap();
     assert!(server.status(&[("authorization", &bank)]).is_ok());
     fs::write(dir.credentials(), r#"{"credentials": [], "allow": true}"#).unwrap();
+    std::thread::sleep(kanjo_auth::FILE_CHECK_INTERVAL);
     assert_eq!(server.status(&[]), Err(Denial::CredentialsUnavailable));
     let log = server.audit_log();
     assert!(

@@ -33,25 +33,23 @@ pub struct HttpService {
 }
 
 impl HttpService {
-    /// Serves `router` on `listener`, on `workers` threads called `name`, by default one per core.
+    /// Serves `router` on `listener`, on one thread called `name` for each core.
     ///
     /// # Errors
     /// Fails if the operating system refuses a thread or the socket.
     pub fn start(
         name: &str,
-        workers: Option<usize>,
         listener: TcpListener,
         router: Router,
         gate: Arc<Gate>,
         limiter: Arc<Limiter>,
     ) -> io::Result<Self> {
-        Self::spawn(name, workers, listener, router, Some(gate), limiter)
+        Self::spawn(name, listener, router, Some(gate), limiter)
     }
 
-    /// Starts a server. Without a gate it has no TLS, and admits every request.
+    /// Starts a server. Without a gate it has no TLS and one thread, and admits every request.
     pub(crate) fn spawn(
         name: &str,
-        workers: Option<usize>,
         listener: TcpListener,
         router: Router,
         gate: Option<Arc<Gate>>,
@@ -60,8 +58,8 @@ impl HttpService {
         let address = listener.local_addr()?;
         listener.set_nonblocking(true)?;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        if let Some(workers) = workers {
-            builder.worker_threads(workers);
+        if gate.is_none() {
+            builder.worker_threads(1);
         }
         let runtime =
             builder.thread_name(name).max_blocking_threads(THREADS_MAX).enable_all().build()?;

@@ -142,7 +142,7 @@ impl Sessions {
 
     /// Has a node verify a session. Only a failure counts against the rate of `payer`, so that a
     /// flood of forgeries does not lock out the users at its address. A node verifies sessions on
-    /// one thread, on which addresses take turns.
+    /// few threads, on which addresses take turns.
     pub(super) async fn check(&self, claim: &SessionClaim, payer: &Caller) -> Verdict {
         let permit = match payer.begin_unmetered() {
             Ok(permit) => permit,

@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 /// How long a transaction waits for its sender's earlier nonces.
 const EARLY_NONCE_WAIT: Duration = Duration::from_secs(5);
 
-static RECOVERIES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(2));
+static RECOVERIES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::per_four_cores(2));
 
 struct Envelope {
     hash: B256,

@@ -110,5 +110,5 @@ pub fn serve(
     let journal = DurableState::open(&dir.join("journal"), owner, accounts)?;
     let gate = Arc::new(Gate::for_service(dir, listener.local_addr()?, access, http::ROUTES)?);
     let limiter = Limiter::new(Limits::default().within_descriptors(raise_descriptor_limit()));
-    Ok(HttpService::start("kanjo-core-bank", None, listener, http::router(journal), gate, limiter)?)
+    Ok(HttpService::start("kanjo-core-bank", listener, http::router(journal), gate, limiter)?)
 }
