@@ -40,4 +40,4 @@ pub use kanjo_http::WebApp;
 pub use kanjo_limits::Limits;
 pub use nodes::{Directory, Leader, NodeHealth, Nodes};
 pub use server::{Config, GatewayHandle, StartError, start};
-pub use submit::{ResponseFormat, Transactions, parse_transaction, read_transactions};
+pub use submit::{ResponseFormat, Transactions, client_of, parse_transaction, read_transactions};

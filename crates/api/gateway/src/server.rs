@@ -4,20 +4,20 @@ use crate::forward::{ForwardOptions, Forwarder};
 use crate::metrics::{self, Counts};
 use crate::nodes::{Directory, Nodes};
 use crate::read::read;
-use crate::submit::read_transactions;
+use crate::submit::{client_of, read_transactions};
 use crate::{credentials, watch};
+use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Extension, Router};
 use kanjo_api::retry::highest_block;
 use kanjo_api::timeline::TIMELINE_HEADER;
-use kanjo_auth::{AccessConfig, AuthError, Cursor, Gate, Principal, is_safe_for_secrets};
-use kanjo_http::server::{current_alerts, serve_connections};
+use kanjo_auth::{AccessConfig, AuthError, Cursor, Gate, is_safe_for_secrets};
+use kanjo_http::server::{Handlers, current_alerts, serve_connections};
 use kanjo_http::{ApiError, QueryRules, WebApp};
-use kanjo_limits::{Caller, Limiter, Limits};
+use kanjo_limits::{Limiter, Limits};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -185,9 +185,11 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
     let (watching, following) =
         (watch::watch(nodes, upstream), credentials::follow(gateway.clone()));
     let poll_task = tokio::spawn(async { tokio::join!(watching, following).0 });
-    let router = router(gateway.clone());
+    let own = gateway.clone();
+    let handlers = Handlers::from(router(gateway.clone()))
+        .with_submit(move |request| submit(own.clone(), request));
     let serving =
-        serve_connections(listener, router, gate.clone(), gateway.limiter.clone(), stopped);
+        serve_connections(listener, handlers, gate.clone(), gateway.limiter.clone(), stopped);
     let accept_task = tokio::spawn(serving);
     Ok(GatewayHandle { address, gate, stop, accept_task, poll_task })
 }
@@ -208,7 +210,6 @@ fn validate_node_url(url: &str) -> Result<String, StartError> {
 
 fn router(gateway: Arc<Gateway>) -> Router {
     Router::new()
-        .route("/v1/transactions", post(submit))
         .route("/v1/alerts", get(alerts))
         .route("/health/live", get(|| async { "live\n" }))
         .route("/health/ready", get(ready))
@@ -226,7 +227,7 @@ fn router(gateway: Arc<Gateway>) -> Router {
 
 /// Refuses any query parameter, since the gateway's own routes have none.
 async fn refuse_parameters(request: Request) -> Result<Request, ApiError> {
-    QueryRules::default().check(&request).map(|()| request)
+    QueryRules::check_none(&request).map(|()| request)
 }
 
 async fn serve_request(
@@ -260,12 +261,12 @@ async fn alerts(State(gateway): State<Arc<Gateway>>) -> Response {
     axum::Json(current_alerts(&gateway.limiter)).into_response()
 }
 
-async fn submit(
-    State(gateway): State<Arc<Gateway>>,
-    Extension(client): Extension<Principal>,
-    Extension(caller): Extension<Caller>,
-    request: Request,
-) -> Response {
+async fn submit(gateway: Arc<Gateway>, request: Request) -> Response {
+    gateway.counts.requests.fetch_add(1, Ordering::Relaxed);
+    if let Err(refused) = QueryRules::check_none(&request) {
+        return refused.into_response();
+    }
+    let (client, caller) = client_of(&request);
     let (transactions, format) = match read_transactions(&caller, request).await {
         Ok(read) => read,
         Err(refused) => return refused,

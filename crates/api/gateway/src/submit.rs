@@ -11,10 +11,12 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use kanjo_api::frames::{self, FrameError};
 use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody};
+use kanjo_auth::Principal;
 use kanjo_http::ApiError;
 use kanjo_http::extract::{measure_json, parse_json};
 use kanjo_http::server::read_submission;
 use kanjo_limits::{Caller, FairSemaphore, Permit};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, SignedTransaction};
 use kanjo_types::{TransactionBody, codec};
@@ -49,6 +51,15 @@ pub enum ResponseFormat {
     Binary,
     /// All outcomes, as JSON.
     Json,
+}
+
+/// Returns the client of an admitted request, and the handle to its limits.
+///
+/// # Panics
+/// Panics if the request has not come through the [server](kanjo_http::server).
+pub fn client_of(request: &Request) -> (Principal, Caller) {
+    let both = request.extensions().get().cloned().zip(request.extensions().get().cloned());
+    guaranteed(both, "the server has added both")
 }
 
 /// Reads a submit request within the limits of its client.

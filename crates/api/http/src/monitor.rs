@@ -54,7 +54,7 @@ fn respond(service: &impl Monitored, path: &str) -> Response {
 pub fn start(listener: TcpListener, service: impl Monitored) -> io::Result<HttpService> {
     let router = Router::new().fallback(move |uri: Uri| ready(respond(&service, uri.path())));
     let limits = Limits { connections: CONNECTIONS_MAX, streams: 0, ..Limits::default() };
-    HttpService::spawn("kanjo-monitor", listener, router, None, Limiter::new(limits))
+    HttpService::spawn("kanjo-monitor", listener, router.into(), None, Limiter::new(limits))
 }
 
 #[cfg(test)]

@@ -105,6 +105,14 @@ impl QueryRules {
         };
         check(accepted, request.uri().query().unwrap_or_default())
     }
+
+    /// Checks that a request has no query parameters.
+    ///
+    /// # Errors
+    /// Returns a 400 that names the first.
+    pub fn check_none(request: &Request) -> Result<(), ApiError> {
+        check(&[], request.uri().query().unwrap_or_default())
+    }
 }
 
 fn check(accepted: &[Parameter], query: &str) -> Result<(), ApiError> {

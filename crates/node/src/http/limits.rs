@@ -59,6 +59,15 @@ pub(super) fn is_urgent(request: &Request) -> bool {
     request.method() == Method::POST || URGENT.contains(&request.uri().path())
 }
 
+/// Handles an urgent request of `caller` in place. It may still run work on the runtime `queries`.
+pub(super) fn urgently<F: Future>(
+    queries: &Handle,
+    caller: Caller,
+    handling: F,
+) -> impl Future<Output = F::Output> + use<F> {
+    QUERIES.scope(queries.clone(), CALLER.scope(caller, handling))
+}
+
 /// Handles a request of `caller`: in place if it is urgent, and otherwise on the runtime `queries`.
 pub(super) async fn isolate(
     queries: &Handle,
@@ -66,10 +75,10 @@ pub(super) async fn isolate(
     is_urgent: bool,
     handling: impl Future<Output = Response> + Send + 'static,
 ) -> Response {
-    let handling = CALLER.scope(caller, handling);
     if is_urgent {
-        return QUERIES.scope(queries.clone(), handling).await;
+        return urgently(queries, caller, handling).await;
     }
+    let handling = CALLER.scope(caller, handling);
     // Dropping the set cancels the query, which happens when the client disconnects.
     let mut task = JoinSet::new();
     task.spawn_on(handling, queries);

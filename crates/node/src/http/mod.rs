@@ -1,7 +1,8 @@
 //! The HTTP server: the API under `/v1`, health checks, metrics and the OpenAPI document.
 //!
 //! Routes are declared in [`kanjo_auth::routes`]. Each accepts only the query parameters of its
-//! handler's annotation.
+//! handler's annotation. Submissions bypass the router and its middleware: [`submit::submit`] makes
+//! the checks that apply to them itself.
 
 mod access;
 mod accounts;
@@ -62,7 +63,7 @@ use error::ApiError;
 use kanjo_auth::PlannerAddress;
 use kanjo_auth::{AuthError, Denial, Gate};
 use kanjo_gateway::Forwarder;
-use kanjo_http::server::HttpService;
+use kanjo_http::server::{Handlers, HttpService};
 use kanjo_http::{QueryRules, WebApp};
 use kanjo_limits::{Caller, Limiter};
 use std::io;
@@ -71,8 +72,6 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// The path of the submit endpoint.
-const SUBMIT: &str = "/transactions";
 /// Timeout of POST requests other than submissions.
 const POST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for completed responses to be sent before a rollback closes the connections.
@@ -199,8 +198,13 @@ pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Ser
         (api.gate.clone(), api.limiter.clone(), limits::query_runtime()?);
     let cluster = api.cluster.as_ref().map(Arc::downgrade).unwrap_or_default();
     queries.spawn(payee_name::sweep(api.reader.payee_names.clone(), cluster));
-    let router = router(Arc::new(api), queries.handle().clone());
-    let service = HttpService::start("kanjo-http", listener, router, gate, limiter)?;
+    let (api, handle) = (Arc::new(api), queries.handle().clone());
+    let handlers =
+        Handlers::from(router(api.clone(), handle.clone())).with_submit(move |request| {
+            let caller = kanjo_gateway::client_of(&request).1;
+            limits::urgently(&handle, caller, submit::submit(State(api.clone()), request))
+        });
+    let service = HttpService::start("kanjo-http", listener, handlers, gate, limiter)?;
     Ok(Server { service: Some(service), queries: Some(queries) })
 }
 
@@ -230,14 +234,11 @@ async fn serve_request(
     let is_read = request.method() == Method::GET && request.uri().path().starts_with("/v1/");
     let arrival = Instant::now();
     let handling = check_and_run(api.clone(), request, next);
-    let mut response = limits::isolate(&queries, caller, is_urgent, handling).await;
+    let response = limits::isolate(&queries, caller, is_urgent, handling).await;
     if is_read {
         api.metrics.read_latency.observe(arrival.elapsed());
     }
-    if let Some(timeline) = timeline::current(&api) {
-        response.headers_mut().insert(kanjo_api::timeline::TIMELINE_HEADER, timeline.into());
-    }
-    response
+    timeline::name_in(&api, response)
 }
 
 async fn check_and_run(api: Arc<Api>, mut request: Request, next: Next) -> Response {
@@ -258,13 +259,12 @@ async fn check_and_run(api: Arc<Api>, mut request: Request, next: Next) -> Respo
     if let Err(refused) = cluster::restrict_witness(&api, path) {
         return refused.into_response();
     }
-    // Submissions have their own limits and may wait long for their outcome.
-    let is_other = request.method() == Method::POST && !path.ends_with(SUBMIT);
+    let is_post = request.method() == Method::POST;
     if let Err(refused) = passkey::authenticate(&api, &mut request).await {
         return refused.into_response();
     }
     let handling = readiness::require_ready(api, request, next);
-    if !is_other {
+    if !is_post {
         return handling.await;
     }
     let answer = tokio::time::timeout(POST_TIMEOUT, handling).await;

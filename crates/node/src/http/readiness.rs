@@ -33,6 +33,7 @@ use kanjo_api::health::{
 use kanjo_auth::Principal;
 use kanjo_replica::watchdog::NotReady;
 use kanjo_types::outcome::Refusal;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -146,11 +147,10 @@ enum Kind {
     Immutable,
     Current,
     Stream,
-    Submission,
 }
 
 /// Classifies a request. A route that is not listed needs current data.
-fn kind(method: &Method, path: &str) -> Kind {
+fn kind(path: &str) -> Kind {
     let path = path.strip_prefix("/v1").unwrap_or(path);
     let segments: Vec<&str> = path.split('/').skip(1).take(4).collect();
     match segments.as_slice() {
@@ -161,7 +161,6 @@ fn kind(method: &Method, path: &str) -> Kind {
         ["blocks" | "transactions", _] | ["proofs", "blocks" | "transactions", _] => {
             Kind::Immutable
         }
-        ["transactions"] if method == Method::POST => Kind::Submission,
         ["stream", ..] => Kind::Stream,
         _ => Kind::Current,
     }
@@ -186,10 +185,8 @@ fn may_be_revoked(api: &Api, request: &Request) -> bool {
         return false;
     }
     let path = request.uri().path();
-    match kind(request.method(), path) {
+    match kind(path) {
         Kind::Immutable | Kind::Current | Kind::Stream => true,
-        // The leader checks the credential.
-        Kind::Submission => false,
         Kind::Independent => {
             request.method() != Method::POST
                 && (path.ends_with("/credentials") || path.starts_with("/v1/feed/"))
@@ -197,13 +194,12 @@ fn may_be_revoked(api: &Api, request: &Request) -> bool {
     }
 }
 
-/// Applies the node's readiness to a request under `/v1`.
+/// Applies the node's readiness to a request under `/v1`, other than a submission.
 pub(super) async fn require_ready(api: Arc<Api>, request: Request, next: Next) -> Response {
     if may_be_revoked(&api, &request) {
         return stale(staleness(&api, Duration::ZERO).unwrap_or(NotReady::CatchingUp));
     }
-    match kind(request.method(), request.uri().path()) {
-        Kind::Submission => submit(&api, request, next).await,
+    match kind(request.uri().path()) {
         Kind::Independent => next.run(request).await,
         _ if api.cluster.is_none() => next.run(request).await,
         Kind::Immutable => {
@@ -245,20 +241,21 @@ async fn read(api: &Api, request: Request, next: Next) -> Response {
     response
 }
 
-async fn submit(api: &Api, request: Request, next: Next) -> Response {
+/// Applies the node's readiness to a submission. The leader checks whether its key is revoked.
+pub(super) async fn unless_outage(
+    api: &Api,
+    submitting: Pin<&mut impl Future<Output = Result<Response, ApiError>>>,
+) -> Result<Response, ApiError> {
     let unavailable = |code, message: String| {
-        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, message).field("node").into_response()
+        Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, message).field("node"))
     };
     if let Some(reason) = outage(api) {
         return unavailable(Refusal::NoLeader.code(), format!("Nothing was accepted: {reason}."));
     }
-    if api.cluster.is_none() {
-        return next.run(request).await;
-    }
     tokio::select! {
         biased;
-        response = next.run(request) => response,
-        reason = until(|| outage(api)) => unavailable("outcome_unknown", format!(
+        response = submitting => response,
+        reason = until(|| outage(api)), if api.cluster.is_some() => unavailable("outcome_unknown", format!(
             "The transactions may or may not be recorded: {reason}. Look them up by id, or send \
              the same bytes again."
         )),
@@ -284,8 +281,7 @@ mod tests {
             ("/proofs/wallets/kjw1", Kind::Current),
             ("/stream/blocks", Kind::Stream),
         ] {
-            assert_eq!(kind(&Method::GET, path), expected, "{path}");
+            assert_eq!(kind(path), expected, "{path}");
         }
-        assert_eq!(kind(&Method::POST, "/transactions"), Kind::Submission);
     }
 }

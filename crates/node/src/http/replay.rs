@@ -78,7 +78,9 @@ pub(super) async fn resolve(api: &Api, raws: Vec<Bytes>, outcomes: &mut [SubmitO
         return;
     }
     // The outcomes are true at every step, so after an error or a timeout they stand as they are.
-    let _ = tokio::time::timeout(LOOKUP_TIME_MAX, look_up(api, resent, expired, outcomes)).await;
+    // The future is boxed because it is large, and few requests need it.
+    let looking_up = Box::pin(look_up(api, resent, expired, outcomes));
+    let _ = tokio::time::timeout(LOOKUP_TIME_MAX, looking_up).await;
 }
 
 /// The transactions that the pipeline has refused as expired, with their bytes, by position.

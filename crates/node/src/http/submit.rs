@@ -3,25 +3,25 @@
 use super::Api;
 use super::access::check_conditions;
 use super::error::ApiError;
-use super::forward;
 use super::limits::caller;
-use super::replay;
+use super::{cluster, forward, passkey, readiness, replay, timeline};
 use crate::health::Health;
 use crate::pipeline::submission::Submission;
-use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use kanjo_api::submit::{Submitted, answer};
 use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames, schema};
 use kanjo_auth::Principal;
-use kanjo_gateway::{Transactions, read_transactions};
+use kanjo_gateway::{Transactions, client_of, read_transactions};
+use kanjo_http::QueryRules;
 use kanjo_limits::{ClientId, Permit, Reason};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::author_of;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{SignedTransaction, codec};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -50,14 +50,23 @@ enum SubmitResponse {
             description = "The transaction succeeded; for frames, one outcome each, successful or not."),
         (status = 422, description = "The transaction was refused, or was recorded as failed and has an `outcome`."),
         (status = 409), (status = 504)))]
-pub(super) async fn submit(
-    State(api): State<Arc<Api>>,
-    Extension(client): Extension<Principal>,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let is_follower = forward::should_forward(&api, request.headers());
-    check_health(&api, is_follower)?;
-    let caller = caller();
+pub(super) async fn submit(State(api): State<Arc<Api>>, mut request: Request) -> Response {
+    api.metrics.requests.fetch_add(1, Ordering::Relaxed);
+    let checked = async {
+        QueryRules::check_none(&request)?;
+        let path = request.uri().path();
+        timeline::check_headers(&api, path, request.headers()).await?;
+        cluster::restrict_witness(&api, path)?;
+        passkey::authenticate(&api, &mut request).await?;
+        readiness::unless_outage(&api, pin!(read_and_run(&api, request))).await
+    };
+    timeline::name_in(&api, checked.await.into_response())
+}
+
+async fn read_and_run(api: &Api, request: Request) -> Result<Response, ApiError> {
+    let is_follower = forward::should_forward(api, request.headers());
+    check_health(api, is_follower)?;
+    let (client, caller) = client_of(&request);
     let (transactions, format) = match read_transactions(&caller, request).await {
         Ok(read) => read,
         Err(refused) => return Ok(refused),
@@ -66,9 +75,9 @@ pub(super) async fn submit(
     let reply = if transactions.raws.is_empty() {
         Ok(Vec::new())
     } else if is_follower {
-        forward::forward(&api, &client, transactions).await
+        Box::pin(forward::forward(api, &client, transactions)).await
     } else {
-        run(&api, &client, transactions.raws, transactions.permit).await
+        run(api, &client, transactions.raws, transactions.permit).await
     };
     let is_new = |it: &SubmitOutcome| matches!(it, SubmitOutcome::Recorded { replayed: false, .. });
     if reply.as_ref().is_ok_and(|outcomes| outcomes.iter().any(is_new)) {

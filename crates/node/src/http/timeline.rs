@@ -9,6 +9,7 @@ use super::error::ApiError;
 use super::lookup::wait_reached;
 use super::readiness::staleness;
 use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
 use kanjo_api::AT_LEAST_HEADER;
 use kanjo_api::events::LAST_EVENT_ID_HEADER;
 use kanjo_api::timeline::TIMELINE_HEADER;
@@ -18,6 +19,14 @@ use std::time::Duration;
 pub(super) fn current(api: &Api) -> Option<u64> {
     let is_ready = api.recovery().is_none() && staleness(api, Duration::ZERO).is_none();
     is_ready.then(|| api.reader.timelines.read().current())
+}
+
+/// Adds the current timeline to a response.
+pub(super) fn name_in(api: &Api, mut response: Response) -> Response {
+    if let Some(timeline) = current(api) {
+        response.headers_mut().insert(TIMELINE_HEADER, timeline.into());
+    }
+    response
 }
 
 /// Checks that block `height` of `timeline` was not lost. Without a height, the timeline must be

@@ -9,11 +9,10 @@
 //!   and no other. No client's excess closes a connection under the requests of others.
 
 use super::cors::allow_origins;
-use super::guard::{Guard, guard};
+use super::guard::{Guard, Handlers, guard};
 use super::write_timeout::WriteTimeout;
-use axum::Router;
-use axum::extract::ConnectInfo;
 use axum::http::{HeaderValue, Request, Version, header};
+use axum::routing::{MethodRouter, any};
 use hyper::body::Incoming;
 use hyper::service::Service as _;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -161,19 +160,19 @@ impl Connection {
     }
 }
 
-/// Serves `router` on `listener` until `stopped` becomes `true`, then gives in-flight requests a
-/// short grace period. Handlers receive the connection's address as [`ConnectInfo`], and the client
-/// as a [`kanjo_auth::Principal`] and a [`kanjo_limits::Caller`] in the request's extensions.
+/// Serves `handlers` on `listener` until `stopped` becomes `true`, then gives in-flight requests a
+/// short grace period. Handlers receive the client as a [`kanjo_auth::Principal`] and a
+/// [`kanjo_limits::Caller`] in the request's extensions.
 pub async fn serve_connections(
     listener: TcpListener,
-    router: Router,
+    handlers: Handlers,
     gate: Arc<Gate>,
     limiter: Arc<Limiter>,
     stopped: watch::Receiver<bool>,
 ) {
-    let state = Arc::new(Guard::new(gate.clone(), router.clone()));
-    let router = router.layer(axum::middleware::from_fn_with_state(state, guard));
-    let router = allow_origins(router, &gate);
+    let state = Arc::new(Guard::new(gate.clone(), handlers));
+    let guarded = any(move |request| guard(state.clone(), request));
+    let router = allow_origins(guarded, &gate).with_state(());
     let (tls, proxies) = (gate.tls().map(TlsAcceptor::from), gate.proxies().clone());
     tokio::spawn(maintain(gate, stopped.clone()));
     accept_loop(listener, router, tls, proxies, limiter, stopped).await;
@@ -182,7 +181,7 @@ pub async fn serve_connections(
 /// Serves `router` as it is, within the limits on connections, until `stopped` becomes `true`.
 pub(super) async fn accept_loop(
     listener: TcpListener,
-    router: Router,
+    router: MethodRouter,
     tls: Option<TlsAcceptor>,
     proxies: TrustedProxies,
     limiter: Arc<Limiter>,
@@ -237,7 +236,7 @@ async fn accept(
     stream: TcpStream,
     (from, connection): (SocketAddr, Arc<Connection>),
     tls: Option<TlsAcceptor>,
-    router: Router,
+    router: MethodRouter,
     mut stopped: watch::Receiver<bool>,
 ) {
     let _ = stream.set_nodelay(true);
@@ -266,7 +265,7 @@ async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     (from, connection): (SocketAddr, Arc<Connection>),
     peer: Peer,
-    router: Router,
+    router: MethodRouter,
     mut stopped: watch::Receiver<bool>,
 ) {
     let router = TowerToHyperService::new(router);
@@ -276,7 +275,6 @@ async fn serve(
         if connection.is_http2() {
             add_host(&mut request);
         }
-        request.extensions_mut().insert(ConnectInfo(from));
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(connection.clone());
         router.call(request)

@@ -3,8 +3,8 @@
 //! These headers only tell a browser what a page may read. The [`Gate`] refuses the requests of all
 //! other pages, and an allowed page needs a credential like any other client.
 
-use axum::Router;
 use axum::http::{HeaderName, Method, header};
+use axum::routing::MethodRouter;
 use kanjo_api::AT_LEAST_HEADER;
 use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_auth::Gate;
@@ -16,7 +16,7 @@ const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
 
 /// Answers preflight requests and adds the CORS headers, unless no origin is allowed. This must be
 /// the outermost layer: a preflight has no credential, and a page must be able to read a refusal.
-pub(crate) fn allow_origins(router: Router, gate: &Gate) -> Router {
+pub(crate) fn allow_origins(router: MethodRouter, gate: &Gate) -> MethodRouter {
     if gate.origins().is_empty() {
         return router;
     }

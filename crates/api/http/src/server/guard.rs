@@ -1,16 +1,18 @@
-//! The middleware that puts every request of a server through its [`Gate`].
+//! Puts every request of a server through its [`Gate`] and its limits, and then to its handler.
 
-use super::limits::{enforce, refuse_early, throttle_denial};
+use super::limits::{enforce, is_submission, refuse_early, throttle_denial};
 use super::sessions::{SessionClaim, Sessions, Standing, Verdict};
 use crate::{ApiError, Withheld};
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header;
 use axum::http::request::Parts;
-use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
 use kanjo_auth::session::{SIGN_IN_PATH, SIGN_UP_PATH};
 use kanjo_auth::{Denial, Gate, Pass, Peer, routes};
 use std::sync::Arc;
@@ -19,18 +21,50 @@ use std::time::{Duration, Instant};
 /// Interval at which the credential of an idle stream is checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The state of the middleware.
+/// The handlers of a server.
+pub struct Handlers {
+    router: TowerToHyperService<Router>,
+    submit: Option<Box<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>>,
+}
+
+impl From<Router> for Handlers {
+    fn from(router: Router) -> Self {
+        Self { router: TowerToHyperService::new(router), submit: None }
+    }
+}
+
+impl Handlers {
+    /// Gives every admitted `POST /v1/transactions` to `submit` and not to the router, whose
+    /// matching, layers and extractors would cost more than executing a payment.
+    #[must_use]
+    pub fn with_submit<F: Future<Output = Response> + Send + 'static>(
+        self,
+        submit: impl Fn(Request) -> F + Send + Sync + 'static,
+    ) -> Self {
+        Self { submit: Some(Box::new(move |request| Box::pin(submit(request)))), ..self }
+    }
+
+    pub(super) fn call(&self, request: Request) -> BoxFuture<'static, Response> {
+        if let Some(submit) = self.submit.as_ref().filter(|_| is_submission(&request)) {
+            return submit(request);
+        }
+        let routed = self.router.call(request);
+        Box::pin(async {
+            let Ok(response) = routed.await;
+            response
+        })
+    }
+}
+
+/// A server's handlers, with what protects them.
 pub(crate) struct Guard {
     gate: Arc<Gate>,
+    handlers: Arc<Handlers>,
     sessions: Sessions,
 }
 
 /// Admits or refuses a request. Handlers find the [`kanjo_auth::Principal`] in its extensions.
-pub(crate) async fn guard(
-    State(guard): State<Arc<Guard>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(crate) async fn guard(guard: Arc<Guard>, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
     // The accept loop adds the peer to every request.
     let peer = parts.extensions.remove::<Peer>().ok_or(Denial::NoCredential);
@@ -42,13 +76,13 @@ pub(crate) async fn guard(
         && let Some(claim) = SessionClaim::of(&parts)
     {
         // Boxed, so that other requests do not pay for the size of this future.
-        return Box::pin(guard.serve_session(claim, pass, parts, body, next)).await;
+        return Box::pin(guard.serve_session(claim, pass, parts, body)).await;
     }
     let mut pass = match pass {
         Ok(pass) => pass,
-        Err(denial) => return guard.deny(parts, denial).await,
+        Err(denial) => return Box::pin(guard.deny(parts, denial)).await,
     };
-    let response = enforce(Request::from_parts(parts, body), next).await;
+    let response = enforce(Request::from_parts(parts, body), &guard.handlers).await;
     record(&mut pass, &response);
     let media_type = response.headers().get(header::CONTENT_TYPE);
     match media_type.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream")) {
@@ -58,9 +92,10 @@ pub(crate) async fn guard(
 }
 
 impl Guard {
-    /// Creates the guard of `router`, which it also uses to have passkey sessions verified.
-    pub(crate) fn new(gate: Arc<Gate>, router: Router) -> Self {
-        Self { gate, sessions: Sessions::new(router) }
+    /// Creates the guard of `handlers`, which it also uses to have passkey sessions verified.
+    pub(crate) fn new(gate: Arc<Gate>, handlers: Handlers) -> Self {
+        let handlers = Arc::new(handlers);
+        Self { gate, sessions: Sessions::new(handlers.clone()), handlers }
     }
 
     async fn deny(&self, request: Parts, denial: Denial) -> Response {
@@ -78,7 +113,6 @@ impl Guard {
         mut pass: Result<Pass, Denial>,
         mut parts: Parts,
         body: Body,
-        next: Next,
     ) -> Response {
         let standing = self.sessions.standing(&claim, Instant::now());
         let is_sign_up = pass.is_ok() && parts.uri.path() == SIGN_UP_PATH;
@@ -112,7 +146,7 @@ impl Guard {
         };
         let response = match (verdict, &payer) {
             (Verdict::Limited(error), Some(payer)) => refuse_early(payer, error, body).await,
-            _ => enforce(Request::from_parts(parts, body), next).await,
+            _ => enforce(Request::from_parts(parts, body), &self.handlers).await,
         };
         if needs_user {
             self.sessions.note_status(&claim, response.status());

@@ -1,4 +1,4 @@
-//! The middleware that charges every request of a server to its client's limits.
+//! Charges every request of a server to its client's limits.
 //!
 //! ```text
 //!  accept loop ─▶ guard: who is it? ─▶ enforce: rate, requests, streams ─▶ handler
@@ -11,13 +11,13 @@
 
 use super::connections::{Connection, HTTP2_SEND_BYTES};
 use super::evictable::EvictableBody;
+use super::guard::Handlers;
 use crate::{ApiError, Withheld};
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -63,9 +63,13 @@ pub(super) fn caller_of(
     connection.limiter.caller(principal.client(), number)
 }
 
+pub(super) fn is_submission(request: &Request) -> bool {
+    request.method() == Method::POST && request.uri().path() == "/v1/transactions"
+}
+
 fn kind_of(request: &Request) -> RequestKind {
     match request.uri().path() {
-        "/v1/transactions" if request.method() == Method::POST => RequestKind::Submit,
+        _ if is_submission(request) => RequestKind::Submit,
         path if path.starts_with("/v1/stream/") => RequestKind::Stream,
         _ => RequestKind::Query,
     }
@@ -84,19 +88,22 @@ fn charge_head(
 }
 
 /// Admits or refuses an authenticated request. Handlers find its [`Caller`] in the extensions.
-pub(crate) async fn enforce(mut request: Request, next: Next) -> Response {
+pub(crate) async fn enforce(mut request: Request, handlers: &Handlers) -> Response {
     let extensions = request.extensions();
     let known = extensions.get::<Arc<Connection>>().cloned().zip(extensions.get().cloned());
     let (connection, principal): (_, Principal) =
         guaranteed(known, "the accept loop and the gate have added both");
     let caller = caller_of(&connection, &principal, request.headers());
-    request.headers_mut().insert(CONNECTION_HEADER, HeaderValue::from(caller.connection()));
+    let kind = kind_of(&request);
+    // A gateway passes a query on with its headers.
+    if kind != RequestKind::Submit {
+        request.headers_mut().insert(CONNECTION_HEADER, HeaderValue::from(caller.connection()));
+    }
     request.extensions_mut().insert(caller.clone());
     connection.renew(caller.client().clone(), false);
     if principal.is_unverified() {
         caller.note_unverified(Instant::now());
     }
-    let kind = kind_of(&request);
     let mut head = None;
     let permit = match request.uri().path().starts_with("/health/") {
         true => Ok(None),
@@ -104,8 +111,8 @@ pub(crate) async fn enforce(mut request: Request, next: Next) -> Response {
             .and_then(|()| caller.begin(kind, Instant::now()).map(Some)),
     };
     let (mut response, permit) = match permit {
-        Ok(permit) => (next.run(request).await, permit),
-        Err(error) => (refuse(error, request.into_body().into_data_stream()).await, None),
+        Ok(permit) => (handlers.call(request).await, permit),
+        Err(error) => (Box::pin(refuse(error, request.into_body().into_data_stream())).await, None),
     };
     let mut permit =
         permit.filter(|_| kind == RequestKind::Stream && response.status().is_success());
@@ -232,7 +239,7 @@ pub async fn read_submission(
     if declared > SUBMIT_BYTES_MAX {
         return Err(too_large().into_response());
     } else if declared > bytes_max {
-        return Err(refuse(too_large(), body.into_data_stream()).await);
+        return Err(Box::pin(refuse(too_large(), body.into_data_stream())).await);
     }
     let read = async {
         let (mut bytes, mut permit, mut chunks) = (Vec::new(), None, body.into_data_stream());
@@ -249,7 +256,7 @@ pub async fn read_submission(
                 let needed = if is_trusted { length.max(declared) } else { length };
                 if let Err(error) = caller.take_body(&mut permit, needed - charged) {
                     drop((bytes, permit));
-                    return Err(refuse(error, chunks).await);
+                    return Err(Box::pin(refuse(error, chunks)).await);
                 }
                 charged = needed;
                 if needed > bytes.capacity() {

@@ -1,7 +1,7 @@
 //! The HTTP server of nodes, gateways, services and monitoring endpoints.
 //!
 //! ```text
-//!  accept loop ─▶ TLS ─▶ CORS ─▶ gate ─▶ passkey session ─▶ client's limits ─▶ router
+//!  accept loop ─▶ TLS ─▶ CORS ─▶ gate ─▶ passkey session ─▶ client's limits ─▶ handler
 //! ```
 //! [`HttpService`] runs it on threads of its own, and [`serve_connections`] on the caller's
 //! runtime. `clippy.toml` forbids `axum::serve`, which has no limits or timeouts.
@@ -21,6 +21,7 @@ mod sessions;
 mod write_timeout;
 
 pub use connections::serve_connections;
+pub use guard::Handlers;
 pub use limits::{current_alerts, read_submission};
 pub use metrics::register_limit_metrics;
 pub use service::HttpService;

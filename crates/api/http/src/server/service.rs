@@ -5,7 +5,8 @@
 //!   in the same process can open them.
 
 use super::connections::{accept_loop, serve_connections};
-use axum::Router;
+use super::guard::Handlers;
+use axum::routing::any;
 use kanjo_auth::{Gate, TrustedProxies};
 use kanjo_limits::Limiter;
 use std::io;
@@ -33,25 +34,25 @@ pub struct HttpService {
 }
 
 impl HttpService {
-    /// Serves `router` on `listener`, on one thread called `name` for each core.
+    /// Serves `handlers` on `listener`, on one thread called `name` for each core.
     ///
     /// # Errors
     /// Fails if the operating system refuses a thread or the socket.
     pub fn start(
         name: &str,
         listener: TcpListener,
-        router: Router,
+        handlers: impl Into<Handlers>,
         gate: Arc<Gate>,
         limiter: Arc<Limiter>,
     ) -> io::Result<Self> {
-        Self::spawn(name, listener, router, Some(gate), limiter)
+        Self::spawn(name, listener, handlers.into(), Some(gate), limiter)
     }
 
     /// Starts a server. Without a gate it has no TLS and one thread, and admits every request.
     pub(crate) fn spawn(
         name: &str,
         listener: TcpListener,
-        router: Router,
+        handlers: Handlers,
         gate: Option<Arc<Gate>>,
         limiter: Arc<Limiter>,
     ) -> io::Result<Self> {
@@ -72,9 +73,11 @@ impl HttpService {
             Self { address, gate: gate.clone(), stop, abort: abort.clone(), thread: None };
         let serving = async move {
             match gate {
-                Some(gate) => serve_connections(listener, router, gate, limiter, stopped).await,
+                Some(gate) => serve_connections(listener, handlers, gate, limiter, stopped).await,
                 None => {
                     let proxies = TrustedProxies::default();
+                    let handlers = Arc::new(handlers);
+                    let router = any(move |request| handlers.call(request));
                     accept_loop(listener, router, None, proxies, limiter, stopped).await;
                 }
             }

@@ -13,14 +13,12 @@
 //!   user's limits with requests that are refused earlier.
 
 use super::connections::Connection;
+use super::guard::Handlers;
 use super::limits::caller_of;
-use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, Uri};
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
 use kanjo_api::CONNECTION_HEADER;
 use kanjo_auth::Principal;
 use kanjo_auth::session::SESSION_CHECK_PATH;
@@ -97,13 +95,13 @@ struct KnownToken {
 /// The verified sessions of one server.
 pub(super) struct Sessions {
     /// The server's routes, without its gate and limits.
-    router: TowerToHyperService<Router>,
+    handlers: Arc<Handlers>,
     known: Mutex<RecentMap<UserId, Vec<KnownToken>>>,
 }
 
 impl Sessions {
-    pub(super) fn new(router: Router) -> Self {
-        Self { router: TowerToHyperService::new(router), known: Mutex::new(RecentMap::new(USERS)) }
+    pub(super) fn new(handlers: Arc<Handlers>) -> Self {
+        Self { handlers, known: Mutex::new(RecentMap::new(USERS)) }
     }
 
     /// Changes the entry of a token, if it has one. A forged token leaves no trace.
@@ -154,7 +152,7 @@ impl Sessions {
         request.headers_mut().insert(CONNECTION_HEADER, HeaderValue::from(payer.connection()));
         request.extensions_mut().insert(claim.principal.clone());
         request.extensions_mut().insert(payer.clone());
-        let Ok(response) = self.router.call(request).await;
+        let response = self.handlers.call(request).await;
         drop(permit);
         self.note_status(claim, response.status());
         match response.status() {
