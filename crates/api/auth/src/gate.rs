@@ -417,10 +417,14 @@ impl Gate {
     /// Returns the client for whom `caller` makes the request, which is normally itself.
     fn client(&self, caller: &Principal, claim: &Claim) -> Result<Principal, Denial> {
         let Some(header) = &claim.on_behalf_of else { return Ok(caller.clone()) };
-        if !caller.has(Scope::Proxy) {
+        if !Right::Forward.is_held_by(caller) {
             return Err(Denial::Scope(Scope::Proxy));
         }
-        let client = caller.client_in(header.as_bytes()).ok_or(Denial::OnBehalfOf)?;
+        let refusal = || match caller.name() {
+            Some(_) => Denial::OnBehalfOf,
+            None => Denial::Scope(Scope::Proxy),
+        };
+        let client = caller.client_in(header.as_bytes()).ok_or_else(refusal)?;
         match client.name() {
             // The proxy has authenticated its client, but may not have learned of a revocation yet.
             Some(name) => self.credentials()?.set.named(name).map_or(Ok(()), check_active)?,
@@ -460,7 +464,7 @@ impl Gate {
             && self.caller(&claim) == Err(Denial::UnknownCredential)
             && claim.on_behalf_of.as_ref().is_none_or(names_anonymous)
         {
-            (claim.fingerprint, claim.on_behalf_of) = (None, None);
+            claim.fingerprint = None;
         }
         *who = self.caller(&claim)?;
         *who = self.client(who, &claim)?;
@@ -472,6 +476,7 @@ impl Gate {
             Ok(Right::Scope(scope)) if !who.has(scope) => {
                 Err(if who.name().is_some() { Denial::Scope(scope) } else { Denial::NoCredential })
             }
+            Ok(right) if !right.is_held_by(who) => Err(Denial::Scope(Scope::Proxy)),
             Ok(right) => Ok((right, Some(claim))),
         }
     }

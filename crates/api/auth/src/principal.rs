@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Request header: the client for whom a gateway or a member makes the request, as JSON. Only a
-/// credential with the scope `proxy` may send it.
+/// credential with the scope `proxy` may send it, and an anonymous client may name another.
 pub const ON_BEHALF_OF_HEADER: &str = "kanjo-on-behalf-of";
 
 /// Request header: the sender is a member or a gateway. A server that admits anonymous requests
@@ -199,7 +199,7 @@ impl Principal {
     }
 
     /// Returns the client that this proxy names in [`ON_BEHALF_OF_HEADER`], or `None` if the header
-    /// is malformed or this is not a proxy.
+    /// is malformed or this caller may not name that client.
     #[must_use]
     pub fn client_in(&self, header: &[u8]) -> Option<Self> {
         let mut named: OnBehalfOf = serde_json::from_slice(header).ok()?;
@@ -207,7 +207,13 @@ impl Principal {
         if named.session.is_some() {
             named.users.clear();
         }
-        if !self.has(Scope::Proxy) || named.users.len() > USERS_MAX || !are_zones(&named.zones) {
+        // An anonymous caller gains nothing by that: it could connect from any loopback address.
+        let is_own_kind =
+            self.name.is_none() && named.name.is_none() && named.address.is_loopback();
+        if !(self.has(Scope::Proxy) || is_own_kind)
+            || named.users.len() > USERS_MAX
+            || !are_zones(&named.zones)
+        {
             return None;
         }
         let (address, via) = (named.address, self.name.clone());

@@ -21,6 +21,9 @@ pub enum Right {
     Public,
     /// This scope.
     Scope(Scope),
+    /// Making requests for others: the scope `proxy`, or admission as the anonymous client, as
+    /// which a gateway without a key passes on anonymous requests.
+    Forward,
 }
 
 impl Right {
@@ -30,6 +33,7 @@ impl Right {
         match self {
             Self::Open | Self::Public => true,
             Self::Scope(scope) => principal.has(scope),
+            Self::Forward => principal.has(Scope::Proxy) || principal.name().is_none(),
         }
     }
 }
@@ -41,6 +45,7 @@ const SUBMIT: Right = Right::Scope(Scope::Submit);
 const READ_OWN: Right = Right::Scope(Scope::ReadOwn);
 const READ_ALL: Right = Right::Scope(Scope::ReadAll);
 const REPLICATE: Right = Right::Scope(Scope::Replicate);
+const FORWARD: Right = Right::Forward;
 const PROXY: Right = Right::Scope(Scope::Proxy);
 /// The right of administrative requests, which are written to the audit log.
 pub const ADMINISTER: Right = Right::Scope(Scope::Administer);
@@ -166,6 +171,7 @@ route_table! {
         get "/v1/cluster/tables" READ_ALL => cluster::tables,
         get "/v1/cluster/memberships/{epoch}" PUBLIC => cluster::membership,
         get "/v1/cluster/credentials" PROXY => credentials::changes,
+        post "/v1/cluster/submissions" FORWARD => forward::stream,
         post "/v1/cluster/leave" ADMINISTER => cluster::leave,
         get "/v1/relay/{client}/backlog" READ_OWN => relay::backlog,
         get "/v1/relay/{client}/evidence" READ_OWN => relay::evidence,

@@ -15,6 +15,7 @@ pub mod openapi;
 mod page;
 mod query;
 pub mod server;
+pub mod submission_stream;
 mod web;
 
 pub use codes::{Code, SQLSTATE};

@@ -1,16 +1,21 @@
 //! Request forwarding: a follower proxies submissions to the leader, so that clients can use any
-//! node.
+//! node. The leader takes those of followers and gateways from a stream.
 
 use super::Api;
 use super::error::ApiError;
 use super::limits::caller;
 use super::lookup::wait_final;
 use crate::cluster::ClusterState;
+use crate::health::Health;
+use axum::body::Body;
+use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
-use kanjo_api::FORWARDED_HEADER;
+use axum::response::Response;
 use kanjo_api::retry::highest_block;
+use kanjo_api::{FORWARDED_HEADER, schema};
 use kanjo_auth::{AuthError, Gate, Principal};
 use kanjo_gateway::{Directory, ForwardOptions, Forwarder, Reply, Transactions};
+use kanjo_http::server::Demultiplexer;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
 use std::sync::Arc;
@@ -70,4 +75,23 @@ pub(super) async fn forward(api: &Api, client: &Principal, transactions: Transac
     // The outcome is final whether or not this node has caught up.
     let _ = tokio::time::timeout(LOCAL_FINALITY_WAIT, locally_final).await;
     Ok(outcomes)
+}
+
+/// Carries the small submissions of a gateway's or a follower's clients. Both bodies stay open, and
+/// are sequences of messages; `spec/format-links.md` specifies them. Each submission is admitted,
+/// limited and logged as a request of its client.
+#[utoipa::path(post, path = "/v1/cluster/submissions", tag = "cluster", operation_id = "stream_submissions",
+    request_body(content((schema::Binary = "application/octet-stream"))),
+    responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "The answers.")))]
+pub(super) async fn stream(
+    State(api): State<Arc<Api>>,
+    Extension(demultiplexer): Extension<Demultiplexer>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let is_over = |health: &Health| !matches!(health, Health::Running | Health::StorageFull);
+    let mut health = api.health.subscribe();
+    if is_over(&health.borrow()) {
+        return Err(RefusalError::new(Refusal::Stopping, "node").into());
+    }
+    demultiplexer.serve(&caller(), body, async move { drop(health.wait_for(is_over).await) })
 }

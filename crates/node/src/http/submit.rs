@@ -16,6 +16,7 @@ use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames, schema};
 use kanjo_auth::Principal;
 use kanjo_gateway::{Transactions, client_of, read_transactions};
 use kanjo_http::QueryRules;
+use kanjo_http::server::Streamed;
 use kanjo_limits::{ClientId, Permit, Reason};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::author_of;
@@ -51,7 +52,9 @@ enum SubmitResponse {
         (status = 422, description = "The transaction was refused, or was recorded as failed and has an `outcome`."),
         (status = 409), (status = 504)))]
 pub(super) async fn submit(State(api): State<Arc<Api>>, mut request: Request) -> Response {
-    api.metrics.requests.fetch_add(1, Ordering::Relaxed);
+    let is_streamed = request.extensions().get::<Streamed>().is_some();
+    let count = if is_streamed { &api.metrics.streamed } else { &api.metrics.requests };
+    count.fetch_add(1, Ordering::Relaxed);
     let checked = async {
         QueryRules::check_none(&request)?;
         let path = request.uri().path();

@@ -57,6 +57,7 @@ pub(crate) struct Metrics {
     log_bytes: AtomicU64,
     groups: AtomicU64,
     pub requests: AtomicU64,
+    pub streamed: AtomicU64,
     /// The work of the blocks that this node produced, in units.
     pub work: AtomicU64,
     /// The number of sub-blocks in the newest final block.
@@ -247,6 +248,8 @@ impl Metrics {
             load(&self.groups),
         );
         count(&mut registry, "requests", "HTTP requests", load(&self.requests));
+        let help = "Submissions that came on the stream of a gateway or a follower";
+        count(&mut registry, "streamed_submissions", help, load(&self.streamed));
         count(&mut registry, "work_units", "Work of the blocks produced here", load(&self.work));
         let help = "Requests refused by access control";
         count(&mut registry, "access_denied", help, gauges.access_denied);

@@ -123,6 +123,7 @@ fn every_route_requires_its_right_of_every_kind_of_client() {
             let is_permitted = match right_of(method, path).unwrap() {
                 Right::Open => true,
                 Right::Public => held.is_some(),
+                Right::Forward => held.is_some_and(|it| key.is_none() || it.has(Scope::Proxy)),
                 Right::Scope(scope) => {
                     assert_eq!(security[0], scope.name(), "{path}");
                     held.is_some_and(|held| held.has(scope))

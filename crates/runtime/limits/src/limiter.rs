@@ -28,6 +28,9 @@ const UNVERIFIED_ADDRESSES: usize = 10;
 const MANY_ADDRESSES: &str = "(many addresses)";
 /// Concurrent SQL planning requests of all clients; the SQL server accepts no more.
 const PLANS_MAX: usize = 16;
+/// Open submission streams of all gateways and members, and of one anonymous address.
+const SUBMISSION_STREAMS_MAX: usize = 256;
+const ANONYMOUS_SUBMISSION_STREAMS_MAX: usize = 16;
 /// Time for which a client may not plan after the SQL server died during one of its plans.
 const PLAN_PENALTY: Duration = Duration::from_secs(30);
 /// The assumed duration of a connection's first read, in microseconds.
@@ -135,6 +138,7 @@ pub struct Limiter {
     /// Bytes of decoded requests in memory.
     pub decoded: Quota,
     plans: Quota,
+    submission_streams: Quota,
     remembered: Mutex<PerClass<Remembered>>,
     unverified: Mutex<Bucket>,
 }
@@ -154,6 +158,10 @@ impl Limiter {
             bodies: Quota::of_size(limits.body_mib << 20, limits.client_body_mib << 20),
             decoded: Quota::of_size(limits.decoded_mib << 20, limits.client_decoded_mib << 20),
             plans: Quota::of_count(PLANS_MAX, limits.client_plans),
+            submission_streams: Quota::of_count(
+                SUBMISSION_STREAMS_MAX,
+                ANONYMOUS_SUBMISSION_STREAMS_MAX,
+            ),
             remembered: Mutex::default(),
             unverified: Mutex::default(),
             limits,
@@ -272,6 +280,17 @@ impl Caller {
     pub fn take_transactions(&self, count: usize) -> Result<Permit, LimitError> {
         let taken = self.limiter.transactions.acquire(&self.client, count);
         taken.map_err(|error| LimitError::of_quota(error, "transactions", "client-transactions"))
+    }
+
+    /// Counts a gateway's or a member's stream of submissions until the permit is dropped.
+    ///
+    /// # Errors
+    /// Returns [`LimitError`] if too many are open.
+    pub fn take_submission_stream(&self) -> Result<Permit, LimitError> {
+        let taken = self.limiter.submission_streams.acquire(&self.client, 1);
+        taken.map_err(|error| {
+            LimitError::of_quota(error, "submission-streams", "submission-streams")
+        })
     }
 
     /// Counts an SQL planning request until the permit is dropped.

@@ -172,6 +172,12 @@ fn only_a_proxy_acts_for_others() {
     let unknown = [("authorization", proxy.as_str()), (SERVICE_HEADER, "1")];
     let named = [(ON_BEHALF_OF_HEADER, root.as_str())];
     assert!(open.status(&named).is_err() && open.status(&[&unknown[..], &named].concat()).is_err());
+    let anonymous_at = |address: &str| {
+        let named = header(Principal::anonymous(address.parse().unwrap()));
+        open.status(&[(ON_BEHALF_OF_HEADER, &named)]).map(|it| it.address().to_string())
+    };
+    assert_eq!(anonymous_at("127.0.0.9").unwrap(), "127.0.0.9");
+    assert_eq!(anonymous_at("192.0.2.7"), Err(Denial::Scope(Scope::Proxy)));
 }
 
 #[test]

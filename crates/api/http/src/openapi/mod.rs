@@ -134,6 +134,7 @@ fn security(right: Right) -> Value {
     let scopes = match right {
         Right::Open => return json!([]),
         Right::Public => json!([]),
+        Right::Forward => json!([kanjo_auth::Scope::Proxy.name()]),
         Right::Scope(scope) => json!([scope.name()]),
     };
     json!([{ "api_key": scopes }, { "client_certificate": scopes }])

@@ -81,7 +81,11 @@ pub(crate) struct Connection {
 /// The limit that a connection counts against.
 enum Slot {
     Requests(Lease),
-    Stream { _permit: Permit },
+    Stream {
+        _permit: Permit,
+    },
+    /// None: the connection of the submission stream that carries these requests is counted.
+    Streamed,
 }
 
 impl Connection {
@@ -102,6 +106,14 @@ impl Connection {
             version,
             is_active,
         })
+    }
+
+    /// Returns the stand-in for this connection that the requests of a submission stream have. It
+    /// is never charged to their clients, so no client's excess closes the stream.
+    pub(crate) fn for_streamed_requests(&self) -> Arc<Self> {
+        let (limiter, slot) = (self.limiter.clone(), Mutex::new(Slot::Streamed));
+        let (proxy, evicted, version, is_active) = Default::default();
+        Arc::new(Self { limiter, number: self.number, proxy, evicted, slot, version, is_active })
     }
 
     /// Notes a new request.

@@ -1,5 +1,6 @@
 //! Puts every request of a server through its [`Gate`] and its limits, and then to its handler.
 
+use super::demultiplexer::Demultiplexer;
 use super::limits::{enforce, is_submission, refuse_early, throttle_denial};
 use super::sessions::{SessionClaim, Sessions, Standing, Verdict};
 use crate::{ApiError, Withheld};
@@ -66,6 +67,9 @@ pub(crate) struct Guard {
 /// Admits or refuses a request. Handlers find the [`kanjo_auth::Principal`] in its extensions.
 pub(crate) async fn guard(guard: Arc<Guard>, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
+    if let Some(demultiplexer) = Demultiplexer::of(&guard, &parts) {
+        parts.extensions.insert(demultiplexer);
+    }
     // The accept loop adds the peer to every request.
     let peer = parts.extensions.remove::<Peer>().ok_or(Denial::NoCredential);
     let pass = match peer.and_then(|peer| guard.gate.admit(&mut parts, &peer)) {

@@ -12,6 +12,7 @@
 
 mod connections;
 mod cors;
+mod demultiplexer;
 mod evictable;
 mod guard;
 mod limits;
@@ -21,6 +22,7 @@ mod sessions;
 mod write_timeout;
 
 pub use connections::serve_connections;
+pub use demultiplexer::{Demultiplexer, Streamed};
 pub use guard::Handlers;
 pub use limits::{current_alerts, read_submission};
 pub use metrics::register_limit_metrics;
