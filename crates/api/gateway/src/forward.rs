@@ -1,24 +1,25 @@
 //! Forwards submissions to the leader by performing the actions that [`kanjo_api::retry`] returns.
 
-use crate::coalescer::Lanes;
+use crate::multiplexer::{Multiplexer, Undelivered};
 use crate::nodes::Directory;
-use crate::submit::outcome_unknown;
-use crate::upstream::{BufferedResponse, Upstream, UpstreamError};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use crate::submit::{Transactions, outcome_unknown};
+use crate::upstream::{Upstream, UpstreamError};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use kanjo_api::retry::{self, Action, Event, NodeResponse, Submission, Verdict};
 use kanjo_api::{
     BINARY_MEDIA_TYPE, BatchSubmitResponse, CONNECTION_HEADER, ErrorBody, FORWARDED_HEADER,
-    OUTCOMES_MAX, SubmitOutcome, frames, outcomes_path,
+    OUTCOMES_MAX, SubmitOutcome, outcomes_path,
 };
-use kanjo_auth::{AuthError, Gate, Principal};
+use kanjo_auth::{AuthError, Gate, ON_BEHALF_OF_HEADER, Principal};
 use kanjo_http::ApiError;
+use kanjo_http::submission_stream::Answer;
+use kanjo_limits::Caller;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::decode_signed;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{TransactionId, codec};
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -52,12 +53,24 @@ impl Default for ForwardOptions {
     }
 }
 
+impl ForwardOptions {
+    /// Returns the headers that are the same for all clients.
+    fn headers(self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(BINARY_MEDIA_TYPE));
+        if self.is_node {
+            headers.insert(FORWARDED_HEADER, HeaderValue::from_static("1"));
+        }
+        headers
+    }
+}
+
 /// Forwarding metrics.
 #[derive(Debug, Default)]
 pub struct ForwardCounts {
     /// Submissions received.
     pub submissions: AtomicU64,
-    /// Requests into which the submissions were coalesced.
+    /// Attempts that went as a request of their own, and not on the stream.
     pub requests: AtomicU64,
     /// Attempts beyond the first of each request.
     pub retries: AtomicU64,
@@ -70,9 +83,9 @@ pub struct ForwardCounts {
 }
 
 /// Guard that counts one submission as in flight until dropped.
-pub(crate) struct InFlight(Arc<ForwardCounts>);
+struct InFlight<'a>(&'a ForwardCounts);
 
-impl Drop for InFlight {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
@@ -82,21 +95,20 @@ impl Drop for InFlight {
 pub type Reply = Result<Vec<SubmitOutcome>, ApiError>;
 
 /// Forwards submissions to the leader and resends the same bytes to its successor after a failover.
-#[derive(Clone)]
 pub struct Forwarder {
     pub(crate) upstream: Upstream,
-    pub(crate) lanes: Arc<Lanes>,
+    multiplexer: Multiplexer,
     directory: Arc<dyn Directory>,
     options: ForwardOptions,
-    counts: Arc<ForwardCounts>,
+    counts: ForwardCounts,
 }
 
 /// The state of one request that is being forwarded.
 struct Job<'a> {
     forwarder: &'a Forwarder,
-    headers: HeaderMap,
-    frames: &'a Bytes,
-    ranges: Vec<Range<usize>>,
+    /// The value of [`ON_BEHALF_OF_HEADER`], and the number of the client's connection.
+    client: (HeaderValue, u64),
+    transactions: &'a Transactions,
     deadline: Instant,
     latest: Option<Reply>,
     /// The node that the latest attempt was sent to.
@@ -114,8 +126,9 @@ impl Forwarder {
         options: ForwardOptions,
         gate: Arc<Gate>,
     ) -> Result<Self, AuthError> {
-        let (lanes, counts) = Default::default();
-        Ok(Self { upstream: Upstream::new(gate)?, lanes, directory, options, counts })
+        let upstream = Upstream::new(gate)?;
+        let multiplexer = Multiplexer::new(upstream.clone(), options.headers());
+        Ok(Self { upstream, multiplexer, directory, options, counts: ForwardCounts::default() })
     }
 
     /// Returns the forwarding metrics.
@@ -124,31 +137,26 @@ impl Forwarder {
         &self.counts
     }
 
-    /// Counts a submission, and as in flight until the guard is dropped.
-    pub(crate) fn count_submission(&self) -> InFlight {
-        self.counts.submissions.fetch_add(1, Ordering::Relaxed);
-        self.counts.in_flight.fetch_add(1, Ordering::Relaxed);
-        InFlight(self.counts.clone())
-    }
-
-    /// Sends well-formed `frames` to the leader for `client`, as if from its `connection`.
-    pub(crate) async fn forward(
+    /// Forwards `client`'s transactions to the leader. Returns their outcomes, or the problem that
+    /// the cluster reported, which is `outcome_unknown` if one is still in doubt at the deadline.
+    pub async fn submit(
         &self,
         client: &Principal,
-        connection: u64,
-        frames: &Bytes,
+        caller: &Caller,
+        transactions: Transactions,
     ) -> Reply {
-        self.counts.requests.fetch_add(1, Ordering::Relaxed);
+        self.counts.submissions.fetch_add(1, Ordering::Relaxed);
+        self.counts.in_flight.fetch_add(1, Ordering::Relaxed);
+        let _in_flight = InFlight(&self.counts);
         let mut job = Job {
             forwarder: self,
-            headers: self.headers(client, connection),
-            frames,
-            ranges: frames::split(frames).unwrap_or_default(),
+            client: (client.on_behalf_of(), caller.connection()),
+            transactions: &transactions,
             deadline: Instant::now() + self.options.deadline,
             latest: None,
             last_target: None,
         };
-        match (job.run().await, job.latest) {
+        let reply = match (job.run().await, job.latest) {
             (Verdict::Outcomes(outcomes), _) => Ok(outcomes),
             (Verdict::RelayResponse, Some(latest)) => latest,
             (Verdict::NotAccepted(_), Some(Err(error))) if error.body.status < 500 => Err(error),
@@ -157,18 +165,8 @@ impl Forwarder {
                 self.counts.unknown.fetch_add(1, Ordering::Relaxed);
                 Err(outcome_unknown())
             }
-        }
-    }
-
-    fn headers(&self, client: &Principal, connection: u64) -> HeaderMap {
-        let mut headers = HeaderMap::new();
-        self.upstream.name_client(client, &mut headers);
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(BINARY_MEDIA_TYPE));
-        headers.insert(CONNECTION_HEADER, HeaderValue::from(connection));
-        if self.options.is_node {
-            headers.insert(FORWARDED_HEADER, HeaderValue::from_static("1"));
-        }
-        headers
+        };
+        reply.inspect(|outcomes| note_signatures(caller, outcomes))
     }
 
     /// Looks up the outcomes of transactions, each paired with its position in the request. Queries
@@ -210,7 +208,7 @@ impl Forwarder {
 
 impl Job<'_> {
     async fn run(&mut self) -> Verdict {
-        let mut submission = Submission::new(self.ranges.len());
+        let mut submission = Submission::new(self.transactions.raws.len());
         let mut action = Action::Send { pause_ms: 0 };
         loop {
             let event = match action {
@@ -225,7 +223,7 @@ impl Job<'_> {
                     }
                 }
                 Action::LookUp { positions, pause_ms } => match self.pause(pause_ms).await {
-                    true => self.look_up(&positions).await,
+                    true => Box::pin(self.look_up(&positions)).await,
                     false => Event::Deadline,
                 },
             };
@@ -289,22 +287,17 @@ impl Job<'_> {
     }
 
     /// Sends the submission once and waits for the response as long as the node remains the leader.
-    async fn attempt(&self, leader: &Arc<str>) -> Result<BufferedResponse, UpstreamError> {
-        let url = format!("{leader}/v1/transactions");
-        let (headers, body) = (self.headers.clone(), self.frames.clone());
-        let upstream = &self.forwarder.upstream;
-        let mut sent = std::pin::pin!(upstream.send_buffered(
-            Method::POST,
-            &url,
-            headers,
-            body,
-            self.deadline
-        ));
+    async fn attempt(&self, leader: &Arc<str>) -> Result<Answer, UpstreamError> {
+        let mut sent = std::pin::pin!(self.deliver(leader));
         let mut steps = 0;
         loop {
             tokio::select! {
+                biased;
                 answer = &mut sent => return answer,
                 () = tokio::time::sleep(LEADER_CHECK_INTERVAL) => {}
+            }
+            if Instant::now() >= self.deadline {
+                return Err(UpstreamError::Lost("the submission timed out".to_owned()));
             }
             let now = self.forwarder.directory.leader();
             steps = if now.is_some_and(|now| now != *leader) { steps + 1 } else { 0 };
@@ -314,10 +307,32 @@ impl Job<'_> {
         }
     }
 
+    /// Sends the submission on the stream, or else as a request of its own.
+    async fn deliver(&self, leader: &Arc<str>) -> Result<Answer, UpstreamError> {
+        let Forwarder { upstream, multiplexer, options, counts, .. } = self.forwarder;
+        let ((client, connection), frames) = (&self.client, &self.transactions.frames);
+        match multiplexer.send(leader, (client, *connection), frames).await {
+            Ok(answer) => {
+                upstream.note_timeline(answer.timeline);
+                Ok(answer)
+            }
+            Err(Undelivered::Lost) => Err(UpstreamError::Lost("the stream has ended".to_owned())),
+            Err(Undelivered::Unsent) => {
+                counts.requests.fetch_add(1, Ordering::Relaxed);
+                let (url, mut headers) = (format!("{leader}/v1/transactions"), options.headers());
+                headers.insert(ON_BEHALF_OF_HEADER, client.clone());
+                headers.insert(CONNECTION_HEADER, HeaderValue::from(*connection));
+                let (body, deadline) = (frames.clone(), self.deadline);
+                let sent = upstream.send_buffered(Method::POST, &url, headers, body, deadline);
+                Box::pin(sent).await.map(|it| Answer::of(it.status, &it.headers, it.body))
+            }
+        }
+    }
+
     async fn look_up(&self, positions: &[usize]) -> Event {
         // A transaction that cannot be decoded cannot have been recorded.
         let id = |position: &usize| {
-            let raw = self.frames.get(self.ranges.get(*position)?.clone())?;
+            let raw = self.transactions.raws.get(*position)?;
             decode_signed(raw).ok().map(|(_, id)| (*position, id))
         };
         let ids: Vec<_> = positions.iter().filter_map(id).collect();
@@ -333,14 +348,13 @@ impl Job<'_> {
 }
 
 /// Parses a node's response. Returns `None` if it is not one of this API.
-fn reply_of(response: &BufferedResponse) -> Option<Reply> {
-    if response.status == StatusCode::OK {
+fn reply_of(response: &Answer) -> Option<Reply> {
+    if response.status == 200 {
         let batch = codec::from_bytes::<BatchSubmitResponse>(&response.body).ok()?;
         return Some(Ok(batch.outcomes));
     }
     let error = ApiError::from(serde_json::from_slice::<ErrorBody>(&response.body).ok()?);
-    let wait = response.headers.get(header::RETRY_AFTER).and_then(|it| it.to_str().ok());
-    Some(Err(match wait.and_then(|seconds| seconds.parse().ok()) {
+    Some(Err(match response.retry_after_s {
         Some(seconds) => error.retry_after(seconds),
         None => error,
     }))
@@ -363,4 +377,20 @@ fn indicates_lost_leadership(event: &Event) -> bool {
         }
         other => *other == Event::Lost,
     }
+}
+
+/// Adds what the leader found to the record of the client's connection.
+fn note_signatures(caller: &Caller, outcomes: &[SubmitOutcome]) {
+    let (mut valid, mut bad) = (0, 0);
+    for outcome in outcomes {
+        match outcome {
+            // A replay costs its sender nothing.
+            SubmitOutcome::Recorded { replayed, .. } => valid += usize::from(!replayed),
+            SubmitOutcome::Refused { refusal, .. } => {
+                bad +=
+                    usize::from(matches!(refusal, Refusal::BadSignature | Refusal::InvalidNetting));
+            }
+        }
+    }
+    caller.note_signatures(valid, bad, std::time::Instant::now());
 }

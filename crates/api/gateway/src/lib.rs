@@ -9,9 +9,9 @@
 //! Followers forward submissions to the leader with the same code ([`Forwarder`]).
 //!
 //! # Structure
-//! The gateway is an HTTP client of `kanjo-node`. [`Forwarder`] coalesces submissions and performs
-//! the I/O of the [retry state machine](kanjo_api::retry), [`Nodes`] tracks the leader, and
-//! [`start`] runs the server.
+//! The gateway is an HTTP client of `kanjo-node`. [`Forwarder`] sends the small submissions of all
+//! clients on one stream, and performs the I/O of the [retry state machine](kanjo_api::retry),
+//! [`Nodes`] tracks the leader, and [`start`] runs the server.
 //!
 //! # Invariants
 //! - Retries are idempotent: they resend the unchanged bytes of the submission, and the ledger
@@ -24,10 +24,10 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
-mod coalescer;
 pub mod credentials;
 mod forward;
 mod metrics;
+mod multiplexer;
 mod nodes;
 mod read;
 mod server;

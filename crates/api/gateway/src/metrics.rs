@@ -25,7 +25,7 @@ pub(crate) fn render(gateway: &Gateway) -> String {
     for (name, help, value) in [
         ("requests", "HTTP requests", load(&own.requests)),
         ("submissions", "Submit requests", load(&forward.submissions)),
-        ("forwarded", "Requests into which they were coalesced", load(&forward.requests)),
+        ("unstreamed", "Attempts that went as a request of their own", load(&forward.requests)),
         ("retries", "Retries of submit requests", load(&forward.retries)),
         ("lookups", "Receipts looked up after a retry", load(&forward.lookups)),
         (

@@ -75,7 +75,7 @@ pub(crate) async fn read(
     };
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
     let mut headers = gateway.query_headers(&parts.headers);
-    gateway.forwarder.upstream.name_client(&client, &mut headers);
+    headers.insert(kanjo_auth::ON_BEHALF_OF_HEADER, client.on_behalf_of());
     if parts.uri.path() == ETHEREUM {
         headers.insert(FORWARDED_HEADER, HeaderValue::from_static("1"));
     }

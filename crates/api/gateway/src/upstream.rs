@@ -1,15 +1,16 @@
 //! HTTP client for requests to nodes, with TLS, this server's own key, connection pooling,
 //! timeouts and a response size limit.
 
+use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kanjo_api::timeline::TIMELINE_HEADER;
-use kanjo_auth::{AuthError, Gate, ON_BEHALF_OF_HEADER, Principal, is_safe_for_secrets};
+use kanjo_auth::{AuthError, Gate, is_safe_for_secrets};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +61,7 @@ pub(crate) fn number_in(headers: &HeaderMap, name: &str) -> Option<u64> {
 /// A pool of connections to nodes. Clones are cheap and share the pool.
 #[derive(Debug, Clone)]
 pub(crate) struct Upstream {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: Client<HttpsConnector<HttpConnector>, Body>,
     /// The source of this server's key.
     pub gate: Arc<Gate>,
     pub seen: Arc<Mutex<Seen>>,
@@ -90,20 +91,12 @@ impl Upstream {
     }
 
     /// Forgets the height after a restore, because the new timeline may take long to reach it.
-    fn note_timeline(&self, response: &Response<Incoming>) {
-        let Some(timeline) = number_in(response.headers(), TIMELINE_HEADER) else { return };
+    pub(crate) fn note_timeline(&self, timeline: Option<u64>) {
+        let Some(timeline) = timeline else { return };
         let mut seen = self.seen.lock();
         if seen.timeline.replace(timeline).is_some_and(|old| old != timeline) {
             tracing::warn!(timeline, "the ledger was restored; continuing on its new timeline");
             seen.height = 0;
-        }
-    }
-
-    /// Names the client for whom a request is made. Only an anonymous client of a server without a
-    /// key goes unnamed: any other would get the rights of that key, or of an anonymous client.
-    pub(crate) fn name_client(&self, client: &Principal, headers: &mut HeaderMap) {
-        if client.name().is_some() || self.gate.service_header().is_some() {
-            headers.insert(ON_BEHALF_OF_HEADER, client.on_behalf_of());
         }
     }
 
@@ -114,10 +107,10 @@ impl Upstream {
         method: Method,
         url: &str,
         headers: HeaderMap,
-        body: Bytes,
+        body: impl Into<Body>,
         deadline: Instant,
     ) -> Result<Response<Incoming>, UpstreamError> {
-        let mut request = Request::new(Full::new(body));
+        let mut request = Request::new(body.into());
         *request.method_mut() = method;
         *request.uri_mut() = url.parse().map_err(|_| {
             UpstreamError::NotSent(format!(
@@ -136,7 +129,10 @@ impl Upstream {
             return Err(UpstreamError::NotSent(why.to_owned()));
         }
         match tokio::time::timeout_at(deadline, self.client.request(request)).await {
-            Ok(Ok(response)) => Ok(response).inspect(|it| self.note_timeline(it)),
+            Ok(Ok(response)) => {
+                self.note_timeline(number_in(response.headers(), TIMELINE_HEADER));
+                Ok(response)
+            }
             Ok(Err(error)) if error.is_connect() => Err(UpstreamError::NotSent(with_cause(&error))),
             Ok(Err(error)) => Err(UpstreamError::Lost(with_cause(&error))),
             Err(_) => Err(UpstreamError::Lost("the request timed out".to_owned())),

@@ -9,8 +9,9 @@
 //! - Each [`Submit`] stands for one `POST /v1/transactions`, and is admitted, limited, logged and
 //!   answered as that request would be. Answers come in any order.
 
+use axum::http::{HeaderMap, StatusCode};
 use borsh::{BorshDeserialize, BorshSerialize};
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use kanjo_types::codec;
 use kanjo_types::invariant::narrow;
 use std::time::Duration;
@@ -78,11 +79,11 @@ pub struct Answer {
 impl Answer {
     /// Returns the answer that stands for an HTTP response.
     #[must_use]
-    pub fn of(response: &axum::http::response::Parts, body: Vec<u8>) -> Self {
-        let number = |name| response.headers.get(name)?.to_str().ok()?.parse().ok();
+    pub fn of(status: StatusCode, headers: &HeaderMap, body: Bytes) -> Self {
+        let number = |name| headers.get(name)?.to_str().ok()?.parse().ok();
         let (retry_after_s, timeline) =
             (number("retry-after"), number(kanjo_api::timeline::TIMELINE_HEADER));
-        Self { status: response.status.as_u16(), retry_after_s, timeline, body }
+        Self { status: status.as_u16(), retry_after_s, timeline, body: body.into() }
     }
 }
 

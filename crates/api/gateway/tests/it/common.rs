@@ -1,7 +1,7 @@
 //! A mock cluster with fault injection: small servers that implement the node API over one shared
 //! ledger.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Frame, Incoming};
@@ -11,6 +11,7 @@ use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kanjo_api::{BatchSubmitResponse, ErrorBody, SubmitOutcome, frames};
 use kanjo_client::TransactionBuilder;
+use kanjo_http::submission_stream::{self as wire, Answer, FromNode, ToNode};
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::decode_signed;
@@ -40,6 +41,19 @@ pub enum Fault {
     RecordOne,
 }
 
+/// How the nodes treat submission streams.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Streaming {
+    #[default]
+    Served,
+    /// Respond with 404, as an older version would.
+    Unknown,
+    /// Wait for the end of the request, as a proxy that buffers would.
+    Buffered,
+    /// Fall silent on the first stream, as if a firewall had forgotten its connection.
+    FirstIsSilent,
+}
+
 #[derive(Default)]
 pub struct ClusterState {
     /// The source of each event stream, oldest first.
@@ -62,6 +76,13 @@ pub struct ClusterState {
     pub index_lags: u32,
     /// A transaction for which the whole request is refused.
     pub forbidden: Option<TransactionId>,
+    /// What the nodes do with a request for a submission stream.
+    pub streaming: Streaming,
+    /// The number of submission streams that have been accepted, and of those that have ended.
+    pub streams_opened: usize,
+    pub streams_ended: usize,
+    /// The number of submissions that came as requests of their own.
+    pub unstreamed: usize,
 }
 
 pub struct Cluster {
@@ -146,8 +167,17 @@ async fn handle(
 ) -> Result<Response<Body>, io::Error> {
     let (parts, body) = request.into_parts();
     let path = parts.uri.path().to_owned();
+    if path == wire::PATH {
+        let streaming = state.lock().expect("lock").streaming;
+        return match streaming {
+            Streaming::Served | Streaming::FirstIsSilent => Ok(stream(number, state, body)),
+            Streaming::Unknown => Ok(error(404, "unknown_path")),
+            Streaming::Buffered => std::future::pending().await,
+        };
+    }
     if parts.method == Method::POST {
         let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
+        state.lock().expect("lock").unstreamed += 1;
         let done = submit(number, &state, &body)?;
         match done {
             Some(done) => return Ok(done),
@@ -192,6 +222,51 @@ async fn handle(
     let found = ids.filter_map(|id| state.recorded.get(&id));
     let outcomes = found.map(|(signed, height)| recorded(signed, *height)).collect();
     Ok(response(200, serde_json::to_vec(&BatchSubmitResponse { outcomes }).expect("json")))
+}
+
+/// Serves a submission stream.
+fn stream(number: u16, state: Arc<Mutex<ClusterState>>, request: Incoming) -> Response<Body> {
+    let opened = {
+        let mut state = state.lock().expect("lock");
+        state.streams_opened += 1;
+        state.streams_opened
+    };
+    let next = move |(mut request, mut received): (Incoming, BytesMut)| {
+        let state = state.clone();
+        async move {
+            let Some(Ok(frame)) = request.frame().await else {
+                state.lock().expect("lock").streams_ended += 1;
+                return None;
+            };
+            if opened == 1 && state.lock().expect("lock").streaming == Streaming::FirstIsSilent {
+                std::future::pending::<()>().await;
+            }
+            received.extend_from_slice(frame.data_ref().expect("data"));
+            let answers = answers(number, &state, &mut received).await;
+            Some((answers.map(Frame::data), (request, received)))
+        }
+    };
+    let answers = futures_util::stream::unfold((request, BytesMut::new()), next);
+    Response::new(BodyExt::boxed(http_body_util::StreamBody::new(answers)))
+}
+
+async fn answers(
+    number: u16,
+    state: &Mutex<ClusterState>,
+    received: &mut BytesMut,
+) -> io::Result<Bytes> {
+    let mut out = Vec::new();
+    wire::append(&FromNode::Heartbeat, &mut out);
+    while let Some(message) = wire::take(received, wire::SUBMIT_BYTES_MAX).expect("a message") {
+        if let ToNode::Submit(wire::Submit { id, frames, .. }) = message
+            && let Some(response) = submit(number, state, &frames.into())?
+        {
+            let (head, body) = response.into_parts();
+            let answer = Answer::of(head.status, &head.headers, body.collect().await?.to_bytes());
+            wire::append(&FromNode::Answer(id, answer), &mut out);
+        }
+    }
+    Ok(out.into())
 }
 
 /// Returns a stream of what the test sends to [`ClusterState::events`].

@@ -6,3 +6,4 @@ mod common;
 mod cors;
 mod gateway;
 mod http2;
+mod submission_stream;

@@ -126,7 +126,7 @@ impl Demultiplexer {
             let (head, body) = response.await.into_parts();
             // An empty body is no answer, so the sender would take the outcome as unknown.
             let body = axum::body::to_bytes(body, wire::ANSWER_BYTES_MAX / 2).await;
-            FromNode::Answer(id, Answer::of(&head, body.unwrap_or_default().into()))
+            FromNode::Answer(id, Answer::of(head.status, &head.headers, body.unwrap_or_default()))
         }
     }
 }
