@@ -21,6 +21,8 @@ pub struct MetricsSample {
     pub rss_bytes: u64,
     /// Height up to which checkpoints cover all state.
     pub checkpointed: u64,
+    /// Whether the node leads a cluster.
+    pub is_leader: bool,
 }
 
 impl MetricsSample {
@@ -68,6 +70,7 @@ fn parse(text: &str) -> MetricsSample {
         match name {
             "kanjo_cpu_seconds_total" | "process_cpu_seconds_total" => measure.cpu = value,
             "kanjo_log_bytes_total" => measure.log_bytes = value,
+            "kanjo_is_leader" => measure.is_leader = value > 0.0,
             "kanjo_blocks_total" => measure.blocks = value,
             "kanjo_checkpointed_height" => measure.checkpointed = value as u64,
             "process_resident_memory_bytes" => measure.rss_bytes = value as u64,

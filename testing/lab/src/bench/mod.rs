@@ -51,10 +51,13 @@ pub enum BenchCommand {
         The node runs as a separate process. Payments are signed before timing starts and sent\n\
         over loopback HTTP. Afterwards the total received must equal 1 + 2 + … + N.")]
     Emoney(EmoneyArgs),
-    /// Measure one payment per request, between random accounts, against the batched rate.
-    #[command(after_help = "Example:\n  kanjo bench apps\n  kanjo bench apps --nodes 3 --json\n\n\
-        The same number of payments is sent in batches, as JSON over HTTP/1.1 and HTTP/2, through\n\
-        the Rust client, and through the Wallets Manager. Afterwards the balances are checked.")]
+    /// Measure one payment per request from many clients, and its CPU time against batches.
+    #[command(after_help = "Example:\n  kanjo bench apps\n  kanjo bench apps --nodes 3 --json\n  \
+        kanjo bench apps --gateways 2 --load http1 --load batch\n\n\
+        Each client has its own address and credential, and uses TLS. Each payment has an\n\
+        idempotency key and an external id. The report has the CPU time per payment of every\n\
+        process and, with gateways, a projection to separate machines. Afterwards the balances\n\
+        are checked.")]
     Apps(apps::AppsArgs),
     /// Measure payment cost and restart time as accounts and history grow.
     #[command(after_help = "Example:\n  kanjo bench growth\n  \

@@ -12,7 +12,12 @@ pub const TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Starts a node on the data directory `data` and a free loopback port, and waits until it listens.
 pub fn start(data: &Path, extra_args: &[&str]) -> CliResult<Process> {
-    let mut command = node_command(Command::new(Binary::Kanjo.path()?), data);
+    start_binary(&Binary::Kanjo.path()?, data, extra_args)
+}
+
+/// Works like [`start`], but runs the binary `kanjo`.
+pub fn start_binary(kanjo: &Path, data: &Path, extra_args: &[&str]) -> CliResult<Process> {
+    let mut command = node_command(Command::new(kanjo), data);
     command.args(["--listen", "127.0.0.1:0"]).args(extra_args);
     let mut node = Process::spawn("the node", command, None)?;
     node.wait_ready(TIMEOUT)?;

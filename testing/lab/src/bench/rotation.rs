@@ -1,8 +1,8 @@
 //! `kanjo bench rotation`: the rotation of a Wallets Manager's key, while its customers pay.
 
-use super::apps::UNLIMITED_RATE;
-use super::apps::manager::TestManager;
-use super::{accounts, count, node};
+use super::apps::deployment::{Deployment, Topology};
+use super::apps::manager::{self, TestManager, payment_requests};
+use super::count;
 use clap::Args;
 use kanjo_cli_devnet::load::histogram;
 use kanjo_cli_kit::context::Context;
@@ -10,12 +10,11 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::format::{per_second, seconds};
 use kanjo_cli_kit::output::text::grouped;
 use kanjo_cli_kit::say;
-use kanjo_cli_operate::init::GenesisPlan;
 use serde_json::json;
 use std::time::Instant;
 
-/// Requests in flight.
-const CONCURRENCY: usize = 64;
+/// Clients, each with one request in flight.
+const CLIENTS: usize = 64;
 /// Customers that are created between two updates of the progress bar.
 const CREATED_AT_ONCE: usize = 10_000;
 /// The customers who pay, their money, and the payments that are sent at once.
@@ -36,13 +35,9 @@ pub struct RotationArgs {
 
 /// Runs `kanjo bench rotation`.
 pub fn run(ctx: &Context, args: &RotationArgs) -> CliResult {
-    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
-    let (plan, data) = (accounts::plan(&accounts::operator()?)?, temporary.path().join("ledger"));
-    let genesis = GenesisPlan::create(&plan, &data)?;
-    let node = node::start(&data, &["--limit", UNLIMITED_RATE])?;
-    let (url, customers, payers) = (node.api()?, args.customers, args.customers.min(PAYERS));
-    let manager = TestManager::start(&genesis, url, CONCURRENCY)?;
+    let ledger = Deployment::start(Topology { nodes: 1, gateways: 0, clients: CLIENTS }, None)?;
+    let (customers, payers) = (args.customers, args.customers.min(PAYERS));
+    let mut manager = TestManager::start(&ledger)?;
     let bar = super::bar(ctx, "Customers", customers as u64);
     for first in (0..customers).step_by(CREATED_AT_ONCE) {
         manager.create(first..customers.min(first + CREATED_AT_ONCE))?;
@@ -51,12 +46,13 @@ pub fn run(ctx: &Context, args: &RotationArgs) -> CliResult {
     bar.finish_and_clear();
     manager.top_up(payers, BALANCE)?;
     let flag = if args.compromised { " --compromised" } else { "" };
-    let line = format!("wallets-manager rotate-key --new-key successor --node {url}{flag}");
-    let (runner, start, mut latency_us) = (manager.runner(), Instant::now(), histogram()?);
+    let rotate = manager::command(&ledger, &format!("rotate-key --new-key successor{flag}"));
+    let (start, mut latency_us) = (Instant::now(), histogram()?);
     let (report, elapsed) = std::thread::scope(|scope| {
-        let rotation = scope.spawn(move || runner(&line).map(|report| (report, start.elapsed())));
-        while !rotation.is_finished() {
-            latency_us += manager.pay(payers, PAYMENTS_AT_ONCE)?.latency_us;
+        let rotation = scope.spawn(move || manager::output(rotate).map(|it| (it, start.elapsed())));
+        for first in (0..).step_by(PAYMENTS_AT_ONCE).take_while(|_| !rotation.is_finished()) {
+            let payments = payment_requests(payers, first..first + PAYMENTS_AT_ONCE)?;
+            latency_us += manager.pay(payments)?.latency_us;
         }
         rotation.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })?;

@@ -1,7 +1,7 @@
 //! `kanjo bench zones`: payments in a business zone, from submission to `delivered`, compared with
 //! plain payments in the financial zone of the same run.
 
-use super::apps::{UNLIMITED_RATE, batched, pairs};
+use super::apps::{batches, pairs, send_batches};
 use super::count;
 use clap::Args;
 use kanjo_api::zones::OrderStatus;
@@ -34,6 +34,9 @@ const IN_FLIGHT_MAX: u32 = 8_192;
 const WAITING_CLIENTS: usize = 128;
 /// Timeout for the relayer to make progress.
 const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The setting that lifts the limit on one client's requests per second.
+const UNLIMITED_RATE: &str = "client-rate=100000000";
 
 /// Options of `kanjo bench zones`.
 #[derive(Debug, Args)]
@@ -196,7 +199,8 @@ fn measure(args: &ZonesArgs, network: &ZoneNetwork) -> CliResult<Results> {
         rng: ChaCha8Rng::seed_from_u64(0),
     };
     drain(&financial, pair.business_client(), 0)?;
-    let plain = batched(&financial, &bench.sign_payments(args.payments)?)?;
+    let requests = batches(&bench.sign_payments(args.payments)?);
+    let plain = send_batches(std::slice::from_ref(&financial), &requests)?;
     if let Some(failure) = plain.first_failure {
         return Err(failed(format!("a payment failed: {failure}")));
     }

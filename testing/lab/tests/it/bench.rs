@@ -1,7 +1,7 @@
 //! Runs the benchmarks at small scale and checks their results, but never their speed.
 
 use crate::kanjo;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::Path;
 
 pub(crate) fn bench(dir: &Path, args: &[&str]) -> Value {
@@ -28,20 +28,39 @@ fn the_batched_benchmark_on_a_cluster_conserves_money() {
     let dir = tempfile::tempdir().expect("a directory");
     let json =
         bench(dir.path(), &["emoney", "--nodes", "2", "--accounts", "3000", "--batch", "700"]);
-    assert_eq!(json["received"], serde_json::json!(["4501500", "4501500"]), "{json:#}");
+    assert_eq!(json["received"], json!(["4501500", "4501500"]), "{json:#}");
     assert_eq!(json["phases"][0]["payments"], 3_000, "{json:#}");
+}
+
+/// Returns the values of `field` in a list of objects.
+fn column(list: &Value, field: &str) -> Value {
+    list.as_array().expect("a list").iter().map(|it| it[field].clone()).collect()
 }
 
 /// The benchmark fails unless every payment succeeds once, over each protocol.
 #[test]
 fn single_payments_reach_a_cluster_through_its_gateway() {
     let dir = tempfile::tempdir().expect("a directory");
-    let args =
-        ["apps", "--nodes", "2", "--accounts", "50", "--payments", "400", "--connections", "40"];
+    let args = ["apps", "--nodes", "2", "--accounts", "50", "--payments", "40", "--clients", "8"];
     let json = bench(dir.path(), &args);
-    let loads = json["loads"].as_array().expect("loads");
-    let payments: Vec<_> = loads.iter().map(|load| &load["payments"]).collect();
-    assert_eq!(payments, [400, 400, 400, 400, 100], "{json:#}");
+    assert_eq!(json["addresses"], 8, "{json:#}");
+    assert_eq!(column(&json["loads"], "payments"), json!([40, 40, 4, 1, 40, 10, 40]));
+    let members = ["node-1", "node-2"];
+    let all = [&members[..], &["gateway-1"], &members, &["Wallets Manager", "load generator"]];
+    assert_eq!(column(&json["loads"][5]["processes"], "name"), json!(all.concat()));
+}
+
+#[test]
+fn the_cost_of_single_payments_is_compared_with_batches_and_projected() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let args = "apps --gateways 2 --load batch --load http1 --accounts 9 --payments 50 --clients 4";
+    let json = bench(dir.path(), &args.split(' ').collect::<Vec<_>>());
+    assert_eq!(column(&json["loads"], "load"), json!(["http1", "batch"]), "{json:#}");
+    let single = &json["loads"][0];
+    let roles = ["leader", "gateway", "gateway", "generator"];
+    assert_eq!(column(&single["processes"], "role"), json!(roles));
+    assert!(single["leader_to_batched"].as_f64() > Some(0.0), "{json:#}");
+    assert_eq!(column(&json["projection"]["rates"], "gateways"), json!([1, 2, 4]));
 }
 
 /// The benchmark fails unless the rotation finishes and every payment succeeds.

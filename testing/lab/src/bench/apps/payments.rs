@@ -8,11 +8,13 @@ use kanjo_api::books::TrialBalanceQuery;
 use kanjo_cli_devnet::load::on_all_cores;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::{Client, TransactionBuilder};
+use kanjo_types::label::LabelTarget;
 use kanjo_types::signature::SecretKey;
 use kanjo_types::transaction::SignedTransaction;
 use kanjo_types::{Amount, ChainId, Genesis, Operation, UserId, WalletId};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng as _, SeedableRng as _};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Account n starts with n times this balance, which no run can spend.
@@ -33,6 +35,33 @@ pub struct RandomPayments {
     valid_for: Duration,
     accounts: Vec<Account>,
     rng: ChaCha8Rng,
+    next_order: usize,
+}
+
+/// The ids that an application gives a payment.
+pub struct Order {
+    /// Random, and as long as a UUID.
+    pub idempotency_key: String,
+    /// The order number.
+    pub external_id: String,
+}
+
+impl Order {
+    /// Returns the ids of the order `number`.
+    pub fn new(rng: &mut ChaCha8Rng, number: usize) -> Self {
+        let idempotency_key = format!("key-{:016x}{:016x}", rng.next_u64(), rng.next_u64());
+        Self { idempotency_key, external_id: format!("order-{number:010}") }
+    }
+
+    /// Adds the ids to a transaction whose first operation is the payment.
+    fn identify(&self, builder: TransactionBuilder) -> TransactionBuilder {
+        builder.idempotency_key(&self.idempotency_key).operation(Operation::Label {
+            target: LabelTarget::Operation(0),
+            external_id: Some(self.external_id.clone()),
+            category: None,
+            metadata: BTreeMap::new(),
+        })
+    }
 }
 
 /// Returns `count` pairs of different numbers below `accounts`, which must be at least 2.
@@ -68,11 +97,24 @@ impl RandomPayments {
             valid_for: workload.valid_for,
             accounts,
             rng: ChaCha8Rng::seed_from_u64(0),
+            next_order: 0,
         })
     }
 
     /// Signs the next `count` payments, each of one smallest unit.
     pub fn sign(&mut self, count: usize) -> CliResult<Vec<SignedTransaction>> {
+        self.sign_with(count, &[])
+    }
+
+    /// Works like [`Self::sign`], but gives each payment an idempotency key and an external id.
+    pub fn orders(&mut self, count: usize) -> CliResult<Vec<SignedTransaction>> {
+        let numbers = self.next_order..self.next_order + count;
+        self.next_order = numbers.end;
+        let orders: Vec<Order> = numbers.map(|number| Order::new(&mut self.rng, number)).collect();
+        self.sign_with(count, &orders)
+    }
+
+    fn sign_with(&mut self, count: usize, orders: &[Order]) -> CliResult<Vec<SignedTransaction>> {
         let pairs = pairs(&mut self.rng, self.accounts.len(), count);
         let first_salt = self.rng.next_u64();
         #[allow(clippy::indexing_slicing, reason = "the pairs are indexes of accounts")]
@@ -91,7 +133,11 @@ impl RandomPayments {
                     amount: Amount(1),
                     reference: String::new(),
                 };
-                let builder = TransactionBuilder::new(self.chain, payer.user).operation(transfer);
+                let mut builder =
+                    TransactionBuilder::new(self.chain, payer.user).operation(transfer);
+                if let Some(order) = orders.get(index) {
+                    builder = order.identify(builder);
+                }
                 let salt = first_salt.wrapping_add(index as u64);
                 Ok(builder.valid_for(self.valid_for).body_with_salt(salt).sign(&payer.key))
             })
