@@ -28,6 +28,10 @@ fn nothing_is_lost_while_each_site_is_cut_off() {
     println!("{json:#}");
     assert!(output.status.success() && json["ok"] == true && json["lost"] == 0);
     assert!(json["acknowledged"].as_u64() > Some(0));
+    // No payment can be final before another site has answered.
+    for load in ["alone", "under_load"] {
+        assert!(json["one_way_delays"][load].as_f64() >= Some(2.0));
+    }
     let cuts = json["cuts"].as_array().unwrap();
     let mut sites: Vec<_> = cuts.iter().map(|cut| cut["site"].as_str().unwrap()).collect();
     sites.sort_unstable();

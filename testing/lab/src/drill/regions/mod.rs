@@ -29,7 +29,7 @@ use kanjo_testing::netns::UNPRIVILEGED;
 use kanjo_types::genesis::GenesisWallet;
 use kanjo_types::signature::SecretKey;
 use kanjo_types::{Access, Amount, Genesis};
-use load::{Load, OPERATOR};
+use load::{Load, OPERATOR, Signer};
 use network::{Network, address};
 use report::{Cut, Latency, Report};
 use std::net::SocketAddr;
@@ -60,6 +60,9 @@ const MEMBERS: [(&str, u8, u8); 5] = [
 ];
 /// Clients per executor, each with one payment in flight.
 const CLIENTS: usize = 8;
+/// Payments that are sent one at a time, and the pause after each, in one-way delays.
+const LONE_PAYMENTS: usize = 9;
+const LONE_PAUSE_DELAYS: u32 = 4;
 /// Set once the drill has executed itself in a new network namespace.
 const ISOLATED: &str = "KANJO_DRILL_ISOLATED";
 /// Timeout for one attempt at a payment.
@@ -114,12 +117,13 @@ pub fn run(ctx: &Context, args: &RegionsArgs) -> CliResult {
     let (mut cluster, genesis) = start_cluster(&key, dir, &network)?;
     let members = cluster.members.iter().map(Member::client).collect::<CliResult<_>>()?;
     let drill = Drill { args, network: &network, members, load: Load::default(), shutdown };
+    let alone = drill.pay_alone((&genesis, &key), dir, &cluster.apis())?;
     let mut report = std::thread::scope(|scope| {
         let loads = REGIONS.map(|site| {
             let (load, signer, cluster) = (&drill.load, (&genesis, &key), cluster.apis());
             scope.spawn(move || load.run(signer, site, clients(dir, &cluster, site)?, args.rate))
         });
-        let report = drill.cut_each_site();
+        let report = drill.cut_each_site(alone);
         network.cut(None);
         drill.load.stop.store(true, Ordering::Release);
         for load in loads {
@@ -233,7 +237,18 @@ impl Drill<'_> {
         })
     }
 
-    fn cut_each_site(&self) -> CliResult<Report> {
+    /// Measures payments in the leader's region while nothing else is in flight.
+    fn pay_alone(&self, signer: Signer<'_>, dir: &Path, apis: &[String]) -> CliResult<Latency> {
+        let site = self.leader()?;
+        let clients = clients(dir, apis, site)?;
+        for (number, client) in clients.iter().take(1).cycle().take(LONE_PAYMENTS).enumerate() {
+            self.load.pay(signer, site, client, format!("alone-{number}"))?;
+            std::thread::sleep(self.args.delay * LONE_PAUSE_DELAYS);
+        }
+        Ok(Latency::of(self.load.payments().iter()))
+    }
+
+    fn cut_each_site(&self, alone: Latency) -> CliResult<Report> {
         let start = self.wait_for_payments(&REGIONS, Instant::now())?;
         note("Measuring with all sites connected");
         self.measure()?;
@@ -248,6 +263,7 @@ impl Drill<'_> {
         Ok(Report {
             delay: self.args.delay,
             leader: site_name(leader),
+            alone,
             finality: finality.into(),
             cuts: cuts.collect::<CliResult<_>>()?,
             acknowledged: 0,

@@ -27,6 +27,13 @@ impl Latency {
         Self { payments: times.len(), p50_ms: at(50), p99_ms: at(99) }
     }
 
+    /// Returns the median as a multiple of `delay`, to one decimal.
+    #[allow(clippy::float_arithmetic, reason = "only for display")]
+    fn in_delays(&self, delay: Duration) -> Option<f64> {
+        let p50 = Duration::from_millis(self.p50_ms.filter(|_| !delay.is_zero())?);
+        Some((p50.div_duration_f64(delay) * 10.0).round() / 10.0)
+    }
+
     fn text(&self) -> String {
         match self.p50_ms.zip(self.p99_ms) {
             Some((p50, p99)) => format!("p50 {p50} ms, p99 {p99} ms ({} payments)", self.payments),
@@ -57,6 +64,8 @@ pub struct Report {
     pub delay: Duration,
     /// The region of the leader before the first cut.
     pub leader: &'static str,
+    /// Latency in the leader's region before the load starts.
+    pub alone: Latency,
     /// Latency in each region before the first cut.
     pub finality: Vec<(&'static str, Latency)>,
     pub cuts: Vec<Cut>,
@@ -69,6 +78,12 @@ pub struct Report {
 }
 
 impl Report {
+    /// Returns the one-way delays per payment in the leader's region, alone and under load.
+    fn one_way_delays(&self) -> Option<(f64, f64)> {
+        let (_, loaded) = self.finality.iter().find(|(region, _)| *region == self.leader)?;
+        self.alone.in_delays(self.delay).zip(loaded.in_delays(self.delay))
+    }
+
     fn lines(&self) -> Vec<String> {
         let (delay, leader) = (ms(self.delay), self.leader);
         let mut lines =
@@ -76,6 +91,9 @@ impl Report {
         for (region, latency) in &self.finality {
             lines.push(format!("Finality in {region}: {}", latency.text()));
         }
+        lines.extend(self.one_way_delays().map(|(alone, loaded)| {
+            format!("One-way delays per payment in {leader}: {alone} alone, {loaded} under load")
+        }));
         for cut in &self.cuts {
             let Cut { site, recovery_ms, rejoin_ms, acknowledged_in_isolation, .. } = cut;
             let leader = if cut.had_leader { ", with the leader" } else { "" };
@@ -115,9 +133,12 @@ impl DrillReport for Report {
 
     fn to_json(&self) -> Value {
         let finality = self.finality.iter().map(|(name, it)| ((*name).to_owned(), json!(it)));
+        let delays = self.one_way_delays();
+        let delays = delays.map(|(alone, loaded)| json!({ "alone": alone, "under_load": loaded }));
         json!({
             "ok": self.passed(), "delay_ms": ms(self.delay), "leader": self.leader,
             "finality": Value::Object(finality.collect()), "cuts": self.cuts,
+            "one_way_delays": delays,
             "acknowledged": self.acknowledged, "lost": self.findings.lost.len(),
             "duplicated": self.findings.duplicated.len(),
             "refused_but_recorded": self.findings.refused_but_recorded.len(),
