@@ -2,6 +2,7 @@
 
 use crate::binary::decode;
 use kanjo_api::{BatchSubmitResponse, frames};
+use kanjo_http::submission_stream as stream;
 
 /// Fuzzes the framing of a submit request: the ranges must tile the input, and re-framing them must
 /// reproduce it.
@@ -17,6 +18,21 @@ pub fn http_frames(data: &[u8]) {
         frames::append(transaction.unwrap_or_default(), &mut again);
     }
     assert!(end == data.len() && again == data, "re-framing produced a different request");
+}
+
+/// Checks that the messages read from a submission stream encode to the bytes that they came from.
+fn read_stream<T: borsh::BorshSerialize + borsh::BorshDeserialize>(data: &[u8]) {
+    let (mut received, mut again) = (data.into(), Vec::new());
+    while let Ok(Some(message)) = stream::take::<T>(&mut received, stream::SUBMIT_BYTES_MAX) {
+        stream::append(&message, &mut again);
+    }
+    assert!([&again[..], &received[..]].concat() == data, "re-encoding changed the stream");
+}
+
+/// Fuzzes both directions of a submission stream.
+pub fn submission_stream(data: &[u8]) {
+    read_stream::<stream::ToNode>(data);
+    read_stream::<stream::FromNode>(data);
 }
 
 /// Fuzzes the response to a submit request.

@@ -33,7 +33,7 @@ pub mod transport;
 pub mod wire;
 pub mod zones;
 
-pub use api::{http_frames, submit_answer};
+pub use api::{http_frames, submission_stream, submit_answer};
 pub use auth::api_access;
 pub use bank_files::bank_file;
 pub use binary::{
@@ -62,6 +62,7 @@ pub type Target = fn(&[u8]);
 pub const TARGETS: &[(&str, Target)] = &[
     ("amount_text", amount_text),
     ("api_access", api_access),
+    ("submission_stream", submission_stream),
     ("bank_file", bank_file),
     ("bridge_batch", bridge_batch),
     ("checkpoint", checkpoint),

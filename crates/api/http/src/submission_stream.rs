@@ -1,5 +1,5 @@
 //! The messages of a submission stream, on which a gateway or a follower sends the small
-//! submissions of all its clients to the leader. `spec/format-links.md` specifies it.
+//! submissions of all its clients to the leader. `spec/format-submission-stream.md` specifies it.
 //!
 //! A stream is one `POST` to [`PATH`], whose request body and response body both stay open. Each is
 //! a sequence of `length: u32 little-endian, Borsh message`. HTTP/2 would multiplex the requests

@@ -58,6 +58,7 @@ mod slow_lane;
 mod splits;
 mod statistics;
 mod sub_chains;
+mod submission_stream;
 mod timelines;
 mod timers;
 mod zones;

@@ -3,7 +3,7 @@
 //!
 //! # Invariants
 //! - Each request carries the headers that opened the stream, so the sender's own credential is
-//!   checked for every submission, and a revocation needs no reconnection.
+//!   checked for every submission. The guard ends the stream once that is no longer valid.
 //! - Each runs as a task of its own, so none waits for another or for a slow reader.
 //! - Nothing more is read while the sender does not read its answers.
 

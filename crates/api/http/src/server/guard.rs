@@ -67,9 +67,8 @@ pub(crate) struct Guard {
 /// Admits or refuses a request. Handlers find the [`kanjo_auth::Principal`] in its extensions.
 pub(crate) async fn guard(guard: Arc<Guard>, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
-    if let Some(demultiplexer) = Demultiplexer::of(&guard, &parts) {
-        parts.extensions.insert(demultiplexer);
-    }
+    let demultiplexer = Demultiplexer::of(&guard, &parts);
+    let opens_stream = demultiplexer.map(|it| parts.extensions.insert(it)).is_some();
     // The accept loop adds the peer to every request.
     let peer = parts.extensions.remove::<Peer>().ok_or(Denial::NoCredential);
     let pass = match peer.and_then(|peer| guard.gate.admit(&mut parts, &peer)) {
@@ -89,7 +88,8 @@ pub(crate) async fn guard(guard: Arc<Guard>, request: Request) -> Response {
     let response = enforce(Request::from_parts(parts, body), &guard.handlers).await;
     record(&mut pass, &response);
     let media_type = response.headers().get(header::CONTENT_TYPE);
-    match media_type.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream")) {
+    let has_events = media_type.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
+    match has_events || (opens_stream && response.status().is_success()) {
         true => response.map(|events| while_valid(events, pass)),
         false => response,
     }

@@ -247,6 +247,16 @@ fn api(corpus: &mut Corpus) {
     outcomes = Refusal::ALL.iter().map(refused).collect();
     corpus.push(("submit_answer", codec::to_bytes(&BatchSubmitResponse { outcomes })));
     corpus.push(("submit_answer", codec::to_bytes(&BatchSubmitResponse { outcomes: Vec::new() })));
+    {
+        use kanjo_http::submission_stream::{Answer, FromNode, Submit, ToNode, append};
+        let (mut sent, mut answered) = (Vec::new(), Vec::new());
+        let submit = Submit { id: 1, connection: 2, client: b"{}".to_vec(), frames: vec![0; 4] };
+        [ToNode::Submit(submit), ToNode::Heartbeat].iter().for_each(|it| append(it, &mut sent));
+        let answer = Answer { status: 429, retry_after_s: Some(1), timeline: None, body: vec![1] };
+        append(&FromNode::Answer(1, answer), &mut answered);
+        append(&FromNode::Closing("stopping".to_owned()), &mut answered);
+        corpus.extend([("submission_stream", sent), ("submission_stream", answered)]);
+    }
     let (user, hash) = (kanjo_types::UserId([1; 16]), "ab".repeat(32));
     let rights = format!(r#""name":"shop","scopes":["submit","read-own"],"users":["{user}"]"#);
     let fingerprint = format!(r#""fingerprint":{{"key_sha256":"{hash}"}}"#);
