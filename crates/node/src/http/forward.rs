@@ -78,8 +78,8 @@ pub(super) async fn forward(api: &Api, client: &Principal, transactions: Transac
 }
 
 /// Carries the small submissions of a gateway's or a follower's clients. Both bodies stay open, and
-/// are sequences of messages; `spec/format-submission-stream.md` specifies them. Each submission is admitted,
-/// limited and logged as a request of its client.
+/// are sequences of messages; `spec/format-submission-stream.md` specifies them. Each submission is
+/// admitted, limited and logged as a request of its client.
 #[utoipa::path(post, path = "/v1/cluster/submissions", tag = "cluster", operation_id = "stream_submissions",
     request_body(content((schema::Binary = "application/octet-stream"))),
     responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "The answers.")))]
