@@ -127,6 +127,7 @@ async fn replace_entries(member: &Arc<Member>, body: &Bytes) -> Option<Bytes> {
         message.extend_from_slice(&stored);
         at = end;
     }
+    message.extend_from_slice(body.get(at..)?);
     Some(message.into())
 }
 

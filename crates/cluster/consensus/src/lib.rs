@@ -34,6 +34,7 @@ mod network;
 pub mod participation;
 pub mod raft;
 mod reconfiguration;
+mod replication;
 mod state_machine;
 pub mod traits;
 pub mod types;

@@ -1,32 +1,33 @@
 //! Raft RPC client and server on top of the bus.
 //!
 //! ```text
-//!  Raft ─▶ Peer ─┬─ topic append: entries ──────────┬─▶ Server: checks proposals ─▶ Raft
-//!                ├─ topic elect: heartbeats, votes ─┤
-//!                └─ topic transfer ─────────────────┘
+//!  Raft ─▶ Peer ─┬─ topic append: entries ───────────────────┬─▶ Server: checks proposals ─▶ Raft
+//!                ├─ topic elect: heartbeats, commits, votes ─┤
+//!                └─ topic transfer ──────────────────────────┘
 //! ```
 //! Each topic is a separate lane, so entries never cause head-of-line blocking for heartbeats.
+//! Appends are [pipelined](crate::replication).
 
 use crate::entry::Entry;
 use crate::log::LogReader;
 use crate::participation::{Participation, check_against_applied};
+use crate::replication::{AppendResult, Pipeline, Reorderer};
 use crate::state_machine::StateMachine;
 use crate::traits::{ProposalCheck, ProposalError, ProposalSigner};
-use crate::types::{LeaderVote, Types};
+use crate::types::{EntryId, LeaderVote, Types};
 use crate::wire::{self, ElectKind};
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, TryFutureExt as _};
 use kanjo_transport::bus::{Bus, BusError, Topic};
-use kanjo_types::invariant::guaranteed;
-use openraft::alias::SnapshotOf;
+use openraft::alias::{InstantOf, SnapshotOf};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::TypeConfigExt as _;
 use openraft::vote::RaftLeaderId;
@@ -39,10 +40,7 @@ use std::io;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The append timeout grows by 1 ms for this many bytes, which allows for a slow network and disk
-/// (about 16 MiB/s).
-const BYTES_PER_MS: usize = 16 << 10;
+use tokio::sync::oneshot;
 
 /// Interval at which a throttled follower rechecks its apply backlog.
 const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -58,31 +56,36 @@ pub(crate) struct Network<R> {
     pub(crate) runtime: PhantomData<fn() -> R>,
 }
 
-/// The RPC client for one node.
-pub(crate) struct Peer<R> {
+/// The route to one node.
+pub(crate) struct Link<R> {
     id: u16,
-    to: u16,
-    bus: Arc<dyn Bus>,
-    append_timeout: Duration,
-    heartbeats: bool,
-    log: LogReader,
-    /// Requests in the current stream. A probe for the matching entry is a stream of one.
-    streamed: u64,
+    pub(crate) to: u16,
+    pub(crate) bus: Arc<dyn Bus>,
+    pub(crate) append_timeout: Duration,
     runtime: PhantomData<fn() -> R>,
 }
 
-impl<R> Network<R> {
+/// The RPC client for one node.
+pub(crate) struct Peer<R: AsyncRuntime> {
+    link: Link<R>,
+    heartbeats: bool,
+    log: LogReader,
+    late_heartbeat: Arc<Mutex<Option<LateHeartbeat<R>>>>,
+}
+
+/// The response to a heartbeat that Raft no longer waits for.
+struct LateHeartbeat<R: AsyncRuntime> {
+    sent_at: InstantOf<Types<R>>,
+    prev: Option<EntryId>,
+    answer: Bytes,
+}
+
+impl<R: AsyncRuntime> Network<R> {
     fn peer(&self, target: u64, heartbeats: bool) -> Peer<R> {
-        Peer {
-            id: self.id,
-            to: wire::number_of(target),
-            bus: self.bus.clone(),
-            append_timeout: self.append_timeout,
-            heartbeats,
-            log: self.log.clone(),
-            streamed: 0,
-            runtime: PhantomData,
-        }
+        let Self { id, append_timeout, runtime, .. } = *self;
+        let (to, bus) = (wire::number_of(target), self.bus.clone());
+        let link = Link { id, to, bus, append_timeout, runtime };
+        Peer { link, heartbeats, log: self.log.clone(), late_heartbeat: Arc::default() }
     }
 }
 
@@ -98,28 +101,37 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Network<R> {
     }
 }
 
-impl<R: AsyncRuntime> Peer<R> {
-    async fn call(
+impl<R> Clone for Link<R> {
+    fn clone(&self) -> Self {
+        Self { bus: self.bus.clone(), ..*self }
+    }
+}
+
+impl<R: AsyncRuntime> Link<R> {
+    pub(crate) fn call(
         &self,
         topic: Topic,
         action: RPCTypes,
         body: Bytes,
         ttl: Duration,
-    ) -> Result<Bytes, RPCError<Types<R>>> {
-        self.bus.call(self.to, topic, body, ttl).await.map_err(|error| match error {
-            BusError::Timeout => {
-                let (id, target) = (u64::from(self.id), u64::from(self.to));
-                RPCError::Timeout(Timeout { action, id, target, timeout: ttl })
-            }
+    ) -> impl Future<Output = Result<Bytes, RPCError<Types<R>>>> + Send + use<R> {
+        let timeout = self.timeout(action, ttl);
+        self.bus.call(self.to, topic, body, ttl).map_err(|error| match error {
+            BusError::Timeout => timeout,
             // `Unreachable` makes openraft retry with backoff.
             error => RPCError::Unreachable(Unreachable::new(&error)),
         })
     }
+
+    fn timeout(&self, action: RPCTypes, timeout: Duration) -> RPCError<Types<R>> {
+        let (id, target) = (u64::from(self.id), u64::from(self.to));
+        RPCError::Timeout(Timeout { action, id, target, timeout })
+    }
 }
 
-type AppendResults<'s, R> = BoxStream<'s, Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>>>;
+type AppendResults<'s, R> = BoxStream<'s, AppendResult<R>>;
 
-fn malformed<R: AsyncRuntime>(error: crate::DecodeError) -> RPCError<Types<R>> {
+pub(crate) fn malformed<R: AsyncRuntime>(error: crate::DecodeError) -> RPCError<Types<R>> {
     RPCError::Network(NetworkError::new(&error))
 }
 
@@ -134,50 +146,45 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
     where
         S: Stream<Item = AppendEntriesRequest<Types<R>>> + OptionalSend + Unpin + 'static,
     {
-        self.streamed = 0;
-        stream_append_sequential(self, input, option)
+        if self.heartbeats {
+            return stream_append_sequential(self, input, option);
+        }
+        let results: AppendResults<'s, R> =
+            Box::pin(Pipeline::start(self.link.clone(), self.log.clone(), input));
+        Box::pin(std::future::ready(Ok(results)))
     }
 
+    // Sends a heartbeat. openraft waits for less than one heartbeat interval, which is shorter than
+    // a round trip between regions, and an idle leader would lose its lease. A recent response to
+    // an earlier heartbeat therefore counts too. Only liveness depends on the lease.
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
-        let action = RPCTypes::AppendEntries;
-        if self.heartbeats && request.entries.is_empty() {
-            let body = wire::encode_append(Some(ElectKind::Heartbeat), &request, &[]);
-            let answer = self.call(Topic::Elect, action, body, option.soft_ttl()).await?;
-            return wire::decode_append_response(answer).map_err(malformed);
-        }
-        let count = wire::entries_that_fit(&request.entries);
-        let entries = guaranteed(request.entries.get(..count), "a prefix of the entries fits");
-        let body = wire::encode_append(None, &request, entries);
-        let for_size = Duration::from_millis((body.len() / BYTES_PER_MS) as u64);
-        let ttl = self.append_timeout.max(option.soft_ttl()) + for_size;
-        let answer = self.call(Topic::Append, action, body, ttl).await?;
-        let response = wire::decode_append_response(answer).map_err(malformed)?;
-        let last = entries.last().map(Entry::id);
-        self.streamed = self.streamed.saturating_add(1);
+        assert!(request.entries.is_empty(), "entries are sent by `stream_append`");
+        let (action, ttl) = (RPCTypes::AppendEntries, self.link.append_timeout);
+        let (sent_at, prev) = (Types::<R>::now(), request.prev_log_id);
+        let body = wire::encode_append(Some(ElectKind::Heartbeat), &request, &[], false);
+        let call = self.link.call(Topic::Elect, action, body, ttl);
+        let ((respond, response), late) = (oneshot::channel(), self.late_heartbeat.clone());
+        drop(R::spawn(async move {
+            if let Err(Ok(answer)) = respond.send(call.await) {
+                *late.lock() = Some(LateHeartbeat { sent_at, prev, answer });
+            }
+        }));
+        let response = R::timeout(option.soft_ttl(), response).await;
+        let late = self.late_heartbeat.lock().take().filter(|late| sent_at - late.sent_at < ttl);
+        let decode = |answer| wire::decode_append_response(answer).map_err(malformed);
+        let (asked_for, response) = match (response, late) {
+            (Ok(Ok(answer)), _) => (prev, decode(answer?)?),
+            (_, Some(late)) => (late.prev, decode(late.answer)?),
+            (_, None) => return Err(self.link.timeout(action, option.soft_ttl())),
+        };
         match response {
-            // The follower is ahead of these entries because it has installed a snapshot. Skip to
-            // its position, or it would be sent the whole log. openraft allows the skip while it
-            // streams entries, but not while it probes for the end of the follower's log.
-            AppendEntriesResponse::PartialSuccess(Some(to))
-                if last.is_some_and(|last| last.index < to.index) =>
-            {
-                let skips = self.streamed > 1
-                    && self.log.id_at(to.index).is_ok_and(|ours| ours == Some(to));
-                tracing::debug!(follower = self.to, %to, skips, "the follower has a snapshot");
-                Ok(AppendEntriesResponse::PartialSuccess(if skips { Some(to) } else { last }))
-            }
-            AppendEntriesResponse::Success if count < request.entries.len() => {
-                Ok(AppendEntriesResponse::PartialSuccess(last))
-            }
-            AppendEntriesResponse::PartialSuccess(to)
-                if !entries.iter().any(|entry| Some(entry.id()) == to) =>
-            {
-                let why = "the follower acknowledged entries that were not sent".to_owned();
-                Err(malformed(crate::DecodeError { what: "append response", why }))
+            // Raft takes a conflict to be about this heartbeat's entry.
+            AppendEntriesResponse::Conflict if prev.is_none() || asked_for != prev => {
+                Err(self.link.timeout(action, option.soft_ttl()))
             }
             response => Ok(response),
         }
@@ -189,7 +196,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
         let body = wire::encode_vote_request(ElectKind::Vote, &request);
-        let answer = self.call(Topic::Elect, RPCTypes::Vote, body, option.soft_ttl()).await?;
+        let answer = self.link.call(Topic::Elect, RPCTypes::Vote, body, option.soft_ttl()).await?;
         wire::decode_vote_response(answer).map_err(malformed)
     }
 
@@ -200,7 +207,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
         let body = wire::encode_vote_request(ElectKind::PreVote, &request);
-        let answer = self.call(Topic::Elect, RPCTypes::Vote, body, option.soft_ttl()).await?;
+        let answer = self.link.call(Topic::Elect, RPCTypes::Vote, body, option.soft_ttl()).await?;
         wire::decode_vote_response(answer).map_err(malformed)
     }
 
@@ -220,8 +227,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
             entries: Vec::new(),
             leader_commit: None,
         };
-        let body = wire::encode_append(None, &request, &[]);
-        let answer = self.bus.call(self.to, Topic::Append, body, self.append_timeout).await;
+        let body = wire::encode_append(None, &request, &[], false);
+        let ttl = self.link.append_timeout;
+        let answer = self.link.call(Topic::Append, RPCTypes::InstallSnapshot, body, ttl).await;
         match answer.ok().and_then(|answer| wire::decode_append_response::<R>(answer).ok()) {
             Some(AppendEntriesResponse::Success) => Ok(SnapshotResponse::new(vote)),
             Some(AppendEntriesResponse::HigherVote(higher)) if higher > vote => {
@@ -241,7 +249,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
     ) -> Result<TransferLeaderResponse<Types<R>>, RPCError<Types<R>>> {
         let body = wire::encode_transfer(&request);
         let (topic, action) = (Topic::Transfer, RPCTypes::TransferLeader);
-        let answer = self.call(topic, action, body, option.soft_ttl()).await?;
+        let answer = self.link.call(topic, action, body, option.soft_ttl()).await?;
         wire::decode_transfer_response(answer).map_err(malformed)
     }
 }
@@ -263,6 +271,7 @@ pub(crate) struct Server<R: AsyncRuntime> {
     /// Maximum time for which a catch-up append is delayed; well below the leader's timeout.
     pub(crate) throttle_max: Duration,
     pub(crate) participation: Mutex<Participation>,
+    pub(crate) reorderer: Reorderer,
 }
 
 impl<R: AsyncRuntime> Server<R> {
@@ -273,12 +282,8 @@ impl<R: AsyncRuntime> Server<R> {
         topic: Topic,
         body: Bytes,
     ) -> Result<Bytes, RpcError> {
-        if self.signer.is_blocked() {
-            return Err(RpcError::SignerBlocked);
-        }
-        let participation = *self.participation.lock();
+        let participation = self.admit()?;
         let allow = |is_allowed: bool| is_allowed.then_some(()).ok_or(RpcError::Recovering);
-        allow(participation != Participation::Suspended)?;
         match topic {
             Topic::Append => self.append(from, body).await,
             Topic::Elect => {
@@ -314,26 +319,47 @@ impl<R: AsyncRuntime> Server<R> {
         }
     }
 
+    /// Returns this node's participation, or the reason why it serves no requests.
+    fn admit(&self) -> Result<Participation, RpcError> {
+        if self.signer.is_blocked() {
+            return Err(RpcError::SignerBlocked);
+        }
+        Some(*self.participation.lock())
+            .filter(|participation| *participation != Participation::Suspended)
+            .ok_or(RpcError::Recovering)
+    }
+
     /// Applies backpressure, so that a lagging replica receives entries about as fast as it applies
     /// them. Otherwise it would have to read gigabytes back from disk, and would load the leader
     /// and the disk meanwhile. Only entries that are already committed without this node are
     /// delayed.
-    async fn throttle_catch_up(&self, request: &AppendEntriesRequest<Types<R>>) {
+    async fn throttle_catch_up(
+        &self,
+        request: &AppendEntriesRequest<Types<R>>,
+        arrived_at: InstantOf<Types<R>>,
+    ) {
         let is_committed = |last: &Entry| request.leader_commit >= Some(last.id());
         if !request.entries.last().is_some_and(is_committed) {
             return;
         }
-        let until = Types::<R>::now() + self.throttle_max;
+        let until = arrived_at + self.throttle_max;
         while self.log.has_apply_backlog() && Types::<R>::now() < until {
             R::sleep(BACKLOG_POLL_INTERVAL).await;
         }
     }
 
     async fn append(&self, from: u16, body: Bytes) -> Result<Bytes, RpcError> {
-        let mut request = wire::decode_append::<R>(body)?;
+        let arrived_at = Types::<R>::now();
+        let (mut request, is_pipelined) = wire::decode_append::<R>(body)?;
         check_sender(from, &request.vote)?;
+        if let Some(prev) = request.prev_log_id.filter(|_| is_pipelined) {
+            self.reorderer.wait_for::<R>(&self.log, prev).await?;
+            // The node may have been suspended in the meantime.
+            self.admit()?;
+        }
+        let _appending = request.entries.first().map(|_| self.reorderer.appending());
         check_against_applied(&self.log, &request)?;
-        self.throttle_catch_up(&request).await;
+        self.throttle_catch_up(&request, arrived_at).await;
         let term = request.vote.leader_id().term();
         let checked = request.entries.iter().map(|entry| {
             self.check(from, term, entry)?;
@@ -402,6 +428,9 @@ pub enum RpcError {
     /// The leader's log differs from an entry that this node has applied.
     #[error("the leader's log contradicts the committed entry at height {0}")]
     ContradictsApplied(u64),
+    /// The entry before a pipelined append has not arrived.
+    #[error("the entry at height {0}, which precedes this append, has not arrived")]
+    Gap(u64),
     /// The topic does not belong to Raft.
     #[error("Raft does not handle requests on topic {0}")]
     Topic(Topic),

@@ -21,10 +21,12 @@ use crate::network::RpcError;
 use crate::network::{Network, Server};
 use crate::participation::Participation;
 use crate::reconfiguration::{Reconfigurator, TargetConfig, finish_interrupted};
+use crate::replication::Reorderer;
 use crate::state_machine::StateMachine;
 use crate::traits::{ProposalCheck, ProposalSigner, Sink};
 use crate::types::{Leader, LeaderVote, Types, entry_id};
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use kanjo_transport::bus::{BoxFuture, Bus, Topic};
 use openraft::alias::{SerdeInstantOf, WatchReceiverOf, WatchSenderOf};
 use openraft::async_runtime::watch::{WatchReceiver, WatchSender};
@@ -58,8 +60,8 @@ pub struct RaftConfig {
     /// Upper bound of the election timeout, and the leader lease: a follower votes for no other
     /// node for this long after it last heard from the leader.
     pub election_max_ms: u64,
-    /// Timeout for replicating a small batch to a follower's disk; large batches get longer. If a
-    /// response is lost, the follower receives no further entries for this long.
+    /// Timeout for replicating a small batch to a follower's disk; large batches get longer. If the
+    /// last append before a pause is lost, it is resent after this long.
     pub append_timeout_ms: u64,
     /// Maximum entries per AppendEntries request.
     pub entries_per_append: u64,
@@ -293,6 +295,7 @@ impl<R: AsyncRuntime> RaftNode<R> {
             log,
             throttle_max: hold_max,
             participation,
+            reorderer: Reorderer::default(),
         };
         let (sender, state) =
             Types::<R>::watch_channel(status_from_metrics(&raft.metrics().borrow_watched()));
@@ -450,6 +453,14 @@ impl<R: AsyncRuntime> RaftNode<R> {
     ) -> BoxFuture<'static, Result<Bytes, RpcError>> {
         let inner = self.inner.clone();
         Box::pin(async move { inner.server.handle(from, topic, body).await })
+    }
+
+    /// Handles a one-way message on the `elect` topic: a heartbeat with a new commit index. Never
+    /// waits, and drops the message if Raft's queue is full.
+    pub fn handle_message(&self, from: u16, body: Bytes) {
+        // The first poll queues the heartbeat. Only the response is left to wait for.
+        let handling = self.inner.server.handle(from, Topic::Elect, body);
+        drop(tokio::task::unconstrained(handling).now_or_never());
     }
 
     /// Submits a block to the log, after those proposed earlier in `term`. Do not call this

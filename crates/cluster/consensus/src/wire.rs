@@ -7,6 +7,7 @@
 //! topic transfer := transfer
 //!
 //! append        := vote prev:option-id commit:option-id count:u32 (length:u32 entry)*count
+//!                  pipelined:flag
 //! append-resp   := 0:u8 (success) | 1:u8 (conflict) | 2:u8 vote (higher vote)
 //!                | 3:u8 option-id (accepted up to here)
 //! vote-req      := vote last:option-id transfer:flag
@@ -16,7 +17,8 @@
 //! vote          := term:u64 number:u16 committed:flag
 //! option-id     := 0:u8 | 1:u8 term:u64 index:u64
 //! ```
-//! Entry indexes are implicit: they follow `prev` consecutively.
+//! Entry indexes are implicit: they follow `prev` consecutively. An append is `pipelined` if `prev`
+//! is still in flight. A heartbeat may also be a one-way message; see [`crate::replication`].
 
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::types::{EntryId, LeaderVote, Types, entry_id};
@@ -115,6 +117,7 @@ pub(crate) fn encode_append<R: AsyncRuntime>(
     kind: Option<ElectKind>,
     request: &AppendEntriesRequest<Types<R>>,
     entries: &[Entry],
+    is_pipelined: bool,
 ) -> Bytes {
     let bytes: usize = entries.iter().map(|entry| 4 + entry.stored().len()).sum();
     let mut out = Vec::with_capacity(bytes + APPEND_HEAD_BYTES_MAX);
@@ -130,12 +133,14 @@ pub(crate) fn encode_append<R: AsyncRuntime>(
         out.extend_from_slice(&length.to_le_bytes());
         out.extend_from_slice(entry.stored());
     }
+    out.push(u8::from(is_pipelined));
     out.into()
 }
 
+/// Returns an append request, and whether it is pipelined.
 pub(crate) fn decode_append<R: AsyncRuntime>(
     body: Bytes,
-) -> Result<AppendEntriesRequest<Types<R>>, DecodeError> {
+) -> Result<(AppendEntriesRequest<Types<R>>, bool), DecodeError> {
     let mut input = Cursor::new("append", &body);
     let vote = take_vote(&mut input)?;
     let (prev_log_id, leader_commit) = (take_id(&mut input)?, take_id(&mut input)?);
@@ -154,8 +159,9 @@ pub(crate) fn decode_append<R: AsyncRuntime>(
         entries.push(entry);
         index = index.checked_add(1).ok_or_else(|| input.error("log index overflow"))?;
     }
+    let is_pipelined = input.flag()?;
     input.end()?;
-    Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
+    Ok((AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }, is_pipelined))
 }
 
 pub(crate) fn encode_append_response<R: AsyncRuntime>(
@@ -343,12 +349,12 @@ mod tests {
     fn appends_round_trip_with_consecutive_indexes() {
         for (prev, count) in [(Some(8), 3), (None, 2), (Some(8), 0)] {
             let request = request(prev, count);
-            let bytes = encode_append(None, &request, &request.entries);
-            let parts = |r: AppendEntriesRequest<Types<R>>| {
-                (r.vote, r.prev_log_id, r.leader_commit, r.entries)
+            let bytes = encode_append(None, &request, &request.entries, count > 2);
+            let parts = |(r, is_pipelined): (AppendEntriesRequest<Types<R>>, bool)| {
+                (r.vote, r.prev_log_id, r.leader_commit, r.entries, is_pipelined)
             };
             let decode = |bytes| decode_append::<R>(bytes).map(parts);
-            assert_decodes_exactly(&bytes, &parts(request), decode);
+            assert_decodes_exactly(&bytes, &parts((request, count > 2)), decode);
         }
     }
 
@@ -359,17 +365,20 @@ mod tests {
         let prev = "0104000000000000000800000000000000";
         let commit = "0104000000000000000700000000000000";
         let entry = hex(request.entries[0].stored());
-        let text = [vote, prev, commit, "01000000", "4c000000", &entry].concat();
-        assert_eq!(hex(&encode_append(None, &request, &request.entries)), text);
-        let heartbeat = ["00", vote, prev, commit, "00000000"].concat();
-        assert_eq!(hex(&encode_append(Some(ElectKind::Heartbeat), &request, &[])), heartbeat);
+        let text = [vote, prev, commit, "01000000", "4c000000", &entry, "01"].concat();
+        assert_eq!(hex(&encode_append(None, &request, &request.entries, true)), text);
+        let heartbeat = ["00", vote, prev, commit, "00000000", "00"].concat();
+        assert_eq!(
+            hex(&encode_append(Some(ElectKind::Heartbeat), &request, &[], false)),
+            heartbeat
+        );
     }
 
     #[test]
     fn an_append_whose_index_overflows_is_rejected() {
         let mut request = request(None, 1);
         request.prev_log_id = Some(entry_id(1, u64::MAX));
-        let bytes = encode_append(None, &request, &request.entries);
+        let bytes = encode_append(None, &request, &request.entries, false);
         assert!(decode_append::<R>(bytes).unwrap_err().to_string().contains("index overflow"));
     }
 
@@ -389,7 +398,7 @@ mod tests {
         assert_eq!(entries_that_fit(&entries), 1);
         let mut request = request(Some(0), 0);
         request.entries = entries.to_vec();
-        assert!(encode_append(None, &request, &entries[..1]).len() <= APPEND_BYTES_MAX);
+        assert!(encode_append(None, &request, &entries[..1], false).len() <= APPEND_BYTES_MAX);
     }
 
     #[test]

@@ -235,6 +235,7 @@ impl Handler for Router {
                     routes.cluster.record_suspicion(from, why.to_string());
                 }
             }
+            Topic::Elect => routes.raft.handle_message(from, body),
             Topic::Final => routes.on_announcement(from, &body),
             _ => {}
         }

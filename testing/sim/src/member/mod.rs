@@ -308,6 +308,9 @@ impl Member {
 
     /// Handles a one-way message from another member.
     pub(crate) fn handle_message(&self, from: u16, topic: Topic, body: Bytes) {
+        if let Some(raft) = self.raft().filter(|_| self.is_alive() && topic == Topic::Elect) {
+            return raft.handle_message(from, body);
+        }
         if !self.is_alive() || topic != Topic::Votes {
             return;
         }

@@ -48,7 +48,7 @@ use std::ops::{Bound, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::spawn_blocking;
 use writer::{Backend, Group, Writer};
 
@@ -78,6 +78,8 @@ pub struct LogParts {
 struct Shared {
     disk: kanjo_store::log::LogReader,
     state: Mutex<State>,
+    /// Notified when the last or the committed entry advances.
+    advanced: Notify,
     /// Whether appends are blocked by a full disk.
     is_disk_full: AtomicBool,
     write_mode: WriteMode,
@@ -195,6 +197,26 @@ impl LogReader {
     pub(crate) fn id_at(&self, index: u64) -> io::Result<Option<EntryId>> {
         let last = self.shared.state.lock().last.filter(|last| last.index == index);
         if last.is_some() { Ok(last) } else { Ok(self.entry(index)?.map(|entry| entry.id())) }
+    }
+
+    /// Waits until the log, durable or not, is at least as up to date as one that ends with `id`.
+    pub(crate) async fn reaches(&self, id: EntryId) {
+        self.wait_for(|state| state.last.filter(|last| *last >= id)).await;
+    }
+
+    /// Waits until an entry after `id` is committed, and returns the last one.
+    pub(crate) async fn committed_after(&self, id: Option<EntryId>) -> EntryId {
+        self.wait_for(|state| state.committed.filter(|last| Some(*last) > id)).await
+    }
+
+    async fn wait_for(&self, find: impl Fn(&State) -> Option<EntryId>) -> EntryId {
+        loop {
+            let advanced = self.shared.advanced.notified();
+            if let Some(id) = find(&self.shared.state.lock()) {
+                return id;
+            }
+            advanced.await;
+        }
     }
 
     /// Records that the node has applied all entries up to and including `index`.
@@ -355,6 +377,7 @@ impl<R: AsyncRuntime> Log<R> {
         let shared = Arc::new(Shared {
             disk,
             state: Mutex::new(state),
+            advanced: Notify::new(),
             is_disk_full,
             write_mode,
             append_observer: std::sync::OnceLock::new(),
@@ -461,6 +484,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
     // In memory only: what is committed is learnt again after a restart.
     async fn save_committed(&mut self, committed: Option<EntryId>) -> io::Result<()> {
         self.reader.shared.state.lock().committed = committed;
+        self.reader.shared.advanced.notify_waiters();
         Ok(())
     }
 
@@ -493,6 +517,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
                 state.last = Some(entry.id());
             }
         }
+        self.reader.shared.advanced.notify_waiters();
         self.writer.append(Group { entries, callback, permit: write_budget }).await
     }
 

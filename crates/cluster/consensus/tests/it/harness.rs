@@ -53,6 +53,10 @@ pub struct Net {
     /// On average one in this many messages is lost; 0 disables loss.
     pub loss: Mutex<u64>,
     count: Mutex<u64>,
+    /// The one-way delay that every message has on top of its jitter.
+    pub latency: Mutex<Duration>,
+    /// A hook that decides what happens to each call on the `append` topic.
+    pub append_fate: Mutex<Option<AppendFate>>,
     /// A hook that modifies messages in transit.
     pub tamper: Mutex<Option<Tamper>>,
     /// Proposal checks reject entries from this height on, as if the proposer were unknown.
@@ -60,6 +64,17 @@ pub struct Net {
 }
 
 pub type Tamper = Box<dyn Fn(u16, u16, Topic, Bytes) -> Bytes + Send>;
+
+/// Receives the target and the body of an append.
+pub type AppendFate = Box<dyn FnMut(u16, &Bytes) -> Fate + Send>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    Delivered,
+    Delayed(Duration),
+    RequestLost,
+    ResponseLost,
+}
 
 impl Net {
     fn passes(&self, from: u16, to: u16) -> bool {
@@ -75,7 +90,7 @@ impl Net {
     /// Returns a deterministic delay with some jitter.
     fn delay(&self) -> Duration {
         let count = *self.count.lock().unwrap();
-        Duration::from_micros(200 + count * 7_919 % 400)
+        Duration::from_micros(200 + count * 7_919 % 400) + *self.latency.lock().unwrap()
     }
 
     pub fn cut(&self, from: u16, to: u16) {
@@ -109,9 +124,16 @@ impl Bus for NodeBus {
         ttl: Duration,
     ) -> BoxFuture<'static, Result<Bytes, BusError>> {
         let (id, net) = (self.id, self.net.clone());
+        let fate = match &mut *net.append_fate.lock().unwrap() {
+            Some(decide) if topic == Topic::Append => decide(to, &body),
+            _ => Fate::Delivered,
+        };
         let call = async move {
             sleep(net.delay()).await;
-            if !net.passes(id, to) {
+            if let Fate::Delayed(delay) = fate {
+                sleep(delay).await;
+            }
+            if !net.passes(id, to) || fate == Fate::RequestLost {
                 return std::future::pending().await;
             }
             let body = match &*net.tamper.lock().unwrap() {
@@ -127,12 +149,22 @@ impl Bus for NodeBus {
                 .await
                 .map_err(|error| BusError::Refused(error.to_string()));
             sleep(net.delay()).await;
-            if net.passes(to, id) { answer } else { std::future::pending().await }
+            let arrives = net.passes(to, id) && fate != Fate::ResponseLost;
+            if arrives { answer } else { std::future::pending().await }
         };
         Box::pin(async move { R::timeout(ttl, call).await.unwrap_or(Err(BusError::Timeout)) })
     }
 
-    fn send(&self, _to: u16, _topic: Topic, _body: Bytes) {}
+    fn send(&self, to: u16, _topic: Topic, body: Bytes) {
+        let (id, net) = (self.id, self.net.clone());
+        drop(R::spawn(async move {
+            sleep(net.delay()).await;
+            let node = net.nodes.lock().unwrap().get(&to).cloned();
+            if let Some(node) = node.filter(|_| net.passes(id, to)) {
+                node.handle_message(id, body);
+            }
+        }));
+    }
 
     fn publish(&self, _topic: Topic, _body: Bytes) {}
 }

@@ -6,4 +6,5 @@ mod aggregator;
 mod cluster;
 mod entries;
 mod harness;
+mod replication;
 mod thread;
