@@ -131,7 +131,7 @@ pub(crate) fn start_member(
 
     let (finality, events) = unbounded();
     let (to_signer, requests) = unbounded();
-    let commit = CommitPath { finality, signer: to_signer, limiter: Arc::default() };
+    let commit = CommitPath { finality, signer: to_signer, limiter: limiter_for(&cluster) };
     let initial = initial_state(&opened, &cluster, void)?;
     let applied =
         (!initial.last.certificate.votes.is_empty()).then_some(initial.last.header.height);
@@ -181,6 +181,12 @@ pub(super) fn runtime(name: &'static str, threads: usize) -> Result<Runtime, Sta
         .enable_all()
         .build()
         .map_err(StartError::Thread)
+}
+
+/// Returns a limiter that follows the delay of the member's links.
+fn limiter_for(cluster: &Arc<ClusterState>) -> Arc<InFlightLimiter> {
+    let cluster = cluster.clone();
+    Arc::new(InFlightLimiter::new(move || cluster.in_flight_limit()))
 }
 
 /// Finds this node in the newest known membership, which it returns too.

@@ -1,6 +1,5 @@
 //! Backpressure: limits the locally produced blocks that are not final yet.
 
-use kanjo_replica::pipeline::IN_FLIGHT_BLOCKS_MAX;
 use parking_lot::{Condvar, Mutex};
 use std::time::Duration;
 
@@ -8,8 +7,9 @@ use std::time::Duration;
 const BYTES_MAX: usize = 64 << 20;
 
 /// A limit on the number and size of in-flight blocks.
-#[derive(Default)]
 pub(crate) struct InFlightLimiter {
+    /// Returns the current limit on their number.
+    blocks_max: Box<dyn Fn() -> usize + Send + Sync>,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -24,13 +24,17 @@ struct State {
 }
 
 impl InFlightLimiter {
+    pub(crate) fn new(blocks_max: impl Fn() -> usize + Send + Sync + 'static) -> Self {
+        Self { blocks_max: Box::new(blocks_max), state: Mutex::default(), changed: Condvar::new() }
+    }
+
     /// Blocks until a block of `bytes` fits within the limits. Returns `false` if the node is
     /// stopping.
     pub(crate) fn acquire(&self, bytes: usize) -> bool {
         let bytes_max = kanjo_limits::Memory::of_process().scale(BYTES_MAX);
         let mut state = self.state.lock();
         while !state.is_closed
-            && (state.blocks >= IN_FLIGHT_BLOCKS_MAX
+            && (state.blocks >= (self.blocks_max)()
                 || (state.blocks > 0 && state.bytes.saturating_add(bytes) > bytes_max))
         {
             match state.drain_timeout {
@@ -74,8 +78,8 @@ mod tests {
 
     #[test]
     fn a_shutdown_does_not_wait_for_blocks_that_never_become_final() {
-        let limiter = InFlightLimiter::default();
-        assert!((0..IN_FLIGHT_BLOCKS_MAX).all(|_| limiter.acquire(1)));
+        let limiter = InFlightLimiter::new(|| 3);
+        assert!((0..3).all(|_| limiter.acquire(1)));
         std::thread::scope(|scope| {
             let sealer = scope.spawn(|| limiter.acquire(1));
             limiter.drain(Duration::from_millis(10));

@@ -5,8 +5,10 @@ use crate::byzantine::ByzantineBehaviour;
 use crate::time::sleep;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::state::{LeafUpdate, StateTree};
+use kanjo_replica::pipeline::IN_FLIGHT_BLOCKS_MAX;
 use kanjo_replica::pipeline::sealer::{self, Environment};
 use kanjo_replica::pipeline::sequencer::Batch;
+use kanjo_types::invariant::narrow;
 use kanjo_types::{Certificate, Hash, Header};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -50,8 +52,11 @@ pub(super) async fn run(member: Arc<Member>, mut batches: Receiver<Batch<Infalli
         if sealed.block.as_ref().is_some_and(|block| block.is_local) {
             // The permit is returned when the block is final. The semaphore is closed when the node
             // stops.
-            let Ok(permit) = member.in_flight.acquire().await else { return };
-            permit.forget();
+            let unused = IN_FLIGHT_BLOCKS_MAX - member.in_flight_limit();
+            let permits: u32 = narrow(unused + 1, "the limit is small");
+            let Ok(permits) = member.in_flight.acquire_many(permits).await else { return };
+            permits.forget();
+            member.in_flight.add_permits(unused);
         }
         let _ = member.inboxes.finality.send(Event::Sealed(Box::new(sealed)));
     }

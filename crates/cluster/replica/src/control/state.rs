@@ -64,6 +64,8 @@ pub struct ControlState<R: AsyncRuntime> {
     pub(super) resigned_term: watch::Sender<u64>,
     /// When the signer last got back from the sentinel.
     pub(super) signing_seen_at: Mutex<Duration>,
+    /// The round trip of the last ping to each peer, if it responded.
+    pub(super) round_trips: Mutex<BTreeMap<u16, Duration>>,
     started_at: R::Instant,
     /// The lowest uncommitted local block, and since when it has been the lowest.
     lowest_uncommitted: Mutex<Option<(u64, Duration)>>,
@@ -100,6 +102,7 @@ impl<R: AsyncRuntime> ControlState<R> {
             is_raft_stopping: AtomicBool::new(false),
             resigned_term: watch::Sender::new(0),
             signing_seen_at: Mutex::default(),
+            round_trips: Mutex::default(),
             started_at: Instant::now(),
             lowest_uncommitted: Mutex::default(),
             membership: RwLock::new(membership),
@@ -219,6 +222,12 @@ impl<R: AsyncRuntime> ControlState<R> {
     /// Returns whether `leader` is another node whose last message is at least `time` old.
     pub fn is_silent_for(&self, leader: u16, time: Duration) -> bool {
         leader != self.me && self.silence(leader).is_some_and(|it| it >= time)
+    }
+
+    /// Returns how many locally produced blocks may be in flight, given the slowest link.
+    pub fn in_flight_limit(&self) -> usize {
+        let slowest = self.round_trips.lock().values().max().copied();
+        crate::pipeline::in_flight_limit(slowest.unwrap_or_default())
     }
 
     /// Records the lowest local block that is not committed.

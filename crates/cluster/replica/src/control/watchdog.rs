@@ -46,8 +46,11 @@ impl<H: Host> WatchdogTask<H> {
         let mut logged = None;
         let state = self.host.state();
         while !self.host.is_stopping() {
-            watchdog::peers(&state.effective_membership(), state.me)
-                .for_each(|peer| drop(H::Runtime::spawn(ping(self.host.clone(), peer))));
+            let peers: Vec<_> = watchdog::peers(&state.effective_membership(), state.me).collect();
+            state.round_trips.lock().retain(|peer, _| peers.contains(peer));
+            for peer in peers {
+                drop(H::Runtime::spawn(ping(self.host.clone(), peer)));
+            }
             for _ in 0..TICKS_PER_PING {
                 if self.host.is_stopping() {
                     return;
@@ -129,11 +132,17 @@ impl<H: Host> WatchdogTask<H> {
 async fn ping<H: Host>(host: Arc<H>, peer: u16) {
     let sent_ms = host.with_clock(|clock| clock.reading().monotonic_ms);
     let ttl = Duration::from_millis(ROUND_TRIP_MAX_MS);
+    let (state, sent_at) = (host.state(), host.state().uptime());
     let call = host.bus().call(peer, Topic::Ping, Bytes::new(), ttl);
-    let Some(body) = call.await.ok().filter(|_| !host.is_stopping()) else { return };
+    let Some(body) = call.await.ok().filter(|_| !host.is_stopping()) else {
+        state.round_trips.lock().remove(&peer);
+        return;
+    };
+    state.round_trips.lock().insert(peer, state.since(sent_at));
     match codec::from_bytes(&body) {
-        Ok(report) => host
-            .with_clock(|clock| host.state().watchdog.lock().receive(clock, peer, sent_ms, report)),
+        Ok(report) => {
+            host.with_clock(|clock| state.watchdog.lock().receive(clock, peer, sent_ms, report))
+        }
         Err(error) => host.perform(Effect::Suspect(peer, format!("response to a ping: {error}"))),
     }
 }

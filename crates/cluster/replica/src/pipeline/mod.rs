@@ -20,6 +20,32 @@ pub mod verifier;
 
 /// Number of blocks queued between two stages.
 pub const STAGE_QUEUE: usize = 2;
-/// Maximum number of locally produced blocks that are not final. A higher limit would only make the
-/// blocks smaller.
-pub const IN_FLIGHT_BLOCKS_MAX: usize = 8;
+/// Number of locally produced blocks that may be waiting for finality if links have no delay. A
+/// higher limit would only make the blocks smaller.
+const IN_FLIGHT_BLOCKS_MIN: usize = 8;
+/// Upper bound of [`in_flight_limit`].
+pub const IN_FLIGHT_BLOCKS_MAX: usize = 48;
+
+const _: () = assert!(
+    IN_FLIGHT_BLOCKS_MAX < kanjo_sentinel::rules::PROPOSALS_REMEMBERED,
+    "Raft may ask the sentinel to sign all of them in one batch"
+);
+
+/// Returns how many locally produced blocks may be waiting for finality. A block takes two round
+/// trips to become final, and the limit allows a new one every 4 ms meanwhile.
+#[must_use]
+pub fn in_flight_limit(round_trip: std::time::Duration) -> usize {
+    let on_the_links = usize::try_from(2 * round_trip.as_millis() / 4).unwrap_or(usize::MAX);
+    IN_FLIGHT_BLOCKS_MIN.saturating_add(on_the_links).min(IN_FLIGHT_BLOCKS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    #[test]
+    fn more_blocks_may_be_in_flight_over_slower_links() {
+        let limits = [0, 1, 40, 100].map(|ms| super::in_flight_limit(Duration::from_millis(ms)));
+        assert_eq!(limits, [8, 8, 28, 48]);
+    }
+}
