@@ -32,10 +32,10 @@ pub enum Isolation {
     HungLog,
 }
 
-/// A run violated an invariant, or never finalised a block under a new leader.
+/// A run violated an invariant, or did not reach what it measures.
 #[derive(Debug, thiserror::Error)]
-#[error("no failover; violations: {violations:?}; last events: {tail:#?}")]
-pub struct FailoverError {
+#[error("no measurement; violations: {violations:?}; last events: {tail:#?}")]
+pub struct MeasurementError {
     violations: Vec<String>,
     tail: Vec<String>,
 }
@@ -44,7 +44,16 @@ pub struct FailoverError {
 ///
 /// # Errors
 /// Fails if that does not happen, or if an invariant is violated.
-pub fn measure(seed: u64, isolation: Isolation) -> Result<Duration, FailoverError> {
+pub fn measure(seed: u64, isolation: Isolation) -> Result<Duration, MeasurementError> {
+    on_healthy_cluster(seed, async |sim, cluster, _| cut_off_leader(sim, cluster, isolation).await)
+}
+
+/// Starts an honest cluster with the timeouts of a real node, and runs `experiment` once its
+/// clients are being served.
+pub(crate) fn on_healthy_cluster<T: Send>(
+    seed: u64,
+    experiment: impl AsyncFnOnce(&Arc<SimContext>, &mut Cluster, &Clients) -> Option<T>,
+) -> Result<T, MeasurementError> {
     Rt::with_seed(seed).block_on(async move {
         let rng = SimRng::new(seed);
         let plan = Plan::generate(&rng, None, None);
@@ -54,12 +63,17 @@ pub fn measure(seed: u64, isolation: Isolation) -> Result<Duration, FailoverErro
         let sim = Arc::new(SimContext::new(plan.genesis(), checker, &rng, None));
         let mut cluster = Cluster::new(sim.clone(), plan.clone());
         let clients = Clients::start(&sim, plan.accounts, plan.accounts);
-        let stall = cut_off_leader(&sim, &mut cluster, isolation).await;
+        let is_healthy =
+            |it: &Cluster| it.recovery_blocker().is_none() && sim.checker.counts().0 > 0;
+        let result = match wait(&mut cluster, is_healthy).await {
+            Some(_) => experiment(&sim, &mut cluster, &clients).await,
+            None => None,
+        };
         clients.stop();
         sim.checker.finish();
         let (violations, tail) = (sim.checker.violations(), sim.trace.tail());
         cluster.stop().await;
-        stall.filter(|_| violations.is_empty()).ok_or(FailoverError { violations, tail })
+        result.filter(|_| violations.is_empty()).ok_or(MeasurementError { violations, tail })
     })
 }
 
@@ -68,7 +82,6 @@ async fn cut_off_leader(
     cluster: &mut Cluster,
     isolation: Isolation,
 ) -> Option<Duration> {
-    wait(cluster, |it| it.recovery_blocker().is_none() && sim.checker.counts().0 > 0).await?;
     let leader = cluster.running().find(|member| member.is_leader())?.me;
     let others = sim.net.others(leader).into_iter();
     match isolation {
@@ -86,7 +99,10 @@ async fn cut_off_leader(
 }
 
 /// Runs the cluster until `is_done`, and returns how long that took.
-async fn wait(cluster: &mut Cluster, is_done: impl Fn(&Cluster) -> bool) -> Option<Duration> {
+pub(crate) async fn wait(
+    cluster: &mut Cluster,
+    is_done: impl Fn(&Cluster) -> bool,
+) -> Option<Duration> {
     let began = since_start();
     while !is_done(cluster) {
         if since_start() - began > DEADLINE {

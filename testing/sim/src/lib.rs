@@ -33,6 +33,7 @@ pub mod failover;
 pub mod fixtures;
 mod gateway;
 pub mod history;
+pub mod latency;
 pub mod member;
 pub mod net;
 mod panics;

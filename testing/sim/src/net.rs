@@ -41,6 +41,40 @@ pub struct NetworkConditions {
     pub slow_ppm: u32,
     /// Maximum delay of a slow message, in microseconds.
     pub slow_max_us: u64,
+    /// The one-way delay that every message between members has on top of its random one.
+    pub latency: Duration,
+}
+
+/// Counts that show how much of pipelined replication a run has exercised.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WindowCounts {
+    /// The most appends that were in flight from one member to another.
+    pub appends_max: usize,
+    /// Appends that were lost by chance while another was in flight.
+    pub lost_requests: u64,
+    /// The same for their responses.
+    pub lost_responses: u64,
+    /// Appends that arrived twice while another was in flight.
+    pub duplicated: u64,
+    /// Appends that arrived after a later one.
+    pub reordered: u64,
+}
+
+/// The appends from one member to another.
+#[derive(Default)]
+struct AppendLane {
+    /// Has one more reference for each append in flight.
+    in_flight: Arc<()>,
+    sent: u64,
+    /// The highest number among those that have arrived.
+    arrived: u64,
+}
+
+/// An append in flight.
+struct Append {
+    link: (u16, u16),
+    number: u64,
+    in_flight: Arc<()>,
 }
 
 #[derive(Default)]
@@ -49,6 +83,8 @@ struct State {
     /// Blocked directions, as (sender, receiver), and when their connection breaks.
     blocked: BTreeMap<(u16, u16), Duration>,
     conditions: NetworkConditions,
+    append_lanes: BTreeMap<(u16, u16), AppendLane>,
+    window: WindowCounts,
     delivered: u64,
     lost: u64,
 }
@@ -128,6 +164,36 @@ impl Net {
         (state.delivered, state.lost)
     }
 
+    /// Returns what has happened to pipelined appends so far.
+    #[must_use]
+    pub fn window_counts(&self) -> WindowCounts {
+        self.state.lock().window
+    }
+
+    fn begin_append(&self, link: (u16, u16)) -> Append {
+        let state = &mut *self.state.lock();
+        let lane = state.append_lanes.entry(link).or_default();
+        lane.sent += 1;
+        state.window.appends_max = state.window.appends_max.max(Arc::strong_count(&lane.in_flight));
+        Append { link, number: lane.sent, in_flight: lane.in_flight.clone() }
+    }
+
+    /// Counts a fault of an append, if others are in flight and no partition is the cause.
+    fn count_fault(&self, append: Option<&Append>, count: fn(&mut WindowCounts) -> &mut u64) {
+        let mut state = self.state.lock();
+        let is_pipelined = append.is_some_and(|it| Arc::strong_count(&it.in_flight) > 2);
+        if is_pipelined && state.blocked.is_empty() {
+            *count(&mut state.window) += 1;
+        }
+    }
+
+    fn count_arrival(&self, append: &Append) {
+        let state = &mut *self.state.lock();
+        let lane = state.append_lanes.entry(append.link).or_default();
+        state.window.reordered += u64::from(append.number < lane.arrived);
+        lane.arrived = lane.arrived.max(append.number);
+    }
+
     /// Returns the members that `me` is connected to. A partition in either direction breaks a
     /// connection, sooner or [later](Cut::Silent).
     #[must_use]
@@ -157,7 +223,8 @@ impl Net {
         state.delivered += 1;
         let slow = self.rng.chance_ppm(conditions.slow_ppm);
         let max_us = if slow { conditions.slow_max_us.max(600) } else { 600 };
-        Some(self.rng.micros(100, max_us))
+        let latency = if from == to { Duration::ZERO } else { conditions.latency };
+        Some(latency + self.rng.micros(100, max_us))
     }
 
     fn is_duplicated(&self) -> bool {
@@ -180,12 +247,18 @@ impl Net {
             if !self.state.lock().know_each_other(from, to) {
                 return Err(BusError::Unreachable { to, why: "not a member".to_owned() });
             }
-            let Some(delay) = self.delay(from, to) else { return std::future::pending().await };
+            let append = (topic == Topic::Append).then(|| self.begin_append((from, to)));
+            let Some(delay) = self.delay(from, to) else {
+                self.count_fault(append.as_ref(), |counts| &mut counts.lost_requests);
+                return std::future::pending().await;
+            };
             sleep(delay).await;
+            append.iter().for_each(|append| self.count_arrival(append));
             let Some(member) = self.member(to) else {
                 return Err(BusError::Unreachable { to, why: "down".to_owned() });
             };
             if self.is_duplicated() {
+                self.count_fault(append.as_ref(), |counts| &mut counts.duplicated);
                 let (again, member, body) =
                     (self.rng.micros(10, 5_000), member.clone(), body.clone());
                 spawn(async move {
@@ -195,7 +268,10 @@ impl Net {
                 });
             }
             let answer = member.handle_request(from, topic, body).await;
-            let Some(delay) = self.delay(to, from) else { return std::future::pending().await };
+            let Some(delay) = self.delay(to, from) else {
+                self.count_fault(append.as_ref(), |counts| &mut counts.lost_responses);
+                return std::future::pending().await;
+            };
             sleep(delay).await;
             answer.map_err(|error| BusError::Refused(error.to_string()))
         };

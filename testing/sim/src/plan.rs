@@ -153,6 +153,8 @@ impl Plan {
             duplicate_ppm: rng.below_as(30_000 * severity + 1),
             slow_ppm: rng.below_as(100_000 * severity + 1),
             slow_max_us: rng.between(2_000, 60_000),
+            // Long enough for several appends to be in flight.
+            latency: crate::time::ms(if bug.is_none() { 4 * severity } else { 0 }),
         };
         let mut faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| rng.below(2) == 0).collect();
         if faults.is_empty() || bug == Some(InjectedBug::NoRollback) {

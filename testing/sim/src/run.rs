@@ -7,6 +7,7 @@ use crate::cluster::Cluster;
 use crate::collusion::run_for;
 use crate::context::{InjectedBug, SimContext};
 use crate::member::StorageCounts;
+use crate::net::WindowCounts;
 use crate::panics;
 use crate::plan::{Outage, Plan};
 use crate::rng::SimRng;
@@ -91,6 +92,8 @@ pub struct Report {
     pub byzantine: ByzantineCounts,
     /// Numbers of messages delivered and lost.
     pub messages: (u64, u64),
+    /// What happened to pipelined appends.
+    pub window: WindowCounts,
     /// The most recent events.
     pub tail: Vec<String>,
     /// The final blocks in the logs of one member.
@@ -118,6 +121,7 @@ impl Report {
             recovery: None,
             byzantine: ByzantineCounts::default(),
             messages: (0, 0),
+            window: WindowCounts::default(),
             tail: Vec::new(),
             chain: Vec::new(),
         }
@@ -184,6 +188,7 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
         recovery,
         byzantine: sim.adversary.counts(),
         messages: sim.net.counts(),
+        window: sim.net.window_counts(),
         tail: sim.trace.tail(),
         chain,
         plan,

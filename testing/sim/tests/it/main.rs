@@ -5,4 +5,5 @@
 mod collusion;
 mod failover;
 mod history;
+mod latency;
 mod seeds;

@@ -1,6 +1,7 @@
 //! Simulator tests: correct builds satisfy the invariants, injected bugs are detected, and seeds
 //! replay deterministically.
 
+use kanjo_sim::net::WindowCounts;
 use kanjo_sim::{InjectedBug, Options, Report, simulate};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -42,6 +43,7 @@ fn invariants_hold_for_all_seeds() {
     let options = Options { faults_ms: is_short.then_some(2_000), ..Options::default() };
     let (mut acknowledged, mut rollbacks, mut recoveries, mut joins) = (0, 0, 0, 0);
     let mut operations = BTreeMap::<String, u64>::new();
+    let mut window_faults = [0; 4];
     let seeds = seeds();
     for seed in 0..seeds {
         let report = simulate(seed, Options { skips_outage: is_short && seed % 6 > 0, ..options });
@@ -52,16 +54,21 @@ fn invariants_hold_for_all_seeds() {
         for (kind, count) in &report.operations {
             *operations.entry(kind.clone()).or_default() += count;
         }
+        let WindowCounts { lost_requests, lost_responses, duplicated, reordered, .. } =
+            report.window;
+        let faults = [lost_requests, lost_responses, duplicated, reordered];
+        window_faults.iter_mut().zip(faults).for_each(|(sum, count)| *sum += count);
         rollbacks += report.storage.rollbacks;
         recoveries += report.storage.checkpoint_recoveries;
     }
     assert!(acknowledged > seeds * 20, "{acknowledged}");
-    println!("{operations:?}");
+    println!("{operations:?}, {window_faults:?}");
     for (kinds, within) in [(OPERATIONS, SEEDS), (RARE_OPERATIONS, SEEDS_FOR_RARE_OPERATIONS)] {
         let missing: Vec<&str> =
             kinds.split_whitespace().filter(|kind| !operations.contains_key(*kind)).collect();
         assert!(missing.is_empty() || seeds < within, "never succeeded: {missing:?}");
     }
+    assert!(!window_faults.contains(&0), "{window_faults:?} faults among pipelined appends");
     assert!(joins >= seeds / 18, "only {joins} joins of sub-chains");
     assert!(rollbacks >= seeds / 18, "only {rollbacks} rollbacks in memory");
     assert!(recoveries >= seeds / 18, "only {recoveries} recoveries from checkpoints");
@@ -125,7 +132,7 @@ fn acknowledging_before_the_certificate_is_detected() {
 
 #[test]
 fn a_missing_rollback_is_detected() {
-    assert_detected(InjectedBug::NoRollback, 3..23, "state differs from the header it released");
+    assert_detected(InjectedBug::NoRollback, 24..44, "state differs from the header it released");
 }
 
 #[test]
@@ -155,7 +162,7 @@ fn wiped_and_restored_disks_lose_nothing_and_the_cluster_resumes() {
 fn a_block_dated_by_a_wrong_clock_is_detected() {
     assert_detected(
         InjectedBug::TrustWallClock,
-        8..28,
+        1..21,
         "ms in the future and pays a schedule early",
     );
 }
