@@ -13,7 +13,7 @@ const RUN_LENGTH: usize = 4;
 /// in memory.
 const READERS_MAX: usize = 4;
 
-fn cores() -> usize {
+pub(crate) fn cores() -> usize {
     available_parallelism().map_or(1, std::num::NonZero::get)
 }
 

@@ -5,8 +5,8 @@
 //!  Opening ─▶ Open ─▶ Closing: the node stops, or the leader or this server's key has changed
 //!     └─▶ Unavailable
 //! ```
-//! Nothing waits for a batch to fill. Whatever has been queued by the time that the connection gets
-//! its turn leaves in one write, so batches grow with the load.
+//! Under load the first submission [waits briefly](Gathering) for others, and all leave in one
+//! write. The leader then wakes once for the whole batch, and verifies its signatures together.
 //!
 //! # Invariants
 //! - The stream only saves work. A submission that it cannot take, or has not sent, goes as a
@@ -21,6 +21,7 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use kanjo_http::submission_stream::{self as wire, Answer, FromNode, Heartbeat, Submit, ToNode};
+use kanjo_limits::Gathering;
 use kanjo_types::codec;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -85,6 +86,8 @@ struct State {
     queued: Vec<u8>,
     first_queued: u64,
     next_id: u64,
+    /// What the queued messages wait for. `None` once they are due.
+    gathering: Option<Gathering>,
     /// The submissions without an answer. One whose client has left still counts for the window.
     waiters: HashMap<u64, Waiter>,
 }
@@ -136,9 +139,9 @@ impl Multiplexer {
                 }
             }
         }
-        let (queued, first_queued, next_id, waiters) = Default::default();
+        let (queued, first_queued, next_id, gathering, waiters) = Default::default();
         let phase = Phase::Opening { is_retry };
-        let state = Mutex::new(State { phase, queued, first_queued, next_id, waiters });
+        let state = Mutex::new(State { phase, queued, first_queued, next_id, gathering, waiters });
         let stream = Arc::new(Stream { node: node.clone(), key, state, has_news: Notify::new() });
         tokio::spawn(stream.clone().run(self.upstream.clone(), self.headers.clone(), is_retry));
         if let Some(old) = current.replace(stream.clone()) {
@@ -166,13 +169,17 @@ impl Stream {
         {
             return None;
         }
-        if state.queued.is_empty() {
-            self.has_news.notify_one();
-        }
-        wire::append(&message, &mut state.queued);
         let (waiter, answered) = oneshot::channel();
         state.waiters.insert(state.next_id, waiter);
         state.next_id += 1;
+        let count = state.next_id - state.first_queued;
+        if state.queued.is_empty() {
+            state.gathering = Gathering::for_load(state.waiters.len());
+            self.has_news.notify_one();
+        } else if state.gathering.take_if(|it| count >= it.count as u64).is_some() {
+            self.has_news.notify_one();
+        }
+        wire::append(&message, &mut state.queued);
         Some(answered)
     }
 
@@ -182,6 +189,7 @@ impl Stream {
         let unsent = (state.first_queued..state.next_id).filter_map(|id| state.waiters.remove(&id));
         unsent.for_each(|waiter| drop(waiter.send(Err(Undelivered::Unsent))));
         (state.phase, state.queued, state.first_queued) = (phase, Vec::new(), state.next_id);
+        state.gathering = None;
         self.has_news.notify_one();
     }
 
@@ -189,14 +197,14 @@ impl Stream {
     async fn next_chunk(&self) -> Option<Bytes> {
         loop {
             self.has_news.notified().await;
-            if self.state.lock().waiters.len() > 1 {
-                // Let the other requests that have arrived queue their submissions too.
-                tokio::task::yield_now().await;
+            let gathering = self.state.lock().gathering;
+            if let Some(Gathering { time, .. }) = gathering {
+                let _ = tokio::time::timeout(time, self.has_news.notified()).await;
             }
             let state = &mut *self.state.lock();
             match state.phase {
                 Phase::Open if !state.queued.is_empty() => {
-                    state.first_queued = state.next_id;
+                    (state.first_queued, state.gathering) = (state.next_id, None);
                     return Some(std::mem::take(&mut state.queued).into());
                 }
                 Phase::Open | Phase::Opening { .. } => {}

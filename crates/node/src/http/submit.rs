@@ -139,7 +139,8 @@ async fn run(
     let permits = permit.into_iter().chain([caller.take_transactions(raws.len())?]).collect();
     check_conditions(api, client, &raws).await?;
     let (submission, outcomes) = Submission::new(caller, &raws, permits);
-    api.pipeline
+    let _in_flight = api
+        .pipeline
         .admission
         .submit(submission, raws.clone())
         .map_err(|refusal| ApiError::from(RefusalError::new(refusal, "node")))?;

@@ -236,7 +236,9 @@ fn start_transport(
     let (mesh_config, newest) =
         mesh_config(config, options, &opened.genesis, &opened.membership, signer.vote_key())?;
     let me = mesh_config.me;
-    let (runtime, router) = (runtime("kanjo-transport", 2)?, Arc::new(Router::default()));
+    // It encrypts every block once for each peer.
+    let threads = (crate::parallel::cores() / 4).max(2);
+    let (runtime, router) = (runtime("kanjo-transport", threads)?, Arc::new(Router::default()));
     let (mesh, bus) = runtime.block_on(start_bus(config, mesh_config, router.clone()))?;
     let cluster = Arc::new(ClusterState::new(me, newest, unpersisted, bus, manager));
     cluster.set_transport(mesh.clone());

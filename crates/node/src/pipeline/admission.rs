@@ -30,7 +30,7 @@ use kanjo_ledger::admission::{
 use kanjo_ledger::{
     DecodedTransaction, Ledger, PreparedTransaction, Undecoded, decode, decode_light,
 };
-use kanjo_limits::{LimitError, Permit, Reason};
+use kanjo_limits::{Gathering, LimitError, Permit, Reason};
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
 use kanjo_replica::pipeline::run_queue::estimate_us;
 use kanjo_types::outcome::Refusal;
@@ -38,7 +38,7 @@ use kanjo_types::transaction::{RefusalError, SignedTransaction};
 use kanjo_types::{ChainId, Hash};
 use parking_lot::RwLock;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 /// The number of public keys whose validation costs one Ed25519 verification.
@@ -59,6 +59,17 @@ const PROOF_COST: usize = 25;
 pub(crate) struct Admission {
     jobs: JobQueue,
     slow_lane: JobQueue,
+    in_flight: AtomicUsize,
+}
+
+/// Counts a request as in flight until it is dropped.
+#[must_use]
+pub(crate) struct InFlight<'a>(&'a AtomicUsize);
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// The queue that a worker serves.
@@ -69,7 +80,8 @@ pub(crate) enum Lane {
 }
 
 impl Admission {
-    /// Queues the transactions of one request, of which there must be at least one.
+    /// Queues the transactions of one request, of which there must be at least one. The caller
+    /// keeps the result until it has their outcomes.
     ///
     /// # Errors
     /// Returns [`Refusal::Stopping`] if nothing was queued.
@@ -77,9 +89,11 @@ impl Admission {
         &self,
         submission: Arc<Submission>,
         raws: Vec<Bytes>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<InFlight<'_>, Refusal> {
         let job = Job { submission, first: 0, raws: raws.into(), slow_cost: None };
-        self.jobs.push(job).map_err(|_| Refusal::Stopping)
+        let gathering = Gathering::for_load(self.in_flight.fetch_add(1, Ordering::Relaxed) + 1);
+        let counted = InFlight(&self.in_flight);
+        self.jobs.push(job, gathering).map(|()| counted).map_err(|_| Refusal::Stopping)
     }
 
     /// Stops accepting requests. The workers end once their queue is empty.
@@ -111,7 +125,7 @@ impl Admission {
                     jobs.into_iter().map(stop).collect()
                 }
                 Task::Verify(jobs) => {
-                    let divert = |job| self.slow_lane.push(job).err().map(stop);
+                    let divert = |job| self.slow_lane.push(job, None).err().map(stop);
                     let checked = check(context, jobs, lane).into_iter();
                     checked.filter_map(|checked| checked.map_or_else(divert, Some)).collect()
                 }

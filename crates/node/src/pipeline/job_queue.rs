@@ -1,8 +1,8 @@
 //! The fair queue in front of signature verification. Workers cut a small job off the request that
 //! is due, so a large request delays a payment by one job and not by its whole length.
 //!
-//! While many payments are in flight, more are about to arrive. A worker then waits up to
-//! [`GATHER_TIME`] for enough signatures to fill a SIMD batch.
+//! While many payments are in flight, more are about to arrive. A worker then
+//! [waits briefly](Gathering) for enough signatures to fill a SIMD batch.
 //!
 //! # Invariants
 //! - A request has at most one entry in the fair queue, however many parts of it are waiting.
@@ -12,11 +12,11 @@
 
 use crate::pipeline::submission::Submission;
 use bytes::Bytes;
-use kanjo_limits::{FairQueue, Sharing};
+use kanjo_limits::{FairQueue, Gathering, Sharing};
 use parking_lot::{Condvar, Mutex};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Maximum number of transactions in a job.
 const JOB_MAX: usize = 512;
@@ -36,12 +36,6 @@ const BUSY_TRANSACTIONS: usize = 1_024;
 const BYTES_PER_COST: usize = 512;
 /// Cost of a job in the slow lane, in unbatched Ed25519 verifications: a few milliseconds.
 pub(crate) const SLOW_JOB_COST: usize = 70;
-/// Number of queued transactions for which a worker waits, and the longest that it does.
-const GATHER_COUNT: usize = 64;
-const GATHER_TIME: Duration = Duration::from_millis(1);
-/// Number of transactions in flight from which a worker waits for more. With fewer, it could not
-/// get a batch that is worth the delay.
-const GATHER_IN_FLIGHT_MIN: usize = 16;
 /// The most transactions of connections without a good record that a worker takes at a time from
 /// several requests, and the most from each of those.
 const DOUBTFUL_MAX: usize = 64;
@@ -92,8 +86,9 @@ struct State {
     /// The waiting parts of each request, by its id.
     parts: HashMap<u64, VecDeque<Job>>,
     transactions: usize,
-    /// The time until which the queued transactions wait for more.
+    /// The time until which the queued transactions wait for more, and the number that they want.
     gather_until: Option<Instant>,
+    gather_count: usize,
     is_closed: bool,
 }
 
@@ -107,23 +102,18 @@ pub(crate) struct JobQueue {
 
 impl JobQueue {
     /// Queues a part of a request, which must not be empty. Returns it if the queue is closed.
-    pub(crate) fn push(&self, part: Job) -> Result<(), Job> {
-        self.push_at(part, Instant::now())
-    }
-
-    fn push_at(&self, part: Job, now: Instant) -> Result<(), Job> {
-        let mut state = self.state.lock();
+    /// If it is the first in the queue, it waits for others as `gathering` says.
+    pub(crate) fn push(&self, part: Job, gathering: Option<Gathering>) -> Result<(), Job> {
+        let (now, mut state) = (Instant::now(), self.state.lock());
         if state.is_closed {
             return Err(part);
         }
         let (id, is_first) = (part.submission.id, state.turns.is_empty());
-        if is_first {
-            let in_flight = part.submission.caller.limiter().transactions.used();
-            let gathers = in_flight >= GATHER_IN_FLIGHT_MIN && part.slow_cost.is_none();
-            state.gather_until = gathers.then(|| now + GATHER_TIME);
+        if let Some(Gathering { count, time }) = gathering.filter(|_| is_first) {
+            (state.gather_until, state.gather_count) = (Some(now + time), count);
         }
         state.transactions += part.raws.len();
-        if state.transactions >= GATHER_COUNT {
+        if state.transactions >= state.gather_count {
             state.gather_until = None;
         }
         let parts = state.parts.entry(id).or_default();
@@ -251,6 +241,7 @@ mod tests {
     use super::*;
     use crate::pipeline::tests::{callers, submission};
     use kanjo_limits::{Caller, ClientId, Limiter, Limits};
+    use std::time::Duration;
 
     fn job(caller: &Caller, count: usize, slow_cost: Option<usize>) -> Job {
         let raws = vec![Bytes::from_static(&[0; 200]); count];
@@ -258,7 +249,7 @@ mod tests {
     }
 
     fn push(queue: &JobQueue, caller: &Caller, count: usize, slow_cost: Option<usize>) {
-        assert!(queue.push(job(caller, count, slow_cost)).is_ok());
+        assert!(queue.push(job(caller, count, slow_cost), None).is_ok());
     }
 
     /// Returns the connection and the length of each job, for each batch of the next worker.
@@ -302,25 +293,20 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_waits_for_a_batch_only_while_others_are_in_flight() {
-        let (queue, clients) = (JobQueue::default(), clients(64));
-        // The wait would end in an hour, so a worker that waits in vain hangs the test.
-        let later = Instant::now() + Duration::from_hours(1);
-        let push = |client| assert!(queue.push_at(job(client, 1, None), later).is_ok());
-        push(&clients[0]);
-        assert_eq!(batch(&queue), [(0, 1)]);
-
-        let _in_flight = clients[0].take_transactions(GATHER_IN_FLIGHT_MIN).unwrap();
-        push(&clients[0]);
+    fn a_worker_waits_until_the_batch_is_complete_or_its_time_is_up() {
+        let (queue, clients) = (JobQueue::default(), clients(40));
+        let push = |client, time| {
+            assert!(queue.push(job(client, 1, None), Some(Gathering { count: 40, time })).is_ok());
+        };
+        push(&clients[0], Duration::from_hours(1));
         std::thread::scope(|scope| {
             let worker = scope.spawn(|| batch(&queue).len());
             std::thread::sleep(Duration::from_millis(20));
-            clients[1..].iter().for_each(push);
-            assert_eq!(worker.join().unwrap(), GATHER_COUNT);
+            clients[1..].iter().for_each(|client| push(client, Duration::ZERO));
+            assert_eq!(worker.join().unwrap(), 40);
         });
-
-        assert!(queue.push(job(&clients[0], 1, None)).is_ok());
-        assert_eq!(batch(&queue), [(0, 1)], "the wait ends although nothing else arrives");
+        push(&clients[0], Duration::from_millis(1));
+        assert_eq!(batch(&queue), [(0, 1)]);
     }
 
     #[test]

@@ -15,6 +15,8 @@ const POOL_SIZE: usize = 6;
 const POOLED_CAPACITY: usize = 10_240;
 /// Minimum length for which the pool is used.
 const POOLED_LEN_MIN: usize = 768;
+/// Capacity for a block of single payments, which would otherwise be moved again and again.
+const SMALL_CAPACITY: usize = 64;
 
 /// A LIFO pool of empty vectors, each allocated on first use.
 #[derive(Clone)]
@@ -44,7 +46,8 @@ impl Entries {
             list.append(&mut self.list);
             (self.list, self.pool) = (list, Some(entry_pool.clone()));
         }
-        self.list.reserve(more);
+        // A second payment shows that the block is filled by many small jobs.
+        self.list.reserve(if self.list.len() == 1 { more.max(SMALL_CAPACITY) } else { more });
     }
 }
 

@@ -77,6 +77,13 @@ pub(crate) struct RunQueue {
 impl RunQueue {
     /// Adds a job. It is queued once the earlier ones of its request have been executed.
     pub(crate) fn add(&mut self, job: CheckedJob) {
+        // A single payment has no order to keep.
+        if job.submission.count == 1 {
+            if !job.items.as_slice().is_empty() {
+                self.queue(job);
+            }
+            return;
+        }
         let submission = job.submission.clone();
         self.requests.entry(submission.id).or_default().jobs.insert(job.first, job);
         self.queue_next(&submission);
@@ -89,15 +96,20 @@ impl RunQueue {
                 waiting.next = job.end;
                 continue;
             }
-            let each_us = job.estimate_us.max(submission.caller.execution_us());
-            let each_us = each_us.max(decoding_us(&job) / job.items.len() as u64);
-            let cost = (each_us * job.items.len() as u64).min(each_us.max(TIME_SLICE_US));
-            let queue = if each_us < EXPENSIVE_US { &mut self.cheap } else { &mut self.expensive };
-            return queue.push(submission.caller.client(), cost, job);
+            return self.queue(job);
         }
         if waiting.next >= submission.count {
             self.requests.remove(&submission.id);
         }
+    }
+
+    fn queue(&mut self, job: CheckedJob) {
+        let caller = &job.submission.caller;
+        let each_us = job.estimate_us.max(caller.execution_us());
+        let each_us = each_us.max(decoding_us(&job) / job.items.len() as u64);
+        let cost = (each_us * job.items.len() as u64).min(each_us.max(TIME_SLICE_US));
+        let queue = if each_us < EXPENSIVE_US { &mut self.cheap } else { &mut self.expensive };
+        queue.push(&caller.client().clone(), cost, job);
     }
 
     /// Returns the job to execute now, if any.
@@ -128,6 +140,9 @@ impl RunQueue {
             let decoding_us = if job.items.as_slice().is_empty() { decoding_us(&job) } else { 0 };
             let took = took.max(Duration::from_micros(decoding_us));
             self.paused_until = Some(now + took * PAUSE_FACTOR);
+        }
+        if job.submission.count == 1 {
+            return self.add(job);
         }
         let waiting = self.requests.entry(job.submission.id).or_default();
         if job.items.as_slice().is_empty() {
