@@ -21,7 +21,7 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use kanjo_http::submission_stream::{self as wire, Answer, FromNode, Heartbeat, Submit, ToNode};
-use kanjo_limits::Gathering;
+use kanjo_limits::{Gathering, Load};
 use kanjo_types::codec;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -88,6 +88,7 @@ struct State {
     next_id: u64,
     /// What the queued messages wait for. `None` once they are due.
     gathering: Option<Gathering>,
+    load: Load,
     /// The submissions without an answer. One whose client has left still counts for the window.
     waiters: HashMap<u64, Waiter>,
 }
@@ -139,9 +140,10 @@ impl Multiplexer {
                 }
             }
         }
-        let (queued, first_queued, next_id, gathering, waiters) = Default::default();
+        let (queued, first_queued, next_id, gathering, load, waiters) = Default::default();
         let phase = Phase::Opening { is_retry };
-        let state = Mutex::new(State { phase, queued, first_queued, next_id, gathering, waiters });
+        let state =
+            Mutex::new(State { phase, queued, first_queued, next_id, gathering, load, waiters });
         let stream = Arc::new(Stream { node: node.clone(), key, state, has_news: Notify::new() });
         tokio::spawn(stream.clone().run(self.upstream.clone(), self.headers.clone(), is_retry));
         if let Some(old) = current.replace(stream.clone()) {
@@ -173,8 +175,9 @@ impl Stream {
         state.waiters.insert(state.next_id, waiter);
         state.next_id += 1;
         let count = state.next_id - state.first_queued;
+        let gathering = state.load.note(state.waiters.len(), std::time::Instant::now());
         if state.queued.is_empty() {
-            state.gathering = Gathering::for_load(state.waiters.len());
+            state.gathering = gathering;
             self.has_news.notify_one();
         } else if state.gathering.take_if(|it| count >= it.count as u64).is_some() {
             self.has_news.notify_one();

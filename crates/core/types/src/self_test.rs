@@ -56,7 +56,9 @@ fn check_signatures(
         SignatureCheck { key: key.public(), digest, signature: key.sign(&digest) }
     };
     // Not a multiple of any lane count, so that the last register is partly filled.
-    let valid: Vec<SignatureCheck> = (0..).map(sign).take(SIMD_BATCH_MIN + 5).collect();
+    const COUNT: usize = 37;
+    const { assert!(COUNT >= SIMD_BATCH_MIN, "the SIMD code must be tested") };
+    let valid: Vec<SignatureCheck> = (0..).map(sign).take(COUNT).collect();
     let forgeries: [fn(&mut SignatureCheck, SignatureCheck); 4] = [
         |check, other| check.key = other.key,
         |check, other| check.digest = other.digest,

@@ -39,7 +39,7 @@ const CHUNK: usize = 256;
 /// Batches smaller than this are verified one by one, since batching would be no faster.
 const BATCH_MIN: usize = 8;
 /// Smallest batch for which the SIMD backends amortise the cost of their tables.
-pub const SIMD_BATCH_MIN: usize = 32;
+pub const SIMD_BATCH_MIN: usize = 16;
 
 /// Returns whether one signature is valid.
 #[must_use]

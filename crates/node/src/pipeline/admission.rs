@@ -30,13 +30,13 @@ use kanjo_ledger::admission::{
 use kanjo_ledger::{
     DecodedTransaction, Ledger, PreparedTransaction, Undecoded, decode, decode_light,
 };
-use kanjo_limits::{Gathering, LimitError, Permit, Reason};
+use kanjo_limits::{LimitError, Load, Permit, Reason};
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
 use kanjo_replica::pipeline::run_queue::estimate_us;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, SignedTransaction};
 use kanjo_types::{ChainId, Hash};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
@@ -59,7 +59,9 @@ const PROOF_COST: usize = 25;
 pub(crate) struct Admission {
     jobs: JobQueue,
     slow_lane: JobQueue,
+    /// The number of requests that have no outcomes yet.
     in_flight: AtomicUsize,
+    load: Mutex<Load>,
 }
 
 /// Counts a request as in flight until it is dropped.
@@ -91,7 +93,8 @@ impl Admission {
         raws: Vec<Bytes>,
     ) -> Result<InFlight<'_>, Refusal> {
         let job = Job { submission, first: 0, raws: raws.into(), slow_cost: None };
-        let gathering = Gathering::for_load(self.in_flight.fetch_add(1, Ordering::Relaxed) + 1);
+        let in_flight = self.in_flight.fetch_add(1, Ordering::Relaxed) + 1;
+        let gathering = self.load.lock().note(in_flight, Instant::now());
         let counted = InFlight(&self.in_flight);
         self.jobs.push(job, gathering).map(|()| counted).map_err(|_| Refusal::Stopping)
     }

@@ -35,7 +35,7 @@ mod settings;
 pub use alerts::{Alert, Alerts, Reason};
 pub use client::{ClientId, PerClass};
 pub use fair::{FairPermit, FairQueue, FairSemaphore};
-pub use gather::Gathering;
+pub use gather::{Gathering, Load};
 pub use limiter::{Caller, LimitError, Limiter, RequestKind};
 pub use memory::Memory;
 pub use pool::{Lease, Pool};
