@@ -156,7 +156,8 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
 
     // Sends a heartbeat. openraft waits for less than one heartbeat interval, which is shorter than
     // a round trip between regions, and an idle leader would lose its lease. A recent response to
-    // an earlier heartbeat therefore counts too. Only liveness depends on the lease.
+    // an earlier heartbeat therefore counts too. No vote or commit depends on the lease. Readiness
+    // does, and can be out of date by that round trip.
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types<R>>,

@@ -131,7 +131,9 @@ where
                     None => self.has_input_ended = true,
                 },
                 // Raft's requests carry the commit index, but they wait while the window is full.
-                commit = self.log.committed_after(self.commit), if !takes_input => {
+                // A follower that has not responded gets none: if its disk is full, each would
+                // queue a response there.
+                commit = self.log.committed_after(self.commit), if !takes_input && self.acknowledged.is_some() => {
                     self.send_commit(Some(commit));
                 }
             }

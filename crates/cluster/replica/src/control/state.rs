@@ -224,10 +224,16 @@ impl<R: AsyncRuntime> ControlState<R> {
         leader != self.me && self.silence(leader).is_some_and(|it| it >= time)
     }
 
-    /// Returns how many locally produced blocks may be in flight, given the slowest link.
+    /// Returns how many locally produced blocks may be in flight, given the time in which a quorum
+    /// responds. A distant member that no block waits for has no influence.
     pub fn in_flight_limit(&self) -> usize {
-        let slowest = self.round_trips.lock().values().max().copied();
-        crate::pipeline::in_flight_limit(slowest.unwrap_or_default())
+        let (membership, round_trips) = (self.membership(), self.round_trips.lock());
+        let reaches_quorum = |time: &&Duration| {
+            let responds = |peer| round_trips.get(&peer).is_some_and(|own| own <= *time);
+            membership.is_quorum(|member| member == self.me || responds(member))
+        };
+        let round_trip = round_trips.values().filter(reaches_quorum).min();
+        crate::pipeline::in_flight_limit(round_trip.copied().unwrap_or_default())
     }
 
     /// Records the lowest local block that is not committed.
