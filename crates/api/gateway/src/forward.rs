@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, header};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use kanjo_api::retry::{self, Action, Event, NodeResponse, Submission, Verdict};
+use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_api::{
     BINARY_MEDIA_TYPE, BatchSubmitResponse, CONNECTION_HEADER, ErrorBody, FORWARDED_HEADER,
     OUTCOMES_MAX, SubmitOutcome, outcomes_path,
@@ -311,7 +312,12 @@ impl Job<'_> {
     async fn deliver(&self, leader: &Arc<str>) -> Result<Answer, UpstreamError> {
         let Forwarder { upstream, multiplexer, options, counts, .. } = self.forwarder;
         let ((client, connection), frames) = (&self.client, &self.transactions.frames);
-        match multiplexer.send(leader, (client, *connection), frames).await {
+        let timeline = self.transactions.unconfirmed_timeline;
+        let streamed = match timeline {
+            None => multiplexer.send(leader, (client, *connection), frames).await,
+            Some(_) => Err(Undelivered::Unsent),
+        };
+        match streamed {
             Ok(answer) => {
                 upstream.note_timeline(answer.timeline);
                 Ok(answer)
@@ -322,6 +328,7 @@ impl Job<'_> {
                 let (url, mut headers) = (format!("{leader}/v1/transactions"), options.headers());
                 headers.insert(ON_BEHALF_OF_HEADER, client.clone());
                 headers.insert(CONNECTION_HEADER, HeaderValue::from(*connection));
+                timeline.map(|timeline| headers.insert(TIMELINE_HEADER, timeline.into()));
                 let (body, deadline) = (frames.clone(), self.deadline);
                 let sent = upstream.send_buffered(Method::POST, &url, headers, body, deadline);
                 Box::pin(sent).await.map(|it| Answer::of(it.status, &it.headers, it.body))

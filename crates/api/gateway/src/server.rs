@@ -12,9 +12,11 @@ use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use kanjo_api::AT_LEAST_HEADER;
 use kanjo_api::retry::highest_block;
 use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_auth::{AccessConfig, AuthError, Cursor, Gate, is_safe_for_secrets};
+use kanjo_http::extract::number_in_header;
 use kanjo_http::server::{Handlers, current_alerts, serve_connections};
 use kanjo_http::{ApiError, QueryRules, WebApp};
 use kanjo_limits::{Limiter, Limits};
@@ -263,14 +265,20 @@ async fn alerts(State(gateway): State<Arc<Gateway>>) -> Response {
 
 async fn submit(gateway: Arc<Gateway>, request: Request) -> Response {
     gateway.counts.requests.fetch_add(1, Ordering::Relaxed);
-    if let Err(refused) = QueryRules::check_none(&request) {
-        return refused.into_response();
-    }
+    // The leader has every final block, so a minimum height needs only to be well-formed.
+    let [height, timeline] =
+        [AT_LEAST_HEADER, TIMELINE_HEADER].map(|name| number_in_header(request.headers(), name));
+    let timeline = match QueryRules::check_none(&request).and(height).and(timeline) {
+        Ok(timeline) => timeline,
+        Err(refused) => return refused.into_response(),
+    };
     let (client, caller) = client_of(&request);
-    let (transactions, format) = match read_transactions(&caller, request).await {
+    let (mut transactions, format) = match read_transactions(&caller, request).await {
         Ok(read) => read,
         Err(refused) => return refused,
     };
+    let known = gateway.forwarder.upstream.seen.lock().timeline;
+    transactions.unconfirmed_timeline = timeline.filter(|_| timeline != known);
     let reply = gateway.forwarder.submit(&client, &caller, transactions).await;
     let height = reply.as_deref().map_or(0, highest_block);
     let timeline = gateway.forwarder.upstream.note_height(height);

@@ -41,6 +41,8 @@ pub struct Transactions {
     pub raws: Vec<Bytes>,
     /// The client's share of the memory for request bodies.
     pub permit: Option<Permit>,
+    /// The client's timeline, if the leader must check it because this server cannot confirm it.
+    pub unconfirmed_timeline: Option<u64>,
 }
 
 /// The form in which a client expects its outcomes.
@@ -95,7 +97,7 @@ pub async fn read_transactions(
     check_key_header(&parts.headers, &format).map_err(IntoResponse::into_response)?;
     let ranges = frames::split(&frames).map_err(|error| refuse(refusal_of(error)))?;
     let raws = ranges.into_iter().map(|range| frames.slice(range)).collect();
-    Ok((Transactions { frames, raws, permit }, format))
+    Ok((Transactions { frames, raws, permit, unconfirmed_timeline: None }, format))
 }
 
 impl ResponseFormat {

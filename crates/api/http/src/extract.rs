@@ -166,6 +166,17 @@ pub async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, ApiError> 
     read.map_err(|_| RefusalError::new(Refusal::TooLarge, field()).into())
 }
 
+/// Returns the number in the request header `name`, if there is such a header.
+///
+/// # Errors
+/// Returns a 400 if it holds anything else.
+pub fn number_in_header(headers: &HeaderMap, name: &str) -> Result<Option<u64>, ApiError> {
+    let number = headers.get(name).map(|value| value.to_str().ok()?.parse().ok());
+    number
+        .map(|it| it.ok_or_else(|| ApiError::bad_request("It must be a number.", name)))
+        .transpose()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

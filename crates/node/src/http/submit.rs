@@ -114,7 +114,9 @@ pub(super) async fn submit_raw(
     }
     let mut framed = Vec::new();
     raws.iter().for_each(|raw| frames::append(raw, &mut framed));
-    forward::forward(api, client, Transactions { frames: framed.into(), raws, permit: None }).await
+    let transactions =
+        Transactions { frames: framed.into(), raws, permit: None, unconfirmed_timeline: None };
+    forward::forward(api, client, transactions).await
 }
 
 fn check_health(api: &Api, is_follower: bool) -> Result<(), ApiError> {

@@ -13,6 +13,7 @@ use axum::response::Response;
 use kanjo_api::AT_LEAST_HEADER;
 use kanjo_api::events::LAST_EVENT_ID_HEADER;
 use kanjo_api::timeline::TIMELINE_HEADER;
+use kanjo_http::extract::number_in_header;
 use std::time::Duration;
 
 /// Returns the current timeline, if this node can be sure of it.
@@ -49,21 +50,14 @@ pub(super) fn check(
     Err(api.reader.timelines.read().problem(common).with_field(field).into())
 }
 
-fn number_in(headers: &HeaderMap, name: &str) -> Result<Option<u64>, ApiError> {
-    let number = headers.get(name).map(|value| value.to_str().ok()?.parse().ok());
-    number
-        .map(|it| it.ok_or_else(|| ApiError::bad_request("It must be a number.", name)))
-        .transpose()
-}
-
 /// Checks the header `kanjo-timeline`, and waits briefly for the height in `kanjo-at-least`.
 pub(super) async fn check_headers(
     api: &Api,
     path: &str,
     headers: &HeaderMap,
 ) -> Result<(), ApiError> {
-    let height = number_in(headers, AT_LEAST_HEADER)?;
-    if let Some(timeline) = number_in(headers, TIMELINE_HEADER)?
+    let height = number_in_header(headers, AT_LEAST_HEADER)?;
+    if let Some(timeline) = number_in_header(headers, TIMELINE_HEADER)?
         && let Err(ended) = check(api, timeline, None, TIMELINE_HEADER)
     {
         // Let requests with an event id pass. The id is checked later and includes a height, so a

@@ -5,7 +5,9 @@ use crate::common::cluster::Cluster;
 use crate::common::{TestLedger, admin, framed, get, request, wait_until};
 use bytes::BytesMut;
 use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SubmitOutcome};
-use kanjo_auth::{ApiKey, AuthDir, Credentials, Principal, Scope};
+use kanjo_auth::{
+    ApiKey, AuthDir, Credentials, ON_BEHALF_OF_HEADER, Principal, SERVICE_HEADER, Scope,
+};
 use kanjo_http::submission_stream::{self as wire, Answer, FromNode, Submit, ToNode};
 use kanjo_types::{SignedTransaction, codec};
 use std::collections::BTreeMap;
@@ -151,6 +153,15 @@ fn rights_limits_reputation_and_logs_stay_per_client() {
     bank.edit(|file| assert!(file.revoke("gateway", 1)));
     assert_eq!(stream.next(), None, "the stream outlives the gateway's key");
     drop(stream);
+    // The shop is not at fault, so it must not get a 401. The sender retries, with its next key.
+    let (bearer, named) = (format!("Bearer {}", key.expose()), shop.on_behalf_of());
+    let forwarded = [
+        ("authorization", bearer.as_str()),
+        (SERVICE_HEADER, "1"),
+        (ON_BEHALF_OF_HEADER, named.to_str().unwrap()),
+    ];
+    let refused = request(bank.node.address(), "POST", "/v1/transactions", &forwarded, b"");
+    assert_eq!(summary(refused.status, &refused.body), "503 no_leader");
     let auth = AuthDir::of(&bank.ledger.data());
     bank.node.stop().unwrap();
     let log = std::fs::read_to_string(auth.access_log()).unwrap();
@@ -176,8 +187,7 @@ fn a_node_says_why_it_closes_a_stream() {
     std::thread::scope(|scope| {
         scope.spawn(|| bank.node.stop().unwrap());
         assert_eq!(stream.next(), closing("the node is stopping"));
-        stream.send(&[]);
-        assert_eq!(stream.next(), None);
+        assert_eq!(stream.next(), None, "the node waits for a gateway that does not react");
     });
 }
 
@@ -209,6 +219,17 @@ fn a_gateway_and_a_follower_send_new_connections_on_their_streams() {
             }
         });
         assert!(streamed() >= before + CLIENTS);
+        for (header, status) in [
+            (("kanjo-timeline", "0"), 200),
+            (("kanjo-timeline", "7"), 409),
+            (("kanjo-timeline", "x"), 400),
+            (("kanjo-at-least", "x"), 400),
+        ] {
+            let headers = [("content-type", BINARY_MEDIA_TYPE), header];
+            let body = framed(&[cluster.transaction(0, 1, 1)]);
+            let answer = request(server, "POST", "/v1/transactions", &headers, &body);
+            assert_eq!(answer.status, status, "{header:?} at {server}");
+        }
     }
     runtime.block_on(gateway.stop());
     cluster.stop_all();

@@ -18,7 +18,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
-use futures_util::future::{BoxFuture, Fuse, FutureExt as _};
+use futures_util::future::{BoxFuture, Fuse, FusedFuture as _, FutureExt as _};
 use kanjo_api::{BINARY_MEDIA_TYPE, CONNECTION_HEADER};
 use kanjo_auth::{ON_BEHALF_OF_HEADER, Peer};
 use kanjo_limits::{Caller, Permit};
@@ -84,13 +84,17 @@ impl Demultiplexer {
     /// caller is told to end it.
     ///
     /// # Errors
-    /// Returns a 429 if too many such streams are open.
+    /// Returns a 429 if too many such streams are open, and a 400 if the request names a client.
     pub fn serve(
         self,
         caller: &Caller,
         request: Body,
         stopping: impl Future<Output = ()> + Send + 'static,
     ) -> Result<Response, ApiError> {
+        if self.headers.contains_key(ON_BEHALF_OF_HEADER) {
+            let detail = "A stream is its sender's own; each submission names its client.";
+            return Err(ApiError::bad_request(detail, ON_BEHALF_OF_HEADER));
+        }
         let open = Open {
             _permit: caller.take_submission_stream()?,
             server: self,
@@ -151,11 +155,16 @@ impl Open {
                     None if self.received.is_empty() => self.request = None,
                     None => break self.give_up(&wire::MessageError::Malformed.into()),
                 },
-                is_alive = self.heartbeat.tick() => match is_alive || !is_reading {
-                    true => break FromNode::Heartbeat,
-                    false => break self.give_up(&Violation::Silence),
+                is_alive = self.heartbeat.tick() => match is_reading {
+                    // The sender has had an interval to end its request. It may be frozen.
+                    true if self.stopping.is_terminated() => self.request = None,
+                    true if !is_alive => break self.give_up(&Violation::Silence),
+                    true | false => break FromNode::Heartbeat,
                 },
-                () = &mut self.stopping => break FromNode::Closing("the node is stopping".to_owned()),
+                () = &mut self.stopping => {
+                    self.heartbeat = Heartbeat::default();
+                    break FromNode::Closing("the node is stopping".to_owned());
+                }
             }
         };
         let mut chunk = Vec::new();

@@ -7,15 +7,16 @@ use crate::{ApiError, Withheld};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::header;
 use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use kanjo_auth::session::{SIGN_IN_PATH, SIGN_UP_PATH};
-use kanjo_auth::{Denial, Gate, Pass, Peer, routes};
+use kanjo_auth::{Denial, Gate, Pass, Peer, Principal, SERVICE_HEADER, routes};
+use kanjo_types::outcome::Refusal;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -106,7 +107,17 @@ impl Guard {
         let allow =
             || [(header::ALLOW, routes::methods_of(self.gate.routes(), request.uri.path()))];
         let allow = (denial == Denial::Method).then(allow);
-        throttle_denial(request, (allow, ApiError::from(denial)).into_response()).await
+        let problem = ApiError::from(denial);
+        let passed_on = is_forwarder_refused(&request, &problem).then(|| {
+            let detail = &problem.body.detail;
+            let detail = format!(
+                "Nothing was accepted: the key of a gateway or member was refused. {detail}"
+            );
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, Refusal::NoLeader.code(), detail)
+                .field("node")
+        });
+        let response = throttle_denial(request, (allow, problem).into_response()).await;
+        passed_on.map_or(response, ApiError::into_response)
     }
 
     /// Serves a request with a passkey session, as its user's if the session is valid. Its body is
@@ -162,6 +173,16 @@ impl Guard {
         record(&mut pass, &response);
         response
     }
+}
+
+/// Returns whether a forwarded submission is refused because of its sender's own key. The client is
+/// not at fault then, and must not be told so. A member that replaces its key tries again.
+fn is_forwarder_refused(request: &Parts, problem: &ApiError) -> bool {
+    problem.body.status == StatusCode::UNAUTHORIZED
+        && request.uri.path() == "/v1/transactions"
+        && request.method == Method::POST
+        && request.headers.contains_key(SERVICE_HEADER)
+        && request.extensions.get::<Principal>().is_some_and(|sender| sender.name().is_none())
 }
 
 fn record(pass: &mut Pass, response: &Response) {
