@@ -227,7 +227,9 @@ impl NodeBuilder {
         let pending = self.pending_headers.clone();
         let split = self.config.split_policy();
         let pool = SubChainPool::new(split.sub_chains_max, self.metrics.clone());
+        let cluster = self.cluster.clone();
         let handles = SequencerHandles {
+            in_flight_limit: Box::new(move || cluster.as_ref().map(|it| it.in_flight_limit())),
             cpu_clock: Default::default(),
             pool: pool.map_err(StartError::Thread)?,
             messages,

@@ -41,6 +41,8 @@ pub(crate) struct SequencerHandles {
     pub metrics: Arc<Metrics>,
     pub pool: SubChainPool,
     pub cpu_clock: CpuClock,
+    /// Returns the cluster's current limit on blocks in flight, or `None` on a single-node ledger.
+    pub in_flight_limit: Box<dyn Fn() -> Option<usize> + Send>,
 }
 
 impl Environment for SequencerHandles {
@@ -84,6 +86,10 @@ impl Environment for SequencerHandles {
 
     fn is_sealer_busy(&self) -> bool {
         self.sealer.is_full()
+    }
+
+    fn in_flight_target(&self) -> Option<usize> {
+        (self.in_flight_limit)().map(kanjo_replica::pipeline::in_flight_target)
     }
 
     fn threads(&self) -> &dyn SubChainThreads {

@@ -130,6 +130,11 @@ impl Environment for SequencerTask {
         self.sealer.capacity() == 0
     }
 
+    /// Simulated blocks cost no processor time, and more of them in flight test more.
+    fn in_flight_target(&self) -> Option<usize> {
+        None
+    }
+
     fn threads(&self) -> &dyn SubChainThreads {
         self
     }

@@ -39,6 +39,14 @@ pub fn in_flight_limit(round_trip: std::time::Duration) -> usize {
     IN_FLIGHT_BLOCKS_MIN.saturating_add(on_the_links).min(IN_FLIGHT_BLOCKS_MAX)
 }
 
+/// Returns the number of blocks in flight from which small blocks wait, given the
+/// [`in_flight_limit`]. Without delay on the links it is two: one block is replicated while the one
+/// before is certified.
+#[must_use]
+pub fn in_flight_target(limit: usize) -> usize {
+    limit.saturating_sub(IN_FLIGHT_BLOCKS_MIN) + 2
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -47,5 +55,6 @@ mod tests {
     fn more_blocks_may_be_in_flight_over_slower_links() {
         let limits = [0, 1, 40, 100].map(|ms| super::in_flight_limit(Duration::from_millis(ms)));
         assert_eq!(limits, [8, 8, 28, 48]);
+        assert_eq!(limits.map(super::in_flight_target), [2, 2, 22, 42]);
     }
 }

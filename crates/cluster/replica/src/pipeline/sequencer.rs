@@ -4,7 +4,8 @@
 //!
 //! A block closes when it is full or its interval has passed. A small one closes as soon as nothing
 //! waits to join it and all earlier blocks are final (group commit), because waiting would only add
-//! latency.
+//! latency. In a cluster, a small one stays open a little longer while enough others are in flight:
+//! each block costs every member as much as a hundred payments.
 //!
 //! While the [splitter](super::splitter) has split the chain, consecutive turns of transfers are
 //! executed together, on the threads of their sub-chains.
@@ -56,6 +57,10 @@ const TIMER_POLL: Duration = Duration::from_millis(50);
 const EARLY_CLOSE_TRANSACTIONS_MAX: usize = 64;
 /// Interval at which a block that may close early checks whether the earlier ones are final.
 const FINALITY_POLL: Duration = Duration::from_micros(200);
+/// A block with fewer transactions than this stays open for up to this much more time while the
+/// [target](Environment::in_flight_target) for blocks in flight is met.
+const HELD_TRANSACTIONS_MAX: usize = 256;
+const HOLD_MAX: Duration = Duration::from_millis(20);
 /// Interval at which a block that is due to close checks whether the sealer can take it.
 const SEALER_POLL: Duration = Duration::from_millis(1);
 
@@ -233,6 +238,9 @@ pub trait Environment {
     fn has_messages(&self) -> bool;
     /// Returns whether the sealer's queue is full.
     fn is_sealer_busy(&self) -> bool;
+    /// Returns the number of blocks in flight that keeps a cluster's links and disks busy, or
+    /// `None` if small blocks are not to wait for earlier ones.
+    fn in_flight_target(&self) -> Option<usize>;
     /// Returns the threads on which sub-chains execute.
     fn threads(&self) -> &dyn SubChainThreads;
 }
@@ -430,13 +438,22 @@ impl<E: Environment> Sequencer<E> {
         }
         let now = self.env.now();
         let close_at = *self.close_at.get_or_insert(now + self.limits.interval);
-        // While the sealer is busy, a larger block is better than a queue of small ones.
-        let is_late = after_timeout && now >= close_at && !self.env.is_sealer_busy();
+        let is_late = after_timeout && now >= close_at && !self.is_held(now - close_at);
         if is_late || self.is_full() || self.open.is_empty() || (self.is_small() && self.is_idle())
         {
             self.flush();
             self.must_stop |= self.stop_by.is_some() && self.is_drained();
         }
+    }
+
+    /// Returns whether a block that has been due for `overdue` stays open. While the later stages
+    /// are busy, a larger block is better than a queue of small ones.
+    fn is_held(&self, overdue: Duration) -> bool {
+        let in_flight = self.next_height.saturating_sub(self.env.final_height() + 1);
+        self.env.is_sealer_busy()
+            || (overdue < HOLD_MAX
+                && (1..HELD_TRANSACTIONS_MAX).contains(&self.open.entries.len())
+                && self.env.in_flight_target().is_some_and(|target| in_flight >= target as u64))
     }
 
     /// Returns the time at which the open block or the timers must be looked at again.
@@ -445,7 +462,7 @@ impl<E: Environment> Sequencer<E> {
             return self.next_timer_check().into_iter().chain(self.next_join_check()).min();
         };
         let now = self.env.now();
-        Some(if now >= close_at && self.env.is_sealer_busy() {
+        Some(if now >= close_at && self.is_held(now - close_at) {
             now + SEALER_POLL
         } else if self.is_small() {
             close_at.min(now + FINALITY_POLL)
