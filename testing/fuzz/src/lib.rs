@@ -62,7 +62,6 @@ pub type Target = fn(&[u8]);
 pub const TARGETS: &[(&str, Target)] = &[
     ("amount_text", amount_text),
     ("api_access", api_access),
-    ("submission_stream", submission_stream),
     ("bank_file", bank_file),
     ("bridge_batch", bridge_batch),
     ("checkpoint", checkpoint),
@@ -97,6 +96,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("sentinel_claims", sentinel_claims),
     ("sentinel_message", sentinel_message),
     ("slot_file", slot_file),
+    ("submission_stream", submission_stream),
     ("submit_answer", submit_answer),
     ("tpm_response", tpm_response),
     ("transaction_json", transaction_json),

@@ -9,8 +9,9 @@ use kanjo_types::signature::{KeyKind, SecretKey, SignatureCheck, verify, verify_
 use kanjo_types::{Hash, PublicKey};
 use std::sync::LazyLock;
 
-/// Maximum number of signatures taken from one input, which bounds its run time.
-const CHECKS_MAX: usize = 16;
+/// Maximum number of signatures taken from one input, which bounds its run time. By themselves
+/// they are too few for SIMD, and so test the portable code.
+const CHECKS_MAX: usize = SIMD_BATCH_MIN - 1;
 /// One byte for the kind and position, 33 for the key, 32 for the digest, 64 for the signature.
 const CHECK_BYTES: usize = 1 + 33 + 32 + 64;
 
@@ -21,7 +22,7 @@ static VALID: LazyLock<Vec<SignatureCheck>> = LazyLock::new(|| {
             (SecretKey::from_seed(KeyKind::Ed25519, [seed; 32]).ok()?, Hash([seed; 32]));
         Some(SignatureCheck { key: key.public(), digest, signature: key.sign(&digest) })
     };
-    (0..=u8::MAX).filter_map(sign).take(SIMD_BATCH_MIN).collect()
+    (0..=u8::MAX).filter_map(sign).take(2 * SIMD_BATCH_MIN).collect()
 });
 
 fn array<const N: usize>(bytes: &[u8]) -> [u8; N] {

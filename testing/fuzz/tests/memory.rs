@@ -96,7 +96,8 @@ fn per_byte_max(target: &str) -> usize {
         // These hold records, and so rows of nulls.
         "decode_block" | "decode_evidence" | "decode_record" | "partition_snapshot" => 128,
         "proof_bytes" | "zone_evidence" => 128,
-        "verify_signatures" => 64,
+        // It reads at most 15 signatures, and checks a batch again for each invalid one.
+        "verify_signatures" => 128,
         _ => 32,
     }
 }
