@@ -16,6 +16,7 @@ const SOURCES: &[&str] = &[
     "crates/cli/devnet/src",
     "crates/cli/kit/src",
     "crates/cli/operate/src",
+    "crates/core/cache/src",
     "crates/core/ledger/src",
     "crates/core/types/src",
     "crates/node/src",

@@ -1,0 +1,45 @@
+//! The write-back cache through which a ledger's state reaches its [`StateStore`].
+//!
+//! ```text
+//!  write ──▶ dirty ── freeze ──▶ frozen ── flush is durable ──▶ clean ── trim ──▶ evicted
+//!                                   │                             ▲
+//!                                   └──▶ StateStore ── read ──────┘
+//! ```
+//! A look-up returns a plain reference and needs only shared access, even if it has to read the
+//! store. Entries are evicted only by [`Pool::trim`], under exclusive access. General-purpose
+//! caches evict at any time and keep no key order, so they cannot serve the ledger's rules.
+//!
+//! # Modules
+//! Each module imports only those above it. `cargo xtask lint` checks that against this table.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `store`, `space` | the interface of a store, and the layout of its keys |
+//! | `memory` | a store in memory, for the simulator and for tests |
+//! | `storage` | a store with the budgets of its caches; flushes and prefetches |
+//! | `cache` | a cached map |
+//! | `ordered` | a cached map that is linked in key order |
+//! | `tests` | the caches against a plain map |
+//!
+//! # Invariants
+//! - The cache never affects a result. Its size and its contents only decide what is read.
+//! - A read error is never an absence: the look-up does not return. See [`Storage::guard`].
+//! - A changed entry stays in memory until a flush that holds it is durable.
+#![forbid(unsafe_code)]
+
+mod cache;
+mod memory;
+mod ordered;
+mod space;
+mod storage;
+mod store;
+
+pub use cache::{Cache, Expiring, Value};
+pub use memory::MemoryStore;
+pub use ordered::{Head, Link, OrderedMap};
+pub use space::{Kind, Space, has_expired};
+pub use storage::{Budget, Flush, Pool, Prefetch, Shard, Storage, Usage, Visitor};
+pub use store::{Mark, Pair, Read, Sink, StateStore, StoreError};
+
+#[cfg(test)]
+mod tests;

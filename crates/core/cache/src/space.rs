@@ -1,0 +1,70 @@
+//! The layout of a store's keys: three bytes that name a [`Space`], then a key within it.
+
+/// What the entries of a [`Space`] are. `spec/format-storage.md` describes their values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum Kind {
+    /// The record of the newest block that the state includes.
+    Tip = 1,
+    /// A witness's entire state.
+    Witness,
+    /// The ledger's totals, and the length and first key of each ordered map.
+    LedgerHead,
+    /// The size and root of each state tree.
+    TreesHead,
+    /// The number of headers in the history tree.
+    HistoryHead,
+    /// Header hashes, and the digests of the history tree above them.
+    History,
+    /// Rows by key.
+    Rows,
+    /// Keys by slot.
+    Slots,
+    /// Groups of digests of a state tree.
+    Groups,
+    /// The indexes that are derived from the rows, such as the timer queue.
+    Indexes,
+    /// Entries whose values start with their time of expiry; see [`Expiring`](crate::Expiring).
+    Expiring,
+}
+
+/// The keys of one cached map.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Space([u8; 3]);
+
+impl Space {
+    /// Creates the space of one partition of one `map` of a kind, for example of a table.
+    ///
+    /// # Panics
+    /// Panics if `partition` is above 255.
+    #[must_use]
+    pub fn new(kind: Kind, map: u8, partition: u16) -> Self {
+        let [high, partition] = partition.to_be_bytes();
+        assert!(high == 0, "a partition number fits in a byte");
+        Self([kind as u8, map, partition])
+    }
+
+    /// Returns the store's key for `key`.
+    pub(crate) fn key(self, key: &[u8]) -> Vec<u8> {
+        [&self.0, key].concat()
+    }
+
+    /// Returns the key within this space, or `None` if `stored` belongs to another.
+    pub(crate) fn key_within<const N: usize>(self, stored: &[u8]) -> Option<[u8; N]> {
+        stored.strip_prefix(&self.0)?.try_into().ok()
+    }
+}
+
+impl From<Kind> for Space {
+    fn from(kind: Kind) -> Self {
+        Self::new(kind, 0, 0)
+    }
+}
+
+/// Returns whether a stored entry has expired before `time_ms`. No later version of a key expires
+/// earlier, so a store may drop such an entry without a tombstone.
+#[must_use]
+pub fn has_expired(key: &[u8], value: &[u8], time_ms: u64) -> bool {
+    key.first() == Some(&(Kind::Expiring as u8))
+        && value.first_chunk().is_some_and(|expires_ms| u64::from_le_bytes(*expires_ms) < time_ms)
+}

@@ -1,0 +1,98 @@
+//! The interface of the key-value store that holds a ledger's state.
+
+use std::sync::Arc;
+
+/// A key with its value.
+pub type Pair = (Vec<u8>, Vec<u8>);
+
+/// Receives the entries of a write in ascending key order. A value of `None` removes its key.
+pub type Sink<'a> = dyn FnMut(&[u8], Option<&[u8]>) -> Result<(), StoreError> + 'a;
+
+/// A failure of a [`StateStore`].
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum StoreError {
+    /// Stored data is lost or wrong. The store must be rebuilt.
+    #[error("the state store is damaged: {0}")]
+    Damaged(Arc<dyn std::error::Error + Send + Sync>),
+    /// The store cannot be used at present, for example because the disk is full.
+    #[error("the state store cannot be used: {0}")]
+    Unavailable(Arc<dyn std::error::Error + Send + Sync>),
+}
+
+impl StoreError {
+    /// Creates a [`StoreError::Damaged`].
+    pub fn damaged(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self::Damaged(cause.into().into())
+    }
+
+    /// Creates a [`StoreError::Unavailable`].
+    pub fn unavailable(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self::Unavailable(cause.into().into())
+    }
+}
+
+/// The final block whose state a write completes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Mark {
+    /// The block's height.
+    pub height: u64,
+    /// Its time, in milliseconds. The store may drop what [has expired](crate::has_expired) by
+    /// then.
+    pub time_ms: u64,
+}
+
+/// A request for one entry.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Read {
+    /// The key.
+    pub key: Vec<u8>,
+    /// Whether the entry with the next lower key is wanted if there is none with this one.
+    pub or_below: bool,
+}
+
+/// An ordered key-value store. Any thread may read while one writes. Each read sees a write
+/// entirely or not at all, and so does the store after a crash.
+///
+/// # Errors
+/// Every method returns [`StoreError`] unless it knows its answer to be right.
+pub trait StateStore: Send + Sync {
+    /// Returns the value of `key`.
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
+
+    /// Returns the entry with the greatest key at or below `key`.
+    fn floor(&self, key: &[u8]) -> Result<Option<Pair>, StoreError>;
+
+    /// Returns the entries from `key` on, until their values add up to at least `bytes`.
+    fn scan(&self, key: &[u8], bytes: usize) -> Result<Vec<Pair>, StoreError>;
+
+    /// Durably writes the entries that `fill` passes to its sink, and `mark` if there is one.
+    fn write(
+        &self,
+        mark: Option<Mark>,
+        fill: &mut dyn FnMut(&mut Sink<'_>) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError>;
+
+    /// Returns the height of the newest mark.
+    fn height(&self) -> Option<u64>;
+
+    /// Removes all entries and the mark.
+    fn clear(&self) -> Result<(), StoreError>;
+
+    /// Records that the store is damaged, so that it is empty when it is next opened.
+    fn condemn(&self);
+
+    /// Performs one request.
+    fn read(&self, Read { key, or_below }: &Read) -> Result<Option<Pair>, StoreError> {
+        // A point read is several times cheaper than a seek.
+        match self.get(key)? {
+            Some(value) => Ok(Some((key.clone(), value))),
+            None if *or_below => self.floor(key),
+            None => Ok(None),
+        }
+    }
+
+    /// Performs several requests, in any order or concurrently. The results are in their order.
+    fn read_all(&self, reads: &[Read]) -> Result<Vec<Option<Pair>>, StoreError> {
+        reads.iter().map(|read| self.read(read)).collect()
+    }
+}

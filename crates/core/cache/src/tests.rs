@@ -1,0 +1,198 @@
+//! The cached maps against a model, under every order of flushes, evictions and prefetches.
+
+use crate::{
+    Budget, Cache, Expiring, Flush, Head, Kind, Mark, MemoryStore, OrderedMap, Prefetch,
+    Shard as _, StateStore, Storage, StoreError,
+};
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+#[derive(Debug, Clone)]
+enum Step {
+    Put(u8, u32),
+    Remove(u8),
+    Read(u8),
+    Scan(u8),
+    Freeze,
+    Write,
+    Abandon,
+    Trim,
+    Restart,
+    BeginPrefetch(u8),
+    EndPrefetch,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let key = || 0u8..24;
+    prop_oneof![
+        6 => (key(), any::<u32>()).prop_map(|(key, value)| Step::Put(key, value)),
+        3 => key().prop_map(Step::Remove),
+        4 => key().prop_map(Step::Read),
+        1 => key().prop_map(Step::Scan),
+        3 => Just(Step::Freeze),
+        3 => Just(Step::Write),
+        1 => Just(Step::Abandon),
+        4 => Just(Step::Trim),
+        1 => Just(Step::Restart),
+        1 => key().prop_map(Step::BeginPrefetch),
+        1 => Just(Step::EndPrefetch),
+    ]
+}
+
+type Model = BTreeMap<[u8; 1], u32>;
+
+fn open(storage: &Arc<Storage>) -> OrderedMap<1, u32> {
+    let head = storage.record_of(Kind::LedgerHead).unwrap_or(Head { first: None, len: 0 });
+    OrderedMap::new(&storage.rows(), Kind::Rows.into(), head)
+}
+
+fn freeze(storage: &Arc<Storage>, map: &mut OrderedMap<1, u32>) -> Flush {
+    let mut flush = Flush::new(storage, None);
+    flush.put(Kind::LedgerHead, map.head());
+    map.freeze(&mut flush);
+    flush
+}
+
+fn check(map: &OrderedMap<1, u32>, model: &Model, key: [u8; 1]) {
+    assert_eq!(map.get(&key).map(|link| link.value), model.get(&key));
+    let floor = map.floor(&key).map(|link| (link.key, link.value));
+    assert_eq!(floor, model.range(..=key).next_back());
+    let last = [key[0] + 3];
+    assert!(map.range(&key, last).map(|link| (link.key, link.value)).eq(model.range(key..=last)));
+    assert_eq!(map.head().len, model.len() as u64);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(1_000))]
+
+    #[test]
+    fn an_ordered_map_equals_its_model(
+        steps in proptest::collection::vec(step(), 0..120),
+        bytes in prop_oneof![Just(0usize), 0..1_500usize],
+    ) {
+        let storage = Storage::new(Arc::new(MemoryStore::default()), Budget::of(bytes));
+        let (mut map, mut model, mut durable) = (open(&storage), Model::new(), Model::new());
+        let (mut flush, mut prefetch) = (None::<(Flush, Model)>, None);
+        for step in steps {
+            match step {
+                Step::Put(key, value) => {
+                    if map.update(&[key], |old| *old = value).is_none() {
+                        map.insert([key], value);
+                    }
+                    model.insert([key], value);
+                }
+                Step::Remove(key) => {
+                    prop_assert_eq!(map.remove(&[key]).map(|it| it.0), model.remove(&[key]));
+                }
+                Step::Read(key) => check(&map, &model, [key]),
+                Step::Scan(key) => {
+                    let expected = model.range([key]..).map(|(_, value)| *value);
+                    prop_assert!(map.scan(&[key]).map(|value| *value).eq(expected));
+                }
+                Step::Freeze => {
+                    flush.get_or_insert_with(|| (freeze(&storage, &mut map), model.clone()));
+                }
+                Step::Write => {
+                    if let Some((mut flush, state)) = flush.take() {
+                        flush.write().unwrap();
+                        durable = state;
+                    }
+                }
+                Step::Abandon => flush = None,
+                Step::Trim => storage.rows().trim(|visit| visit(&mut map)),
+                Step::Restart => {
+                    (flush, prefetch, model, map) = (None, None, durable.clone(), open(&storage));
+                }
+                Step::BeginPrefetch(key) => {
+                    let mut reads = Prefetch::default();
+                    map.prefetch(&[key], &mut reads);
+                    prefetch = reads.read().then_some((key, reads));
+                }
+                Step::EndPrefetch => {
+                    if let Some((key, mut reads)) = prefetch.take() {
+                        map.prefetch(&[key], &mut reads);
+                        check(&map, &model, [key]);
+                    }
+                }
+            }
+        }
+        (0..24).for_each(|key| check(&map, &model, [key]));
+        drop(flush);
+        freeze(&storage, &mut map).write().unwrap();
+        storage.rows().trim(|visit| visit(&mut map));
+        prop_assert!(storage.usage().bytes <= bytes);
+        drop(map);
+        prop_assert_eq!((storage.usage().bytes, storage.usage().dirty_bytes), (0, 0));
+    }
+}
+
+/// Returns a map with the keys 1, 3 and 5, none of which is in memory.
+fn evicted_map() -> (Arc<MemoryStore>, Arc<Storage>, OrderedMap<1, u32>) {
+    let store = Arc::new(MemoryStore::default());
+    let storage = Storage::new(store.clone(), Budget::of(0));
+    let mut map = open(&storage);
+    [1, 3, 5].into_iter().for_each(|key| _ = map.insert([key], 0));
+    freeze(&storage, &mut map).write().unwrap();
+    storage.rows().trim(|visit| visit(&mut map));
+    (store, storage, map)
+}
+
+#[test]
+fn neither_a_failed_read_nor_a_lost_entry_is_an_absence() {
+    let (store, storage, map) = evicted_map();
+    store.damage();
+    assert!(matches!(storage.guard(|| map.get(&[2]).is_some()), Err(StoreError::Damaged(_))));
+
+    let (store, storage, map) = evicted_map();
+    store.write(None, &mut |sink| sink(&[Kind::Rows as u8, 0, 0, 3], None)).unwrap();
+    assert!(storage.guard(|| map.get(&[2]).is_some()).is_ok_and(|is_found| !is_found));
+    assert!(matches!(storage.guard(|| map.get(&[3]).is_some()), Err(StoreError::Damaged(_))));
+    assert!(store.get(&[]).is_err(), "the store is condemned");
+}
+
+#[test]
+fn a_prefetch_saves_the_look_up_its_read() {
+    let (_, storage, map) = evicted_map();
+    let mut prefetch = Prefetch::default();
+    let name = |prefetch: &mut _| [[2], [5]].iter().for_each(|key| map.prefetch(key, prefetch));
+    name(&mut prefetch);
+    assert!(prefetch.read());
+    name(&mut prefetch);
+    let before = storage.usage().reads;
+    assert!(map.get(&[2]).is_none() && map.get(&[5]).is_some());
+    assert_eq!(storage.usage().reads, before);
+}
+
+#[test]
+fn changes_wait_while_a_failed_flush_is_repeated() {
+    let (store, storage, mut map) = evicted_map();
+    store.set_full(true);
+    map.insert([7], 0);
+    let mut flush = freeze(&storage, &mut map);
+    map.insert([8], 0);
+    assert!(!storage.is_saturated(), "a flush that waits for finality holds nothing back");
+    assert!(flush.write().is_err() && storage.is_saturated());
+    store.set_full(false);
+    flush.write().unwrap();
+    drop(flush);
+    assert!(!storage.is_saturated() && open(&storage).get(&[7]).is_some());
+}
+
+#[test]
+fn a_value_is_absent_after_its_expiry_wherever_it_is() {
+    for bytes in [0, usize::MAX] {
+        let store = Arc::new(MemoryStore::default());
+        let storage = Storage::new(store.clone(), Budget::of(bytes));
+        let mut cache = Cache::<1, _>::new(&storage.rows(), Kind::Expiring.into(), None);
+        cache.set(&[1], Some(Expiring { expires_ms: 10, value: () }));
+        for time_ms in [10, 11] {
+            let mut flush = Flush::new(&storage, Some(Mark { height: 1, time_ms }));
+            cache.freeze(&mut flush);
+            flush.write().unwrap();
+            storage.rows().trim(|visit| visit(&mut cache));
+            assert_eq!(cache.get_at(&[1], time_ms).is_some(), time_ms == 10);
+        }
+        assert_eq!((store.entries().len(), storage.usage().bytes), (0, 0));
+    }
+}
