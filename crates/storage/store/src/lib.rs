@@ -1,27 +1,27 @@
-//! Kanjo's storage engine: write-ahead block log, checkpoints, secondary index and small atomic
+//! Kanjo's storage engine: write-ahead block log, state store, secondary index and small atomic
 //! records.
 //!
 //! ```text
 //!            group commit                            write-behind
-//! commit ──▶ log::BlockLog ── one write, one fsync ─▶ checkpoint::CheckpointStore (state)
+//! commit ──▶ log::BlockLog ── one write, one fsync ─▶ state::DiskStore (rows and trees)
 //!                 │                                └▶ index::Index (lookups)
 //!                 └─▶ log::LogReader (recovery, lookups, audit)
 //! vote ────▶ slots::SlotFile ── one write, one fsync
 //! ```
 //!
-//! Blocks are opaque here: a height, a header hash and bytes. This crate depends on no other Kanjo
-//! crate; `kanjo-node` connects it to the ledger. In a cluster the block log is also the Raft log,
-//! so its uncommitted tail may be truncated ([`log::BlockLog::truncate_after`]), and a
+//! Blocks are opaque here: a height, a header hash and bytes. So are the entries of the state
+//! store; `kanjo-node` connects both to the ledger. In a cluster the block log is also the Raft
+//! log, so its uncommitted tail may be truncated ([`log::BlockLog::truncate_after`]), and a
 //! [`slots::SlotFile`] stores a voter's persistent state.
 //!
 //! # Invariants
 //! - The block log is the only source of truth and, apart from votes, the only synchronous write.
-//!   Checkpoints and indexes can be deleted at any time and are rebuilt from the log.
+//!   The state store and the index can be deleted at any time and are rebuilt from the log.
 //! - An acknowledged block (its append returned `Ok`) is either read back unchanged or reported as
 //!   an error that names the file, offset and height. It is never silently altered, and never
 //!   dropped unless the caller truncates the log.
 //! - After a failed write or fsync, the log rejects all writes until it is reopened.
-//! - All I/O for the log, slots and checkpoints goes through [`disk::Disk`], so
+//! - All I/O for the log and the slots goes through [`disk::Disk`], so
 //!   [`faults::FaultyDisk`] can inject any failure and reproduce it from a seed.
 //!
 //! The byte-level formats are specified in `spec/format-storage.md`.
@@ -29,7 +29,6 @@
 #![deny(missing_docs)]
 
 mod bytes;
-pub mod checkpoint;
 pub mod cursor;
 pub mod disk;
 pub mod faults;
@@ -37,6 +36,7 @@ pub mod index;
 pub mod log;
 pub mod ranges;
 pub mod slots;
+pub mod state;
 
 /// A chain's identifier: the hash of its genesis.
 pub type ChainId = [u8; 32];

@@ -25,7 +25,7 @@ mod compaction;
 
 use compaction::CompactionAbort;
 use fjall::compaction::Leveled;
-use fjall::config::{BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry};
+use fjall::config::{BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PinningPolicy};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Slice};
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
@@ -36,7 +36,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const BLOCK_CACHE_BYTES: u64 = 64 << 20;
+/// The default size of the block cache.
+pub const BLOCK_CACHE_BYTES: usize = 64 << 20;
 const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 const MEMTABLE_BYTES: u64 = 4 << 20;
 const BLOOM_BITS_PER_KEY: f32 = 10.0;
@@ -289,6 +290,12 @@ fn keyspace_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .max_memtable_size(MEMTABLE_BYTES)
         .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(bloom)))
+        // Filters and block indexes are read in parts, through the cache, so they take no memory
+        // that grows with the index.
+        .filter_block_partitioning_policy(PinningPolicy::all(true))
+        .index_block_partitioning_policy(PinningPolicy::all(true))
+        .filter_block_pinning_policy(PinningPolicy::all(false))
+        .index_block_pinning_policy(PinningPolicy::all(false))
         .compaction_strategy(Arc::new(Leveled::default().with_l0_threshold(RUNS_BEFORE_COMPACTION)))
 }
 
@@ -296,11 +303,16 @@ impl Index {
     /// Opens the index in `dir`, or creates an empty one. If this fails because the directory is
     /// corrupt, call [`rebuild`](Self::rebuild).
     pub fn open(dir: &Path) -> Result<Self, IndexError> {
+        Self::open_with(dir, BLOCK_CACHE_BYTES)
+    }
+
+    /// Works like [`open`](Self::open), with a block cache of `cache_bytes`.
+    pub fn open_with(dir: &Path, cache_bytes: usize) -> Result<Self, IndexError> {
         let failed = |source| IndexError::Store { what: "open", path: dir.to_owned(), source };
         let closing = CompactionAbort::default();
         let merges = closing.clone();
         let database = Database::builder(dir)
-            .cache_size(BLOCK_CACHE_BYTES)
+            .cache_size(cache_bytes as u64)
             .max_journaling_size(JOURNAL_BYTES_MAX)
             .worker_threads(1)
             .manual_journal_persist(true)

@@ -4,7 +4,6 @@
 
 mod archive;
 mod bit_flips;
-mod checkpoints;
 mod common;
 mod crash_loop;
 mod failing_disk;
@@ -13,6 +12,7 @@ mod index;
 mod log_behaviour;
 mod repair;
 mod slots;
+mod state;
 mod torn_writes;
 mod truncation;
 mod truncation_crash;
