@@ -47,7 +47,7 @@ pub use proofs::{proof_bytes, proof_json};
 pub use recovery::recovery_message;
 pub use sentinel::{guard_record, sentinel_claims, sentinel_message, tpm_response};
 pub use signatures::verify_signatures;
-pub use storage::{checkpoint, log_frame, partition_snapshot, slot_file};
+pub use storage::{log_frame, slot_file};
 pub use text::{
     amount_text, genesis_json, header_json, ids_text, keys_text, record_json, transaction_json,
 };
@@ -64,7 +64,6 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("api_access", api_access),
     ("bank_file", bank_file),
     ("bridge_batch", bridge_batch),
-    ("checkpoint", checkpoint),
     ("decode_access", decode_access),
     ("decode_block", decode_block),
     ("decode_block_head", decode_block_head),
@@ -88,7 +87,6 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("link_stream", link_stream),
     ("log_frame", log_frame),
     ("netting_message", netting_message),
-    ("partition_snapshot", partition_snapshot),
     ("proof_bytes", proof_bytes),
     ("proof_json", proof_json),
     ("record_json", record_json),

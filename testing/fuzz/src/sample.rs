@@ -248,11 +248,8 @@ fn put_reversal(
         entries: vec![alone],
         genesis_rows: Vec::new(),
     };
-    ledger.redo(&block, |_| true);
-    for (table, key) in made.iter().filter_map(|row| row.record.table_and_key()) {
-        let leaves = ledger.leaves(table, key.partition());
-        trees.load_partition(table, key.partition(), leaves);
-    }
+    ledger.redo(&block);
+    trees.update(&ledger.take_leaves());
     by.rows.splice(0..0, made);
     Some(())
 }

@@ -1,7 +1,5 @@
 //! Fuzz targets for the on-disk formats.
 
-use crate::binary::decode;
-use kanjo_ledger::PartitionSnapshot;
 use kanjo_store::log::{FrameHeader, decode_frame};
 use kanjo_store::slots::{self, FILE_BYTES, PAYLOAD_BYTES_MAX};
 
@@ -36,23 +34,6 @@ pub fn log_frame(data: &[u8]) {
     );
 }
 
-/// Fuzzes a checkpoint file.
-pub fn checkpoint(data: &[u8]) {
-    let (chain, checkpoint) = match kanjo_store::checkpoint::decode(data) {
-        Ok(decoded) => decoded,
-        Err(error) => {
-            assert!(!error.to_string().is_empty());
-            return;
-        }
-    };
-    let field = |start: usize, length: usize| data.get(start..start + length).unwrap_or_default();
-    assert!(field(10, 2) == checkpoint.partition.to_le_bytes());
-    assert!(field(16, 32) == chain);
-    assert!(field(48, 8) == checkpoint.height.to_le_bytes());
-    assert!(data.len() == 96 + checkpoint.payload.len());
-    assert!(field(56, checkpoint.payload.len()) == checkpoint.payload);
-}
-
 /// Fuzzes a slot file, which holds the last two versions of a voter's record.
 pub fn slot_file(data: &[u8]) {
     match slots::decode(data) {
@@ -66,9 +47,4 @@ pub fn slot_file(data: &[u8]) {
         Ok(None) => assert!(data.len() == FILE_BYTES),
         Err(fault) => assert!(!fault.to_string().is_empty()),
     }
-}
-
-/// Fuzzes the state of a partition, as stored in checkpoints.
-pub fn partition_snapshot(data: &[u8]) {
-    let _ = decode::<PartitionSnapshot>(data);
 }

@@ -94,7 +94,7 @@ fn per_byte_max(target: &str) -> usize {
         "netting_message" => 320,
         "bank_file" => 192,
         // These hold records, and so rows of nulls.
-        "decode_block" | "decode_evidence" | "decode_record" | "partition_snapshot" => 128,
+        "decode_block" | "decode_evidence" | "decode_record" => 128,
         "proof_bytes" | "zone_evidence" => 128,
         // It reads at most 15 signatures, and checks a batch again for each invalid one.
         "verify_signatures" => 128,

@@ -1,8 +1,7 @@
 //! Pins the on-disk formats by hash. A failure means that data from earlier releases may be
 //! unreadable: either revert the change, or bump the format version and keep reading the old one.
 
-use crate::common::{CHAIN, append, group, open, segment_path, sidecar_path};
-use kanjo_store::checkpoint::{self, CheckpointStore};
+use crate::common::{append, group, open, segment_path, sidecar_path};
 use kanjo_store::faults::FaultyDisk;
 use kanjo_store::log::decode_frame;
 use kanjo_store::slots::{self, SlotFile};
@@ -42,13 +41,6 @@ fn slot_file() -> Vec<u8> {
     slots.write(b"term 7, node 2").unwrap();
     slots.write(&[3; 1_000]).unwrap();
     disk.get(Path::new("v/vote")).unwrap()
-}
-
-fn small_checkpoint() -> Vec<u8> {
-    let disk = FaultyDisk::new(0);
-    let store = CheckpointStore::open(Arc::new(disk.clone()), Path::new("c"), CHAIN).unwrap();
-    store.write(7, 812, None, &mut |out| out.write_all(b"the state of partition 7")).unwrap();
-    disk.get(Path::new("c/p00007-00000000000000000812.ckpt")).unwrap()
 }
 
 fn pinned(bytes: &[u8]) -> String {
@@ -92,21 +84,12 @@ fn the_slot_format_is_unchanged() {
     assert_eq!(hash, "f62469e8bd154e11604fa76714826169298fe7a2016ccb348b0a91721b029fe2");
 }
 
-#[test]
-fn the_checkpoint_format_is_unchanged() {
-    assert_eq!(
-        pinned(&small_checkpoint()),
-        "f2b0903eab8e4bfc52647c5b34264a5a6e521a3d8d914dfd03f8aa00b0a2f66b"
-    );
-}
-
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(3_000))]
 
     #[test]
     fn decoders_never_panic_on_any_bytes(bytes in prop::collection::vec(any::<u8>(), 0..3_000)) {
         let _ = decode_frame(&bytes);
-        let _ = checkpoint::decode(&bytes);
         let _ = slots::decode(&bytes);
     }
 
@@ -116,24 +99,15 @@ proptest! {
         edits in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..6),
     ) {
         let segment = small_log().get(&segment_path(0)).unwrap();
-        let frame = (segment[512..].to_vec(), true);
-        for (mut bytes, is_frame) in [frame, (small_checkpoint(), false)] {
-            bytes.truncate(cut.max(1));
-            let original = bytes.clone();
-            for (at, value) in &edits {
-                let at = at.index(bytes.len());
-                bytes[at] = *value;
-            }
-            if is_frame {
-                if let (Ok(a), Ok(b)) = (decode_frame(&bytes), decode_frame(&original)) {
-                    prop_assert_eq!(a, b);
-                }
-            } else {
-                let [a, b] = [&bytes, &original].map(|bytes| checkpoint::decode(bytes));
-                if let (Ok(a), Ok(b)) = (a, b) {
-                    prop_assert_eq!(a, b);
-                }
-            }
+        let mut bytes = segment[512..].to_vec();
+        bytes.truncate(cut.max(1));
+        let original = bytes.clone();
+        for (at, value) in &edits {
+            let at = at.index(bytes.len());
+            bytes[at] = *value;
+        }
+        if let (Ok(a), Ok(b)) = (decode_frame(&bytes), decode_frame(&original)) {
+            prop_assert_eq!(a, b);
         }
     }
 }

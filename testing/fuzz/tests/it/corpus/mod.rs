@@ -9,7 +9,6 @@ use kanjo_fuzz::sample::sample;
 use kanjo_fuzz::zones::{VECTORS, evidence_bytes};
 use kanjo_replica::fork::CertifiedHash;
 use kanjo_replica::recovery::{PeerRequest, Report, Watermark};
-use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::Disk;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_store::log::{BlockLog, FrameHeader, LogOptions};
@@ -297,26 +296,10 @@ fn storage(corpus: &mut Corpus) {
         rest = behind;
     }
     let path = Path::new("data/vote");
-    let (mut slots, _) = SlotFile::open(disk.clone(), path).expect("opens");
+    let (mut slots, _) = SlotFile::open(disk, path).expect("opens");
     for length in [0, 20, 700, 4_096, 455, 2_000] {
         slots.write(&vec![7; length]).expect("writes");
         corpus.push(("slot_file", faulty.get(path).expect("the slots")));
-    }
-    let dir = Path::new("data/checkpoints");
-    let checkpoints = CheckpointStore::open(disk, dir, chain).expect("opens");
-    let snapshot = |partition| codec::to_bytes(&sample().ledger.snapshot(partition));
-    let distinct: BTreeSet<(Vec<u8>, u16)> =
-        (0..64).map(|partition| (snapshot(partition), partition)).collect();
-    let mut last = Vec::new();
-    for (payload, partition) in distinct {
-        if payload == last {
-            continue;
-        }
-        checkpoints.write(partition, 1, None, &mut |to| to.write_all(&payload)).expect("writes");
-        let path = dir.join(format!("p{partition:05}-{:020}.ckpt", 1));
-        corpus.push(("checkpoint", faulty.get(&path).expect("a checkpoint")));
-        corpus.push(("partition_snapshot", payload.clone()));
-        last = payload;
     }
 }
 
@@ -371,11 +354,5 @@ pub fn repair(name: &str, bytes: &mut [u8]) {
             let sum = blake3::hash(&sector[..496]);
             put(sector, 496, &sum.as_bytes()[..16]);
         }
-    }
-    if name == "checkpoint" && length >= 96 {
-        let payload = (length as u64 - 96).to_le_bytes();
-        put(bytes, length - 40, &payload);
-        let sum = blake3::hash(&bytes[..length - 32]);
-        put(bytes, length - 32, sum.as_bytes());
     }
 }

@@ -3,24 +3,21 @@
 use super::Corpus;
 use kanjo_fuzz::sample::{Sample, sample, signed};
 use kanjo_ledger::block::{membership_proof, receipt_hash, rows_root};
+use kanjo_ledger::state::table::PlacedLeaf;
 use kanjo_proof::proof::{
     AbsenceProof, BlockProof, ExtendsProof, LaterHeader, ProvenLeaf, ProvenReceipt, ProvenRow,
     ProvenTransaction, RangeProof, ReversalProof, StateProof, TransactionProof, VersionProof,
     WalletProof,
 };
-use kanjo_proof::state::leaf_group;
-use kanjo_proof::{Leaf, Proof, ProofBundle, ProofFile, check_bytes, merkle};
+use kanjo_proof::{Proof, ProofBundle, ProofFile, check_bytes, merkle};
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::stored::{Row, genesis_receipt};
 use kanjo_types::{Hash, Record, Table, TokenId, codec};
 
 /// Returns the leaf with the greatest key at or below `key`.
 fn floor(sample: &Sample, table: Table, key: RowKey) -> ProvenLeaf {
-    let partition = key.partition();
-    let leaves: Vec<Leaf> = sample.ledger.leaves(table, partition).collect();
-    let at_or_below = (0u32..).zip(leaves.iter().copied()).filter(|(_, leaf)| leaf.key <= key);
-    let (slot, leaf) = at_or_below.max_by_key(|(_, leaf)| leaf.key).expect("the bound leaf");
-    let path = sample.trees.path(table, partition, slot, leaf_group(table, slot, &leaves));
+    let PlacedLeaf { slot, leaf, .. } = sample.ledger.leaves_of(table).floor(key.partition(), key);
+    let path = sample.trees.path(table, slot.partition, slot.slot);
     ProvenLeaf { leaf: leaf.blind(), path: path.expect("a slot") }
 }
 
