@@ -23,8 +23,8 @@ use crate::obligation::{Obligation, ObligationError, Party};
 use crate::roster::Roster;
 use crate::settlement::SettledPrefix;
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_proof::AppendTree;
 use kanjo_proof::merkle::Frontier;
+use kanjo_proof::{AppendTree, Subtrees as _};
 use kanjo_types::hash::{Hash, Tag, digest};
 use kanjo_types::signature::{SecretKey, SignatureCheck, verify, verify_batch};
 

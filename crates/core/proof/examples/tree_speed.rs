@@ -6,10 +6,11 @@
 //! Reports CPU time on Linux, which is less sensitive to other load, and wall-clock time elsewhere.
 #![allow(clippy::unwrap_used, clippy::float_arithmetic, missing_docs)]
 
-use kanjo_proof::state::{leaf_group, leaf_group_size};
+use kanjo_cache::Storage;
 use kanjo_proof::{Leaf, LeafUpdate, StateTree, merkle};
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::{Hash, Table};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Advances a splitmix64 generator, which is random enough to scatter accesses across memory.
@@ -27,8 +28,8 @@ fn leaf(number: u64) -> Leaf {
     Leaf { key: RowKey(Hash(bytes)), next: RowKey::MAX, row: Hash(bytes) }
 }
 
-fn load(per_partition: u64) -> StateTree {
-    let mut tree = StateTree::new();
+fn load(storage: &Arc<Storage>, per_partition: u64) -> StateTree {
+    let mut tree = StateTree::open(storage);
     for partition in 0..PARTITIONS as u16 {
         let leaves = std::iter::once(Leaf::bound(RowKey::MAX)).chain((0..per_partition).map(leaf));
         tree.load_partition(Table::WalletStates, partition, leaves);
@@ -64,32 +65,26 @@ fn main() {
     let per_partition = rows / PARTITIONS as u64;
 
     let start = cpu_seconds(clock);
-    let mut tree = load(per_partition);
+    let storage = Storage::in_memory();
+    let mut tree = load(&storage, per_partition);
     println!(
         "load      {rows} rows in {:.3} s, {} MB",
         (cpu_seconds(clock) - start),
-        tree.memory_bytes() / 1_000_000
+        storage.usage().bytes / 1_000_000
     );
 
-    let group_size = u64::from(leaf_group_size(Table::WalletStates));
     let mut seed = 1;
     let (mut leaves, mut seconds) = (0usize, 0.0);
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let (mut shared, mut durations) = (tree.clone(), [Vec::new(), Vec::new()]);
+    let mut shared = load(&Storage::in_memory(), per_partition);
+    let mut durations = [Vec::new(), Vec::new()];
     for _ in 0..50 {
         let mut updates: Vec<LeafUpdate> = (0..batch)
-            .flat_map(|_| {
+            .map(|_| {
                 let random = next(&mut seed);
                 let partition = (random % PARTITIONS as u64) as u16;
-                // An update must supply the whole leaf group.
-                let first = (random >> 16) % (per_partition / group_size) * group_size;
-                let update = move |slot| LeafUpdate {
-                    table: Table::WalletStates,
-                    partition,
-                    slot: slot as u32,
-                    leaf: leaf(random ^ slot),
-                };
-                (first..first + group_size).map(update)
+                let slot = ((random >> 16) % per_partition) as u32;
+                LeafUpdate { table: Table::WalletStates, partition, slot, leaf: leaf(random) }
             })
             .collect();
         updates.sort_by_key(|update| (update.partition, update.slot));
@@ -99,7 +94,7 @@ fn main() {
         durations[0].push(update(&mut tree, &updates, 1));
         seconds += cpu_seconds(clock) - start;
         durations[1].push(update(&mut shared, &updates, cores));
-        leaves += updates.len() / group_size as usize;
+        leaves += updates.len();
     }
     println!(
         "update    {:.3} µs per changed leaf in batches of {batch}",
@@ -116,16 +111,12 @@ fn main() {
         );
     }
 
-    let leaves: Vec<Leaf> =
-        std::iter::once(Leaf::bound(RowKey::MAX)).chain((0..per_partition).map(leaf)).collect();
-    let tree = load(per_partition);
     let start = cpu_seconds(clock);
     let mut siblings = 0;
     for _ in 0..100_000 {
         let random = next(&mut seed);
         let slot = ((random >> 16) % per_partition) as u32;
-        let group = leaf_group(Table::WalletStates, slot, &leaves);
-        let path = tree.path(Table::WalletStates, (random % 64) as u16, slot, group);
+        let path = tree.path(Table::WalletStates, (random % 64) as u16, slot);
         siblings += path.unwrap().siblings.len();
     }
     let each = (cpu_seconds(clock) - start) * 1e6 / 1e5;

@@ -10,7 +10,7 @@
 //! - [`account_statement`] and [`payment`]: proofs of a wallet's journal.
 //! - [`trust`] and [`subject`]: what a verifier demands of a proof beyond its validity.
 //! - [`evidence`]: the proofs that one zone checks of another.
-//! - [`chunked`]: the chunked vector that stores the trees and the ledger's tables.
+//! - [`history`]: the tree over all header hashes, in the state store.
 //!
 //! # Crate dependencies
 //! ```text
@@ -20,8 +20,8 @@
 //!                        ▲                                │
 //!                   kanjo-client ◄──────── kanjo ─────────┘
 //! ```
-//! Arrows point to dependencies. `kanjo-store` depends on no other Kanjo crate; the node connects
-//! it to the ledger. The ledger maintains a [`StateTree`] and puts its root into headers, the node
+//! Arrows point to dependencies. The trees reach a store only through `kanjo-cache`, and the node
+//! supplies it. The ledger maintains a [`StateTree`] and puts its root into headers, the node
 //! builds [`Proof`]s, and clients and auditors verify them, including in a browser.
 //!
 //! # Invariants
@@ -36,12 +36,12 @@
 mod account_display;
 pub mod account_statement;
 mod check;
-pub mod chunked;
 mod display;
 pub mod error;
 pub mod evidence;
 mod evm_display;
 pub mod file;
+pub mod history;
 mod lanes;
 pub mod light_client;
 pub mod merkle;
@@ -63,13 +63,13 @@ pub use account_statement::{StatementProof, VerifiedStatement};
 pub use check::check_bytes;
 pub use error::ProofError;
 pub use file::ProofFile;
+pub use history::HistoryTree;
 pub use light_client::{LightClient, SignedHeader};
-pub use merkle::{AppendTree, MerkleError};
+pub use merkle::{AppendTree, MerkleError, Subtrees};
 pub use path::{StatePath, StatePathError};
 pub use proof::{MembershipProof, Proof, ProofBundle};
 pub use ranges::{PrimaryKeyFilter, RangesProof, VerifiedRange};
-pub use state::{BlindedLeaf, BuiltTree, Leaf, LeafUpdate, StateTree};
+pub use state::{BlindedLeaf, Leaf, LeafUpdate, StateTree};
 pub use statement::{Fact, Statement};
 pub use subject::Subject;
-pub use tree::BaseLevel;
 pub use trust::{HistoryLink, MaxAge, TrustPolicy, TrustReport, TrustedHeader};

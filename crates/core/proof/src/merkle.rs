@@ -338,11 +338,18 @@ impl Frontier {
 
     /// Appends a leaf.
     pub fn push(&mut self, hash: Hash) {
+        self.push_with(hash, |_| {});
+    }
+
+    /// Appends a leaf, and passes the root of each subtree that it completes to `completed`,
+    /// starting with that of two leaves.
+    pub(crate) fn push_with(&mut self, hash: Hash, mut completed: impl FnMut(Hash)) {
         let mut carry = leaf(&hash);
         let mut size = self.len;
         while size % 2 == 1 {
             let Some(left) = self.complete.pop() else { break };
             carry = node(&left, &carry);
+            completed(carry);
             size /= 2;
         }
         self.complete.push(carry);
@@ -358,9 +365,7 @@ impl Frontier {
     }
 }
 
-/// An append-only Merkle tree that stores the root of every perfect subtree, at 64 bytes per leaf.
-/// Roots, inclusion paths and consistency paths take O(log n), for the current size or any earlier
-/// one.
+/// [`Subtrees`] in memory, at 64 bytes per leaf.
 ///
 /// Invariant: level `k` holds `len() / 2^k` digests, each the root of a subtree of `2^k` leaves.
 #[derive(Debug, Clone, Default)]
@@ -373,18 +378,6 @@ impl AppendTree {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
-    }
-
-    /// Returns the number of leaves.
-    #[must_use]
-    pub fn len(&self) -> u64 {
-        self.levels.first().map_or(0, |leaves| leaves.len() as u64)
-    }
-
-    /// Returns `true` if the tree has no leaves.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 
     /// Appends a leaf.
@@ -403,35 +396,56 @@ impl AppendTree {
         }
         self.levels.push(vec![carry]);
     }
+}
 
-    /// Returns the digest of the subtree of `size` leaves that begins at `start`. `start` must be a
-    /// multiple of the smallest power of two ≥ `size`, and the subtree must lie within the tree.
-    fn subtree(&self, start: u64, size: u64) -> Option<Hash> {
-        if size.is_power_of_two() {
-            let level = self.levels.get(size.ilog2() as usize)?;
-            let position = usize::try_from(start >> size.ilog2()).ok()?;
-            return level.get(position).copied();
-        }
-        let left = left_size_u64(size);
-        Some(node(&self.subtree(start, left)?, &self.subtree(start + left, size - left)?))
+impl Subtrees for AppendTree {
+    fn len(&self) -> u64 {
+        self.levels.first().map_or(0, |leaves| leaves.len() as u64)
+    }
+
+    fn perfect(&self, level: u32, position: u64) -> Option<Hash> {
+        self.levels.get(level as usize)?.get(usize::try_from(position).ok()?).copied()
+    }
+}
+
+/// An append-only Merkle tree that knows the root of every perfect subtree. Roots, inclusion paths
+/// and consistency paths take O(log n), for the current size or any earlier one.
+pub trait Subtrees {
+    /// Returns the number of leaves.
+    fn len(&self) -> u64;
+
+    /// Returns the root of subtree number `position` among those of 2^`level` leaves, or `None` if
+    /// the tree does not have all its leaves.
+    fn perfect(&self, level: u32, position: u64) -> Option<Hash>;
+
+    /// Returns `true` if the tree has no leaves.
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the right edge of the tree of the first `size` leaves, or `None` if it has fewer.
+    fn frontier(&self, size: u64) -> Option<Frontier> {
+        let levels = (0..u64::BITS).rev().filter(|level| size >> level & 1 == 1);
+        let complete = levels.map(|level| self.perfect(level, (size >> level) - 1));
+        Some(Frontier { len: size, complete: complete.collect::<Option<_>>()? })
     }
 
     /// Returns the root over all leaves.
     #[must_use]
-    pub fn root(&self) -> Hash {
+    fn root(&self) -> Hash {
         self.root_at(self.len()).unwrap_or(EMPTY)
     }
 
     /// Returns the root over the first `size` leaves, or `None` if the tree has fewer.
     #[must_use]
-    pub fn root_at(&self, size: u64) -> Option<Hash> {
-        if size == 0 { Some(EMPTY) } else { self.subtree(0, size).filter(|_| size <= self.len()) }
+    fn root_at(&self, size: u64) -> Option<Hash> {
+        if size == 0 { Some(EMPTY) } else { subtree(self, 0, size).filter(|_| size <= self.len()) }
     }
 
     /// Returns the inclusion path of leaf `index` in the tree of the first `size` leaves, or `None`
     /// if either is out of range.
     #[must_use]
-    pub fn inclusion(&self, index: u64, size: u64) -> Option<Vec<Hash>> {
+    fn inclusion(&self, index: u64, size: u64) -> Option<Vec<Hash>> {
         if index >= size || size > self.len() {
             return None;
         }
@@ -440,10 +454,10 @@ impl AppendTree {
         while rest > 1 {
             let left = left_size_u64(rest);
             if index - start < left {
-                path.push(self.subtree(start + left, rest - left)?);
+                path.push(subtree(self, start + left, rest - left)?);
                 rest = left;
             } else {
-                path.push(self.subtree(start, left)?);
+                path.push(subtree(self, start, left)?);
                 start += left;
                 rest -= left;
             }
@@ -455,7 +469,7 @@ impl AppendTree {
     /// Returns the consistency path from the first `from_size` leaves to the first `to_size`
     /// leaves, or `None` if the sizes are reversed or exceed the tree.
     #[must_use]
-    pub fn consistency(&self, from_size: u64, to_size: u64) -> Option<Vec<Hash>> {
+    fn consistency(&self, from_size: u64, to_size: u64) -> Option<Vec<Hash>> {
         if from_size > to_size || to_size > self.len() {
             return None;
         }
@@ -467,26 +481,30 @@ impl AppendTree {
         while from_size - start != rest {
             let left = left_size_u64(rest);
             if from_size - start <= left {
-                path.push(self.subtree(start + left, rest - left)?);
+                path.push(subtree(self, start + left, rest - left)?);
                 rest = left;
             } else {
-                path.push(self.subtree(start, left)?);
+                path.push(subtree(self, start, left)?);
                 start += left;
                 rest -= left;
             }
         }
         if start > 0 {
-            path.push(self.subtree(start, rest)?);
+            path.push(subtree(self, start, rest)?);
         }
         path.reverse();
         Some(path)
     }
+}
 
-    /// Returns the number of bytes allocated.
-    #[must_use]
-    pub fn memory_bytes(&self) -> usize {
-        self.levels.iter().map(|level| level.capacity() * size_of::<Hash>()).sum()
+/// Returns the digest of the subtree of `size` leaves that begins at `start`. `start` must be a
+/// multiple of the smallest power of two ≥ `size`.
+fn subtree(tree: &(impl Subtrees + ?Sized), start: u64, size: u64) -> Option<Hash> {
+    if size.is_power_of_two() {
+        return tree.perfect(size.ilog2(), start >> size.ilog2());
     }
+    let left = left_size_u64(size);
+    Some(node(&subtree(tree, start, left)?, &subtree(tree, start + left, size - left)?))
 }
 
 fn left_size_u64(size: u64) -> u64 {

@@ -4,11 +4,12 @@
 //! [`UpdateTask`] that one thread can execute on its own.
 
 use crate::state::{LeafUpdate, tree_index};
-use crate::tree::{
-    Digest, GROUP, GROUPS, LEVELS_MAX, STEP, Tree, hash_groups, hash_up, leaf_digests,
-    lowest_stored_level,
-};
+use crate::tree::{Digest, GROUP, Summary, Tree, hash_groups, leaf_digests};
 use kanjo_types::invariant::guaranteed;
+
+/// The number of groups that are hashed together. They fill the SIMD lanes on every level, and stay
+/// in the CPU cache.
+const GROUPS_PER_BATCH: usize = 64;
 
 /// Packs a tree index (high bits) and a node position (low 32 bits) into an id that sorts by (tree,
 /// position).
@@ -83,16 +84,13 @@ impl<'a> UpdateTask<'a> {
         tasks
     }
 
-    /// Truncates `trees[tree]` to `leaves` leaves. The ancestors of the removed leaves are reset on
-    /// every stored level, including levels above the new root, because those are read again when
-    /// the tree grows.
+    /// Truncates `trees[tree]` to `leaves` leaves.
     pub(crate) fn truncate(trees: &'a mut [Tree], tree: usize, leaves: u64) {
         let mut all = Self { first: 0, trees, order: &[] };
-        let Some(partition) = all.tree_mut(tree) else { return };
-        let mut dirty: Vec<u64> =
-            partition.truncate(leaves).map(|node| node_id(tree, node)).collect();
-        for stored in 1..partition.levels() {
-            all.propagate(stored, &mut dirty);
+        let removed = leaves..all.tree(tree).summary.leaves;
+        if !removed.is_empty() {
+            let nodes = removed.map(|slot| (node_id(tree, slot), [0; 32])).collect();
+            all.propagate(nodes, &[(tree, leaves)]);
         }
     }
 
@@ -103,89 +101,52 @@ impl<'a> UpdateTask<'a> {
     /// Panics under the same conditions as [`StateTree::update`](crate::StateTree::update).
     pub fn update(&mut self) {
         let order = std::mem::take(&mut self.order);
-        let mut dirty = self.set_leaves(order);
-        for stored in 1..=(LEVELS_MAX - 1) / STEP {
-            let has_level = |tree: &Tree| tree.stored_above_base() >= stored;
-            dirty.retain(|id| self.tree(tree_and_node(*id).0).is_some_and(has_level));
-            self.propagate(stored, &mut dirty);
+        let mut sizes: Vec<(usize, u64)> = Vec::new();
+        for (tree, slot) in order.iter().map(|(id, _)| tree_and_node(*id)) {
+            let known = sizes.pop_if(|(last, _)| *last == tree);
+            let (_, leaves) = known.unwrap_or_else(|| (tree, self.tree(tree).summary.leaves));
+            assert!(slot <= leaves, "slots are taken without gaps");
+            sizes.push((tree, leaves.max(slot + 1)));
         }
-    }
-
-    fn tree(&self, tree: usize) -> Option<&Tree> {
-        self.trees.get(tree - self.first)
-    }
-
-    fn tree_mut(&mut self, tree: usize) -> Option<&mut Tree> {
-        self.trees.get_mut(tree - self.first)
-    }
-
-    /// Replaces the dirty nodes by their ancestors on stored level `stored` and recomputes those.
-    fn propagate(&mut self, stored: usize, dirty: &mut Vec<u64>) {
-        dirty.iter_mut().for_each(|id| *id = group_parent(*id));
-        dirty.dedup();
-        dirty.chunks(GROUPS).for_each(|nodes| self.refresh_nodes(stored, nodes));
-    }
-
-    /// Hashes the leaves up to the base level. Returns the changed nodes of that level in ascending
-    /// order.
-    fn set_leaves(&mut self, order: &[IndexedUpdate<'_>]) -> Vec<u64> {
         let leaves = order.iter().map(|(_, update)| (&update.leaf, update.table, update.partition));
-        let mut digests = &leaf_digests(leaves)[..];
-        let mut nodes = Vec::with_capacity(order.len());
-        let lowest = |update: &LeafUpdate| lowest_stored_level(update.table);
-        for same_base in order.chunk_by(|(_, a), (_, b)| lowest(a) == lowest(b)) {
-            let (own, others) = digests.split_at(same_base.len());
-            let ids = same_base.iter().map(|(id, _)| *id);
-            let lowest = same_base.first().map_or(0, |(_, update)| lowest(update));
-            nodes.extend(self.set_base_level(lowest, &ids.collect::<Vec<_>>(), own));
-            digests = others;
-        }
-        nodes
+        let nodes = order.iter().map(|(id, _)| *id).zip(leaf_digests(leaves)).collect();
+        self.propagate(nodes, &sizes);
     }
 
-    /// Updates the base level from leaf digests, for trees that all have the base level `lowest`.
-    fn set_base_level(&mut self, lowest: usize, ids: &[u64], mut digests: &[Digest]) -> Vec<u64> {
-        let mut nodes = Vec::with_capacity(ids.len() >> lowest);
-        let mut all = Vec::with_capacity(digests.len());
-        for leaf_group in ids.chunk_by(|a, b| a >> lowest == b >> lowest) {
-            let (own, others) = digests.split_at(leaf_group.len());
-            digests = others;
-            let (Some(first), Some(last)) = (leaf_group.first(), leaf_group.last()) else {
-                continue;
-            };
-            let (tree, slot) = tree_and_node(*first);
-            assert!(
-                last - first == own.len() as u64 - 1,
-                "a leaf group must be updated without holes"
-            );
-            if let Some(partition) = self.tree_mut(tree) {
-                partition.record_leaf_group(slot, own);
-            }
-            all.extend_from_slice(own);
-            all.resize(all.len().next_multiple_of(1 << lowest), [0; 32]);
-            nodes.push(node_id(tree, slot >> lowest));
-        }
-        for (id, digest) in nodes.iter().zip(hash_up(all, lowest)) {
-            let (tree, node) = tree_and_node(*id);
-            if let Some(partition) = self.tree_mut(tree) {
-                partition.set(0, node, digest);
-            }
-        }
-        nodes
+    fn tree(&mut self, tree: usize) -> &mut Tree {
+        guaranteed(self.trees.get_mut(tree - self.first), "a task has the trees that it updates")
     }
 
-    /// Recomputes up to [`GROUPS`] nodes of a stored level from the groups below them.
-    fn refresh_nodes(&mut self, stored: usize, nodes: &[u64]) {
-        let pairs = nodes.iter().flat_map(|id| {
-            let (tree, node) = tree_and_node(*id);
-            self.tree(tree).into_iter().flat_map(move |tree| tree.group(stored - 1, node))
-        });
-        let digests = hash_groups(pairs, nodes.len());
-        for (id, digest) in nodes.iter().zip(digests) {
-            let (tree, node) = tree_and_node(*id);
-            if let Some(partition) = self.tree_mut(tree) {
-                partition.set(stored, node, digest);
+    /// Sets the digests of leaves, which are in ascending order, and recomputes their ancestors.
+    /// `sizes` has their trees in the same order, each with its new number of leaves.
+    fn propagate(&mut self, mut nodes: Vec<(u64, Digest)>, sizes: &[(usize, u64)]) {
+        let mut tier = 0;
+        while !nodes.is_empty() {
+            let mut sizes = sizes.iter().peekable();
+            let (mut parents, mut digests, mut batch) = (Vec::new(), Vec::new(), Vec::new());
+            for changed in nodes.chunk_by(|(a, _), (b, _)| group_parent(*a) == group_parent(*b)) {
+                let Some(parent) = changed.first().map(|(id, _)| group_parent(*id)) else {
+                    continue;
+                };
+                let (tree, number) = tree_and_node(parent);
+                while sizes.next_if(|(other, _)| *other < tree).is_some() {}
+                let leaves = guaranteed(sizes.peek(), "every tree has a size").1;
+                let has_parent = tier < Summary { leaves, root: [0; 32] }.top();
+                self.tree(tree).change_group(tier, number, |group| {
+                    changed.iter().for_each(|(id, digest)| group.set(*id, *digest));
+                    if has_parent {
+                        parents.push(parent);
+                        batch.extend_from_slice(group.digests());
+                    }
+                });
+                if batch.len() == GROUPS_PER_BATCH * GROUP {
+                    digests.extend(hash_groups(&batch));
+                    batch.clear();
+                }
             }
+            digests.extend(hash_groups(&batch));
+            (nodes, tier) = (parents.into_iter().zip(digests).collect(), tier + 1);
         }
+        sizes.iter().for_each(|(tree, leaves)| self.tree(*tree).finish(*leaves));
     }
 }

@@ -25,10 +25,8 @@
 //! partitions, which keeps the SIMD lanes full ([`StateTree::update`]). Partitions can be updated
 //! in parallel ([`StateTree::update_parallel`]).
 //!
-//! Only every third level is stored (`tree.rs`), and the largest tables do not store their leaves.
-//! Instead, the caller supplies a changed leaf with the rest of its *leaf group*
-//! ([`leaf_group_size`]), from which the lowest stored digest is recomputed. A user or wallet
-//! therefore takes 5 bytes here and a wallet state 9, instead of 64 with all levels stored.
+//! Only every third level is stored (`tree.rs`). The digests are in the state store behind a cache,
+//! and take 37 bytes per row there. Only the partition roots are always in memory.
 //!
 //! # Invariants
 //! - All roots are up to date after every call.
@@ -40,14 +38,15 @@ use crate::parallel;
 pub use crate::parallel::UpdateTask;
 use crate::path::StatePath;
 pub use crate::tree::empty_subtree;
-use crate::tree::{BaseLevel, Tree, leaf_digests, lowest_stored_level};
+use crate::tree::{Summary, Tree};
 use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_cache::{Flush, Kind, Pool, Prefetch, Shard as _, Storage};
 use kanjo_types::hash::{TAG_PARTITION, TAG_STATE, digest};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{PARTITIONS, RowKey, TABLES_MAX};
 use kanjo_types::{Hash, Table};
 use serde::{Deserialize, Serialize};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 /// Number of tree positions in the state: one per partition of 64 tables. Partitions of the unused
 /// tables have the zero root. A block hashes only the paths above the partitions that it changes.
@@ -137,21 +136,6 @@ pub struct LeafUpdate {
     pub leaf: Leaf,
 }
 
-/// Returns the number of leaves in a leaf group of `table`. Groups start at multiples of this size,
-/// and the last may be partial. An update to one leaf must supply its whole group.
-#[must_use]
-pub const fn leaf_group_size(table: Table) -> u32 {
-    1 << lowest_stored_level(table)
-}
-
-/// Returns the leaf group that contains `slot`, given all leaves of a partition of `table`.
-#[must_use]
-pub fn leaf_group(table: Table, slot: u32, leaves: &[Leaf]) -> &[Leaf] {
-    let group_size = leaf_group_size(table) as usize;
-    let leaves = leaves.chunks(group_size).nth(slot as usize / group_size);
-    leaves.unwrap_or_default()
-}
-
 /// Returns the number of levels above the leaves in a tree of `leaves` ≥ 1 leaves.
 pub(crate) fn tree_depth(leaves: u64) -> u32 {
     u64::BITS - leaves.saturating_sub(1).leading_zeros()
@@ -183,45 +167,13 @@ pub fn state_root(over_partitions: &Hash) -> Hash {
     digest(TAG_STATE, &[&over_partitions.0])
 }
 
-/// The tree of one partition, prebuilt for [`StateTree::put`].
-pub struct BuiltTree {
-    location: usize,
-    tree: Tree,
-}
-
-impl BuiltTree {
-    /// Builds the tree from all leaves of a partition in slot order, starting with the bound leaf.
-    /// Returns `None` if `partition` is above 63.
-    ///
-    /// # Panics
-    /// Panics if there are no leaves or more than 2³².
-    #[must_use]
-    pub fn new(table: Table, partition: u16, leaves: impl Iterator<Item = Leaf>) -> Option<Self> {
-        let location = tree_index(table, partition)?;
-        Some(Self { location, tree: Tree::build(table, partition, leaves) })
-    }
-
-    /// Rebuilds the tree from its base level. `leaves` includes the bound leaf. The digests are not
-    /// verified here; the caller must compare the state root.
-    ///
-    /// Returns `None` if the base level is from a tree of a different size or `partition` is above
-    /// 63.
-    #[must_use]
-    pub fn from_base_level(
-        table: Table,
-        partition: u16,
-        leaves: u64,
-        base_level: BaseLevel,
-    ) -> Option<Self> {
-        let location = tree_index(table, partition)?;
-        Some(Self { location, tree: Tree::from_base_level(table, leaves, base_level)? })
-    }
-}
-
-/// The trees of all partitions of all tables.
-#[derive(Clone)]
+/// The trees of all partitions of all tables. A method that must read the store
+/// [unwinds](Storage::guard) if that fails.
 pub struct StateTree {
+    pool: Pool,
     partitions: Vec<Tree>,
+    /// Whether the last update had to read groups from the store.
+    is_cold: bool,
     /// The RFC 6962 tree over the partition roots, in heap layout: node 1 is the root, the children
     /// of node n are 2n and 2n + 1, and the leaf of tree t is node `TREES` + t.
     top: Vec<Hash>,
@@ -240,25 +192,69 @@ impl Default for StateTree {
     }
 }
 
+/// Returns the summary of a tree that has only its bound leaf.
+fn empty_summary(tree: usize) -> Summary {
+    let (table, partition) = tree_location(tree);
+    Summary { leaves: 1, root: Leaf::bound(RowKey::MAX).blind().digest(table, partition).0 }
+}
+
 impl StateTree {
-    /// Creates the empty state, in which every partition has only its bound leaf.
+    /// Creates the empty state, in which every partition has only its bound leaf. It keeps all its
+    /// digests in memory.
     #[must_use]
     pub fn new() -> Self {
-        // It takes over 10,000 hashes, and the simulator and the tests need it thousands of times.
-        static EMPTY: LazyLock<StateTree> = LazyLock::new(StateTree::build_empty);
-        EMPTY.clone()
+        Self::open(&Storage::in_memory())
     }
 
-    fn build_empty() -> Self {
-        let partitions = (0..Table::ALL.len() * PARTITIONS)
-            .map(|tree| {
-                let (table, partition) = tree_location(tree);
-                Tree::build(table, partition, std::iter::once(Leaf::bound(RowKey::MAX)))
-            })
-            .collect();
-        let mut state = Self { partitions, top: vec![Hash::ZERO; 2 * TREES], root: Hash::ZERO };
-        state.refresh_top((0..TREES).collect());
+    /// Opens the trees as of the last flush to `storage`, or empty ones if there was none.
+    #[must_use]
+    pub fn open(storage: &Arc<Storage>) -> Self {
+        // It takes over 10,000 hashes, and the simulator and the tests need it thousands of times.
+        static EMPTY: LazyLock<(Vec<Summary>, Vec<Hash>)> = LazyLock::new(|| {
+            let summaries: Vec<_> = (0..Table::ALL.len() * PARTITIONS).map(empty_summary).collect();
+            let top = vec![Hash::ZERO; 2 * TREES];
+            let mut empty = StateTree::with(&Storage::in_memory(), &summaries, top);
+            empty.refresh_top((0..TREES).collect());
+            (summaries, empty.top)
+        });
+        let mut state = Self::with(storage, &EMPTY.0, EMPTY.1.clone());
+        let stored: Vec<(u16, Summary)> = storage.record_of(Kind::TreesHead).unwrap_or_default();
+        for (tree, summary) in &stored {
+            state.open_tree(usize::from(*tree)).summary = *summary;
+        }
+        state.refresh_top(stored.iter().map(|(tree, _)| usize::from(*tree)).collect());
         state
+    }
+
+    fn with(storage: &Arc<Storage>, summaries: &[Summary], top: Vec<Hash>) -> Self {
+        let partitions = summaries.iter().map(|it| Tree { summary: *it, groups: None }).collect();
+        Self { pool: storage.trees(), partitions, is_cold: true, top, root: Hash::ZERO }
+    }
+
+    fn open_tree(&mut self, index: usize) -> &mut Tree {
+        let tree = guaranteed(self.partitions.get_mut(index), "only trees of tables are in use");
+        tree.open(&self.pool, tree_location(index));
+        tree
+    }
+
+    /// Adds the changes since the last durable flush to `flush`.
+    pub fn freeze(&mut self, flush: &mut Flush) {
+        let mut summaries = Vec::new();
+        for (index, Tree { summary, groups }) in (0u16..).zip(&mut self.partitions) {
+            if let Some(groups) = groups {
+                groups.freeze(flush);
+                summaries.push((index, *summary));
+            }
+        }
+        flush.put(Kind::TreesHead, &summaries);
+    }
+
+    /// Evicts digests until the cache is within its budget.
+    pub fn trim(&mut self) {
+        self.pool.trim(|visit| {
+            let groups = self.partitions.iter_mut().filter_map(|tree| tree.groups.as_deref_mut());
+            groups.for_each(|groups| visit(groups));
+        });
     }
 
     /// Returns the state root, which goes into the block header.
@@ -272,22 +268,14 @@ impl StateTree {
     #[must_use]
     pub fn leaves(&self, table: Table, partition: u16) -> u64 {
         let tree = tree_index(table, partition).and_then(|tree| self.partitions.get(tree));
-        tree.map_or(0, |partition| partition.leaves)
-    }
-
-    /// Returns the base level, from which a partition's tree can be
-    /// [rebuilt](BuiltTree::from_base_level) without its leaves, or `None` if `partition` is above
-    /// 63.
-    #[must_use]
-    pub fn base_level(&self, table: Table, partition: u16) -> Option<BaseLevel> {
-        Some(self.partitions.get(tree_index(table, partition)?)?.base_level())
+        tree.map_or(0, |partition| partition.summary.leaves)
     }
 
     /// Returns the root of a partition, or `None` if `partition` is above 63.
     #[must_use]
     pub fn partition_root(&self, table: Table, partition: u16) -> Option<Hash> {
         let held = tree_index(table, partition).and_then(|tree| self.partitions.get(tree))?;
-        Some(partition_root(table, partition, held.leaves, &held.root()))
+        Some(partition_root(table, partition, held.summary.leaves, &Hash(held.summary.root)))
     }
 
     /// Returns the state tree node above all partitions of a table.
@@ -299,11 +287,10 @@ impl StateTree {
         )
     }
 
-    /// Applies the leaf updates of one block, in any order, and recomputes all roots. Every changed
-    /// leaf must come with its whole [leaf group](leaf_group_size).
+    /// Applies the leaf updates of one block, in any order, and recomputes all roots.
     ///
     /// # Panics
-    /// Panics if a slot appears twice, a leaf group is incomplete, new slots leave a gap, or a
+    /// Panics if a slot appears twice, new slots leave a gap, or a
     /// partition is above 63. The caller's state is then inconsistent, and its root must not reach
     /// a header.
     pub fn update(&mut self, updates: &[LeafUpdate]) {
@@ -323,10 +310,33 @@ impl StateTree {
         run_tasks: impl FnOnce(&mut [UpdateTask<'_>]),
     ) {
         let order = parallel::sort_updates(updates);
+        let trees = parallel::trees_of(&order);
+        trees.iter().for_each(|tree| _ = self.open_tree(*tree));
+        let cached = self.pool.storage().usage().reads;
+        if self.is_cold {
+            self.prefetch(updates);
+        }
         let mut tasks = UpdateTask::split(&mut self.partitions, &order, max_tasks);
         run_tasks(&mut tasks);
         tasks.iter_mut().for_each(UpdateTask::update);
-        self.refresh_top(parallel::trees_of(&order));
+        self.is_cold = self.pool.storage().usage().reads != cached;
+        self.refresh_top(trees);
+    }
+
+    /// Reads the groups that `updates` need together, so that the disk can work on many at once.
+    fn prefetch(&self, updates: &[LeafUpdate]) {
+        let name = |prefetch: &mut Prefetch| {
+            for update in updates {
+                let tree = tree_index(update.table, update.partition);
+                let tree = tree.and_then(|tree| self.partitions.get(tree));
+                tree.iter().for_each(|tree| tree.prefetch(update.slot.into(), prefetch));
+            }
+        };
+        let mut prefetch = Prefetch::default();
+        name(&mut prefetch);
+        if prefetch.read() {
+            name(&mut prefetch);
+        }
     }
 
     /// Applies a rollback. `ends` lists the truncated partitions with their new leaf counts, and
@@ -352,10 +362,14 @@ impl StateTree {
             // The positions of unused tables have no tree.
             let root = self.partitions.get(*position).map_or(Hash::ZERO, |partition| {
                 let (table, number) = tree_location(*position);
-                partition_root(table, number, partition.leaves, &partition.root())
+                partition_root(
+                    table,
+                    number,
+                    partition.summary.leaves,
+                    &Hash(partition.summary.root),
+                )
             });
             *position += TREES;
-            // Most partitions that a restart loads are empty, and change nothing above them.
             let leaf = merkle::leaf(&root);
             self.top.get_mut(*position).is_some_and(|old| std::mem::replace(old, leaf) != leaf)
         });
@@ -374,62 +388,39 @@ impl StateTree {
         self.root = state_root(&guaranteed(self.top.get(1).copied(), "node 1 is the root"));
     }
 
-    /// Replaces a partition's tree with one built from all its leaves in slot order, starting with
-    /// the bound leaf. Used on restart.
+    /// Replaces a partition's tree with one of these leaves, which are in slot order and start with
+    /// the bound leaf.
     ///
     /// # Panics
-    /// Panics if there are no leaves or more than 2³², or if `partition` is above 63.
+    /// Panics if there are no leaves, or if `partition` is above 63.
     pub fn load_partition(
         &mut self,
         table: Table,
         partition: u16,
         leaves: impl Iterator<Item = Leaf>,
     ) {
-        let built = BuiltTree::new(table, partition, leaves);
-        assert!(built.is_some(), "partition {partition} is above 63");
-        built.into_iter().for_each(|built| self.put(built));
+        let update = |(slot, leaf)| LeafUpdate { table, partition, slot, leaf };
+        let updates: Vec<_> = (0..).zip(leaves).map(update).collect();
+        assert!(!updates.is_empty(), "a partition has its bound leaf");
+        self.rollback(&[(table, partition, updates.len() as u64)], &updates);
     }
 
-    /// Replaces a partition's tree with a prebuilt one.
-    pub fn put(&mut self, BuiltTree { location, tree }: BuiltTree) {
-        if let Some(old) = self.partitions.get_mut(location) {
-            *old = tree;
-        }
-        self.refresh_top(vec![location]);
-    }
-
-    /// Returns the Merkle path from `slot` to the state root. `leaf_group` is the slot's whole
-    /// [leaf group](leaf_group_size). Returns `None` if the slot does not exist or the group does
-    /// not match the tree.
+    /// Returns the Merkle path from `slot` to the state root, or `None` if the slot does not exist.
     #[must_use]
-    pub fn path(
-        &self,
-        table: Table,
-        partition: u16,
-        slot: u32,
-        leaf_group: &[Leaf],
-    ) -> Option<StatePath> {
+    pub fn path(&self, table: Table, partition: u16, slot: u32) -> Option<StatePath> {
         let tree = tree_index(table, partition)?;
         let held = self.partitions.get(tree)?;
-        if u64::from(slot) >= held.leaves {
+        if u64::from(slot) >= held.summary.leaves {
             return None;
         }
-        let leaf_group = leaf_digests(leaf_group.iter().map(|leaf| (leaf, table, partition)));
-        let siblings = held.siblings(u64::from(slot), leaf_group)?;
+        let siblings = held.siblings(u64::from(slot));
         let mut partitions = Vec::with_capacity(TREES.ilog2() as usize);
         let mut position = TREES + tree;
         while position > 1 {
             partitions.push(*self.top.get(position ^ 1)?);
             position /= 2;
         }
-        let leaves = held.leaves;
+        let leaves = held.summary.leaves;
         Some(StatePath { table, partition, slot, leaves, siblings, partitions })
-    }
-
-    /// Returns the number of bytes allocated.
-    #[must_use]
-    pub fn memory_bytes(&self) -> usize {
-        let trees: usize = self.partitions.iter().map(Tree::memory_bytes).sum();
-        trees + self.top.capacity() * size_of::<Hash>()
     }
 }

@@ -3,8 +3,9 @@
 
 use kanjo_proof::proof::*;
 use kanjo_proof::ranges::{ProvenRange, RangesProof};
-use kanjo_proof::state::{leaf_group, leaf_group_size};
-use kanjo_proof::{AppendTree, Leaf, LeafUpdate, SignedHeader, StatePath, StateTree, merkle};
+use kanjo_proof::{
+    AppendTree, Leaf, LeafUpdate, SignedHeader, StatePath, StateTree, Subtrees as _, merkle,
+};
 use kanjo_types::block::vote_digest;
 use kanjo_types::genesis::{Cluster, GENESIS_VERSION, GenesisUser, Rules, Voter, VoterEndpoint};
 use kanjo_types::money::{AdminAction, Reason};
@@ -62,19 +63,13 @@ pub fn genesis(voters: u8) -> Genesis {
 /// All leaves, by table and partition.
 pub type Leaves = BTreeMap<(Table, u16), Vec<Leaf>>;
 
-/// Returns the tree updates for the changed leaves, including the rest of their leaf groups,
-/// deliberately not in ascending order.
+/// Returns the tree updates for the changed leaves, deliberately not in ascending order.
 pub fn updates(changed: &BTreeSet<((Table, u16), u32)>, all: &Leaves) -> Vec<LeafUpdate> {
-    let mut given = BTreeMap::new();
-    for ((table, partition), slot) in changed {
-        let first = slot - slot % leaf_group_size(*table);
-        let group = leaf_group(*table, *slot, &all[&(*table, *partition)]);
-        for (slot, leaf) in (first..).zip(group) {
-            given.insert((*table, *partition, slot), *leaf);
-        }
-    }
-    let update = |((table, partition, slot), leaf)| LeafUpdate { table, partition, slot, leaf };
-    given.into_iter().rev().map(update).collect()
+    let update = |&((table, partition), slot): &((Table, u16), u32)| {
+        let leaf = all[&(table, partition)][slot as usize];
+        LeafUpdate { table, partition, slot, leaf }
+    };
+    changed.iter().rev().map(update).collect()
 }
 
 /// Spreads small numbers over all partitions.
@@ -344,9 +339,7 @@ impl Ledger {
     }
 
     pub fn path(&self, table: Table, partition: u16, slot: u32) -> StatePath {
-        let bound = vec![Leaf::bound(RowKey::MAX)];
-        let leaves = self.leaves.get(&(table, partition)).unwrap_or(&bound);
-        self.tree.path(table, partition, slot, leaf_group(table, slot, leaves)).expect("a slot")
+        self.tree.path(table, partition, slot).expect("a slot")
     }
 
     pub fn at(&self) -> SignedHeader {

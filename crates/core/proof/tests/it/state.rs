@@ -4,14 +4,14 @@
 use crate::common;
 
 use common::*;
-use kanjo_proof::{
-    BuiltTree, Leaf, LeafUpdate, StatePath, StatePathError, StateTree, merkle, state,
-};
+use kanjo_cache::{Budget, Flush, MemoryStore, Storage};
+use kanjo_proof::{Leaf, LeafUpdate, StatePath, StatePathError, StateTree, merkle, state};
 use kanjo_types::hash::{TAG_PARTITION, TAG_STATE, digest};
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::{Hash, Table};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 fn keyed(context: &str, bytes: &[u8]) -> [u8; 32] {
     *blake3::keyed_hash(&blake3::derive_key(context, &[]), bytes).as_bytes()
@@ -85,39 +85,34 @@ fn a_fixed_sequence_is_pinned() {
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 
-/// One table for each leaf group size.
 const KINDS: [Table; 3] = [Table::Tokens, Table::WalletStates, Table::Users];
 
 #[test]
 fn incremental_growth_matches_bulk_load_at_every_size() {
-    for table in KINDS {
-        let location = (table, 5);
-        let mut grown = StateTree::new();
-        let mut leaves = BTreeMap::from([(location, vec![Leaf::bound(RowKey::MAX)])]);
-        for number in 1..300u32 {
-            leaves.get_mut(&location).expect("there").push(a_leaf(u64::from(number)));
-            grown.update(&updates(&BTreeSet::from([(location, number)]), &leaves));
-            assert_eq!(grown.root(), loaded(&leaves).root(), "{table:?}, {number}");
-            assert_eq!(grown.leaves(table, 5), u64::from(number) + 1);
-            if number < 20 {
-                assert_eq!(grown.root(), naive_root(&leaves), "{table:?}, {number}");
-            }
-            for slot in (0..=number).filter(|_| number < 20 || number == 299) {
-                let leaves = &leaves[&location];
-                let path = grown.path(table, 5, slot, state::leaf_group(table, slot, leaves));
-                let path = path.expect("a slot");
-                assert_eq!(path.partitions.len(), 12);
-                assert_eq!(path.root(&leaves[slot as usize].blind()), Ok(grown.root()));
-                let other = leaves[(slot as usize + 1) % leaves.len()];
-                assert_ne!(path.root(&other.blind()), Ok(grown.root()));
-            }
+    let (table, mut grown) = (Table::Users, StateTree::new());
+    let location = (table, 5);
+    let mut leaves = BTreeMap::from([(location, vec![Leaf::bound(RowKey::MAX)])]);
+    for number in 1..600u32 {
+        leaves.get_mut(&location).expect("there").push(a_leaf(u64::from(number)));
+        grown.update(&updates(&BTreeSet::from([(location, number)]), &leaves));
+        assert_eq!(grown.root(), loaded(&leaves).root(), "{number}");
+        assert_eq!(grown.leaves(table, 5), u64::from(number) + 1);
+        if number < 20 {
+            assert_eq!(grown.root(), naive_root(&leaves), "{number}");
         }
-        assert_eq!(grown.root(), naive_root(&leaves));
-        let last = state::leaf_group(table, 299, &leaves[&location]);
-        assert_eq!(grown.path(table, 5, 300, last), None);
-        assert_eq!(grown.path(table, 64, 0, last), None);
-        assert_eq!(grown.leaves(table, 64), 0);
+        for slot in (0..=number).filter(|_| number < 20 || number == 599) {
+            let leaves = &leaves[&location];
+            let path = grown.path(table, 5, slot).expect("a slot");
+            assert_eq!(path.partitions.len(), 12);
+            assert_eq!(path.root(&leaves[slot as usize].blind()), Ok(grown.root()));
+            let other = leaves[(slot as usize + 1) % leaves.len()];
+            assert_ne!(path.root(&other.blind()), Ok(grown.root()));
+        }
     }
+    assert_eq!(grown.root(), naive_root(&leaves));
+    assert_eq!(grown.path(table, 5, 600), None);
+    assert_eq!(grown.path(table, 64, 0), None);
+    assert_eq!(grown.leaves(table, 64), 0);
 }
 
 #[test]
@@ -131,77 +126,6 @@ fn updates_to_all_partitions_give_each_thread_a_task() {
         StateTree::new().update_parallel(&updates, max_tasks, |tasks| found = tasks.len());
         assert_eq!(found, expected);
     }
-}
-
-#[test]
-fn a_tree_is_rebuilt_from_its_base_level() {
-    for table in KINDS {
-        let location = (table, 5);
-        let (mut tree, mut rebuilt) = (StateTree::new(), StateTree::new());
-        let mut leaves = BTreeMap::from([(location, vec![Leaf::bound(RowKey::MAX)])]);
-        for number in 1..300u32 {
-            leaves.get_mut(&location).expect("there").push(a_leaf(u64::from(number)));
-            let updates = updates(&BTreeSet::from([(location, number)]), &leaves);
-            tree.update(&updates);
-            rebuilt.update(&updates);
-            assert_eq!(rebuilt.root(), tree.root(), "{table:?}, {number}");
-            let base_level = borsh::to_vec(&tree.base_level(table, 5).expect("a partition"));
-            let mut base_level = base_level.expect("bytes");
-            let nodes = (number + 1).div_ceil(state::leaf_group_size(table));
-            if !nodes.is_multiple_of(8) {
-                // Corrupt the padding beyond the last leaf, which must be ignored.
-                base_level.iter_mut().rev().take(32).for_each(|byte| *byte = 7);
-            }
-            let built = |leaves| {
-                let base_level = borsh::from_slice(&base_level).expect("the base level decodes");
-                BuiltTree::from_base_level(table, 5, leaves, base_level)
-            };
-            assert!(built(u64::from(number)).is_none(), "the tree has one more leaf");
-            rebuilt = StateTree::new();
-            rebuilt.put(built(u64::from(number) + 1).expect("a tree"));
-            assert_eq!(rebuilt.root(), tree.root(), "{table:?}, {number}");
-        }
-        // The empty nodes of a truncated tree are dropped.
-        let few = &leaves[&location][..5];
-        let slots = 0u32..5;
-        let updates = slots.zip(few).map(|(slot, leaf)| {
-            let (table, partition) = location;
-            LeafUpdate { table, partition, slot, leaf: *leaf }
-        });
-        tree.rollback(&[(table, 5, 5)], &updates.collect::<Vec<_>>());
-        let built = BuiltTree::from_base_level(
-            table,
-            5,
-            5,
-            tree.base_level(table, 5).expect("a partition"),
-        );
-        rebuilt.put(built.expect("a tree"));
-        assert_eq!(rebuilt.root(), tree.root());
-        assert_eq!(rebuilt.root(), loaded(&BTreeMap::from([(location, few.to_vec())])).root());
-    }
-}
-
-#[test]
-fn path_is_none_for_a_wrong_leaf_group() {
-    for (table, count) in [(Table::Users, 5), (Table::Users, 100), (Table::WalletStates, 100)] {
-        let leaves: Vec<Leaf> = (0..count).map(a_leaf).collect();
-        let mut tree = StateTree::new();
-        tree.load_partition(table, 3, leaves.iter().copied());
-        let mut group = state::leaf_group(table, 4, &leaves).to_vec();
-        assert!(tree.path(table, 3, 4, &group).is_some());
-        group[0] = a_leaf(count);
-        assert_eq!(tree.path(table, 3, 4, &group), None);
-        assert_eq!(tree.path(table, 3, 4, &[]), None);
-    }
-}
-
-#[test]
-#[should_panic(expected = "given together")]
-fn an_incomplete_leaf_group_panics() {
-    let mut tree = StateTree::new();
-    tree.load_partition(Table::Users, 0, (0..20).map(a_leaf));
-    let update = |slot| LeafUpdate { table: Table::Users, partition: 0, slot, leaf: a_leaf(1) };
-    tree.update(&[update(8), update(9)]);
 }
 
 /// Trees of several tables, including their first and last partitions, share ancestors in the top
@@ -230,8 +154,7 @@ fn trees_that_share_top_nodes_are_updated_together() {
         }
     }
     for ((table, partition), leaves) in &leaves {
-        let group = state::leaf_group(*table, 1, leaves);
-        let path = tree.path(*table, *partition, 1, group).expect("a slot");
+        let path = tree.path(*table, *partition, 1).expect("a slot");
         assert_eq!(path.root(&leaves[1].blind()), Ok(tree.root()));
     }
     tree.update(&[]);
@@ -266,8 +189,7 @@ fn an_out_of_range_partition_panics() {
 fn hostile_paths_are_refused() {
     let mut tree = StateTree::new();
     tree.load_partition(Table::Users, 3, (0..20).map(a_leaf));
-    let group: Vec<Leaf> = (0..8).map(a_leaf).collect();
-    let good = tree.path(Table::Users, 3, 7, &group).expect("a slot");
+    let good = tree.path(Table::Users, 3, 7).expect("a slot");
     let leaf = a_leaf(7);
     assert_eq!(good.root(&leaf.blind()), Ok(tree.root()));
     let with = |change: &dyn Fn(&mut StatePath)| {
@@ -293,20 +215,103 @@ fn hostile_paths_are_refused() {
 }
 
 #[test]
-fn memory_per_leaf_is_at_most_a_third_of_a_digest() {
-    for (table, least) in [(Table::WalletStates, 914_000), (Table::Users, 457_000)] {
-        let mut tree = StateTree::new();
-        let before = tree.memory_bytes();
-        tree.load_partition(table, 9, (0..100_000).map(a_leaf));
-        let added = tree.memory_bytes() - before;
-        // Allow less than one chunk of spare capacity per level.
-        assert!((least..least + 850_000).contains(&added), "{added}");
-    }
+fn a_leaf_takes_a_little_more_than_a_digest_in_the_store() {
+    let store = Arc::new(MemoryStore::default());
+    let storage = Storage::new(store.clone(), Budget::of(0));
+    let mut tree = StateTree::open(&storage);
+    tree.load_partition(Table::Users, 9, (0..10_000).map(a_leaf));
+    freeze(&storage, &mut tree).write().expect("written");
+    tree.trim();
+    let stored: usize = store.entries().iter().map(|(key, value)| key.len() + value.len()).sum();
+    assert_eq!((stored / 10_000, storage.usage().bytes), (37, 0));
     assert_eq!(state::empty_subtree(0), Hash::ZERO);
+}
+
+fn freeze(storage: &Arc<Storage>, tree: &mut StateTree) -> Flush {
+    let mut flush = Flush::new(storage, None);
+    tree.freeze(&mut flush);
+    flush
+}
+
+#[derive(Debug, Clone)]
+enum Step {
+    /// Resizes one of two partitions, and changes some of its leaves.
+    Update {
+        partition: u16,
+        leaves: usize,
+        changed: Vec<prop::sample::Index>,
+    },
+    Freeze,
+    Write,
+    Abandon,
+    Trim,
+    Reopen,
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    // The sizes at which a tree gains or loses a stored level are the most likely.
+    let edge = prop::sample::select(&[1usize, 2, 7, 8, 9, 63, 64, 65, 511, 512, 513][..]);
+    let update = (
+        0..2u16,
+        prop_oneof![edge, 1..600usize],
+        prop::collection::vec(any::<prop::sample::Index>(), 0..4),
+    );
+    let step = prop_oneof![
+        6 => update.prop_map(|(partition, leaves, changed)| Step::Update { partition, leaves, changed }),
+        3 => Just(Step::Freeze),
+        3 => Just(Step::Write),
+        1 => Just(Step::Abandon),
+        3 => Just(Step::Trim),
+        1 => Just(Step::Reopen),
+    ];
+    prop::collection::vec(step, 1..40)
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
+
+    #[test]
+    fn roots_and_paths_do_not_depend_on_the_cache(
+        steps in steps(),
+        bytes in prop::sample::select(&[0usize, 30_000, usize::MAX][..]),
+    ) {
+        let storage = Storage::new(Arc::new(MemoryStore::default()), Budget::of(bytes));
+        let (mut tree, mut flush) = (StateTree::open(&storage), None);
+        let (mut all, mut durable) = (Leaves::new(), Leaves::new());
+        for (number, step) in (1u64..).zip(steps) {
+            match step {
+                Step::Update { partition, leaves: count, changed } => {
+                    let location = (Table::Users, partition);
+                    let leaves = all.entry(location).or_insert_with(|| vec![Leaf::bound(RowKey::MAX)]);
+                    let changed = changed.iter().map(|it| it.index(count)).chain(leaves.len()..count);
+                    let changed: BTreeSet<_> = changed.map(|slot| (location, slot as u32)).collect();
+                    leaves.resize(count, a_leaf(0));
+                    for (_, slot) in &changed {
+                        leaves[*slot as usize] = a_leaf(number << 32 | u64::from(*slot));
+                    }
+                    tree.rollback(&[(Table::Users, partition, count as u64)], &updates(&changed, &all));
+                }
+                Step::Freeze => _ = flush.get_or_insert_with(|| (freeze(&storage, &mut tree), all.clone())),
+                Step::Write => {
+                    if let Some((mut flush, leaves)) = flush.take() {
+                        flush.write().expect("written");
+                        durable = leaves;
+                    }
+                }
+                Step::Abandon => flush = None,
+                Step::Trim => tree.trim(),
+                Step::Reopen => (flush, all, tree) = (None, durable.clone(), StateTree::open(&storage)),
+            }
+            prop_assert_eq!(tree.root(), loaded(&all).root());
+            for ((table, partition), leaves) in &all {
+                for slot in [0, number as usize * 37 % leaves.len(), leaves.len() - 1] {
+                    let path = tree.path(*table, *partition, slot as u32).expect("a slot");
+                    prop_assert_eq!(path.root(&leaves[slot].blind()), Ok(tree.root()));
+                }
+            }
+        }
+        prop_assert_eq!(tree.root(), naive_root(&all));
+    }
 
     #[test]
     fn batches_bulk_load_and_reference_agree(
