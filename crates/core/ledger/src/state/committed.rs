@@ -11,7 +11,9 @@ use kanjo_types::membership::Membership;
 use kanjo_types::quota::QuotaRecord;
 use kanjo_types::record::{AuxiliaryRecord, Record, RowKey, Table};
 use kanjo_types::relation::RelationRecord;
+use kanjo_types::row::relation_bounds;
 use kanjo_types::{Address, Hash, RelationId, TokenId, UserId, WalletId};
+use std::borrow::Cow;
 
 /// The state as it was before the current transaction.
 #[derive(Clone, Copy)]
@@ -47,8 +49,7 @@ impl<'a> Committed<'a> {
 
     /// Returns a row of an auxiliary table.
     pub(crate) fn row(self, table: Table, key: RowKey) -> Option<&'a AuxiliaryRow> {
-        // Most tables are empty in most ledgers, and then the key need not be hashed.
-        Some(self.0.auxiliary(table)).filter(|rows| !rows.is_empty())?.get(&key)
+        self.0.auxiliary(table).get(&key)
     }
 
     pub(crate) fn get<R: AuxiliaryRecord>(self, key: RowKey) -> Option<&'a R> {
@@ -89,17 +90,17 @@ impl<'a> Committed<'a> {
 
     /// Returns the keys of a payer's active and waiting schedules, in ascending order.
     pub(crate) fn schedules_of(self, payer: UserId) -> impl Iterator<Item = RowKey> {
-        self.0.timers.schedules_of(payer)
+        self.0.indexes.schedules_of(payer)
     }
 
     /// Returns the keys of a wallet's open holds in a token, newest first.
     pub(crate) fn holds_of(self, wallet: WalletId, token: TokenId) -> impl Iterator<Item = RowKey> {
-        self.0.timers.holds_of(wallet, token)
+        self.0.indexes.holds_of(wallet, token)
     }
 
     /// Returns a user's wallets that have a state in `token`, whose charter has limits per user.
     pub(crate) fn wallets_of(self, user: UserId, token: TokenId) -> impl Iterator<Item = WalletId> {
-        let wallets = self.0.owner_index.wallets_of(user, token);
+        let wallets = self.0.indexes.wallets_of(user, token);
         wallets.filter(move |wallet| self.state_hash(*wallet, token).is_some())
     }
 
@@ -155,6 +156,16 @@ impl<'a> Committed<'a> {
     /// Returns all recorded rows of a table in ascending order, including tombstones.
     pub(crate) fn rows_of(self, relation: RelationId) -> impl Iterator<Item = &'a AuxiliaryRow> {
         self.rows_between(relation, RowKey::MIN, RowKey::MAX)
+    }
+
+    /// Works like [`Committed::rows_between`] up to the table's end, without filling the cache.
+    pub(crate) fn scan_relation(
+        self,
+        relation: RelationId,
+        from: RowKey,
+    ) -> impl Iterator<Item = Cow<'a, AuxiliaryRow>> {
+        let (first, last) = relation_bounds(relation);
+        self.0.auxiliary(Table::Rows).scan(from.max(first)).take_while(move |row| row.key <= last)
     }
 
     pub(crate) fn membership_changed(self, block: BlockContext) -> bool {

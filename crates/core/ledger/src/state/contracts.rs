@@ -27,7 +27,7 @@ impl State {
     /// Returns the code of a contract or facade; nothing for any other address.
     #[must_use]
     pub fn code(&self, address: Address) -> Vec<u8> {
-        if address.token().is_some_and(|token| self.tokens.find(&token).is_some()) {
+        if address.token().is_some_and(|token| self.tokens.contains(&token)) {
             return facade::code();
         }
         let hash = self.recorded_account(address).and_then(|account| account.code_hash);

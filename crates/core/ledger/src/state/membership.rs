@@ -1,6 +1,6 @@
 //! Look-ups of the cluster's membership, by epoch or by height. The latest one is cached.
 
-use crate::state::{State, partitions};
+use crate::state::State;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::{Record, RowKey, Table};
 use std::sync::Arc;
@@ -51,16 +51,11 @@ impl State {
 
     /// Recomputes the latest membership from the rows.
     pub(crate) fn rebuild_membership(&mut self) {
-        let table = self.auxiliary(Table::Memberships);
-        let rows = partitions().flat_map(|partition| table.rows(partition));
-        let memberships = rows.filter_map(|row| match &row.record {
-            Record::Membership(membership) => Some(membership),
-            _ => None,
-        });
-        let newest = memberships.max_by_key(|membership| membership.epoch);
-        self.membership = newest.map_or_else(
-            || Arc::clone(&self.settings.genesis_membership),
-            |newest| Arc::new(newest.as_ref().clone()),
-        );
+        // The keys of the table are the epochs, which are all in the first partition.
+        let newest = self.leaves_of(Table::Memberships).floor(0, RowKey::MAX).leaf.key;
+        self.membership = match self.committed().record(Table::Memberships, newest) {
+            Some(Record::Membership(newest)) => Arc::new(newest.as_ref().clone()),
+            _ => Arc::clone(&self.settings.genesis_membership),
+        };
     }
 }

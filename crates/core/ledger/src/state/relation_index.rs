@@ -2,8 +2,8 @@
 //! heights at which rows changed, and the items that they mention.
 //!
 //! # Invariants
-//! - The indexes are derived from the rows. They are [stale](RelationIndex::stale) during crash
-//!   recovery, when partitions are at different heights, and after a rollback. They are rebuilt
+//! - The indexes are derived from the rows. They are [stale](RelationIndex::stale) after a start,
+//!   during crash recovery and after a rollback. They are rebuilt
 //!   before the next transaction.
 //! - A table has one index for each of its [`indexed_keys`]. It holds the latest values of all live
 //!   rows that have that key. Under a lease it can have duplicates, and a new index can lack rows
@@ -11,11 +11,11 @@
 //!   a rebuild fills it at once.
 //! - `changes` holds exactly the rows that were written in a later block than their table's record.
 
+use crate::state::State;
 use crate::state::committed::Committed;
 use crate::state::relations::{live, mentioned_items, possible_rows, working_rows};
 use crate::state::rows::AuxiliaryRow;
 use crate::state::table::Row as _;
-use crate::state::{State, partitions};
 use crate::work::CONSTRAINT_KEY;
 use kanjo_expression::{WorkBudget, unique_key_within};
 use kanjo_types::hash::{self, TAG_ROW_KEY};
@@ -266,10 +266,10 @@ impl RelationIndex {
             (_, None) => (RowKey::MIN, None, keys.get_mut(kept..).unwrap_or_default()),
         };
         if !filled.is_empty() {
-            let rows = rows.rows_between(number, from, RowKey::MAX);
-            let rows = rows.take_while(|row| to.is_none_or(|to| row.key < to));
-            rows.filter_map(|row| live(&row.record))
-                .for_each(|row| index_row(filled, definition, row, true));
+            let rows = rows.scan_relation(number, from);
+            for row in rows.take_while(|row| to.is_none_or(|to| row.key < to)) {
+                live(&row.record).inspect(|row| index_row(filled, definition, row, true));
+            }
         }
         self.tables.insert(number, TableIndexes { keys, changes: BTreeSet::new() });
     }
@@ -325,22 +325,17 @@ impl State {
             return;
         }
         let mut index = RelationIndex::default();
-        for partition in partitions() {
-            let tables = [Table::Relations, Table::Rows].map(|table| self.auxiliary(table));
-            for stored in tables.into_iter().flat_map(|table| table.rows(partition)) {
-                index.count_mentions(None, &stored.record);
-            }
-            for stored in self.auxiliary(Table::Relations).rows(partition) {
-                let Some(relation) = RelationRecord::from_record(&stored.record) else { continue };
-                index.index_relation(self.committed(), None, relation);
-                if let Some(table) = index.tables.get_mut(&relation.number) {
-                    let rows = self
-                        .committed()
-                        .rows_of(relation.number)
-                        .map(|row| (row.location().height, row.key));
-                    table.changes =
-                        rows.filter(|(height, _)| *height > stored.location().height).collect();
-                }
+        for stored in self.auxiliary(Table::Rows).scan(RowKey::MIN) {
+            index.count_mentions(None, &stored.record);
+        }
+        for stored in self.auxiliary(Table::Relations).scan(RowKey::MIN) {
+            index.count_mentions(None, &stored.record);
+            let Some(relation) = RelationRecord::from_record(&stored.record) else { continue };
+            index.index_relation(self.committed(), None, relation);
+            if let Some(table) = index.tables.get_mut(&relation.number) {
+                let rows = self.committed().scan_relation(relation.number, RowKey::MIN);
+                let written = rows.map(|row| (row.location().height, row.key));
+                table.changes = written.filter(|(at, _)| *at > stored.location().height).collect();
             }
         }
         self.relation_index = index;

@@ -73,11 +73,6 @@ impl State {
         to: RowKey,
     ) -> impl Iterator<Item = &AuxiliaryRow> {
         let (first, last) = relation_bounds(relation);
-        let (from, to) = (from.max(first), to.min(last));
-        let rows = self.auxiliary(Table::Rows);
-        let floor = rows.floor(first.partition(), &from);
-        let slots = std::iter::successors(Some(floor), |slot| rows.successor(*slot));
-        let found = slots.filter_map(|slot| rows.at(slot)).skip_while(move |row| row.key < from);
-        found.take_while(move |row| row.key <= to)
+        self.auxiliary(Table::Rows).range(&from.max(first), &to.min(last))
     }
 }

@@ -10,7 +10,8 @@
 //! - This is only a cache and never affects results: reads from another generation are repeated.
 
 use crate::state::State;
-use crate::state::table::Slot;
+use crate::state::rows::WalletRow;
+use crate::state::table::Change;
 use kanjo_types::fast_path::FastPath;
 use kanjo_types::{Hash, UserId, WalletId};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,16 +27,18 @@ impl Generation {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         Self(NEXT.fetch_add(1, Ordering::Relaxed))
     }
-}
 
-/// The slots of a transfer's two wallet states, if they existed at admission. These are only hints:
-/// a slot may hold a different row by the time of execution, so check its key.
-pub(crate) type StateSlots = [Option<Slot>; 2];
+    /// Starts a new generation if `change` has replaced a user or a wallet.
+    pub(crate) fn renew_after<R>(&mut self, change: &Change<R>) {
+        if change.replaced().is_some() {
+            *self = Self::new();
+        }
+    }
+}
 
 /// The parts of a wallet row that a payment needs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ResolvedWallet {
-    pub slot: Slot,
     pub owner: UserId,
     pub is_zone_wallet: bool,
     /// The hash of the wallet record.
@@ -47,13 +50,12 @@ pub(crate) struct ResolvedWallet {
 pub(crate) struct ResolvedReads {
     /// The generation in which the signers and wallets were looked up.
     generation: Generation,
-    pub state_slots: StateSlots,
     /// The payer's and the payee's wallet, for a single transfer whose two states both exist.
     pub wallets: Option<[ResolvedWallet; 2]>,
 }
 
 impl ResolvedReads {
-    /// Reads a byte from each cache line of this value, to [prefetch](super::prefetch) it.
+    /// Reads a byte from each cache line of this value, to load it into the CPU cache.
     pub(crate) fn touch(&self) -> u8 {
         let wallets = self.wallets.iter().flatten();
         wallets.fold(0, |all, wallet| all ^ wallet.owner.0[0] ^ wallet.hash.0[31])
@@ -63,11 +65,7 @@ impl ResolvedReads {
 impl State {
     /// Returns empty reads of the current generation, for signers that are being looked up now.
     pub(crate) fn empty_reads(&self) -> ResolvedReads {
-        ResolvedReads {
-            generation: self.generation,
-            state_slots: StateSlots::default(),
-            wallets: None,
-        }
+        ResolvedReads { generation: self.generation, wallets: None }
     }
 
     /// Returns `true` if the reads may be used: no user or wallet has changed since they were
@@ -76,11 +74,8 @@ impl State {
         resolved.generation == self.generation && FastPath::ResolvedReads.enter()
     }
 
-    /// Reads a wallet whose slot is known.
-    pub(crate) fn wallet_at(&self, wallet: WalletId, slot: Slot) -> Option<ResolvedWallet> {
-        let row = self.wallets.at(slot)?;
-        assert!(row.id == wallet, "the wallet is in the slot where it was found");
-        let (owner, is_zone_wallet) = (row.owner, row.is_zone_wallet);
-        Some(ResolvedWallet { slot, owner, is_zone_wallet, hash: row.hash })
+    pub(crate) fn resolve_wallet(&self, wallet: WalletId) -> Option<ResolvedWallet> {
+        let WalletRow { owner, is_zone_wallet, hash, .. } = *self.wallets.get(&wallet)?;
+        Some(ResolvedWallet { owner, is_zone_wallet, hash })
     }
 }

@@ -1,20 +1,19 @@
-//! In-memory rows: the latest version of each record, without the fields that only the block log
-//! needs to keep.
+//! The rows of the state: the latest version of each record, without the fields that only the block
+//! log needs to keep.
 
 use crate::state::table::Row;
-use borsh::io::{self, Read, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_proof::state::leaf_group_size;
+use kanjo_cache::Value;
 use kanjo_types::invariant::{guaranteed, narrow};
-use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
+use kanjo_types::record::{Record, RowKey, StateExtra, TokenRecord};
 use kanjo_types::signature::KeyHint;
 use kanjo_types::stored::Location;
-use kanjo_types::{Access, Amount, Hash, TokenId, UserId, WalletId};
+use kanjo_types::{Access, Amount, Hash, TokenId, UserId, WalletId, codec};
 
 /// The location of a record version, packed into 64 bits: the height, and the position in the low
 /// 24 bits. 2²⁴ transactions is far above the block limit, and 2⁴⁰ heights last a century at full
 /// speed.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct PackedLocation(u64);
 
 const POSITION_BITS: u32 = 24;
@@ -37,23 +36,6 @@ impl From<PackedLocation> for Location {
     fn from(PackedLocation(at): PackedLocation) -> Self {
         let position = at & ((1 << POSITION_BITS) - 1);
         Self { height: at >> POSITION_BITS, position: narrow(position, "a position has 24 bits") }
-    }
-}
-
-/// Encoded in checkpoints as a `u64` height and a `u32` position.
-impl BorshSerialize for PackedLocation {
-    fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
-        let Location { height, position } = (*self).into();
-        (height, position).serialize(writer)
-    }
-}
-
-impl BorshDeserialize for PackedLocation {
-    fn deserialize_reader<R: Read>(reader: &mut R) -> io::Result<Self> {
-        let (height, position) = BorshDeserialize::deserialize_reader(reader)?;
-        let too_large =
-            || io::Error::new(io::ErrorKind::InvalidData, "block height or position out of range");
-        Self::new(height, position).ok_or_else(too_large)
     }
 }
 
@@ -104,18 +86,13 @@ pub struct TokenRow {
     pub at: PackedLocation,
 }
 
-/// The latest state of a wallet in one token. It occupies exactly two cache lines, because every
-/// payment accesses two of these rows at random.
+/// The latest state of a wallet in one token.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-#[repr(align(64))]
 pub struct StateRow {
     /// The wallet.
     pub wallet: WalletId,
     /// The token.
     pub token: TokenId,
-    /// The slot of the wallet's row, which is in the same partition. It saves a look-up per
-    /// payment.
-    pub wallet_slot: u32,
     /// The spendable balance.
     pub balance: Amount,
     /// Reserved funds, overdraft, claims and the daily total, if any is set.
@@ -129,8 +106,6 @@ pub struct StateRow {
     /// The location of this version in the block log.
     pub at: PackedLocation,
 }
-
-const _: () = assert!(size_of::<StateRow>() == 128);
 
 impl StateRow {
     /// Returns the extra fields, or their defaults if none is set.
@@ -159,13 +134,58 @@ pub struct AuxiliaryRow {
     pub at: PackedLocation,
     /// The ledger time of this version, if it is [finished](Record::is_finished).
     pub finished_ms: Option<u64>,
+    /// The memory that the record owns, in bytes. Measuring it takes a pass over the record.
+    heap_bytes: u32,
 }
 
 impl AuxiliaryRow {
     /// Creates the row of a version that was written at ledger time `time_ms`.
     #[must_use]
     pub fn new(key: RowKey, record: Record, hash: Hash, at: PackedLocation, time_ms: u64) -> Self {
-        Self { key, finished_ms: record.is_finished().then_some(time_ms), record, hash, at }
+        let heap_bytes = narrow(codec::Sizes::of(&record).decoded, "a record is far below 4 GiB");
+        let finished_ms = record.is_finished().then_some(time_ms);
+        Self { key, record, hash, at, finished_ms, heap_bytes }
+    }
+}
+
+impl Value for UserRow {
+    fn touch(&self) -> u8 {
+        u8::from(matches!(self.access, Access::Single(_))) ^ self.sponsor.0[0] ^ self.hash.0[31]
+    }
+
+    fn heap_bytes(&self) -> usize {
+        match &self.access {
+            Access::Single(_) => 0,
+            Access::Shared { .. } => size_of_val(self.access.keys()),
+        }
+    }
+}
+
+impl Value for WalletRow {
+    fn touch(&self) -> u8 {
+        self.owner.0[0] ^ self.hash.0[31]
+    }
+}
+
+impl Value for TokenRow {
+    fn heap_bytes(&self) -> usize {
+        codec::Sizes::of(&self.record).decoded
+    }
+}
+
+impl Value for StateRow {
+    fn touch(&self) -> u8 {
+        self.hash.0[0] ^ self.transaction.0[31] ^ self.balance.0 as u8 ^ self.token.0 as u8
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.extra.as_deref().map_or(0, size_of_val)
+    }
+}
+
+impl Value for AuxiliaryRow {
+    fn heap_bytes(&self) -> usize {
+        self.heap_bytes as usize
     }
 }
 
@@ -187,11 +207,14 @@ impl Row for AuxiliaryRow {
     fn location(&self) -> Location {
         self.at.into()
     }
+
+    fn finished_ms(&self) -> Option<u64> {
+        self.finished_ms
+    }
 }
 
 impl Row for UserRow {
     type Key = UserId;
-    const LEAF_GROUP_LEN: u32 = leaf_group_size(Table::Users);
 
     fn key(&self) -> UserId {
         self.id
@@ -212,7 +235,6 @@ impl Row for UserRow {
 
 impl Row for WalletRow {
     type Key = WalletId;
-    const LEAF_GROUP_LEN: u32 = leaf_group_size(Table::Wallets);
 
     fn key(&self) -> WalletId {
         self.id
@@ -253,7 +275,6 @@ impl Row for TokenRow {
 
 impl Row for StateRow {
     type Key = (WalletId, TokenId);
-    const LEAF_GROUP_LEN: u32 = leaf_group_size(Table::WalletStates);
 
     fn key(&self) -> Self::Key {
         (self.wallet, self.token)

@@ -2,10 +2,10 @@
 //!
 //! The totals follow the installed rows, not the postings, so they check the rules independently.
 
-use crate::state::{State, partitions};
+use crate::state::State;
 use kanjo_types::TokenId;
 use kanjo_types::block::SupplyChange;
-use kanjo_types::record::{self, Record};
+use kanjo_types::record::{self, Record, RowKey};
 use std::collections::BTreeMap;
 
 /// The error returned when a token's balances do not add up to its supply.
@@ -30,9 +30,8 @@ pub(crate) fn held_by_netting(record: &Record) -> Option<(TokenId, u128)> {
 
 impl State {
     /// Applies a balance change to the token's circulating total. The total may overflow or
-    /// underflow temporarily: between the rows of one transaction, or between partitions of
-    /// different heights during recovery. It wraps, and is exact once all rows are applied, because
-    /// the issued amount fits in 128 bits.
+    /// underflow temporarily: between the rows of one transaction or of a snapshot. It wraps, and
+    /// is exact once all rows are applied, because the issued amount fits in 128 bits.
     pub(crate) fn adjust_circulating(&mut self, token: TokenId, old: u128, new: u128) {
         let position = token.0.saturating_sub(1) as usize;
         if self.circulating.len() <= position {
@@ -75,17 +74,17 @@ impl State {
     /// [`SupplyMismatch`] for the first token that does not add up.
     pub fn audit_supply(&self) -> Result<(), SupplyMismatch> {
         let mut sums: BTreeMap<TokenId, u128> = BTreeMap::new();
-        for row in partitions().flat_map(|partition| self.states.rows(partition)) {
+        for row in self.states.scan(RowKey::MIN) {
             let sum = sums.entry(row.token).or_default();
             *sum = sum.wrapping_add(row.worth());
         }
         let nettings = self.auxiliary(record::Table::Nettings);
-        let rows = partitions().flat_map(|partition| nettings.rows(partition));
+        let rows = nettings.scan(RowKey::MIN);
         for (token, held) in rows.filter_map(|row| held_by_netting(&row.record)) {
             let sum = sums.entry(token).or_default();
             *sum = sum.wrapping_add(held);
         }
-        for row in partitions().flat_map(|partition| self.tokens.rows(partition)) {
+        for row in self.tokens.scan(RowKey::MIN) {
             let token = row.record.id;
             let balances = sums.remove(&token).unwrap_or(0);
             let outstanding = row.record.issued.0.saturating_sub(row.record.redeemed.0);

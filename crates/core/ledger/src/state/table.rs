@@ -1,31 +1,30 @@
-//! In-memory table in 64 partitions. Each partition stores its rows by slot and has a hash index
-//! and an ordered index on the key.
+//! A table in 64 partitions, whose rows are in the state store behind a cache.
+//!
+//! Each partition keeps its rows by key, with their slots and the links of the state tree's leaves,
+//! and its keys by slot. A method that must read the store [unwinds](kanjo_cache::Storage::guard)
+//! if that fails.
 //!
 //! # Invariants
 //! - A row never changes its slot. A new row takes the next one, starting at 1, or that of a row
 //!   which it retires. Slot 0 is the lower bound, which sorts below every key.
-//! - `order` links the slots of a partition in ascending key order, starting at slot 0.
-//! - `index` is never iterated, because its hasher is randomly seeded against hash flooding. It
-//!   stores only slots (5 bytes per row; the key is in the row), so that it stays in the CPU cache.
+//! - `changed` ends with the current content of every leaf that changed since it was last taken.
 
-use crate::state::key_index::KeyIndex;
 use borsh::{BorshDeserialize, BorshSerialize};
-use hashbrown::{DefaultHashBuilder, HashTable};
-use kanjo_proof::chunked::Chunked;
-use kanjo_proof::state::{Leaf, leaf_group_size};
+use kanjo_cache::{Cache, Head, Kind, Link, OrderedMap, Pool, Prefetch, Space, Value, Visitor};
+use kanjo_proof::state::{Leaf, LeafUpdate};
 use kanjo_types::Hash;
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{self, PARTITIONS, RowKey};
 use kanjo_types::stored::Location;
-use smallvec::SmallVec;
-use std::hash::BuildHasher as _;
+use std::borrow::Cow;
+
+/// The number of slots whose keys are one entry of the store.
+const PAGE_SLOTS: u32 = 16;
 
 /// A row that can be stored in a [`Table`].
-pub trait Row: Clone + BorshSerialize + BorshDeserialize + 'static {
-    /// The key type. It must sort in the same order as its [`RowKey`].
-    type Key: Copy + Ord + std::hash::Hash;
-    /// The number of leaves that the table's state trees hash as one group.
-    const LEAF_GROUP_LEN: u32 = 1;
+pub trait Row: Value {
+    /// The key type.
+    type Key: Copy + Eq;
 
     /// Returns the row's key.
     fn key(&self) -> Self::Key;
@@ -35,14 +34,11 @@ pub trait Row: Clone + BorshSerialize + BorshDeserialize + 'static {
     fn hash(&self) -> Hash;
     /// Returns the location of the row's version in the block log.
     fn location(&self) -> Location;
+    /// Returns the ledger time at which the row was finished, if it was.
+    fn finished_ms(&self) -> Option<u64> {
+        None
+    }
 }
-
-/// The size of the largest leaf group, which is that of the users table.
-const LEAF_GROUP_MAX: usize = leaf_group_size(record::Table::Users) as usize;
-const _: () = assert!(leaf_group_size(record::Table::Wallets) as usize <= LEAF_GROUP_MAX);
-
-/// The leaves of one group.
-pub type LeafGroup = SmallVec<[Leaf; LEAF_GROUP_MAX]>;
 
 /// The address of a row in a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -53,416 +49,352 @@ pub struct Slot {
     pub slot: u32,
 }
 
+/// A leaf of a state tree, with its place there and the place of its row in the block log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PlacedLeaf {
+    /// The leaf's slot.
+    pub slot: Slot,
+    /// The leaf.
+    pub leaf: Leaf,
+    /// The location of the row's version; `None` for a partition's bound leaf.
+    pub location: Option<Location>,
+}
+
+#[derive(Clone, BorshSerialize, BorshDeserialize)]
+struct Stored<R> {
+    slot: u32,
+    row: R,
+}
+
+impl<R: Row> Value for Stored<R> {
+    fn heap_bytes(&self) -> usize {
+        self.row.heap_bytes()
+    }
+
+    fn touch(&self) -> u8 {
+        self.slot as u8 ^ self.row.touch()
+    }
+}
+
+/// What a slot holds. Retirement looks at many slots, and reads a row only if it can retire it.
+#[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
+struct Occupant {
+    key: RowKey,
+    finished_ms: Option<u64>,
+}
+
+impl Occupant {
+    fn of<R: Row>(row: &R) -> Self {
+        Self { key: R::row_key(&row.key()), finished_ms: row.finished_ms() }
+    }
+}
+
+#[derive(Clone, BorshSerialize, BorshDeserialize)]
+struct Page(Vec<Occupant>);
+
+impl Value for Page {
+    fn heap_bytes(&self) -> usize {
+        PAGE_SLOTS as usize * size_of::<Occupant>()
+    }
+}
+
+/// Returns the key of the page that has `slot`, and the slot's position there.
+fn page_of(slot: u32) -> ([u8; 4], usize) {
+    (((slot - 1) / PAGE_SLOTS).to_be_bytes(), ((slot - 1) % PAGE_SLOTS) as usize)
+}
+
+/// What must be known of a partition to open it.
+#[derive(Debug, Clone, Copy, BorshSerialize, BorshDeserialize)]
+pub(crate) struct PartitionHead {
+    rows: Head<32>,
+    first_finished_ms: Option<u64>,
+}
+
 struct Partition<R: Row> {
-    rows: Chunked<R>,
-    index: HashTable<u32>,
-    hasher: DefaultHashBuilder,
-    order: KeyIndex,
-    /// The number of inserts, updates and removals so far.
-    changes: u64,
+    table: record::Table,
+    number: u16,
+    rows: OrderedMap<32, Stored<R>>,
+    slots: Cache<4, Page>,
+    /// No row was finished before this time.
+    first_finished_ms: Option<u64>,
 }
 
-fn key_at<R: Row>(rows: &Chunked<R>, slot: u32) -> Option<R::Key> {
-    rows.get((slot as usize).checked_sub(1)?).map(R::key)
-}
-
-/// Returns the function from slots to keys that the ordered index needs.
-fn key_of<R: Row>(rows: &Chunked<R>) -> impl Fn(u32) -> RowKey {
-    |slot| key_at(rows, slot).map_or(RowKey::MIN, |key| R::row_key(&key))
+fn next_key(next: Option<&[u8; 32]>) -> RowKey {
+    next.map_or(RowKey::MAX, |next| RowKey(Hash(*next)))
 }
 
 impl<R: Row> Partition<R> {
-    fn new() -> Self {
-        Self {
-            rows: Chunked::default(),
-            index: HashTable::new(),
-            hasher: DefaultHashBuilder::default(),
-            order: KeyIndex::default(),
-            changes: 0,
-        }
+    fn len(&self) -> u32 {
+        narrow(self.rows.head().len, "slots have 32 bits")
     }
 
-    fn row(&self, slot: u32) -> Option<&R> {
-        self.rows.get((slot as usize).checked_sub(1)?)
-    }
-
-    fn key(&self, slot: u32) -> Option<R::Key> {
-        key_at(&self.rows, slot)
-    }
-
-    fn find(&self, key: &R::Key) -> Option<u32> {
-        let matches_key = |slot: &u32| self.key(*slot).is_some_and(|other| other == *key);
-        self.index.find(self.hasher.hash_one(key), matches_key).copied()
-    }
-
-    /// Adds the row at `slot`, which must exist, to the hash index.
-    fn add_to_index(&mut self, slot: u32, key: &R::Key) {
-        let (rows, hasher) = (&self.rows, &self.hasher);
-        let hash_of = |slot: &u32| key_at(rows, *slot).map_or(0, |key| hasher.hash_one(key));
-        self.index.insert_unique(hasher.hash_one(key), slot, hash_of);
-    }
-
-    fn leaf(&self, slot: u32) -> Option<Leaf> {
-        let (key, row) = match slot {
-            0 => (RowKey::MIN, Hash::ZERO),
-            _ => self.row(slot).map(|row| (R::row_key(&row.key()), row.hash()))?,
+    /// Returns the leaf of a row, or the bound leaf.
+    fn place(&self, link: Option<Link<'_, 32, Stored<R>>>) -> PlacedLeaf {
+        let slot = |slot| Slot { partition: self.number, slot };
+        let Some(Link { key, next, value }) = link else {
+            let leaf = Leaf::bound(next_key(self.rows.head().first.as_ref()));
+            return PlacedLeaf { slot: slot(0), leaf, location: None };
         };
-        let next = match self.order.successor(slot) {
-            Some(next) => R::row_key(&self.key(next)?),
-            None => RowKey::MAX,
-        };
-        Some(Leaf { key, next, row })
+        let leaf = Leaf { key: RowKey(Hash(*key)), next: next_key(next), row: value.row.hash() };
+        PlacedLeaf { slot: slot(value.slot), leaf, location: Some(value.row.location()) }
     }
 
-    /// Returns the leaves in slot order, starting with the lower bound.
-    fn leaves(&self) -> impl Iterator<Item = Leaf> {
-        let Self { rows, order, .. } = self;
-        // Successors are scattered in memory. A dense array of keys causes fewer cache misses.
-        let keys: Vec<R::Key> = rows.iter().map(R::key).collect();
-        // A separate tight loop lets the CPU overlap the cache misses.
-        let next = order.links().map(|next| keys.get((next? as usize).checked_sub(1)?).copied());
-        let next: Vec<Option<R::Key>> = next.collect();
-        // Stream the leaves: collecting them all would take as much memory as the rows.
-        let parts = rows.iter().map(|row| (R::row_key(&row.key()), row.hash()));
-        let parts = std::iter::once((RowKey::MIN, Hash::ZERO)).chain(parts);
-        parts.zip(next).map(|((key, row), next)| Leaf {
-            key,
-            next: next.map_or(RowKey::MAX, |next| R::row_key(&next)),
-            row,
-        })
+    /// Returns the current leaf of the row with `key`, or the bound leaf.
+    fn update_of(&self, key: Option<[u8; 32]>) -> LeafUpdate {
+        let PlacedLeaf { slot, leaf, .. } = self.place(key.map(|key| self.rows.existing(&key)));
+        LeafUpdate { table: self.table, partition: self.number, slot: slot.slot, leaf }
     }
 
-    /// Builds a partition from its rows in slot order. Keys must be distinct.
-    fn from_rows(rows: Chunked<R>) -> Self {
-        let count: u32 = narrow(rows.len(), "slots have 32 bits");
-        let order = KeyIndex::build(count, key_of(&rows));
-        let index = HashTable::with_capacity(rows.len());
-        let mut partition = Self { rows, index, order, ..Self::new() };
-        for slot in (1..).take(partition.rows.len()) {
-            if let Some(key) = partition.key(slot) {
-                partition.add_to_index(slot, &key);
-            }
+    fn occupant(&self, slot: u32) -> Option<&Occupant> {
+        let (page, position) = (1..=self.len()).contains(&slot).then(|| page_of(slot))?;
+        self.slots.existing(&page).0.get(position)
+    }
+
+    /// Records what a slot holds, which is an existing one or the next.
+    fn occupy(&mut self, slot: u32, occupant: Occupant, is_new: bool) {
+        let (page, position) = page_of(slot);
+        self.first_finished_ms =
+            self.first_finished_ms.into_iter().chain(occupant.finished_ms).min();
+        if is_new && position == 0 {
+            return self.slots.set(&page, Some(Page(vec![occupant])));
         }
-        partition
+        // A rollback leaves the occupants that it removed at the end of the page.
+        self.slots.update(&page, |Page(page)| match page.get_mut(position) {
+            Some(old) => *old = occupant,
+            None => page.push(occupant),
+        });
     }
 
-    /// Replaces the row at `slot` and returns the old version.
-    fn replace(&mut self, slot: u32, row: R) -> Option<R> {
-        self.changes += 1;
-        Some(std::mem::replace(self.rows.get_mut((slot as usize).checked_sub(1)?)?, row))
+    /// Adds a row with a new key in `slot`.
+    fn link(&mut self, slot: u32, row: R, changed: &mut Vec<LeafUpdate>) {
+        let occupant = Occupant::of(&row);
+        let key = occupant.key.0.0;
+        let before = self.rows.insert(key, Stored { slot, row });
+        assert!(before != Some(key), "a new row has a new key");
+        changed.extend([self.update_of(before), self.update_of(Some(key))]);
     }
 
-    /// Appends a row with a new key; returns its slot and its predecessor's.
-    fn insert(&mut self, row: R) -> (u32, u32) {
-        let key = row.key();
-        self.changes += 1;
-        self.rows.push(row);
-        let (slot, before) = self.order.insert(&R::row_key(&key), key_of(&self.rows));
-        self.add_to_index(slot, &key);
-        (slot, before)
-    }
-
-    /// Replaces the row at `slot` by one with a new key. Returns the old row, and the slots that
-    /// preceded it and now precede the new one.
-    fn reuse(&mut self, slot: u32, row: R) -> Option<(R, [u32; 2])> {
-        let (old_key, key) = (self.key(slot)?, row.key());
-        let found = self.index.find_entry(self.hasher.hash_one(old_key), |other| *other == slot);
-        found.ok()?.remove();
-        let old_before = self.order.unlink(slot, &R::row_key(&old_key), key_of(&self.rows));
-        let old = self.replace(slot, row)?;
-        let before = self.order.link(slot, &R::row_key(&key), key_of(&self.rows));
-        self.add_to_index(slot, &key);
-        Some((old, [old_before, before]))
-    }
-
-    /// Removes the most recently added row. Returns it with the slot of its predecessor in key
-    /// order.
-    fn remove_last(&mut self) -> Option<(R, u32)> {
-        let Self { rows, index, hasher, order, changes } = self;
-        *changes += 1;
-        let slot = u32::try_from(rows.len()).ok()?;
-        let key = key_at(rows, slot)?;
-        let found = index.find_entry(hasher.hash_one(key), |other| *other == slot);
-        found.ok()?.remove();
-        let before = order.remove_last(&R::row_key(&key), key_of(rows));
-        Some((rows.pop()?, before))
+    /// Removes the row with `key`, which must exist.
+    fn unlink(&mut self, key: RowKey, changed: &mut Vec<LeafUpdate>) -> Stored<R> {
+        let (stored, before) = guaranteed(self.rows.remove(&key.0.0), "the row exists");
+        changed.push(self.update_of(before));
+        stored
     }
 }
 
-/// The rows of one partition with their indexes built. Building them is the expensive part of
-/// opening a ledger and is independent of the other partitions.
-pub struct IndexedRows<R: Row>(Partition<R>);
-
-impl<R: Row> IndexedRows<R> {
-    /// Indexes rows that are given in slot order. Keys must be distinct.
-    #[must_use]
-    pub fn new(rows: Chunked<R>) -> Self {
-        Self(Partition::from_rows(rows))
-    }
-
-    /// Returns the leaves in slot order, like [`Table::leaves`].
-    pub fn leaves(&self) -> impl Iterator<Item = Leaf> {
-        self.0.leaves()
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.0.rows.len()
-    }
-
-    /// Returns the rows in slot order.
-    pub fn rows(&self) -> impl Iterator<Item = &R> {
-        self.0.rows.iter()
-    }
+/// How a version is added to its table.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Placement {
+    /// It replaces the row with its key, or else takes the next slot.
+    Latest,
+    /// Like `Latest`, but a new row takes the slot of the row with this key.
+    Retiring(RowKey),
+    /// It takes the next slot, and the given key follows it. Nothing is searched, because the rows
+    /// of a snapshot are not completely linked until the last is added.
+    Restored { next: RowKey },
 }
 
-/// The result of [`Table::put`].
-pub struct PutResult<R> {
-    /// The row's slot.
-    pub slot: Slot,
-    /// For a new row, the slot of its predecessor in key order, which now links to it.
-    pub before: Option<Slot>,
-    /// The version that was replaced, if any.
-    pub old: Option<R>,
+/// One change of a table, with what is needed to undo it.
+pub(crate) enum Change<R> {
+    /// A row was added.
+    Added(RowKey),
+    /// This version was replaced.
+    Replaced(R),
+    /// The row with this key took the slot of this row.
+    Retired(RowKey, R),
 }
 
-/// The undo records of one table, for a [rollback](Table::rollback).
-pub(crate) struct TableUndo<R> {
-    added: Vec<Slot>,
-    /// The updated slots, with their old versions in `rows`. Two parallel lists avoid padding,
-    /// since rows are aligned to cache lines.
-    slots: Vec<Slot>,
-    rows: Vec<R>,
-    /// The reused slots, with the rows that were retired from them.
-    pub retired: Vec<(Slot, R)>,
-}
-
-impl<R> Default for TableUndo<R> {
-    fn default() -> Self {
-        Self { added: Vec::new(), slots: Vec::new(), rows: Vec::new(), retired: Vec::new() }
-    }
-}
-
-impl<R> TableUndo<R> {
-    /// Reserves capacity for as many updated rows as `other` has.
-    pub(crate) fn reserve_like(&mut self, other: &Self) {
-        self.slots.reserve(other.slots.len());
-        self.rows.reserve(other.rows.len());
-    }
-
-    /// Records the previous contents of a slot, which is `None` for a new row.
-    pub(crate) fn record(&mut self, slot: Slot, old: Option<R>) {
-        match old {
-            Some(row) => {
-                self.slots.push(slot);
-                self.rows.push(row);
-            }
-            None => self.added.push(slot),
+impl<R> Change<R> {
+    /// Returns the row's previous version.
+    pub(crate) fn replaced(&self) -> Option<&R> {
+        match self {
+            Self::Replaced(old) => Some(old),
+            Self::Added(_) | Self::Retired(..) => None,
         }
     }
 }
 
 /// A table of the ledger, holding the latest version of each row.
 pub struct Table<R: Row> {
-    partitions: Box<[Partition<R>]>,
+    table: record::Table,
+    pool: Pool,
+    /// `None` for a partition that has never had a row.
+    partitions: [Option<Box<Partition<R>>>; PARTITIONS],
     count: usize,
-}
-
-impl<R: Row> Default for Table<R> {
-    fn default() -> Self {
-        Self { partitions: (0..PARTITIONS).map(|_| Partition::new()).collect(), count: 0 }
-    }
+    changed: Vec<LeafUpdate>,
 }
 
 impl<R: Row> Table<R> {
-    fn partition(&self, partition: u16) -> &Partition<R> {
-        let found = self.partitions.get(usize::from(partition));
-        #[allow(clippy::expect_used)] // Partition numbers come from six bits of a key.
-        found.expect("a partition number is below 64")
+    pub(crate) fn new(table: record::Table, pool: &Pool) -> Self {
+        let partitions = [const { None }; PARTITIONS];
+        Self { table, pool: pool.clone(), partitions, count: 0, changed: Vec::new() }
     }
 
-    fn partition_mut(&mut self, partition: u16) -> &mut Partition<R> {
-        let found = self.partitions.get_mut(usize::from(partition));
-        #[allow(clippy::expect_used)] // Partition numbers come from six bits of a key.
-        found.expect("a partition number is below 64")
+    #[inline]
+    fn partition(&self, partition: u16) -> Option<&Partition<R>> {
+        self.partitions.get(usize::from(partition))?.as_deref()
     }
 
-    /// Replaces a partition.
-    pub fn load(&mut self, partition: u16, IndexedRows(ready): IndexedRows<R>) {
-        let (old, new) = (self.partition(partition).rows.len(), ready.rows.len());
-        let changes = self.changes(partition) + 1;
-        *self.partition_mut(partition) = Partition { changes, ..ready };
-        self.count = self.count - old + new;
+    /// Returns a partition, which is opened with `head` if necessary, and the changed leaves.
+    #[inline]
+    fn open(
+        &mut self,
+        number: u16,
+        head: PartitionHead,
+    ) -> (&mut Partition<R>, &mut Vec<LeafUpdate>) {
+        let Self { table, pool, partitions, changed, .. } = self;
+        let space = |kind| Space::new(kind, *table as u8, number);
+        let place = guaranteed(partitions.get_mut(usize::from(number)), "a partition has six bits");
+        let partition = place.get_or_insert_with(|| {
+            Box::new(Partition {
+                table: *table,
+                number,
+                rows: OrderedMap::new(pool, space(Kind::Rows), head.rows),
+                slots: Cache::new(pool, space(Kind::Slots), Some(u64::MAX)),
+                first_finished_ms: head.first_finished_ms,
+            })
+        });
+        (partition, changed)
     }
 
-    /// Returns the slot of the row with `key`.
+    #[inline]
+    fn partition_of(&mut self, key: RowKey) -> (&mut Partition<R>, &mut Vec<LeafUpdate>) {
+        self.open(key.partition(), PartitionHead { rows: Head::default(), first_finished_ms: None })
+    }
+
+    /// Returns the row with `key`.
+    #[inline]
     #[must_use]
-    pub fn find(&self, key: &R::Key) -> Option<Slot> {
-        let partition = R::row_key(key).partition();
-        let slot = self.partition(partition).find(key)?;
-        Some(Slot { partition, slot })
+    pub fn get(&self, key: &R::Key) -> Option<&R> {
+        let key = R::row_key(key);
+        Some(&self.partition(key.partition())?.rows.get(&key.0.0)?.value.row)
     }
 
-    /// Runs [`Table::find`] on a batch. Each stage (hashes, index buckets, slots, rows) is a
-    /// separate tight loop, so that the CPU can overlap the cache misses.
-    pub(crate) fn find_all(&self, keys: &[R::Key]) -> Vec<Option<Slot>> {
-        let hashed = |key: &R::Key| {
-            let partition = R::row_key(key).partition();
-            let Partition { index, hasher, .. } = self.partition(partition);
-            (partition, index, hasher.hash_one(key))
-        };
-        let hashed: Vec<_> = keys.iter().map(hashed).collect();
-        let guesses = hashed.iter().map(|(_, index, hash)| index.find(*hash, |_| true));
-        let guesses: Vec<_> = guesses.collect();
-        let slots = (hashed.iter().zip(guesses))
-            .map(|((partition, ..), slot)| Some(Slot { partition: *partition, slot: *slot? }));
-        let mut found: Vec<_> = slots.collect();
-        for (found, key) in found.iter_mut().zip(keys) {
-            let key_at = |slot: Slot| self.partition(slot.partition).key(slot.slot);
-            if found.is_some_and(|slot| key_at(slot).is_none_or(|other| other != *key)) {
-                *found = self.find(key);
-            }
+    /// Returns whether a row has `key`.
+    #[inline]
+    #[must_use]
+    pub fn contains(&self, key: &R::Key) -> bool {
+        self.get(key).is_some()
+    }
+
+    /// Names `key` to a prefetch.
+    #[inline]
+    pub(crate) fn prefetch(&self, key: &R::Key, prefetch: &mut Prefetch) {
+        let key = R::row_key(key);
+        if let Some(partition) = self.partition(key.partition()) {
+            partition.rows.prefetch(&key.0.0, prefetch);
         }
-        found
+    }
+
+    /// Loads a few dozen rows into the CPU cache; see [`Cache::warm`].
+    pub(crate) fn warm(&self, keys: impl Iterator<Item = R::Key>) {
+        let place = |key: RowKey| Some((&self.partition(key.partition())?.rows, key.0.0));
+        OrderedMap::warm(keys.filter_map(|key| place(R::row_key(&key))));
     }
 
     /// Returns the row at `slot`.
     #[must_use]
     pub fn at(&self, slot: Slot) -> Option<&R> {
-        self.partition(slot.partition).row(slot.slot)
+        let partition = self.partition(slot.partition)?;
+        Some(&partition.rows.existing(&partition.occupant(slot.slot)?.key.0.0).value.row)
     }
 
-    /// Returns the row with `key`.
-    #[must_use]
-    pub fn get(&self, key: &R::Key) -> Option<&R> {
-        self.at(self.find(key)?)
+    /// Returns the row at `slot` if it was finished before ledger time `before_ms`.
+    pub(crate) fn finished_before(&self, slot: Slot, before_ms: u64) -> Option<&R> {
+        let is_early = |time_ms: Option<u64>| time_ms.is_some_and(|it| it < before_ms);
+        let partition =
+            self.partition(slot.partition).filter(|it| is_early(it.first_finished_ms))?;
+        partition.occupant(slot.slot).filter(|occupant| is_early(occupant.finished_ms))?;
+        self.at(slot)
     }
 
-    /// Replaces the row with the same key, or appends it.
-    pub fn put(&mut self, row: R) -> PutResult<R> {
-        let key = row.key();
-        let partition = R::row_key(&key).partition();
-        let part = self.partition_mut(partition);
-        if let Some(slot) = part.find(&key) {
-            let old = part.replace(slot, row);
-            return PutResult { slot: Slot { partition, slot }, before: None, old };
-        }
-        let (slot, before) = part.insert(row);
-        self.count += 1;
-        let before = Some(Slot { partition, slot: before });
-        PutResult { slot: Slot { partition, slot }, before, old: None }
-    }
-
-    /// Undoes `changes` in reverse order, calling `undone` with each removed version and the one
-    /// restored in its place. Returns the slots whose leaves changed, some of which no longer
-    /// exist.
-    pub(crate) fn rollback(
-        &mut self,
-        changes: TableUndo<R>,
-        mut undone: impl FnMut(&R, Option<&R>),
-    ) -> Vec<Slot> {
-        let TableUndo { added, slots, rows, retired } = changes;
-        let mut touched = slots.clone();
-        for (slot, old) in slots.into_iter().zip(rows).rev() {
-            let new = self.replace(slot, old);
-            new.into_iter().for_each(|new| undone(&new, self.at(slot)));
-        }
-        for slot in added.into_iter().rev() {
-            let part = self.partition_mut(slot.partition);
-            assert_eq!(
-                part.rows.len(),
-                slot.slot as usize,
-                "rows are removed in reverse order of insertion"
-            );
-            if let Some((row, before)) = part.remove_last() {
-                self.count -= 1;
-                undone(&row, None);
-                touched.extend([slot, Slot { slot: before, ..slot }]);
-            }
-        }
-        // Last, because the block may have inserted a retired row's key again.
-        for (slot, old) in retired.into_iter().rev() {
-            let (new, changed) = self.reuse(slot, old);
-            undone(&new, None);
-            touched.extend(changed);
-        }
-        touched
-    }
-
-    /// Puts a row with a new key into `slot`, which must hold another. Returns that one and the
-    /// slots whose leaves changed.
-    pub(crate) fn reuse(&mut self, slot: Slot, row: R) -> (R, [Slot; 3]) {
-        assert_eq!(R::row_key(&row.key()).partition(), slot.partition, "a key names its partition");
-        let reused = self.partition_mut(slot.partition).reuse(slot.slot, row);
-        let (old, [old_before, before]) = guaranteed(reused, "a reused slot holds a row");
-        (old, [slot.slot, old_before, before].map(|number| Slot { slot: number, ..slot }))
-    }
-
-    /// Replaces the row at `slot` with one that has the same key, and returns the old one.
-    pub(crate) fn replace(&mut self, slot: Slot, row: R) -> Option<R> {
-        let part = self.partition_mut(slot.partition);
-        assert!(part.key(slot.slot)? == row.key(), "a row keeps its slot");
-        part.replace(slot.slot, row)
-    }
-
-    /// Returns the leaf of `slot` in its partition's state tree.
-    #[must_use]
-    pub fn leaf(&self, slot: Slot) -> Option<Leaf> {
-        self.partition(slot.partition).leaf(slot.slot)
-    }
-
-    /// Returns all leaves of the group that contains `slot`.
-    #[must_use]
-    pub fn leaf_group(&self, slot: Slot) -> LeafGroup {
-        let part = self.partition(slot.partition);
-        let first = slot.slot - slot.slot % R::LEAF_GROUP_LEN;
-        (first..).take(R::LEAF_GROUP_LEN as usize).map_while(|slot| part.leaf(slot)).collect()
-    }
-
-    /// Returns the leaves of a partition in slot order, starting with the lower bound.
-    pub fn leaves(&self, partition: u16) -> impl Iterator<Item = Leaf> {
-        self.partition(partition).leaves()
-    }
-
-    /// Returns the slot of the greatest key at or below `key` in the partition, or slot 0 if there
-    /// is none.
-    #[must_use]
-    pub fn floor(&self, partition: u16, key: &R::Key) -> Slot {
-        let Partition { rows, order, .. } = self.partition(partition);
-        Slot { partition, slot: order.floor(&R::row_key(key), key_of(rows)) }
+    /// Returns the rows of a partition in slot order. They stay in memory until the next trim, so
+    /// use [`Table::scan`] unless their number is bounded.
+    pub fn rows(&self, partition: u16) -> impl Iterator<Item = &R> {
+        (1..).map_while(move |slot| self.at(Slot { partition, slot }))
     }
 
     /// Returns the rows with keys from `first` to `last` in key order, within the partition of
-    /// `first`.
+    /// `first`. They stay in memory like [`Table::rows`].
     pub fn range<'a>(
         &'a self,
         first: &R::Key,
         last: &R::Key,
     ) -> impl Iterator<Item = &'a R> + use<'a, R> {
-        let (from, to) = (R::row_key(first), R::row_key(last));
-        let start = self.floor(from.partition(), first);
-        let slots = std::iter::successors(Some(start), |slot| self.successor(*slot));
-        slots
-            .filter_map(|slot| self.at(slot))
-            .skip_while(move |row| R::row_key(&row.key()) < from)
-            .take_while(move |row| R::row_key(&row.key()) <= to)
+        let (first, last) = (R::row_key(first), R::row_key(last));
+        let partition = self.partition(first.partition()).into_iter();
+        partition.flat_map(move |it| it.rows.range(&first.0.0, last.0.0)).map(|it| &it.value.row)
     }
 
-    /// Returns the slot after `slot` in key order.
-    #[must_use]
-    pub fn successor(&self, slot: Slot) -> Option<Slot> {
-        let next = self.partition(slot.partition).order.successor(slot.slot)?;
-        Some(Slot { slot: next, ..slot })
+    /// Returns the rows from `first` on in key order, across the partitions. It reads the store
+    /// sequentially and does not fill the cache.
+    pub fn scan(&self, first: RowKey) -> impl Iterator<Item = Cow<'_, R>> {
+        let partitions = self.partitions.iter().skip(first.partition().into()).flatten();
+        partitions.flat_map(move |it| it.rows.scan(&first.0.0)).map(|stored| match stored {
+            Cow::Borrowed(stored) => Cow::Borrowed(&stored.row),
+            Cow::Owned(stored) => Cow::Owned(stored.row),
+        })
     }
 
-    /// Returns the partition's modification counter. Its rows are unchanged as long as the counter
-    /// is.
-    pub(crate) fn changes(&self, partition: u16) -> u64 {
-        self.partition(partition).changes
+    /// Adds a version.
+    pub(crate) fn put(&mut self, row: R, placement: Placement) -> Change<R> {
+        let (occupant, hash) = (Occupant::of(&row), row.hash());
+        let (key, (partition, changed)) = (occupant.key, self.partition_of(occupant.key));
+        let end = partition.len() + 1;
+        if let Placement::Restored { next } = placement {
+            let next = Some(next.0.0).filter(|_| next != RowKey::MAX);
+            partition.rows.restore(key.0.0, next, Stored { slot: end, row });
+            changed.push(partition.update_of(Some(key.0.0)));
+            if partition.rows.head().first == Some(key.0.0) {
+                changed.push(partition.update_of(None));
+            }
+        } else {
+            let mut row = Some(row);
+            let mut take = || guaranteed(row.take(), "a version is placed once");
+            let replace = |it: &mut Stored<R>| (it.slot, std::mem::replace(&mut it.row, take()));
+            if let Some(((slot, old), next)) = partition.rows.update(&key.0.0, replace) {
+                if old.finished_ms() != occupant.finished_ms {
+                    partition.occupy(slot, occupant, false);
+                }
+                let (table, leaf) =
+                    (partition.table, Leaf { key, next: next_key(next.as_ref()), row: hash });
+                changed.push(LeafUpdate { table, partition: partition.number, slot, leaf });
+                return Change::Replaced(old);
+            }
+            // If a damaged block names the wrong row, recovery reports the wrong state root.
+            if let Placement::Retiring(retired) = placement
+                && retired.partition() == partition.number
+                && partition.rows.get(&retired.0.0).is_some()
+            {
+                let Stored { slot, row: old } = partition.unlink(retired, changed);
+                partition.link(slot, take(), changed);
+                partition.occupy(slot, occupant, false);
+                return Change::Retired(key, old);
+            }
+            partition.link(end, take(), changed);
+        }
+        partition.occupy(end, occupant, true);
+        self.count += 1;
+        Change::Added(key)
     }
 
-    /// Returns the number of rows in a partition.
-    pub(crate) fn rows_in(&self, partition: u16) -> usize {
-        self.partition(partition).rows.len()
+    /// Undoes the latest change. Returns the version that it removed.
+    pub(crate) fn undo(&mut self, change: Change<R>) -> R {
+        let removed = match change {
+            Change::Replaced(old) => self.put(old, Placement::Latest),
+            Change::Retired(key, old) => self.put(old, Placement::Retiring(key)),
+            Change::Added(key) => {
+                self.count -= 1;
+                let (partition, changed) = self.partition_of(key);
+                let Stored { slot, row } = partition.unlink(key, changed);
+                assert_eq!(slot, partition.len() + 1, "rows are removed in reverse order");
+                return row;
+            }
+        };
+        match removed {
+            Change::Replaced(new) | Change::Retired(_, new) => new,
+            Change::Added(_) => unreachable!("changes are undone in reverse order"),
+        }
     }
 
     /// Returns the number of rows.
@@ -476,10 +408,95 @@ impl<R: Row> Table<R> {
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
+}
 
-    /// Returns the rows of a partition in slot order.
-    #[must_use]
-    pub fn rows(&self, partition: u16) -> &Chunked<R> {
-        &self.partition(partition).rows
+/// The leaves of a table, whatever the type of its rows.
+pub trait Leaves {
+    /// Returns the leaf with the greatest key at or below `key` in a partition, which may be the
+    /// bound leaf.
+    fn floor(&self, partition: u16, key: RowKey) -> PlacedLeaf;
+
+    /// Returns the leaf of a slot.
+    fn leaf(&self, slot: Slot) -> Option<PlacedLeaf>;
+
+    /// Returns the number of rows in a partition.
+    fn rows_in(&self, partition: u16) -> u32;
+
+    /// Returns the leaf of the row with `key`.
+    fn find(&self, key: RowKey) -> Option<PlacedLeaf> {
+        Some(self.floor(key.partition(), key)).filter(|it| it.slot.slot > 0 && it.leaf.key == key)
+    }
+
+    /// Returns the leaf that follows `leaf` in key order.
+    fn successor(&self, leaf: &PlacedLeaf) -> Option<PlacedLeaf> {
+        (leaf.leaf.next != RowKey::MAX).then(|| self.floor(leaf.slot.partition, leaf.leaf.next))
+    }
+}
+
+impl<R: Row> Leaves for Table<R> {
+    fn floor(&self, partition: u16, key: RowKey) -> PlacedLeaf {
+        let (slot, leaf) = (Slot { partition, slot: 0 }, Leaf::bound(RowKey::MAX));
+        let floor = |it: &Partition<R>| it.place(it.rows.floor(&key.0.0));
+        self.partition(partition).map_or(PlacedLeaf { slot, leaf, location: None }, floor)
+    }
+
+    fn leaf(&self, Slot { partition, slot }: Slot) -> Option<PlacedLeaf> {
+        let Some(rows) = self.partition(partition) else {
+            return (slot == 0).then(|| self.floor(partition, RowKey::MIN));
+        };
+        let key = if slot == 0 { None } else { Some(rows.occupant(slot)?.key) };
+        Some(rows.place(key.map(|key| rows.rows.existing(&key.0.0))))
+    }
+
+    fn rows_in(&self, partition: u16) -> u32 {
+        self.partition(partition).map_or(0, Partition::len)
+    }
+}
+
+/// What the state does with each of its tables.
+pub(crate) trait Managed {
+    /// Moves the leaves that have changed to `leaves`, each once and in order of slot.
+    fn take_leaves(&mut self, leaves: &mut Vec<LeafUpdate>);
+    fn shards(&mut self, visit: &mut Visitor<'_>);
+    fn heads(&self) -> Vec<(u16, PartitionHead)>;
+    fn open_partitions(&mut self, heads: Vec<(u16, PartitionHead)>);
+}
+
+impl<R: Row> Managed for Table<R> {
+    fn take_leaves(&mut self, leaves: &mut Vec<LeafUpdate>) {
+        if self.changed.is_empty() {
+            return;
+        }
+        // The newest content of a slot sorts first.
+        let place = |(at, it): (usize, &LeafUpdate)| {
+            (u64::from(it.partition) << 32 | u64::from(it.slot), std::cmp::Reverse(at))
+        };
+        let mut order: Vec<_> = self.changed.iter().enumerate().map(place).collect();
+        order.sort_unstable();
+        order.dedup_by_key(|(slot, _)| *slot);
+        let newest = order.into_iter().filter_map(|(_, at)| self.changed.get(at.0));
+        leaves.extend(newest.filter(|it| it.slot <= self.rows_in(it.partition)));
+        self.changed.clear();
+    }
+
+    fn shards(&mut self, visit: &mut Visitor<'_>) {
+        for partition in self.partitions.iter_mut().flatten() {
+            visit(&mut partition.rows);
+            visit(&mut partition.slots);
+        }
+    }
+
+    fn heads(&self) -> Vec<(u16, PartitionHead)> {
+        let head = |it: &Partition<R>| PartitionHead {
+            rows: *it.rows.head(),
+            first_finished_ms: it.first_finished_ms,
+        };
+        self.partitions.iter().flatten().map(|it| (it.number, head(it))).collect()
+    }
+
+    fn open_partitions(&mut self, heads: Vec<(u16, PartitionHead)>) {
+        for (number, head) in heads {
+            self.count += self.open(number, head).0.len() as usize;
+        }
     }
 }
