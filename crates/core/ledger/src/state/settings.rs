@@ -50,6 +50,11 @@ impl Settings {
         }
     }
 
+    /// Returns the last time at which an idempotency key that is recorded at `time_ms` counts.
+    pub(crate) fn key_expiry_ms(&self, time_ms: u64) -> u64 {
+        time_ms + self.idempotency_window_ms + self.replay_window_ms
+    }
+
     pub(crate) fn operators(&self) -> impl Iterator<Item = UserId> {
         self.operators.iter().copied()
     }

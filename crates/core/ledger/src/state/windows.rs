@@ -1,0 +1,364 @@
+//! What the ledger remembers for a time: the ids of transactions, so that none is recorded twice
+//! (replay protection), and the outcome of the first transaction with each idempotency key.
+//!
+//! Neither is a row, because they expire. Both are derived from the blocks, and are in the state
+//! store, which drops them some time after their expiry.
+//!
+//! An id is kept until its `valid_until` has passed. Only its first 16 bytes are stored: finding a
+//! collision takes 2⁶⁴ work and only gets the attacker's own second transaction refused.
+//!
+//! # Invariants
+//! - No answer depends on whether an expired entry has been dropped yet.
+//! - An author's keys are numbered in the order of recording, and therefore of expiry. So the
+//!   author has at least `n` keys exactly if the `n`th from the end has not expired.
+
+use crate::state::rows::PackedLocation;
+use crate::state::settings::Settings;
+use crate::state::{State, partitions};
+use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_cache::{Cache, Expiring, Kind, Pool, Prefetch, Space, Value, Visitor};
+use kanjo_types::idempotency::{ShortDigest, key_digest, may_have_key};
+use kanjo_types::invariant::{guaranteed, narrow};
+use kanjo_types::record::RowKey;
+use kanjo_types::stored::{Entry, Location};
+use kanjo_types::transaction::LEDGER;
+use kanjo_types::{ResultCode, SignedTransaction, TransactionBody, TransactionId, UserId, codec};
+
+/// The storage that an idempotency key counts for, in bytes.
+pub const KEY_BYTES: u64 = 128;
+/// The number of an author's times of expiry that are one entry of the store.
+const PAGE_KEYS: u64 = 16;
+
+type ShortId = [u8; 16];
+
+fn short(id: &TransactionId) -> ShortId {
+    *guaranteed(id.0.0.first_chunk(), "an id has 32 bytes")
+}
+
+/// The digests by which a transaction with an idempotency key is recognised.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Fingerprint {
+    pub author: UserId,
+    pub key: ShortDigest,
+    pub content: ShortDigest,
+}
+
+impl Fingerprint {
+    /// Returns the fingerprint of a transaction, or `None` if it has no key.
+    pub(crate) fn of(body: &TransactionBody) -> Option<Self> {
+        let key = key_digest(body.author, body.idempotency_key.as_deref()?);
+        Some(Self { author: body.author, key, content: body.content_digest() })
+    }
+}
+
+/// The outcome of the first transaction with an idempotency key. Its block may not be final yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FirstOutcome {
+    /// The transaction id.
+    pub id: TransactionId,
+    /// Where it is recorded.
+    pub at: Location,
+    /// The result code.
+    pub result: ResultCode,
+    /// Zero-based index of the operation that failed.
+    pub failed_operation: Option<u32>,
+}
+
+/// A remembered key. It holds the whole outcome, so that answering a repeat reads no block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct KeyRecord {
+    pub fingerprint: Fingerprint,
+    id: TransactionId,
+    at: PackedLocation,
+    result: ResultCode,
+    failed_operation: Option<u16>,
+}
+
+impl Value for KeyRecord {}
+
+impl KeyRecord {
+    pub(crate) fn new(fingerprint: Fingerprint, outcome: FirstOutcome) -> Self {
+        let FirstOutcome { id, at, result, failed_operation } = outcome;
+        let failed_operation = failed_operation.map(|at| narrow(at, "at most 8,190 operations"));
+        Self { fingerprint, id, at: at.into(), result, failed_operation }
+    }
+
+    pub(crate) fn outcome(&self) -> FirstOutcome {
+        let failed_operation = self.failed_operation.map(u32::from);
+        FirstOutcome { id: self.id, at: self.at.into(), result: self.result, failed_operation }
+    }
+}
+
+/// The times of expiry of up to [`PAGE_KEYS`] consecutive keys of an author.
+#[derive(Clone, Default, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Expiries {
+    /// The number of keys up to the last of these.
+    count: u64,
+    times_ms: Vec<u64>,
+}
+
+impl Value for Expiries {
+    fn heap_bytes(&self) -> usize {
+        PAGE_KEYS as usize * size_of::<u64>()
+    }
+}
+
+/// The key of a page: its author and its number. An author's newest page has no number.
+type PageKey = [u8; 24];
+
+fn page_key(author: UserId, number: Option<u64>) -> PageKey {
+    let mut key = [0; 24];
+    let parts = author.0.into_iter().chain(number.unwrap_or(u64::MAX).to_be_bytes());
+    key.iter_mut().zip(parts).for_each(|(to, from)| *to = from);
+    key
+}
+
+/// A map in 64 parts, so that no hash table becomes so large that growing it delays a block.
+struct Expiry<const N: usize, V: Value>(Vec<Cache<N, Expiring<V>>>);
+
+impl<const N: usize, V: Value> Expiry<N, V> {
+    fn new(pool: &Pool, map: u8, stored_until_ms: Option<u64>) -> Self {
+        let part = |it| Cache::new(pool, Space::new(Kind::Expiring, map, it), stored_until_ms);
+        Self(partitions().map(part).collect())
+    }
+
+    fn index(key: &[u8; N]) -> usize {
+        RowKey::item(*guaranteed(key.first_chunk(), "a key starts with an id")).partition().into()
+    }
+
+    fn part(&self, key: &[u8; N]) -> &Cache<N, Expiring<V>> {
+        guaranteed(self.0.get(Self::index(key)), "a partition has six bits")
+    }
+
+    fn get(&self, key: &[u8; N], time_ms: u64) -> Option<&Expiring<V>> {
+        self.part(key).get_at(key, time_ms)
+    }
+
+    fn set(&mut self, key: &[u8; N], value: Option<Expiring<V>>) {
+        guaranteed(self.0.get_mut(Self::index(key)), "a partition has six bits").set(key, value);
+    }
+
+    /// Sets a value, and records in `undo` the one that counted at its time.
+    fn replace(&mut self, key: [u8; N], new: Expiring<V>, undo: Option<(u64, &mut Undo<N, V>)>) {
+        if let Some((time_ms, undo)) = undo {
+            undo.push((key, self.get(&key, time_ms).cloned()));
+        }
+        self.set(&key, Some(new));
+    }
+
+    fn rollback(&mut self, undo: Undo<N, V>) {
+        undo.into_iter().rev().for_each(|(key, old)| self.set(&key, old));
+    }
+}
+
+type Undo<const N: usize, V> = Vec<([u8; N], Option<Expiring<V>>)>;
+
+/// What one block has replaced in the windows.
+#[derive(Default)]
+pub(crate) struct WindowsUndo {
+    /// An id is recorded only while it is valid, so it replaces nothing.
+    ids: Vec<ShortId>,
+    keys: Undo<16, Box<KeyRecord>>,
+    pages: Undo<24, Expiries>,
+}
+
+/// The transaction ids and idempotency keys that are remembered.
+pub(crate) struct Windows {
+    ids: Expiry<16, ()>,
+    keys: Expiry<16, Box<KeyRecord>>,
+    pages: Expiry<24, Expiries>,
+}
+
+impl Windows {
+    /// Opens the windows of a state whose last flush was at ledger time `flushed_ms`.
+    pub(crate) fn new(pool: &Pool, settings: &Settings, flushed_ms: Option<u64>) -> Self {
+        let ids_until = flushed_ms.map(|it| it + settings.replay_window_ms);
+        let keys_until = flushed_ms.map(|it| settings.key_expiry_ms(it));
+        Self {
+            ids: Expiry::new(pool, 0, ids_until),
+            keys: Expiry::new(pool, 1, keys_until),
+            pages: Expiry::new(pool, 2, keys_until),
+        }
+    }
+
+    pub(super) fn shards(&mut self, visit: &mut Visitor<'_>) {
+        self.ids.0.iter_mut().for_each(|part| visit(part));
+        self.keys.0.iter_mut().for_each(|part| visit(part));
+        self.pages.0.iter_mut().for_each(|part| visit(part));
+    }
+
+    /// Returns whether a transaction with this id was recorded and is still valid at `time_ms`.
+    pub(crate) fn has_id(&self, id: &TransactionId, time_ms: u64) -> bool {
+        self.ids.get(&short(id), time_ms).is_some()
+    }
+
+    /// Returns the record of a key that is remembered at `time_ms`.
+    pub(crate) fn find_key(&self, key: &ShortDigest, time_ms: u64) -> Option<&KeyRecord> {
+        self.keys.get(key, time_ms).map(|found| &*found.value)
+    }
+
+    /// Loads the places of a few dozen transactions' ids and idempotency keys into the CPU cache.
+    pub(crate) fn warm<'a>(
+        &self,
+        all: impl Iterator<Item = (TransactionId, Option<&'a Fingerprint>)> + Clone,
+    ) {
+        Cache::warm(all.clone().map(|(id, _)| (self.ids.part(&short(&id)), short(&id))));
+        Cache::warm(all.filter_map(|(_, it)| it).map(|it| (self.keys.part(&it.key), it.key)));
+    }
+
+    /// Names a transaction's id and idempotency key to a prefetch.
+    pub(crate) fn prefetch(
+        &self,
+        (id, fingerprint): (&TransactionId, Option<&Fingerprint>),
+        time_ms: u64,
+        prefetch: &mut Prefetch,
+    ) {
+        self.ids.part(&short(id)).prefetch(&short(id), time_ms, prefetch);
+        if let Some(Fingerprint { author, key, .. }) = fingerprint {
+            self.keys.part(key).prefetch(key, time_ms, prefetch);
+            let newest = page_key(*author, None);
+            self.pages.part(&newest).prefetch(&newest, time_ms, prefetch);
+        }
+    }
+
+    /// Sets the result of a single operation whose key was remembered before it failed.
+    pub(crate) fn set_failure(&mut self, fingerprint: &Fingerprint, entry: &Entry) {
+        let found = self.keys.get(&fingerprint.key, entry.record.time_ms).cloned();
+        let mut found = guaranteed(found, "the key was remembered");
+        (found.value.result, found.value.failed_operation) = (entry.result, Some(0));
+        self.keys.set(&fingerprint.key, Some(found));
+    }
+
+    /// Returns whether fewer than `limit` of an author's keys are remembered at `time_ms`. Those of
+    /// operators are not counted.
+    pub(crate) fn has_fewer_keys(&self, author: UserId, limit: u64, time_ms: u64) -> bool {
+        let page = |number| Some(&self.pages.get(&page_key(author, number), time_ms)?.value);
+        let Some(newest) = page(None) else { return limit > 0 };
+        let Some(number) = newest.count.checked_sub(limit) else { return true };
+        let is_in_newest = number >= newest.count - newest.times_ms.len() as u64;
+        let found = if is_in_newest { Some(newest) } else { page(Some(number / PAGE_KEYS)) };
+        let expires_ms = found.and_then(|page| page.times_ms.get((number % PAGE_KEYS) as usize));
+        limit > 0 && expires_ms.is_none_or(|expires_ms| *expires_ms < time_ms)
+    }
+
+    /// Undoes a block.
+    pub(crate) fn rollback(&mut self, WindowsUndo { ids, keys, pages }: WindowsUndo) {
+        ids.iter().for_each(|id| self.ids.set(id, None));
+        self.keys.rollback(keys);
+        self.pages.rollback(pages);
+    }
+}
+
+/// What the ledger remembers of one recorded transaction besides its rows. A state that is rebuilt
+/// from a snapshot needs this of the transactions before it, until they expire.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Remembered {
+    id: ShortId,
+    valid_until_ms: u64,
+    /// The idempotency key, and the ledger time at which it was recorded.
+    key: Option<(KeyRecord, u64)>,
+}
+
+impl Remembered {
+    /// Returns what is remembered of an entry, or `None` for a system transaction, which nobody can
+    /// submit and which never runs twice.
+    #[must_use]
+    pub fn of(entry: &Entry) -> Option<Self> {
+        let Entry { raw, record, result, failed_operation, .. } = entry;
+        // Body layout in bytes: version 1, chain 32, author 16, valid_until 8.
+        let (author, rest) = raw.get(33..)?.split_first_chunk::<16>()?;
+        let valid_until_ms = u64::from_le_bytes(*rest.first_chunk()?);
+        let signed = may_have_key(raw).then(|| codec::from_bytes::<SignedTransaction>(raw).ok());
+        let key = signed.flatten().and_then(|it| Fingerprint::of(&it.body)).map(|fingerprint| {
+            let at = Location { height: record.height, position: record.position };
+            let (result, failed_operation) = (*result, *failed_operation);
+            let outcome = FirstOutcome { id: record.id, at, result, failed_operation };
+            (KeyRecord::new(fingerprint, outcome), record.time_ms)
+        });
+        (UserId(*author) != LEDGER).then(|| Self { id: short(&record.id), valid_until_ms, key })
+    }
+
+    /// Returns whether anything of it counts at `time_ms`, if keys are kept for `window_ms`.
+    #[must_use]
+    pub fn counts_at(&self, time_ms: u64, window_ms: u64) -> bool {
+        self.valid_until_ms >= time_ms || self.key.is_some_and(|(_, at)| at + window_ms >= time_ms)
+    }
+}
+
+impl State {
+    /// Remembers a transaction from the log or from beside a snapshot, in the order of recording.
+    pub fn remember(&mut self, Remembered { id, valid_until_ms, key }: &Remembered) {
+        self.remember_short_id(*id, *valid_until_ms);
+        key.inspect(|(record, time_ms)| self.remember_key(*record, *time_ms));
+    }
+
+    /// Marks a transaction id as used.
+    pub(crate) fn remember_id(&mut self, id: &TransactionId, valid_until_ms: u64) {
+        self.remember_short_id(short(id), valid_until_ms);
+    }
+
+    fn remember_short_id(&mut self, id: ShortId, expires_ms: u64) {
+        self.windows.ids.set(&id, Some(Expiring { expires_ms, value: () }));
+        if let Some(undo) = &mut self.undo {
+            undo.current().windows.ids.push(id);
+        }
+    }
+
+    /// Remembers the key of a transaction that is recorded at `time_ms`.
+    pub(crate) fn remember_key(&mut self, record: KeyRecord, time_ms: u64) {
+        let Self { windows: Windows { keys, pages, .. }, settings, undo, .. } = self;
+        let (Fingerprint { author, key, .. }, expires_ms) =
+            (record.fingerprint, settings.key_expiry_ms(time_ms));
+        // After a rollback, a block may have an earlier time, at which an expired value counts.
+        let mut undo = undo.as_mut().map(|it| (it.final_time_ms(), &mut it.current().windows));
+        let new = Expiring { expires_ms, value: Box::new(record) };
+        keys.replace(key, new, undo.as_mut().map(|(at, undo)| (*at, &mut undo.keys)));
+        if settings.is_operator(&author) {
+            return;
+        }
+        let newest = pages.get(&page_key(author, None), time_ms);
+        let mut page = newest.map(|newest| newest.value.clone()).unwrap_or_default();
+        let mut put = |number, value| {
+            let undo = undo.as_mut().map(|(at, undo)| (*at, &mut undo.pages));
+            pages.replace(page_key(author, number), Expiring { expires_ms, value }, undo);
+        };
+        page.times_ms.push(expires_ms);
+        page.count += 1;
+        if page.count % PAGE_KEYS == 0 {
+            let times_ms = std::mem::take(&mut page.times_ms);
+            put(Some(page.count / PAGE_KEYS - 1), Expiries { count: page.count, times_ms });
+        }
+        put(None, page);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestLedger;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+
+        #[test]
+        fn an_authors_keys_are_counted_exactly(pauses in proptest::collection::vec(0..900u64, 1..90)) {
+            let mut state = State::open(&TestLedger::genesis(&["bank"]), &kanjo_cache::Storage::in_memory());
+            (state.settings.replay_window_ms, state.settings.idempotency_window_ms) = (0, 700);
+            let (author, mut time_ms, mut recorded) = (UserId([1; 16]), 0, Vec::new());
+            for (number, pause) in (0u8..).zip(pauses) {
+                // Mostly short pauses, and now and then one in which all keys expire.
+                time_ms += if pause < 880 { pause / 20 } else { pause };
+                let live = recorded.iter().filter(|at| **at + 700 >= time_ms).count() as u64;
+                for limit in 0..40 {
+                    prop_assert_eq!(state.windows.has_fewer_keys(author, limit, time_ms), live < limit);
+                }
+                let fingerprint = Fingerprint { author, key: [number; 16], content: [0; 16] };
+                let (id, at) = Default::default();
+                let outcome = FirstOutcome { id, at, result: ResultCode::Ok, failed_operation: None };
+                state.remember_key(KeyRecord::new(fingerprint, outcome), time_ms);
+                recorded.push(time_ms);
+            }
+        }
+    }
+}
