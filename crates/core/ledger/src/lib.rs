@@ -1,9 +1,10 @@
 //! The ledger's deterministic state machine: it executes signed transactions and produces record
 //! versions and receipts.
 //!
-//! The crate uses no clock, no randomness and no I/O. Hash maps are used only for look-ups and are
-//! never iterated, so their order cannot affect results. Given the same transactions in the same
-//! order with the same block times, every node produces bit-identical records.
+//! The crate uses no clock, no randomness, and no I/O but for the store that it is given. Hash maps
+//! are used only for look-ups and are never iterated, so their order cannot affect results. Given
+//! the same transactions in the same order with the same block times, every node produces
+//! bit-identical records.
 //!
 //! # Data flow
 //! `admission` (decoding, stateless validation) → `admission::verify` (batch signature
@@ -16,7 +17,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `work`, `receipts`, `genesis` | prices, the hashes of receipts, the rows of block 0 |
-//! | `state` | [`State`]: the rows, their indexes, checkpoints and the undo log |
+//! | `state` | [`State`]: the rows, their indexes, their way to the store, and the undo log |
 //! | `transaction` | what a rule can see and change; the one function that moves money |
 //! | `ops` | the rules, as functions of a transaction |
 //! | `admission` | decoding, and the verification of signatures and proofs |
@@ -65,12 +66,9 @@ pub use genesis::genesis_rows;
 pub use kanjo_expression::TRANSACTION_WORK_MAX;
 pub use ops::governance::membership::NoticeError;
 pub use state::changes::BlockEffects;
-pub use state::checkpoint::{
-    ACCOUNT_TABLES, AccountRows, OtherRows, PartitionSnapshot, PreparedPartition,
-};
-pub use state::idempotency::FirstOutcome;
 pub use state::supply::SupplyMismatch;
 pub use state::undo::RollbackEffects;
+pub use state::windows::{FirstOutcome, Remembered};
 pub use state::{BlockContext, State};
 pub use transaction::money::dry_run::PlannedMovement;
 pub use transaction::relations::Violation;

@@ -10,15 +10,15 @@ pub use author::{ClaimedAuthor, UNAUTHENTICATED_BYTES_MAX};
 
 use crate::ops::money::refund::evidence_height;
 use crate::state::State;
-use crate::state::dedup::DedupKey;
-use crate::state::idempotency::Fingerprint;
-use crate::state::resolved::{ResolvedReads, StateSlots};
-use crate::state::table::Slot;
+use crate::state::resolved::ResolvedReads;
+use crate::state::windows::Fingerprint;
 use bytes::Bytes;
+use kanjo_cache::Prefetch;
 use kanjo_types::access::KeySignature;
 use kanjo_types::codec::{DENSE_RATIO, DecodeError};
 use kanjo_types::hash::{self, TAG_SIGNERS};
 use kanjo_types::invariant::guaranteed;
+use kanjo_types::label::{LabelKind, LabelTarget};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::{self, KeyHint, SignatureCheck};
@@ -27,8 +27,8 @@ use kanjo_types::transaction::{
     TRANSACTION_DECODED_BYTES_MAX,
 };
 use kanjo_types::{
-    Access, ChainId, Hash, Operation, PublicKey, TransactionBody, TransactionId, UserId, codec,
-    stored,
+    Access, ChainId, Hash, Operation, PublicKey, TokenId, TransactionBody, TransactionId, UserId,
+    WalletId, codec, stored,
 };
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -64,13 +64,6 @@ impl PreparedTransaction {
         check_proofs(&self)?;
         self.proofs = 0;
         Ok(self)
-    }
-
-    /// Returns the key under which the transaction's id is remembered.
-    #[must_use]
-    pub fn dedup_key(&self) -> DedupKey {
-        let body = &self.transaction.body;
-        DedupKey::new(&self.id, body.author, body.valid_until_ms)
     }
 
     pub(crate) fn fingerprint(&self) -> Option<&Fingerprint> {
@@ -123,8 +116,10 @@ impl VerifiedTransaction {
         &self.signers
     }
 
-    pub(crate) fn state_slots(&self) -> StateSlots {
-        self.resolved.state_slots
+    /// Returns the keys of the two wallet states of a single transfer, if both existed at
+    /// admission.
+    pub(crate) fn resolved_states(&self) -> Option<[(WalletId, TokenId); 2]> {
+        transfer_states(&self.prepared).filter(|_| self.resolved.wallets.is_some())
     }
 
     pub(crate) fn resolved(&self) -> &ResolvedReads {
@@ -327,12 +322,13 @@ pub fn prepare_value(
     prepare(Bytes::from(codec::to_bytes(transaction)), chain)
 }
 
-/// The version of a signer's user record, and the slot of its row.
+/// The version of a signer's user record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SignerRecord {
     /// The hash of the record, or zero for a self-registering user.
     pub record: Hash,
-    pub slot: Option<Slot>,
+    /// The user, if it has a record.
+    pub user: Option<UserId>,
 }
 
 /// The signers' records, the author's first. There is almost always just one.
@@ -399,6 +395,15 @@ impl AuthorKeys {
     }
 }
 
+/// Returns the keys of the payer's and the payee's wallet state, if `prepared` is a single
+/// transfer.
+fn transfer_states(prepared: &PreparedTransaction) -> Option<[(WalletId, TokenId); 2]> {
+    match prepared.transaction.body.operations[..] {
+        [Operation::Transfer { token, from, to, .. }] => Some([(from, token), (to, token)]),
+        _ => None,
+    }
+}
+
 /// Returns the record hash of a single signer, or a digest of the record hashes of several.
 pub(crate) fn signers_record(signers: &[SignerRecord]) -> Hash {
     match signers {
@@ -415,37 +420,12 @@ impl State {
     /// unknown.
     #[must_use]
     pub fn author_keys(&self, transaction: &SignedTransaction) -> Option<AuthorKeys> {
-        self.author_keys_at(transaction, self.users().find(&transaction.body.author))
-    }
-
-    /// Looks up the slot of each transaction's author. Yields `None` for authors that do not exist
-    /// yet.
-    #[must_use]
-    pub fn find_authors<'a>(
-        &self,
-        transactions: impl Iterator<Item = &'a PreparedTransaction>,
-    ) -> Vec<Option<Slot>> {
-        let author = |prepared: &PreparedTransaction| prepared.transaction.body.author;
-        let authors = self.users().find_all(&transactions.map(author).collect::<Vec<_>>());
-        self.prefetch_users(&authors);
-        authors
-    }
-
-    /// Like [`State::author_keys`], with the author's slot [already looked
-    /// up](State::find_authors).
-    #[must_use]
-    pub fn author_keys_at(
-        &self,
-        transaction: &SignedTransaction,
-        author: Option<Slot>,
-    ) -> Option<AuthorKeys> {
         let body = &transaction.body;
-        let mut keys = self.keys_of_author(transaction, author)?;
+        let mut keys = self.keys_of_author(transaction)?;
         for party in body.parties() {
-            let slot = self.users().find(party)?;
-            let row = self.users().at(slot)?;
+            let row = self.users().get(party)?;
             keys.access.push(row.access.clone());
-            keys.signers.push(SignerRecord { record: row.hash, slot: Some(slot) });
+            keys.signers.push(SignerRecord { record: row.hash, user: Some(row.id) });
         }
         Some(keys)
     }
@@ -453,32 +433,26 @@ impl State {
     /// Looks up the keys that must have signed each transaction, and pre-resolves the reads of its
     /// execution.
     pub fn look_up(&self, batch: &mut [(PreparedTransaction, Option<AuthorKeys>)]) {
-        let authors = self.find_authors(batch.iter().map(|(prepared, _)| prepared));
-        for ((prepared, keys), author) in batch.iter_mut().zip(authors) {
-            *keys = self.author_keys_at(prepared.transaction(), author);
+        for (prepared, keys) in &mut *batch {
+            *keys = self.author_keys(prepared.transaction());
         }
         self.resolve_reads(batch);
     }
 
     /// Returns the author's keys, without those of other parties.
-    fn keys_of_author(
-        &self,
-        transaction: &SignedTransaction,
-        author: Option<Slot>,
-    ) -> Option<AuthorKeys> {
+    fn keys_of_author(&self, transaction: &SignedTransaction) -> Option<AuthorKeys> {
         let body = &transaction.body;
         // An envelope has no signatures. Its transaction's is verified with the proofs.
         if let Some((sender, _)) = body.ethereum() {
             return self.may_send(sender).then(|| AuthorKeys {
                 access: SmallVec::new(),
                 hint: KeyHint::default(),
-                signers: smallvec::smallvec![SignerRecord { record: Hash::ZERO, slot: None }],
+                signers: smallvec::smallvec![SignerRecord { record: Hash::ZERO, user: None }],
                 resolved: self.empty_reads(),
             });
         }
-        if let Some(slot) = author {
-            let row = self.users().at(slot)?;
-            let author = SignerRecord { record: row.hash, slot: Some(slot) };
+        if let Some(row) = self.users().get(&body.author) {
+            let author = SignerRecord { record: row.hash, user: Some(row.id) };
             return Some(AuthorKeys::one(row.access.clone(), row.hint, author, self.empty_reads()));
         }
         match body.operations.first() {
@@ -486,7 +460,7 @@ impl State {
                 if self.open_registration()
                     && UserId::derive(self.chain(), access, *number) == body.author =>
             {
-                let author = SignerRecord { record: Hash::ZERO, slot: None };
+                let author = SignerRecord { record: Hash::ZERO, user: None };
                 Some(AuthorKeys::one(
                     access.clone(),
                     KeyHint::default(),
@@ -498,30 +472,53 @@ impl State {
         }
     }
 
-    /// Pre-resolves the wallet-state slots and the wallets of the single-transfer transactions in
-    /// `batch`.
-    pub fn resolve_reads(&self, batch: &mut [(PreparedTransaction, Option<AuthorKeys>)]) {
-        let mut payments = Vec::with_capacity(batch.len());
-        let mut wanted = Vec::with_capacity(2 * batch.len());
-        for (prepared, keys) in batch {
-            let operations = &prepared.transaction().body.operations[..];
-            if let ([Operation::Transfer { token, from, to, .. }], Some(keys)) = (operations, keys)
-                && self.is_current(&keys.resolved)
+    /// Names to `prefetch` what admitting a transaction at ledger time `time_ms` will read, and
+    /// what its operations will probably read if it has at most `operations_max`.
+    pub fn predict_reads(
+        &self,
+        transaction: &PreparedTransaction,
+        (time_ms, operations_max): (u64, usize),
+        prefetch: &mut Prefetch,
+    ) {
+        let body = &transaction.transaction().body;
+        self.users().prefetch(&body.author, prefetch);
+        self.auxiliary(Table::Quotas).prefetch(&RowKey::user(body.author), prefetch);
+        self.windows.prefetch((&transaction.id, transaction.fingerprint()), time_ms, prefetch);
+        for operation in body.operations.iter().filter(|_| body.operations.len() <= operations_max)
+        {
+            for state in operation.touches().into_iter().flatten() {
+                self.states().prefetch(&state, prefetch);
+                self.wallets().prefetch(&state.0, prefetch);
+            }
+            if let Some((LabelTarget::Operation(_), label)) = operation.as_label()
+                && let Some(id) = label.external_id
             {
-                payments.push(&mut keys.resolved);
-                wanted.extend([(*from, *token), (*to, *token)]);
+                let key = RowKey::external_id(LabelKind::Payment, id, body.author);
+                self.auxiliary(Table::ExternalIds).prefetch(&key, prefetch);
             }
         }
-        let states = self.states().find_all(&wanted);
-        let wallets: Vec<_> = states.iter().map(|state| self.wallet_of((*state)?)).collect();
-        self.prefetch_wallet_rows(&wallets);
-        let read = |((wallet, _), slot): (_, Option<Slot>)| self.wallet_at(wallet, slot?);
-        let mut wallets = wanted.into_iter().zip(wallets).map(read);
-        for (resolved, state_slots) in payments.into_iter().zip(states.as_chunks().0) {
-            let (payer, payee) = (wallets.next().flatten(), wallets.next().flatten());
-            (resolved.state_slots, resolved.wallets) =
-                (*state_slots, payer.zip(payee).map(Into::into));
+    }
+
+    /// Pre-resolves the wallets of the single-transfer transactions in `batch`.
+    pub fn resolve_reads(&self, batch: &mut [(PreparedTransaction, Option<AuthorKeys>)]) {
+        for (prepared, keys) in batch {
+            if let Some((states, keys)) = transfer_states(prepared).zip(keys.as_mut())
+                && self.is_current(&keys.resolved)
+                && states.iter().all(|key| self.states().contains(key))
+            {
+                let [payer, payee] = states.map(|(wallet, _)| self.resolve_wallet(wallet));
+                keys.resolved.wallets = payer.zip(payee).map(Into::into);
+            }
         }
+    }
+
+    /// Loads what admitting a few hundred transactions will read into the CPU cache.
+    pub fn warm<'a>(&self, transactions: impl Iterator<Item = &'a PreparedTransaction> + Clone) {
+        self.users().warm(transactions.clone().map(|it| it.transaction.body.author));
+        self.windows.warm(transactions.clone().map(|it| (it.id, it.fingerprint())));
+        let states = transactions.filter_map(transfer_states).flatten();
+        self.states().warm(states.clone());
+        self.wallets().warm(states.map(|(wallet, _)| wallet));
     }
 
     /// Checks that no signer of a transaction is suspended. This takes one look-up per signer, so

@@ -133,19 +133,19 @@ pub fn membership_proof(block: &Block) -> Option<MembershipProof> {
     })
 }
 
-/// Builds the state trees of a ledger from its rows.
+/// Builds the state trees of a small ledger from its rows, in memory.
 #[must_use]
 pub fn build_trees(ledger: &Ledger) -> StateTree {
     let mut trees = StateTree::new();
     for table in Table::ALL {
-        for partition in partitions() {
+        for partition in partitions().filter(|it| ledger.leaves_of(table).rows_in(*it) > 0) {
             trees.load_partition(table, partition, ledger.leaves(table, partition));
         }
     }
     trees
 }
 
-/// Returns block 0 (without votes), the ledger after it, and its state trees.
+/// Returns block 0 (without votes), and in memory the ledger after it and its state trees.
 #[must_use]
 pub fn genesis_block(genesis: &Genesis) -> (Block, Ledger, StateTree) {
     let rows = genesis_rows(genesis);
@@ -176,8 +176,9 @@ pub fn genesis_block(genesis: &Genesis) -> (Block, Ledger, StateTree) {
     let mut block = Block { header, certificate, entries: Vec::new(), genesis_rows: rows };
     let roots = roots_of(&block);
     let mut ledger = Ledger::new(genesis);
-    ledger.redo(&block, |_| true);
-    let trees = build_trees(&ledger);
+    ledger.redo(&block);
+    let mut trees = StateTree::new();
+    trees.update(&ledger.take_leaves());
     block.header.transactions_root = roots.transactions;
     block.header.receipts_root = roots.receipts;
     block.header.state_root = trees.root();

@@ -15,17 +15,16 @@
 
 use crate::admission::VerifiedTransaction;
 use crate::execute::{Attempt, Ledger};
-use crate::state::table::{Row as _, Slot};
 use crate::state::{BlockContext, State};
-use crate::transaction::commit::{StateLocation, TransactionParts, result_of};
+use crate::transaction::commit::{TransactionParts, result_of};
 use crate::transaction::write_set::WriteSet;
+use kanjo_types::Hash;
 use kanjo_types::fast_path::FastPath;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Posting, shared_hashes};
 use kanjo_types::record::{Record, TransactionRecord};
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Hash, Operation, WalletId};
 use smallvec::SmallVec;
 use std::hint::black_box;
 
@@ -39,17 +38,11 @@ pub(super) struct TransferBatch {
     entries: Vec<Entry>,
     /// The posting of each successful transfer.
     postings: Vec<Posting>,
-    /// The slots of each new wallet state.
-    locations: Vec<StateLocation>,
 }
 
 impl TransferBatch {
     pub(super) fn with_capacity(transfers: usize) -> Self {
-        Self {
-            entries: Vec::with_capacity(transfers),
-            postings: Vec::with_capacity(transfers),
-            locations: Vec::with_capacity(2 * transfers),
-        }
+        Self { entries: Vec::with_capacity(transfers), postings: Vec::with_capacity(transfers) }
     }
 
     /// Hashes the transaction records and journals, then the wallet states that link to them.
@@ -133,10 +126,10 @@ impl State {
         &self,
         transactions: impl Iterator<Item = &'a VerifiedTransaction>,
     ) -> Payments<'a> {
-        let mut touched: SmallVec<[Slot; 2 * BATCH_MAX]> = SmallVec::new();
-        // The slots alone reveal conflicts, without reading the rows.
+        let mut touched: SmallVec<[_; 2 * BATCH_MAX]> = SmallVec::new();
+        // The keys alone reveal conflicts, without reading the rows.
         let is_conflict_free = |transaction: &&VerifiedTransaction| {
-            let [Some(payer), Some(payee)] = transaction.state_slots() else { return false };
+            let Some([payer, payee]) = transaction.resolved_states() else { return false };
             let is_conflict_free =
                 payer != payee && !touched.contains(&payer) && !touched.contains(&payee);
             touched.extend([payer, payee]);
@@ -148,7 +141,7 @@ impl State {
         if next.len() < 2 || !next.first().is_some_and(|first| self.is_simple_transfer(first)) {
             return Payments::new();
         }
-        self.prefetch_payments(&next);
+        self.touch_payments(&next);
         next.truncate(next.iter().take_while(|payment| self.is_simple_transfer(payment)).count());
         next
     }
@@ -157,43 +150,29 @@ impl State {
     /// both exist and have no extra fields, the token has no rules, and the signers' keys are
     /// unchanged since verification.
     fn is_simple_transfer(&self, transaction: &VerifiedTransaction) -> bool {
-        let operations = &transaction.prepared().transaction().body.operations;
-        let [Operation::Transfer { token, from, to, .. }] = operations.as_slice() else {
-            return false;
-        };
-        let [Some(payer), Some(payee)] = transaction.state_slots() else { return false };
-        let is_plain = |slot: Slot, wallet: &WalletId| {
-            let row = self.states().at(slot);
-            row.is_some_and(|row| row.key() == (*wallet, *token) && row.extra.is_none())
-        };
-        let has_rules = || self.tokens().get(token).is_none_or(|row| row.record.rules.is_some());
-        is_plain(payer, from)
-            && is_plain(payee, to)
-            && !has_rules()
-            && self.are_signers_current(transaction)
+        let Some([payer, payee]) = transaction.resolved_states() else { return false };
+        let is_plain = |key| self.states().get(&key).is_some_and(|row| row.extra.is_none());
+        let has_rules = || self.tokens().get(&payer.1).is_none_or(|row| row.record.rules.is_some());
+        is_plain(payer) && is_plain(payee) && !has_rules() && self.are_signers_current(transaction)
     }
 
     /// Installs the wallet states of a hashed batch, and returns its entries.
     pub(super) fn install_batch(&mut self, batch: TransferBatch) -> Vec<Entry> {
-        let mut locations = batch.locations.into_iter();
         for Entry { record, rows, .. } in &batch.entries {
             let at = Location { height: record.height, position: record.position };
-            for row in rows {
-                let location = guaranteed(locations.next(), "every state has a location");
-                self.install_state_row(row, location, at);
-            }
+            rows.iter().for_each(|row| self.install(row, at, record.time_ms));
         }
         batch.entries
     }
 
-    /// Prefetches what these payments need beyond their [pre-resolved
-    /// reads](crate::state::resolved): their wallet states and their entries in the
-    /// deduplication window.
-    pub(crate) fn prefetch_payments(&self, payments: &[&VerifiedTransaction]) {
-        self.prefetch_states(payments.iter().map(|payment| payment.state_slots()));
+    /// Loads into the CPU cache what these payments need: their wallet states, their [pre-resolved
+    /// reads](crate::state::resolved), and the places of their ids.
+    pub(super) fn touch_payments(&self, payments: &[&VerifiedTransaction]) {
+        self.states().warm(payments.iter().filter_map(|it| it.resolved_states()).flatten());
         // During catch-up the reads were resolved long ago and have left the cache.
         black_box(payments.iter().fold(0, |all, payment| all ^ payment.resolved().touch()));
-        self.dedup_window.prefetch(payments.iter().map(|payment| payment.prepared().dedup_key()));
+        self.windows
+            .warm(payments.iter().map(|it| (it.prepared().id(), it.prepared().fingerprint())));
     }
 
     /// Adds the transfer in the write set to `batch`, with its hashes left at zero.
@@ -210,7 +189,7 @@ impl State {
         let (mut spent, mut rows) = (Vec::new(), Vec::new());
         if attempt.failure.is_none() {
             let (spends, named) = writes.spent(parts.operations);
-            let (states, posting) = self.transfer_rows(writes, named, &mut batch.locations);
+            let (states, posting) = self.transfer_rows(writes, named);
             (spent, rows) = (spends, states);
             batch.postings.push(posting);
         }

@@ -24,7 +24,6 @@ impl State {
         self.check_admissible(block, transaction)?;
         // A leader executes transactions before `begin_block` is called.
         self.rebuild_stale_indexes();
-        self.rebuild_owner_index();
         let author_record = self.author_record(transaction)?;
         if let Some(fingerprint) = prepared.fingerprint() {
             self.check_key_available(fingerprint, block.time_ms)?;
@@ -34,8 +33,9 @@ impl State {
 
     /// Marks the id of a transaction that will be recorded as used.
     pub(super) fn accept(&mut self, block: BlockContext, prepared: &PreparedTransaction) {
-        if prepared.transaction().body.ethereum().is_none() {
-            self.remember_id(prepared.dedup_key());
+        let body = &prepared.transaction().body;
+        if body.ethereum().is_none() {
+            self.remember_id(&prepared.id(), body.valid_until_ms);
         }
         self.executed_height = block.height;
     }
@@ -83,7 +83,7 @@ impl State {
             return Err(RefusalError::new(Refusal::Expired, "body.valid_until_ms"));
         }
         self.check_within_replay_window(body, time_ms)?;
-        if self.dedup_window.contains(transaction.dedup_key()) {
+        if self.windows.has_id(&transaction.id(), time_ms) {
             return Err(RefusalError::new(Refusal::AlreadyUsed, "id"));
         }
         self.check_not_suspended(body)?;
@@ -138,8 +138,9 @@ impl State {
     pub(crate) fn are_signers_current(&self, transaction: &VerifiedTransaction) -> bool {
         let is_unchanged = self.is_current(transaction.resolved());
         let is_current = |signer: &SignerRecord| {
-            let is_at = |slot| self.users().at(slot).is_some_and(|row| row.hash == signer.record);
-            signer.slot.is_some_and(|slot| is_unchanged || is_at(slot))
+            let is_latest =
+                |user| self.users().get(&user).is_some_and(|it| it.hash == signer.record);
+            signer.user.is_some_and(|user| is_unchanged || is_latest(user))
         };
         transaction.signers().iter().all(is_current)
     }

@@ -5,7 +5,7 @@
 //! never submitted.
 
 use crate::admission::{PreparedTransaction, VerifiedTransaction};
-use crate::state::idempotency::{Fingerprint, FirstOutcome, KEY_BYTES, KeyRecord};
+use crate::state::windows::{Fingerprint, FirstOutcome, KEY_BYTES, KeyRecord};
 use crate::state::{BlockContext, State};
 use crate::transaction::commit::result_of;
 use kanjo_types::UserId;
@@ -20,7 +20,7 @@ impl State {
     /// Returns the outcome of the transaction that holds `author`'s key at `time_ms`.
     #[must_use]
     pub fn outcome_of_key(&self, author: UserId, key: &str, time_ms: u64) -> Option<FirstOutcome> {
-        self.idempotency_window.find(&key_digest(author, key), time_ms).map(KeyRecord::outcome)
+        self.windows.find_key(&key_digest(author, key), time_ms).map(KeyRecord::outcome)
     }
 
     /// Returns the outcome of the transaction that has the same key and content as `transaction`,
@@ -34,7 +34,7 @@ impl State {
         time_ms: u64,
     ) -> Option<FirstOutcome> {
         let fingerprint = transaction.fingerprint()?;
-        let first = self.idempotency_window.find(&fingerprint.key, time_ms)?;
+        let first = self.windows.find_key(&fingerprint.key, time_ms)?;
         (first.fingerprint == *fingerprint).then(|| first.outcome())
     }
 
@@ -57,15 +57,14 @@ impl State {
         Err(RefusalError::new(Refusal::AlreadyUsed, FIELD))
     }
 
-    /// Checks that a key is unused, and that its author's keys take less memory than the author's
+    /// Checks that a key is unused, and that its author's keys take less space than the author's
     /// storage quota allows for rows.
     pub(crate) fn check_key_available(
         &self,
         &Fingerprint { author, key, .. }: &Fingerprint,
         time_ms: u64,
     ) -> Result<(), RefusalError> {
-        let window = &self.idempotency_window;
-        if window.find(&key, time_ms).is_some() {
+        if self.windows.find_key(&key, time_ms).is_some() {
             return Err(RefusalError::new(Refusal::IdempotencyConflict, FIELD));
         }
         let limit = || {
@@ -74,7 +73,9 @@ impl State {
                 .limits(self.settings.default_quotas)
                 .storage_bytes
         };
-        if self.is_operator(&author) || window.is_below(author, limit() / KEY_BYTES, time_ms) {
+        if self.is_operator(&author)
+            || self.windows.has_fewer_keys(author, limit() / KEY_BYTES, time_ms)
+        {
             return Ok(());
         }
         Err(RefusalError::new(Refusal::IdempotencyLimit, FIELD))
@@ -92,7 +93,7 @@ impl State {
             let (result, failed_operation) = result_of(failure);
             let at = Location { height: block.height, position };
             let outcome = FirstOutcome { id: prepared.id(), at, result, failed_operation };
-            self.remember_key(*fingerprint, outcome, block.time_ms);
+            self.remember_key(KeyRecord::new(*fingerprint, outcome), block.time_ms);
         }
     }
 }

@@ -20,10 +20,12 @@ use crate::state::{BlockContext, State};
 use crate::transaction::commit::TransactionParts;
 use crate::transaction::relations::Violation;
 use crate::transaction::write_set::WriteSet;
+use kanjo_cache::Storage;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Genesis, Hash};
+use std::sync::Arc;
 
 /// The result of running a transaction's operations, before its write set is committed.
 struct Attempt {
@@ -70,11 +72,18 @@ impl std::ops::DerefMut for Ledger {
 }
 
 impl Ledger {
-    /// Creates an empty ledger with the rules of `genesis`. The caller must still
+    /// Creates an empty ledger in memory, with the rules of `genesis`. The caller must still
     /// [apply](State::redo) the rows of block 0.
     #[must_use]
     pub fn new(genesis: &Genesis) -> Self {
-        Self { state: State::new(genesis), writes: WriteSet::default(), refused_work: 0 }
+        Self::open(genesis, &Storage::in_memory())
+    }
+
+    /// Opens the ledger as of the last flush to `storage`, or an empty one if there was none. This
+    /// and every later look-up [unwinds](Storage::guard) if the store fails.
+    #[must_use]
+    pub fn open(genesis: &Genesis, storage: &Arc<Storage>) -> Self {
+        Self { state: State::open(genesis, storage), writes: WriteSet::default(), refused_work: 0 }
     }
 
     /// Executes a transaction at `position` in `block`. The caller must record the returned entry,

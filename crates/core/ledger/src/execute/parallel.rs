@@ -22,7 +22,6 @@
 use crate::admission::{PreparedTransaction, VerifiedTransaction};
 use crate::execute::batch::{BATCH_MAX, TransferBatch};
 use crate::execute::{Attempt, Ledger};
-use crate::state::table::Slot;
 use crate::state::{BlockContext, State};
 use crate::transaction::log_budget::failure_charge;
 use crate::transaction::write_set::WriteSet;
@@ -34,7 +33,9 @@ use kanjo_types::record::RowKey;
 use kanjo_types::stored::Entry;
 use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Hash, Operation};
+use kanjo_types::{Hash, Operation, TokenId, WalletId};
+
+type StateKey = (WalletId, TokenId);
 
 /// Maximum length of a run. Readers of the ledger wait for it, about a millisecond.
 pub const PARALLEL_RUN_MAX: usize = 1_024;
@@ -108,13 +109,13 @@ impl Ledger {
         }
         // Positions are fixed before the results are known, so no failure may lead to a refusal.
         let mut charges_max = 0;
-        let with_slots = |it: &'a VerifiedTransaction| {
-            let slots = self.parallel_slots(it, block.time_ms)?;
+        let with_keys = |it: &'a VerifiedTransaction| {
+            let keys = self.parallel_keys(it, block.time_ms)?;
             charges_max += failure_charge(it.prepared().raw().len());
             let author = it.prepared().transaction().body.author;
-            self.has_log_budget(author, charges_max, block.time_ms).then_some((it, slots))
+            self.has_log_budget(author, charges_max, block.time_ms).then_some((it, keys))
         };
-        let run: Vec<_> = transactions.take(PARALLEL_RUN_MAX).map_while(with_slots).collect();
+        let run: Vec<_> = transactions.take(PARALLEL_RUN_MAX).map_while(with_keys).collect();
         if run.len() < threads.transfers_min() {
             return Vec::new();
         }
@@ -142,7 +143,7 @@ impl Ledger {
                     self.charge_failure(block, &mut entry, author, charge);
                 }
                 if let (Some(key), true) = (prepared.fingerprint(), has_failed) {
-                    self.idempotency_window.set_failure(key, &entry);
+                    self.windows.set_failure(key, &entry);
                 }
                 Ok(entry)
             };
@@ -169,8 +170,12 @@ impl Ledger {
 }
 
 impl State {
-    /// Returns the slots of the only two rows that a transaction can change, if there are such.
-    fn parallel_slots(&self, transaction: &VerifiedTransaction, time_ms: u64) -> Option<[Slot; 2]> {
+    /// Returns the keys of the only two rows that a transaction can change, if there are such.
+    fn parallel_keys(
+        &self,
+        transaction: &VerifiedTransaction,
+        time_ms: u64,
+    ) -> Option<[StateKey; 2]> {
         let operations = &transaction.prepared().transaction().body.operations;
         let [Operation::Transfer { token, from, to, .. }] = operations.as_slice() else {
             return None;
@@ -181,13 +186,11 @@ impl State {
         if uses_other_rows || from == to || !self.are_signers_current(transaction) {
             return None;
         }
-        match transaction.state_slots() {
-            // A state keeps its slot until a rollback, which starts a new generation.
-            [Some(payer), Some(payee)] if self.is_current(transaction.resolved()) => {
-                Some([payer, payee])
-            }
-            _ => Some([self.states().find(&(*from, *token))?, self.states().find(&(*to, *token))?]),
-        }
+        let keys = [(*from, *token), (*to, *token)];
+        // A state exists until a rollback, which starts a new generation.
+        let were_found =
+            transaction.resolved_states().is_some() && self.is_current(transaction.resolved());
+        (were_found || keys.iter().all(|key| self.states().contains(key))).then_some(keys)
     }
 
     /// Admits a run in order and assigns the waves. No check here depends on a balance, so none
@@ -196,15 +199,13 @@ impl State {
         &mut self,
         block: BlockContext,
         mut position: u32,
-        run: &[(&'a VerifiedTransaction, [Slot; 2])],
+        run: &[(&'a VerifiedTransaction, [StateKey; 2])],
         sub_chains: SubChains,
     ) -> (Vec<Result<(), RefusalError>>, Vec<ScheduledTransfer<'a>>) {
         let mut admissions = Vec::with_capacity(run.len());
         let mut transfers = Vec::with_capacity(run.len());
-        let mut last_waves: HashMap<Slot, usize> = HashMap::with_capacity(2 * run.len());
-        self.dedup_window
-            .prefetch(run.iter().map(|(transaction, _)| transaction.prepared().dedup_key()));
-        for (transaction, slots) in run {
+        let mut last_waves: HashMap<StateKey, usize> = HashMap::with_capacity(2 * run.len());
+        for (transaction, keys) in run {
             if self.is_block_full() {
                 break;
             }
@@ -214,9 +215,9 @@ impl State {
                 self.changes.work += transfer_work(prepared);
                 // A repeat later in the run must find the key. A failure is filled in afterwards.
                 self.remember_outcome(block, position, prepared, None);
-                let earlier = slots.iter().filter_map(|slot| last_waves.get(slot));
+                let earlier = keys.iter().filter_map(|key| last_waves.get(key));
                 let wave = earlier.max().map_or(0, |last| last + 1);
-                last_waves.extend(slots.map(|slot| (slot, wave)));
+                last_waves.extend(keys.map(|key| (key, wave)));
                 let author = RowKey::user(prepared.transaction().body.author);
                 let sub_chain = sub_chains.index_of(author.partition());
                 transfers.push(ScheduledTransfer {
@@ -238,7 +239,8 @@ impl State {
         block: BlockContext,
         transfers: &[ScheduledTransfer<'_>],
     ) -> TransferBatch {
-        self.prefetch_states(transfers.iter().map(|it| it.transaction.state_slots()));
+        self.states()
+            .warm(transfers.iter().filter_map(|it| it.transaction.resolved_states()).flatten());
         let mut batch = TransferBatch::with_capacity(transfers.len());
         for &ScheduledTransfer { transaction, position, author_record, .. } in transfers {
             let failure = self.run_operations(writes, block, transaction);

@@ -4,20 +4,16 @@ use crate::admission::VerifiedTransaction;
 use crate::ops::apply_within_limits;
 use crate::ops::contract::{finish_calls, run_message};
 use crate::ops::tables::finish_relations;
-use crate::state::resolved::StateSlots;
 use crate::state::{BlockContext, State};
 use crate::transaction::write_set::WriteSet;
 use crate::transaction::{Context, Transaction};
 use crate::work;
 use kanjo_evm::{Message, Outcome};
-use kanjo_types::fast_path::FastPath;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::{Operation, TransactionId};
 
 /// Number of operations whose wallet states are looked up in one batch.
 const LOOK_AHEAD_MAX: usize = 32;
-
-type LookAhead = smallvec::SmallVec<[StateSlots; LOOK_AHEAD_MAX]>;
 
 impl State {
     /// Runs the operations, and leaves their effects in `writes`. Returns the failure code and the
@@ -36,15 +32,10 @@ impl State {
         tx.work().add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
         tx.use_resolved_reads(transaction.resolved(), &body.operations);
         let mut failure = None;
-        let mut ahead = LookAhead::new();
         for (number, operation) in (0u32..).zip(&body.operations) {
             tx.begin_operation(number);
-            if body.operations.len() > 1 && FastPath::ResolvedReads.enter() {
-                if ahead.is_empty() {
-                    let rest = body.operations.get(number as usize..).unwrap_or_default();
-                    ahead = self.look_ahead(rest);
-                }
-                tx.writes.state_slots = ahead.pop().unwrap_or_default();
+            if body.operations.len() > 2 && (number as usize).is_multiple_of(LOOK_AHEAD_MAX) {
+                self.look_ahead(body.operations.get(number as usize..).unwrap_or_default());
             }
             if let Err(code) = apply_within_limits(&mut tx, operation) {
                 failure = Some((code, number));
@@ -75,18 +66,11 @@ impl State {
         (outcome, writes.trace.map_or(0, |trace| trace.budget.spent()))
     }
 
-    /// Looks up the wallet-state slots of the next operations, in reverse order. The look-ups are
-    /// independent, so their cache misses overlap and a batch takes a fraction of the time.
-    pub(super) fn look_ahead(&self, operations: &[Operation]) -> LookAhead {
-        let next = operations.get(..LOOK_AHEAD_MAX).unwrap_or(operations);
-        let slots = |operation: &Operation| match operation {
-            Operation::Transfer { token, from, to, .. } => {
-                [*from, *to].map(|wallet| self.states().find(&(wallet, *token)))
-            }
-            _ => StateSlots::default(),
-        };
-        let ahead: LookAhead = next.iter().rev().map(slots).collect();
-        self.prefetch_wallets(ahead.iter().flatten().flatten().copied());
-        ahead
+    /// Loads the rows of the next operations into the CPU cache.
+    fn look_ahead(&self, operations: &[Operation]) {
+        let next = operations.iter().take(LOOK_AHEAD_MAX);
+        let states = next.flat_map(|operation| operation.touches().into_iter().flatten());
+        self.states().warm(states.clone());
+        self.wallets().warm(states.map(|(wallet, _)| wallet));
     }
 }

@@ -25,8 +25,7 @@ impl Ledger {
     /// Runs up to [`TIMERS_PER_BLOCK_MAX`] timers that are due at the time of `block`, as its first
     /// transactions. Call it once, at the start of the block.
     pub fn run_timers(&mut self, block: BlockContext) -> Vec<Entry> {
-        self.rebuild_owner_index();
-        let due: Vec<_> = self.timers.due_at(block.time_ms).take(TIMERS_PER_BLOCK_MAX).collect();
+        let due: Vec<_> = self.indexes.due_at(block.time_ms).take(TIMERS_PER_BLOCK_MAX).collect();
         let mut entries = Vec::with_capacity(due.len());
         for (position, (table, key)) in (0u32..).zip(due) {
             let Some(operation) = self.timer_operation(table, key) else { continue };

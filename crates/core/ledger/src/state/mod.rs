@@ -2,17 +2,16 @@
 //!
 //! This layer knows no rule. It installs the versions that it is given, whether they come from
 //! execution or from the block log, and can roll them back.
+//!
+//! The state is in a store behind a [cache](kanjo_cache). Only the token symbols, the supply
+//! totals, the membership and the [indexes of user tables](relation_index) are always in memory.
 
 pub(crate) mod changes;
-pub(crate) mod checkpoint;
 pub(crate) mod committed;
 pub(crate) mod contracts;
-pub mod dedup;
-pub mod idempotency;
-mod key_index;
+mod durable;
+pub(crate) mod indexes;
 mod membership;
-pub(crate) mod owner_index;
-mod prefetch;
 pub(crate) mod relation_index;
 pub(crate) mod relations;
 pub(crate) mod resolved;
@@ -20,22 +19,22 @@ pub mod rows;
 pub(crate) mod settings;
 pub(crate) mod supply;
 pub mod table;
-pub(crate) mod timers;
 pub(crate) mod undo;
+pub mod windows;
 
 use crate::state::changes::BlockChanges;
 use crate::state::committed::Committed;
-use crate::state::dedup::DedupWindow;
-use crate::state::idempotency::IdempotencyWindow;
-use crate::state::owner_index::OwnerIndex;
+use crate::state::indexes::Indexes;
 use crate::state::relation_index::RelationIndex;
 use crate::state::resolved::Generation;
 use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
 use crate::state::settings::Settings;
-use crate::state::table::{LeafGroup, Slot, Table};
-use crate::state::timers::TimerQueue;
+use crate::state::table::{Leaves, Managed, Slot, Table};
 use crate::state::undo::UndoLog;
+use crate::state::windows::Windows;
+use kanjo_cache::{Head, Pool};
 use kanjo_proof::state::Leaf;
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::auxiliary::ClosureRecord;
 use kanjo_types::record::{self, CoreTable, PARTITIONS, RowKey};
@@ -61,21 +60,20 @@ pub struct State {
     states: Table<StateRow>,
     /// One entry per auxiliary table, in the order of [`record::Table::AUXILIARY`].
     auxiliary: Vec<Table<AuxiliaryRow>>,
-    pub(crate) dedup_window: DedupWindow,
-    pub(crate) idempotency_window: IdempotencyWindow,
+    pub(crate) windows: Windows,
+    pool: Pool,
 
     // Derived from the rows.
     membership: Arc<Membership>,
-    pub(crate) timers: TimerQueue,
+    pub(crate) indexes: Indexes,
     relation_index: RelationIndex,
-    owner_index: OwnerIndex,
     symbols: BTreeMap<String, TokenId>,
     /// The sum of all balances and netting holdings, indexed by token number − 1.
     circulating: Vec<u128>,
     /// The generation of `users` and `wallets`, which invalidates pre-resolved reads.
     generation: Generation,
 
-    /// The time of the latest block. Ids are evicted by this time, so it must never decrease.
+    /// The time of the latest block. Ids expire by this time, so it must never decrease.
     time_ms: u64,
     retirement_height: u64,
     pub(crate) executed_height: u64,
@@ -86,23 +84,22 @@ pub struct State {
 
 impl State {
     /// Creates a state without rows.
-    pub(crate) fn new(genesis: &Genesis) -> Self {
+    fn empty(genesis: &Genesis, pool: Pool) -> Self {
         let settings = Settings::new(genesis);
         Self {
             membership: Arc::clone(&settings.genesis_membership),
+            windows: Windows::new(&pool, &settings, None),
             settings,
-            users: Table::default(),
-            wallets: Table::default(),
+            users: Table::new(record::Table::Users, &pool),
+            wallets: Table::new(record::Table::Wallets, &pool),
             generation: Generation::new(),
-            tokens: Table::default(),
-            states: Table::default(),
-            auxiliary: record::Table::AUXILIARY.iter().map(|_| Table::default()).collect(),
-            timers: TimerQueue::default(),
+            tokens: Table::new(record::Table::Tokens, &pool),
+            states: Table::new(record::Table::WalletStates, &pool),
+            auxiliary: record::Table::AUXILIARY.iter().map(|it| Table::new(*it, &pool)).collect(),
+            indexes: Indexes::new(&pool, Head::default()),
+            pool,
             relation_index: RelationIndex::default(),
-            owner_index: OwnerIndex::default(),
             symbols: BTreeMap::new(),
-            dedup_window: DedupWindow::default(),
-            idempotency_window: IdempotencyWindow::default(),
             time_ms: 0,
             retirement_height: 0,
             executed_height: 0,
@@ -124,6 +121,12 @@ impl State {
     #[must_use]
     pub fn chain(&self) -> ChainId {
         self.settings.chain
+    }
+
+    /// Returns the time of the latest block, in milliseconds. It may not be final yet.
+    #[must_use]
+    pub fn time_ms(&self) -> u64 {
+        self.time_ms
     }
 
     /// Returns a height above which no block has changed a row. It may not be final yet.
@@ -193,21 +196,12 @@ impl State {
     #[must_use]
     pub fn auxiliary(&self, table: record::Table) -> &Table<AuxiliaryRow> {
         let found = auxiliary_index(table).and_then(|position| self.auxiliary.get(position));
-        #[allow(clippy::expect_used)] // Callers pass a constant table.
-        found.expect("the table is an auxiliary table")
+        guaranteed(found, "the table is an auxiliary table")
     }
 
-    pub(crate) fn auxiliary_mut(
-        &mut self,
-        table: record::Table,
-    ) -> Option<&mut Table<AuxiliaryRow>> {
-        self.auxiliary.get_mut(auxiliary_index(table)?)
-    }
-
-    /// Returns the transaction ids that are remembered for deduplication.
-    #[must_use]
-    pub fn dedup_window(&self) -> &DedupWindow {
-        &self.dedup_window
+    pub(crate) fn auxiliary_mut(&mut self, table: record::Table) -> &mut Table<AuxiliaryRow> {
+        let found = auxiliary_index(table).and_then(|position| self.auxiliary.get_mut(position));
+        guaranteed(found, "the table is an auxiliary table")
     }
 
     /// Returns whether a wallet is closed.
@@ -216,40 +210,30 @@ impl State {
         self.committed().get::<ClosureRecord>(RowKey::wallet(wallet)).is_some_and(|it| it.closed)
     }
 
-    pub(super) fn leaf_group(&self, table: record::Table, slot: Slot) -> LeafGroup {
-        match table.as_core() {
-            Some(CoreTable::Users) => self.users.leaf_group(slot),
-            Some(CoreTable::Wallets) => self.wallets.leaf_group(slot),
-            Some(CoreTable::Tokens) => self.tokens.leaf_group(slot),
-            Some(CoreTable::WalletStates) => self.states.leaf_group(slot),
-            None => self.auxiliary(table).leaf_group(slot),
-        }
-    }
-
-    pub(crate) fn rows_in(&self, table: record::Table, partition: u16) -> usize {
-        match table.as_core() {
-            Some(CoreTable::Users) => self.users.rows_in(partition),
-            Some(CoreTable::Wallets) => self.wallets.rows_in(partition),
-            Some(CoreTable::Tokens) => self.tokens.rows_in(partition),
-            Some(CoreTable::WalletStates) => self.states.rows_in(partition),
-            None => self.auxiliary(table).rows_in(partition),
-        }
-    }
-
-    /// Returns all leaves of one partition of a table in slot order, for building its tree in bulk.
+    /// Returns the leaves of any table.
     #[must_use]
-    pub fn leaves(
-        &self,
-        table: record::Table,
-        partition: u16,
-    ) -> Box<dyn Iterator<Item = Leaf> + '_> {
+    pub fn leaves_of(&self, table: record::Table) -> &dyn Leaves {
         match table.as_core() {
-            Some(CoreTable::Users) => Box::new(self.users.leaves(partition)),
-            Some(CoreTable::Wallets) => Box::new(self.wallets.leaves(partition)),
-            Some(CoreTable::Tokens) => Box::new(self.tokens.leaves(partition)),
-            Some(CoreTable::WalletStates) => Box::new(self.states.leaves(partition)),
-            None => Box::new(self.auxiliary(table).leaves(partition)),
+            Some(CoreTable::Users) => &self.users,
+            Some(CoreTable::Wallets) => &self.wallets,
+            Some(CoreTable::Tokens) => &self.tokens,
+            Some(CoreTable::WalletStates) => &self.states,
+            None => self.auxiliary(table),
         }
+    }
+
+    /// Returns all tables, in the order of [`record::Table::ALL`].
+    fn tables_mut(&mut self) -> impl Iterator<Item = &mut dyn Managed> {
+        let core: [&mut dyn Managed; 4] =
+            [&mut self.users, &mut self.wallets, &mut self.tokens, &mut self.states];
+        core.into_iter().chain(self.auxiliary.iter_mut().map(|table| table as &mut dyn Managed))
+    }
+
+    /// Returns all leaves of one partition of a table in slot order, starting with the bound leaf.
+    /// Their rows stay in memory until the next trim.
+    pub fn leaves(&self, table: record::Table, partition: u16) -> impl Iterator<Item = Leaf> {
+        let leaves = self.leaves_of(table);
+        (0..).map_while(move |slot| Some(leaves.leaf(Slot { partition, slot })?.leaf))
     }
 }
 

@@ -1,10 +1,9 @@
 //! Undo log: rolls back speculatively executed blocks that the cluster did not commit.
 //!
 //! A leader executes ahead of consensus. After a failover, the new leader's blocks may replace
-//! those that the old one has executed. Reloading a ledger of ten million accounts from disk takes
-//! a minute or more, and two members doing so at once can stall the cluster, while rolling back a
-//! few blocks takes milliseconds. The ledger therefore keeps undo records for its recent blocks
-//! until they are final.
+//! those that the old one has executed. Opening the state store again means redoing up to a minute
+//! of blocks with an empty cache, while rolling back a few blocks takes milliseconds. The ledger
+//! therefore keeps undo records for its recent blocks until they are final.
 //!
 //! # Invariants
 //! - Changes are undone in reverse order, so a new row is the last of its partition when it is
@@ -12,17 +11,14 @@
 //! - Derived state (timer queue, circulating totals, indexes, membership) is rolled back with the
 //!   rows.
 
-use crate::state::dedup::{DedupKey, EvictedBucket};
-use crate::state::idempotency::KeyRecord;
+use crate::state::State;
 use crate::state::resolved::Generation;
 use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
-use crate::state::supply::held_by_netting;
-use crate::state::table::{Slot, TableUndo};
-use crate::state::timers::TimerKeys;
-use crate::state::{State, partitions};
+use crate::state::table::Change;
+use crate::state::windows::WindowsUndo;
 use kanjo_proof::state::LeafUpdate;
 use kanjo_types::record::{RowKey, Table};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 /// The undo records of one block.
 #[derive(Default)]
@@ -30,23 +26,20 @@ pub(crate) struct BlockUndo {
     height: u64,
     /// The time of the previous block, or `None` if this block has not begun.
     time_ms: Option<u64>,
-    pub users: TableUndo<UserRow>,
-    pub wallets: TableUndo<WalletRow>,
-    pub tokens: TableUndo<TokenRow>,
-    pub states: TableUndo<StateRow>,
-    pub auxiliary: BTreeMap<Table, TableUndo<AuxiliaryRow>>,
-    /// The ids recorded.
-    pub ids: Vec<DedupKey>,
-    evicted: Vec<EvictedBucket>,
-    /// The partition of each idempotency key recorded.
-    pub key_partitions: Vec<u16>,
-    evicted_keys: Vec<KeyRecord>,
+    pub users: Vec<Change<UserRow>>,
+    pub wallets: Vec<Change<WalletRow>>,
+    pub tokens: Vec<Change<TokenRow>>,
+    pub states: Vec<Change<StateRow>>,
+    pub auxiliary: Vec<(Table, Change<AuxiliaryRow>)>,
+    pub windows: WindowsUndo,
 }
 
 /// The undo records of the blocks that are not final yet.
 pub(crate) struct UndoLog {
     /// The undo records of blocks up to this height have been dropped.
     pruned_height: u64,
+    /// A time that no block above that height can be earlier than.
+    final_time_ms: u64,
     blocks: VecDeque<BlockUndo>,
     /// The undo records of the current block.
     current: BlockUndo,
@@ -58,24 +51,19 @@ impl UndoLog {
         &mut self.current
     }
 
-    pub(crate) fn begin(
-        &mut self,
-        height: u64,
-        time_ms: u64,
-        evicted: Vec<EvictedBucket>,
-        evicted_keys: Vec<KeyRecord>,
-    ) {
+    pub(crate) fn final_time_ms(&self) -> u64 {
+        self.final_time_ms
+    }
+
+    pub(crate) fn begin(&mut self, height: u64, previous_time_ms: u64) {
         self.current.height = height;
-        self.current.time_ms = Some(time_ms);
-        self.current.evicted.extend(evicted);
-        self.current.evicted_keys.extend(evicted_keys);
+        self.current.time_ms = Some(previous_time_ms);
     }
 
     pub(crate) fn end(&mut self) {
         let ended = std::mem::take(&mut self.current);
         // Preallocate to avoid reallocation: a block is usually about as large as the previous one.
-        self.current.states.reserve_like(&ended.states);
-        self.current.ids.reserve(ended.ids.len());
+        self.current.states.reserve(ended.states.len());
         self.blocks.push_back(ended);
     }
 }
@@ -85,23 +73,33 @@ impl UndoLog {
 pub struct RollbackEffects {
     /// The partitions that lost rows, each with its new number of leaves.
     pub ends: Vec<(Table, u16, u64)>,
-    /// The changed leaves and the other leaves of their groups.
+    /// The changed leaves.
     pub leaves: Vec<LeafUpdate>,
+}
+
+/// The partitions that have lost rows.
+type Shortened = BTreeSet<(Table, u16)>;
+
+fn note<R>(shortened: &mut Shortened, table: Table, change: &Change<R>) {
+    if let Change::Added(key) = change {
+        shortened.insert((table, key.partition()));
+    }
 }
 
 impl State {
     /// Enables the undo log for blocks above `height`.
     pub fn enable_undo(&mut self, height: u64) {
-        let (blocks, current) = (VecDeque::new(), BlockUndo::default());
-        self.undo = Some(UndoLog { pruned_height: height, blocks, current });
+        let (blocks, current) = Default::default();
+        self.undo =
+            Some(UndoLog { pruned_height: height, final_time_ms: self.time_ms, blocks, current });
     }
 
     /// Drops the undo records of blocks up to `height`, which can then no longer be rolled back.
     pub fn prune_undo(&mut self, height: u64) {
         let Some(undo) = &mut self.undo else { return };
         undo.pruned_height = undo.pruned_height.max(height);
-        while undo.blocks.front().is_some_and(|changes| changes.height <= height) {
-            undo.blocks.pop_front();
+        while let Some(block) = undo.blocks.pop_front_if(|block| block.height <= height) {
+            undo.final_time_ms = block.time_ms.unwrap_or(undo.final_time_ms);
         }
     }
 
@@ -109,86 +107,60 @@ impl State {
     /// changes nothing, if the undo log does not reach back that far.
     pub fn rollback(&mut self, height: u64) -> Option<RollbackEffects> {
         let undo = self.undo.as_mut().filter(|undo| undo.pruned_height <= height)?;
-        let mut changes = vec![std::mem::take(&mut undo.current)];
-        while undo.blocks.back().is_some_and(|block| block.height > height) {
-            changes.extend(undo.blocks.pop_back());
-        }
-        let mut touched = Vec::new();
-        for changes in changes {
-            touched.extend(self.rollback_block(changes));
-        }
+        let mut blocks = vec![std::mem::take(&mut undo.current)];
+        blocks.extend(std::iter::from_fn(|| undo.blocks.pop_back_if(|it| it.height > height)));
+        let mut shortened = Shortened::new();
+        blocks.into_iter().for_each(|block| self.rollback_block(block, &mut shortened));
         self.clear_block_changes();
         self.generation = Generation::new();
         self.retirement_height = self.retirement_height.min(height);
         self.executed_height = self.executed_height.min(height);
-        touched.sort_unstable();
-        touched.dedup();
-        if touched.iter().any(|(table, _)| matches!(table, Table::Relations | Table::Rows)) {
-            self.relation_index.stale = true;
-        }
-        if touched.iter().any(|(table, _)| *table == Table::Memberships) {
+        let leaves = self.take_leaves();
+        let has_changed = |table| leaves.iter().any(|leaf| leaf.table == table);
+        self.relation_index.stale |= has_changed(Table::Relations) || has_changed(Table::Rows);
+        if has_changed(Table::Memberships) {
             self.rebuild_membership();
         }
-        if touched.iter().any(|(table, _)| *table == Table::Tokens) {
+        if has_changed(Table::Tokens) {
             self.rebuild_symbols();
         }
-        let mut effects =
-            RollbackEffects { ends: Vec::new(), leaves: self.changed_leaves(&touched) };
-        for (table, slot) in touched {
-            // The slots are sorted, so the first removed one marks the end of its partition.
-            let is_noted = effects
-                .ends
-                .last()
-                .is_some_and(|(of, partition, _)| (*of, *partition) == (table, slot.partition));
-            if !is_noted && slot.slot as usize > self.rows_in(table, slot.partition) {
-                effects.ends.push((table, slot.partition, u64::from(slot.slot)));
-            }
-        }
-        Some(effects)
+        let end = |(table, it)| (table, it, u64::from(self.leaves_of(table).rows_in(it)) + 1);
+        Some(RollbackEffects { ends: shortened.into_iter().map(end).collect(), leaves })
     }
 
-    /// Rolls back one block and returns the slots whose leaves changed.
-    fn rollback_block(&mut self, changes: BlockUndo) -> Vec<(Table, Slot)> {
-        let BlockUndo { time_ms, users, wallets, tokens, states, auxiliary, .. } = changes;
-        let mut touched = Vec::new();
-        let mut touch = |table, slots: Vec<Slot>| {
-            touched.extend(slots.into_iter().map(|slot| (table, slot)));
-        };
-        touch(Table::Users, self.users.rollback(users, |_, _| {}));
-        touch(Table::Wallets, self.wallets.rollback(wallets, |_, _| {}));
-        touch(Table::Tokens, self.tokens.rollback(tokens, |_, _| {}));
-        let mut sums = Vec::new();
-        let slots = self.states.rollback(states, |new, old| {
-            sums.push((new.token, new.worth(), old.map_or(0, StateRow::worth)));
-        });
-        touch(Table::WalletStates, slots);
-        let keys = |row: &AuxiliaryRow| TimerKeys::of(&row.record);
-        for (table, changes) in auxiliary {
-            let mut timers: Vec<(RowKey, TimerKeys, TimerKeys)> = Vec::new();
-            let Some(rows) = self.auxiliary_mut(table) else { continue };
-            let slots = rows.rollback(changes, |new, old| {
-                timers.push((new.key, keys(new), old.map(keys).unwrap_or_default()));
-                if let Some((token, held)) = held_by_netting(&new.record) {
-                    let old = old.and_then(|old| held_by_netting(&old.record));
-                    sums.push((token, held, old.map_or(0, |(_, held)| held)));
-                }
-            });
-            touch(table, slots);
-            for (key, new, old) in timers {
-                self.timers.replace(table, key, new, old);
-            }
+    fn rollback_block(&mut self, block: BlockUndo, shortened: &mut Shortened) {
+        let BlockUndo { time_ms, users, wallets, tokens, states, auxiliary, windows, .. } = block;
+        for change in users.into_iter().rev() {
+            note(shortened, Table::Users, &change);
+            self.users.undo(change);
         }
-        sums.into_iter().for_each(|(token, new, old)| self.adjust_circulating(token, new, old));
-        changes.evicted.into_iter().for_each(|evicted| self.dedup_window.restore(evicted));
-        changes.ids.iter().for_each(|key| self.dedup_window.remove(*key));
-        self.idempotency_window.rollback(&changes.key_partitions, changes.evicted_keys);
+        for change in wallets.into_iter().rev() {
+            note(shortened, Table::Wallets, &change);
+            self.wallets.undo(change);
+        }
+        for change in tokens.into_iter().rev() {
+            note(shortened, Table::Tokens, &change);
+            self.tokens.undo(change);
+        }
+        for change in states.into_iter().rev() {
+            note(shortened, Table::WalletStates, &change);
+            let (old, new) =
+                (change.replaced().map_or(0, StateRow::worth), self.states.undo(change));
+            self.adjust_circulating(new.token, new.worth(), old);
+        }
+        for (table, change) in auxiliary.into_iter().rev() {
+            note(shortened, table, &change);
+            let old = change.replaced().map(|row| Self::derived_from(table, row));
+            let new = self.auxiliary_mut(table).undo(change);
+            self.replace_derived(Some(Self::derived_from(table, &new)), old);
+        }
+        self.windows.rollback(windows);
         self.time_ms = time_ms.unwrap_or(self.time_ms);
-        touched
     }
 
     /// Rebuilds the index of token symbols from the rows.
     pub(crate) fn rebuild_symbols(&mut self) {
-        let rows = partitions().flat_map(|partition| self.tokens.rows(partition));
+        let rows = self.tokens.scan(RowKey::MIN);
         self.symbols = rows.map(|row| (row.record.symbol.clone(), row.record.id)).collect();
     }
 }

@@ -1,7 +1,7 @@
 //! Commit of a successful transaction: turns its write set into new record versions.
 
 use crate::state::resolved::ResolvedWallet;
-use crate::state::table::{Row as _, Slot};
+use crate::state::table::Row as _;
 use crate::state::{BlockContext, State};
 use crate::transaction::money::balance::{PreviousState, StateWrite};
 use crate::transaction::relations::LinkTarget;
@@ -19,7 +19,6 @@ use kanjo_types::record::{
 use kanjo_types::row::RowRecord;
 use kanjo_types::stored::{Entry, ImpliedKeys, Location, Row, hash_rows, spent_states};
 use kanjo_types::{Hash, Operation, TokenId, TransactionId, UserId, WalletId};
-use smallvec::SmallVec;
 
 /// For each written wallet state, whether it is the next one that the operations name.
 type NamedRows = smallvec::SmallVec<[bool; 2]>;
@@ -56,13 +55,6 @@ impl<'a> TransactionParts<'a> {
 /// Converts a failure into the result code and the index of the failed operation.
 pub(crate) fn result_of(failure: Option<(ResultCode, u32)>) -> (ResultCode, Option<u32>) {
     failure.map_or((ResultCode::Ok, None), |(code, number)| (code, Some(number)))
-}
-
-/// The slot of a wallet state's row (`None` if it needs a new one) and the slot of its wallet.
-#[derive(Clone, Copy)]
-pub(crate) struct StateLocation {
-    slot: Option<Slot>,
-    wallet_slot: u32,
 }
 
 impl State {
@@ -126,40 +118,32 @@ impl State {
             }
         }
         let others = rows.len();
-        let mut locations: SmallVec<[StateLocation; 2]> = SmallVec::new();
         for ((key, write), named) in write_set.states.iter().zip(named) {
             let wallet = write_set.resolved_wallets.get(&key.0).copied();
-            let (row, location) = self.state_row(*key, write, wallet, transaction, *named);
-            rows.push(row);
-            locations.push(location);
+            rows.push(self.state_row(*key, write, wallet, transaction, *named));
         }
         // The wallet states of one transaction do not refer to each other, so they can be hashed
         // together.
         let (_, states) = rows.split_at_mut(others);
         hash_journals(record, &write_set.postings, states);
         hash_rows(states);
-        for (row, location) in states.iter().zip(locations) {
-            self.install_state_row(row, location, at);
-        }
+        states.iter().for_each(|row| self.install(row, at, record.time_ms));
         assert_eq!(rows.len(), count, "every pending write produced a version");
         self.add_fees(&write_set.fees);
         rows
     }
 
-    /// Builds the wallet states of a simple transfer without their hashes, and appends their slots
-    /// to `locations`. Also returns the transfer's only posting.
+    /// Builds the wallet states of a simple transfer without their hashes. Also returns the
+    /// transfer's only posting.
     pub(crate) fn transfer_rows(
         &self,
         write_set: &mut WriteSet,
         named: NamedRows,
-        locations: &mut Vec<StateLocation>,
     ) -> (Vec<Row>, Posting) {
         let mut rows = Vec::with_capacity(2);
         for ((key, write), named) in write_set.states.iter().zip(named) {
             let wallet = write_set.resolved_wallets.get(&key.0).copied();
-            let (row, location) = self.state_row(*key, write, wallet, Hash::ZERO, named);
-            rows.push(row);
-            locations.push(location);
+            rows.push(self.state_row(*key, write, wallet, Hash::ZERO, named));
         }
         write_set.assert_postings_explain_states();
         let is_plain = rows.len() == 2
@@ -171,8 +155,7 @@ impl State {
         (rows, guaranteed(posting, "a simple transfer changes exactly its two wallet states"))
     }
 
-    /// Builds the next version of a wallet state, without its hash and that of its journal, and
-    /// returns it with its slots.
+    /// Builds the next version of a wallet state, without its hash and that of its journal.
     pub(crate) fn state_row(
         &self,
         (wallet, token): (WalletId, TokenId),
@@ -180,15 +163,11 @@ impl State {
         resolved: Option<ResolvedWallet>,
         transaction: Hash,
         named: bool,
-    ) -> (Row, StateLocation) {
-        let resolved = resolved.or_else(|| self.wallet_at(wallet, self.wallets().find(&wallet)?));
+    ) -> Row {
+        let resolved = resolved.or_else(|| self.resolve_wallet(wallet));
         #[allow(clippy::expect_used)] // Operations write only states of existing wallets.
         let resolved = resolved.expect("the wallet of a written state exists");
         let before = write.before;
-        let location = StateLocation {
-            slot: before.map(|before| before.slot),
-            wallet_slot: resolved.slot.slot,
-        };
         let record = Record::WalletState(WalletStateRecord {
             wallet,
             token,
@@ -201,14 +180,7 @@ impl State {
             journal: Hash::ZERO,
         });
         let previous_at = before.map_or_else(Location::default, |before| before.at);
-        (Row { hash: Hash::ZERO, record, previous_at, implied: named, retired: None }, location)
-    }
-
-    /// Installs a row built by [`State::state_row`], which must have been hashed since.
-    pub(crate) fn install_state_row(&mut self, row: &Row, location: StateLocation, at: Location) {
-        if let Record::WalletState(state) = &row.record {
-            self.install_state(state, row.hash, at.into(), location.slot, location.wallet_slot);
-        }
+        Row { hash: Hash::ZERO, record, previous_at, implied: named, retired: None }
     }
 
     fn user_row(&self, id: UserId, write_set: &WriteSet, transaction: Hash) -> Option<Row> {

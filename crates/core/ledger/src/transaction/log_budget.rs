@@ -225,7 +225,7 @@ impl State {
         let TransactionBody { author, operations, .. } = body;
         let (used, limits) = self.quotas_at(*author, time_ms);
         let limit_if = |exists| if exists { limits.log_bytes } else { UNREGISTERED_BYTES };
-        let existed = self.users().find(author).is_some();
+        let existed = self.users().contains(author);
         let is_kept = failure.is_none() || writes.survives_failure;
         let exists = existed || is_kept && writes.users.get(author).is_some();
         let (charge, limit) = (failure_charge(bytes), limit_if(existed));
@@ -268,7 +268,7 @@ impl State {
         author: UserId,
         charge: u64,
     ) {
-        if entry.result.is_ok() || charge == 0 || self.users().find(&author).is_none() {
+        if entry.result.is_ok() || charge == 0 || !self.users().contains(&author) {
             return;
         }
         let mut record: QuotaRecord = self.committed().recorded_quota(author);

@@ -106,7 +106,6 @@ impl<'a> Transaction<'a> {
         resolved: &ResolvedReads,
         operations: &[Operation],
     ) {
-        self.writes.state_slots = resolved.state_slots;
         if let [Operation::Transfer { from, to, .. }] = operations
             && let Some([payer, payee]) = resolved.wallets
             && from != to

@@ -13,8 +13,7 @@
 
 use crate::state::State;
 use crate::state::relations::mentioned_items;
-use crate::state::rows::AuxiliaryRow;
-use crate::state::table::{Row as _, Slot};
+use crate::state::table::{Leaves as _, Row as _, Slot};
 use crate::transaction::write_set::WriteSet;
 use kanjo_types::invariant::narrow;
 use kanjo_types::record::{RowKey, Table};
@@ -66,9 +65,9 @@ impl<'a> SlotChooser<'a> {
         );
         let before_ms = self.time_ms.checked_sub(state.retention_ms(table))?;
         let (rows, partition) = (state.auxiliary(table), key.partition());
-        let slots = sampled_slots(key, narrow(rows.rows_in(partition), "slots have 32 bits"));
-        let is_old = |row: &&AuxiliaryRow| row.finished_ms.is_some_and(|ms| ms < before_ms);
-        let mut old = slots.filter_map(|slot| rows.at(Slot { partition, slot })).filter(is_old);
+        let slots = sampled_slots(key, rows.rows_in(partition));
+        let mut old =
+            slots.filter_map(|slot| rows.finished_before(Slot { partition, slot }, before_ms));
         let row = old.find(|row| !self.is_needed(state, (table, row.key)))?;
         Some(RetiredRow { key: row.key, at: row.location() })
     }

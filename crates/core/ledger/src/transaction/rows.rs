@@ -13,7 +13,7 @@ use kanjo_types::{Access, Amount, ClientId, Hash, TokenId, UserId, WalletId};
 
 impl Transaction<'_> {
     pub(crate) fn user_known(&self, id: &UserId) -> bool {
-        self.writes.users.position(id).is_some() || self.state.users().find(id).is_some()
+        self.writes.users.position(id).is_some() || self.state.users().contains(id)
     }
 
     pub(crate) fn check_users_known(&self, users: &[UserId]) -> OperationResult {

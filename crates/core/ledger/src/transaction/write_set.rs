@@ -5,8 +5,7 @@
 //! change, so rolling back restores those and truncates the rest. Without a savepoint nothing is
 //! journalled. Work is the one thing that a rollback does not undo.
 
-use crate::state::owner_index::OwnerIndex;
-use crate::state::resolved::{ResolvedWallet, StateSlots};
+use crate::state::resolved::ResolvedWallet;
 use crate::transaction::money::balance::StateWrite;
 use crate::transaction::relations::RelationWrites;
 use hashbrown::HashMap;
@@ -225,11 +224,9 @@ pub(crate) struct WriteSet {
     pub new_clients: Vec<ClientId>,
     /// The wallets that this transaction may have given their first state, as far as limits per
     /// user need them.
-    pub(super) new_states: OwnerIndex,
+    pub(super) new_states: BTreeSet<(TokenId, UserId, WalletId)>,
     /// Cached wallet look-ups, which are reused when the wallet states are committed.
     pub(super) resolved_wallets: WriteMap<WalletId, ResolvedWallet>,
-    /// Hints for the slots of the current transfer's wallet states.
-    pub state_slots: StateSlots,
     /// Bookkeeping for user-defined tables.
     pub relations: RelationWrites,
     /// The quota records of the users whose usage or limits were touched.
@@ -264,14 +261,15 @@ impl WriteSet {
         self.postings.clear();
         self.weight = 0;
         self.chain = None;
-        // The set is almost always empty, and even clearing an empty tree takes time.
+        // The sets are almost always empty, and even clearing an empty tree takes time.
         if !self.new_symbols.is_empty() {
             self.new_symbols.clear();
         }
         self.new_clients.clear();
-        self.new_states.clear();
+        if !self.new_states.is_empty() {
+            self.new_states.clear();
+        }
         self.resolved_wallets.clear();
-        self.state_slots = StateSlots::default();
         if self.relations.is_used() {
             self.relations = RelationWrites::default();
         }
@@ -308,7 +306,6 @@ impl WriteSet {
             new_clients: _,
             new_states: _,
             resolved_wallets: _,
-            state_slots: _,
             billed_user: _,
             gas_work: _,
             log_charge: _,
@@ -318,6 +315,16 @@ impl WriteSet {
             savepoints: _,
         } = self;
         [users, wallets, tokens, states, auxiliary, quotas]
+    }
+
+    /// Returns a user's wallets that this transaction may have given their first state in `token`.
+    pub(super) fn new_wallets_of(
+        &self,
+        user: UserId,
+        token: TokenId,
+    ) -> impl Iterator<Item = WalletId> {
+        let all = (token, user, WalletId([0; 16]))..=(token, user, WalletId([u8::MAX; 16]));
+        self.new_states.range(all).map(|(_, _, wallet)| *wallet)
     }
 
     pub(super) fn has_savepoint(&self) -> bool {

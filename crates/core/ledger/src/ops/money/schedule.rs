@@ -12,7 +12,7 @@
 //! stops after [`SCHEDULE_FAILURES_MAX`] failures in a row.
 
 use crate::ops::money::transfer::Payment;
-use crate::state::timers::is_open;
+use crate::state::indexes::is_open;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};

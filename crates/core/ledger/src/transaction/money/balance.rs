@@ -6,8 +6,7 @@
 //! - States are committed in the order in which they were first staged. That order is part of the
 //!   receipt.
 
-use crate::state::owner_index::may_limit_users;
-use crate::state::table::{Row as _, Slot};
+use crate::state::indexes::may_limit_users;
 use crate::transaction::money::reason::Rule;
 use crate::transaction::restrictions::Terms;
 use crate::transaction::write_set::{WriteKey, WriteSet};
@@ -32,7 +31,6 @@ pub(crate) struct PreviousState {
     pub version: u64,
     pub transaction: Hash,
     pub at: Location,
-    pub slot: Slot,
     pub balances: Balances,
 }
 
@@ -91,7 +89,7 @@ impl StateWrite {
 
 impl Transaction<'_> {
     /// Returns the owner of a wallet whose state in `token` the caller is about to change. Caches
-    /// the wallet's slot, and adds the state to the write set if it exists.
+    /// the wallet, and adds the state to the write set if it exists.
     pub(crate) fn wallet_owner(&mut self, wallet: WalletId, token: TokenId) -> Option<UserId> {
         if !self.writes.wallets.is_empty()
             && let Some(write) = self.writes.wallets.get(&wallet)
@@ -100,41 +98,31 @@ impl Transaction<'_> {
         }
         // Always stage the state here, so that writes are in order of first access: the payer
         // first.
-        let wallet_slot = self.stage_existing_state(wallet, token);
+        self.stage_existing_state(wallet, token);
         if let Some(found) = self.writes.resolved_wallets.get(&wallet) {
             return Some(found.owner);
         }
-        let found = self
-            .state
-            .wallet_at(wallet, wallet_slot.or_else(|| self.state.wallets().find(&wallet))?)?;
+        let found = self.state.resolve_wallet(wallet)?;
         self.writes.resolved_wallets.push(wallet, found);
         Some(found.owner)
     }
 
-    /// Adds the state to the write set if it has a row and is not there yet. In that case returns
-    /// the slot of its wallet.
-    fn stage_existing_state(&mut self, wallet: WalletId, token: TokenId) -> Option<Slot> {
+    /// Adds the state to the write set if it has a row and is not there yet.
+    fn stage_existing_state(&mut self, wallet: WalletId, token: TokenId) {
         let key = (wallet, token);
         if self.writes.states.position(&key).is_some() {
-            return None;
+            return;
         }
-        let is_here =
-            |slot: &Slot| self.state.states().at(*slot).is_some_and(|row| row.key() == key);
-        let known = self.writes.state_slots.into_iter().flatten().find(is_here);
-        let slot = known.or_else(|| self.state.states().find(&key))?;
-        let row = self.state.states().at(slot)?;
+        let Some(row) = self.state.states().get(&key) else { return };
         let before = PreviousState {
             hash: row.hash,
             version: row.version,
             transaction: row.transaction,
             at: row.at.into(),
-            slot,
             balances: Balances::new(row.balance, &row.extra()),
         };
         let write = StateWrite { before: Some(before), balance: row.balance, extra: row.extra() };
-        let wallet_slot = Slot { partition: slot.partition, slot: row.wallet_slot };
         self.writes.states.push(key, write);
-        Some(wallet_slot)
     }
 
     /// Gives a wallet's state a new version, and fixes its position among the transaction's rows.
@@ -151,7 +139,7 @@ impl Transaction<'_> {
                 self.account_for_new_state(token);
                 if self.policy_record(token).is_some_and(may_limit_users) {
                     let owner = self.owner_of_actor(wallet);
-                    self.writes.new_states.insert(token, owner, wallet);
+                    self.writes.new_states.insert((token, owner, wallet));
                 }
                 self.writes.states.push(key, StateWrite::default())
             })
@@ -296,7 +284,7 @@ impl Transaction<'_> {
                 let row = self.committed().token(token)?;
                 let mut record = row.record.clone();
                 record.version += 1;
-                record.previous = row.hash();
+                record.previous = row.hash;
                 self.writes.order.push(WriteKey::Token(token));
                 self.writes.tokens.push(token, record)
             }

@@ -127,7 +127,7 @@ impl Transaction<'_> {
         }
         let owner = self.owner_of_actor(wallet);
         let all = self.committed().wallets_of(owner, token);
-        let all = all.chain(self.writes.new_states.wallets_of(owner, token));
+        let all = all.chain(self.writes.new_wallets_of(owner, token));
         let others = all.filter(|other| *other != wallet);
         let states: Vec<_> = others.map(|other| self.current_state(other, token)).collect();
         self.work().add(ROW_SCANNED * states.len());
