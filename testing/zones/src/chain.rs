@@ -235,23 +235,20 @@ impl Chain {
         let SignedHeader { header, certificate } = self.head();
         let genesis_rows = records.into_iter().map(row).collect();
         let block = Block { header, certificate, entries: Vec::new(), genesis_rows };
-        self.ledger.redo(&block, |_| true);
-        for (table, key) in block.genesis_rows.iter().filter_map(|it| it.record.table_and_key()) {
-            let partition = key.partition();
-            self.trees.load_partition(table, partition, self.ledger.leaves(table, partition));
-        }
+        self.ledger.redo(&block);
+        self.trees.update(&self.ledger.take_leaves());
     }
 
     /// Appends blocks that were executed and certified elsewhere.
     pub fn follow<'a>(&mut self, blocks: impl IntoIterator<Item = &'a Block>) {
         for block in blocks {
-            self.ledger.redo(block, |_| true);
+            self.ledger.redo(block);
             self.history.push(block.header.hash());
             self.steps.extend(membership_proof(block));
             self.blocks.push(block.clone());
             self.time_ms = block.header.time_ms;
         }
-        self.trees = kanjo_ledger::block::build_trees(&self.ledger);
+        self.trees.update(&self.ledger.take_leaves());
     }
 
     /// Returns the same ledger as it was after the block at `height`, to continue it differently.

@@ -2,7 +2,7 @@
 
 use crate::chain::Chain;
 use crate::fixtures::{GOVERNOR, RELAYER};
-use kanjo_ledger::state::table::Slot;
+use kanjo_ledger::state::table::{Leaves as _, PlacedLeaf, Slot};
 use kanjo_proof::RangesProof;
 use kanjo_proof::evidence::{PacketEvidence, Succession};
 use kanjo_proof::proof::{ProvenLeaf, ProvenRow};
@@ -18,24 +18,17 @@ impl Chain {
     #[must_use]
     pub fn prove_range(&self, table: Table, from: RowKey, to: RowKey) -> ProvenRange {
         let rows = self.ledger.auxiliary(table);
-        let prove = |at: Slot| {
-            let path = self.trees.path(table, at.partition, at.slot, &rows.leaf_group(at));
-            (rows.leaf(at).expect("a leaf"), path.expect("a path"))
-        };
-        let bound = Slot { partition: from.partition(), slot: 0 };
-        let slots = std::iter::successors(Some(bound), |slot| rows.successor(*slot));
-        let key = |slot: &Slot| rows.leaf(*slot).expect("a leaf").key;
-        let (below, within): (Vec<Slot>, Vec<Slot>) =
-            slots.take_while(|slot| key(slot) <= to).partition(|slot| key(slot) < from);
-        let (leaf, path) = prove(below.last().copied().unwrap_or(bound));
-        let low = ProvenLeaf { leaf: leaf.blind(), path };
-        let row = |slot| {
-            let (leaf, path) = prove(slot);
-            ProvenRow {
-                record: rows.at(slot).expect("a row").record.clone(),
-                next: leaf.next,
-                path,
-            }
+        let path = |at: Slot| self.trees.path(table, at.partition, at.slot).expect("a path");
+        let bound = rows.floor(from.partition(), RowKey::MIN);
+        let leaves = std::iter::successors(Some(bound), |placed| rows.successor(placed));
+        let (below, within): (Vec<_>, Vec<_>) =
+            leaves.take_while(|it| it.leaf.key <= to).partition(|it| it.leaf.key < from);
+        let PlacedLeaf { slot, leaf, .. } = below.last().copied().unwrap_or(bound);
+        let low = ProvenLeaf { leaf: leaf.blind(), path: path(slot) };
+        let row = |PlacedLeaf { slot, leaf, .. }| ProvenRow {
+            record: rows.at(slot).expect("a row").record.clone(),
+            next: leaf.next,
+            path: path(slot),
         };
         ProvenRange {
             table,

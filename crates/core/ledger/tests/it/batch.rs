@@ -1,7 +1,7 @@
 //! Tests of batch execution: which transfers are batched, and that batching does not change
 //! results.
 
-use crate::common::{self, Chain, KeySet, START_MS, snapshots};
+use crate::common::{self, Chain, KeySet, START_MS, all_rows};
 use kanjo_ledger::block::genesis_block;
 use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare_value, verify};
 use kanjo_types::outcome::{Refusal, ResultCode};
@@ -96,7 +96,7 @@ fn a_batch_skips_a_refused_transfer_and_ends_with_a_failed_one() {
         position += u32::from(outcome.is_ok());
     }
     assert_eq!(ledger.end_block().leaves, other.end_block().leaves);
-    assert!(snapshots(&ledger) == snapshots(&other));
+    assert!(all_rows(&ledger) == all_rows(&other));
 }
 
 #[test]
@@ -150,15 +150,10 @@ fn pre_resolved_keys_are_invalidated_when_keys_change() {
     rotate(&mut ledger);
     assert_refused(&mut ledger, payment, "rotated");
 
-    let payment = admit(&ledger, new, transfer.clone());
+    let payment = admit(&ledger, new, transfer);
     assert_refused(&mut fixture.ledger(), payment.clone(), "another ledger");
     ledger.rollback(0).expect("remembered");
     assert_refused(&mut ledger, payment, "rolled back");
-
-    rotate(&mut ledger);
-    let payment = admit(&ledger, new, transfer);
-    (0..).zip(snapshots(&fixture.ledger())).for_each(|(number, copy)| ledger.load(number, copy));
-    assert_refused(&mut ledger, payment, "loaded");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! every step.
 
 use crate::common::rules::used;
-use crate::common::{self, START_MS, empty_genesis, snapshots};
+use crate::common::{self, START_MS, all_rows, empty_genesis};
 use crate::tables::{
     Change, Fixture, Model, TABLE, apply_to_model, change, create, definition, key, unique, values,
 };
@@ -33,7 +33,7 @@ impl Fixture {
         let entries = &self.chain.blocks.last().unwrap().entries;
         replica.enable_undo(context.height - 1);
         for _ in 0..2 {
-            replica.rollback(context.height - 1).expect("in the undo log");
+            replica.rollback(context.height - 1);
             replica.begin_block(context);
             let mut replayed = replica.run_timers(context);
             replayed.push(
@@ -217,7 +217,7 @@ fn an_expired_lease_is_undone_in_steps_and_frees_no_quota_meanwhile() {
     assert_eq!(fixture.chain.ledger.next_due_ms(), Some(START_MS + LEASE_MS));
     assert_eq!(fixture.settle(&model), 4, "one block aborts, and three restore");
     assert_eq!(used(&fixture.chain.ledger, owner), before);
-    assert!(snapshots(&restarted(&fixture).0) == snapshots(&fixture.chain.ledger));
+    assert!(all_rows(&restarted(&fixture).0) == all_rows(&fixture.chain.ledger));
     let late = fixture.run_replicated(stage(StagingStep::Validate { lease, relation }));
     assert_eq!(late.result, ResultCode::NoSuchLease);
     let read = Operation::RequireUnchanged { relation, height, rows: vec![RowSelection::all()] };

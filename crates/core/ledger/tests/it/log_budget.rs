@@ -1,7 +1,6 @@
 //! Tests of the log budget that scenarios cannot express: fast paths, restarts and large evidence.
 
 use crate::batch::{BLOCK, Fixture, USERS};
-use crate::common::checkpoints::Checkpoints;
 use crate::common::rules::used;
 use crate::common::{self, Chain, START_MS};
 use kanjo_ledger::ops::money::reversal::inclusion;
@@ -37,7 +36,7 @@ fn failures_in_one_block_exhaust_the_budget_on_every_path_and_after_a_restart() 
     assert_eq!((recorded(0), recorded(1)), (8, 10));
     assert_eq!(fixture.chain.ledger.auxiliary(Table::Quotas).len(), 1, "only failures write one");
 
-    let mut restarted = Checkpoints::none().restart(&fixture.chain, 1);
+    let mut restarted = fixture.chain.restart(1);
     let mut fail = |after_ms| {
         let block = BlockContext { height: 2, time_ms: BLOCK.time_ms + after_ms };
         let mut body = fixture.body(1, 2, 11, 99);

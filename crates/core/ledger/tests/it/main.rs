@@ -22,4 +22,5 @@ mod scenarios;
 mod side_channels;
 mod sub_chains;
 mod tables;
+mod windows;
 mod work;

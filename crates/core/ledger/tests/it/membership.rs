@@ -5,9 +5,8 @@
 
 use crate::common;
 
-use common::checkpoints::Checkpoints;
 use common::cluster::{certificate, genesis_voters, node, sign_notice, vote, wrong_vote_notice};
-use common::{Chain, KeySet, START_MS, empty_genesis, genesis_user, snapshots};
+use common::{Chain, KeySet, START_MS, all_rows, empty_genesis, genesis_user};
 use kanjo_ledger::block::{is_empty, membership_proof};
 use kanjo_ledger::ops::governance::membership::notice_of;
 use kanjo_ledger::{BlockContext, NoticeError, VerifiedTransaction};
@@ -160,12 +159,12 @@ fn sign(chain: &mut Chain) {
     block.certificate = certificate(membership.epoch, height, &hash, &voters);
 }
 
-fn play(steps: &[Step]) -> (Chain, Checkpoints) {
+fn play(steps: &[Step]) -> Chain {
     play_from(genesis(), steps)
 }
 
-fn play_from(genesis: Genesis, steps: &[Step]) -> (Chain, Checkpoints) {
-    let (mut chain, mut checkpoints) = (Chain::new(genesis), Checkpoints::none());
+fn play_from(genesis: Genesis, steps: &[Step]) -> Chain {
+    let mut chain = Chain::new(genesis);
     chain.compared_every = 8;
     sign(&mut chain);
     for (number, step) in steps.iter().enumerate() {
@@ -178,11 +177,11 @@ fn play_from(genesis: Genesis, steps: &[Step]) -> (Chain, Checkpoints) {
             chain.apply_notices(START_MS + chain.height(), &[]);
         }
         sign(&mut chain);
-        // The memberships are in partition 0. Checkpoint some other partitions too.
-        let schedule: Vec<u8> = (0..64).map(|partition| partition % 40).collect();
-        checkpoints.take(&chain, &schedule, steps.len().saturating_sub(number + 1));
+        if number % 5 == 2 {
+            chain.keep_store();
+        }
     }
-    (chain, checkpoints)
+    chain
 }
 
 fn signed(block: &Block) -> SignedHeader {
@@ -208,7 +207,7 @@ proptest! {
     /// that each has a voting executor.
     #[test]
     fn a_light_client_follows_every_epoch(steps in steps()) {
-        let (chain, _) = play(&steps);
+        let chain = play(&steps);
         let proofs: Vec<MembershipProof> =
             chain.blocks.iter().filter_map(membership_proof).collect();
         let newest = chain.ledger.membership().epoch;
@@ -257,7 +256,7 @@ proptest! {
         if is_byzantine {
             genesis.cluster.finality = FinalityMode::Byzantine;
         }
-        let (chain, _) = play_from(genesis, &steps);
+        let chain = play_from(genesis, &steps);
         let epochs = 0..=chain.ledger.membership().epoch;
         let all: Vec<_> = epochs.map(|epoch| chain.ledger.membership_of(epoch).unwrap()).collect();
         for (before, now) in all.iter().zip(&all[1..]) {
@@ -276,14 +275,14 @@ proptest! {
         }
     }
 
-    /// Recovery from checkpoints at different heights, or from the log alone, gives the same
+    /// Recovery from a store and the log, or from the log alone, gives the same
     /// membership.
     #[test]
     fn a_restart_finds_the_same_membership(steps in steps(), cut in any::<prop::sample::Index>()) {
-        let (chain, checkpoints) = play(&steps);
+        let mut chain = play(&steps);
         chain.compare();
         let last = cut.index(chain.blocks.len());
-        let restored = checkpoints.restart(&chain, last);
+        let restored = chain.restart(last);
         let above = chain.ledger.membership_at(last as u64 + 1);
         prop_assert_eq!(restored.membership(), &above);
     }
@@ -292,7 +291,7 @@ proptest! {
 #[test]
 fn a_proof_carries_the_memberships_it_needs() {
     let steps = [Step::Admit(false), Step::Return(5), Step::Leave(0), Step::Nothing];
-    let (chain, _) = play(&steps);
+    let chain = play(&steps);
     let memberships: Vec<_> = chain.blocks.iter().filter_map(membership_proof).collect();
     let at = signed(chain.blocks.last().unwrap());
     let carried = |memberships: &[MembershipProof]| {
@@ -312,7 +311,7 @@ fn a_proof_carries_the_memberships_it_needs() {
 
 #[test]
 fn forged_membership_proof_is_rejected() {
-    let (chain, _) = play(&[Step::Leave(4), Step::Leave(3), Step::Nothing]);
+    let chain = play(&[Step::Leave(4), Step::Leave(3), Step::Nothing]);
     let proofs: Vec<_> = chain.blocks.iter().filter_map(membership_proof).collect();
     let refused = |change: &dyn Fn(&mut MembershipProof)| {
         let mut trust = LightClient::new(&chain.genesis).unwrap();
@@ -452,7 +451,7 @@ fn replica_reproduces_the_notice_in_a_block() {
 
 #[test]
 fn only_the_header_changes_at_a_height_without_a_block() {
-    let (chain, _) = play(&[Step::Leave(4)]);
+    let chain = play(&[Step::Leave(4)]);
     let parent = &chain.blocks.last().unwrap().header;
     let (hash, history) = (parent.hash(), Hash([3; 32]));
     let header = Header::empty(parent, hash, history, 2);
@@ -471,14 +470,14 @@ fn only_the_header_changes_at_a_height_without_a_block() {
         assert!(!is_empty(&other, parent, hash, history));
     }
     let mut redone = chain.redone;
-    let before = snapshots(&redone);
+    let before = all_rows(&redone);
     let certificate = certificate(1, header.height, &header.hash(), &[0, 1, 2]);
     let block = Block { header, certificate, entries: vec![], genesis_rows: vec![] };
     let bytes = kanjo_types::stored::encode_block(&block);
     let decoded = kanjo_types::stored::decode_block(&bytes, redone.chain());
     assert_eq!(decoded.as_ref(), Ok(&block));
-    redone.redo(&block, |_| true);
-    assert!(snapshots(&redone) == before);
+    redone.redo(&block);
+    assert!(all_rows(&redone) == before);
     assert_eq!(redone.membership(), chain.ledger.membership());
     assert!(membership_proof(&block).is_none());
 }
@@ -491,7 +490,7 @@ fn random_steps_reach_every_member_status() {
     let mut seen = [0usize; 6];
     for _ in 0..24 {
         let steps = steps().new_tree(&mut runner).expect("steps").current();
-        let (chain, _) = play(&steps);
+        let chain = play(&steps);
         for member in &chain.ledger.membership().members {
             seen[member.status as usize] += 1;
         }

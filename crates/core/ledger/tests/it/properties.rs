@@ -10,8 +10,7 @@
 use crate::common;
 use crate::model;
 
-use common::checkpoints::Checkpoints;
-use common::{Chain, KeySet, START_MS, snapshots};
+use common::{Chain, KeySet, START_MS, all_rows};
 use kanjo_ledger::block::build_trees;
 use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction};
 use kanjo_types::outcome::Refusal;
@@ -68,8 +67,8 @@ struct History {
     open_registration: bool,
     open_tokens: bool,
     blocks: Vec<(u64, Vec<TransactionPlan>)>,
-    /// For each partition, the block after which it is checkpointed for the restart.
-    checkpoint_schedule: Vec<u8>,
+    /// What happens after each block of a [replay](common::failover::replay).
+    events: Vec<u8>,
 }
 
 fn amounts() -> impl Strategy<Value = u128> {
@@ -148,13 +147,13 @@ fn histories() -> impl Strategy<Value = History> {
     let gap = prop_oneof![4 => 0..2_000u64, 1 => 30_000..90_000u64];
     let blocks =
         prop::collection::vec((gap, prop::collection::vec(transaction_plans(), 0..9)), 1..12);
-    let checkpoint_schedule = prop::collection::vec(0..14u8, 64);
-    (any::<bool>(), any::<bool>(), blocks, checkpoint_schedule).prop_map(
-        |(open_registration, open_tokens, blocks, checkpoint_schedule)| History {
+    let events = prop::collection::vec(0..42u8, 12);
+    (any::<bool>(), any::<bool>(), blocks, events).prop_map(
+        |(open_registration, open_tokens, blocks, events)| History {
             open_registration,
             open_tokens,
             blocks,
-            checkpoint_schedule,
+            events,
         },
     )
 }
@@ -247,7 +246,6 @@ struct Run {
     chain: Chain,
     model: Model,
     executed: ExecutedBlocks,
-    checkpoints: Checkpoints,
 }
 
 /// An admitted transaction that awaits execution.
@@ -263,12 +261,8 @@ fn run(history: &History) -> Run {
         (0..USERS).map(|user| (0..KEY_SETS).map(|keys| key_set(user, keys)).collect()).collect();
     let users = key_sets.iter().map(|sets| UserId::derive(chain_id, &sets[0].access, 0)).collect();
     let names = Names { key_sets, users, chain: chain_id };
-    let mut run = Run {
-        model: Model::new(&genesis),
-        chain: Chain::new(genesis),
-        executed: Vec::new(),
-        checkpoints: Checkpoints::none(),
-    };
+    let mut run =
+        Run { model: Model::new(&genesis), chain: Chain::new(genesis), executed: Vec::new() };
     run.chain.compared_every = 3;
     let mut time_ms = START_MS;
     let mut salt = 0;
@@ -287,7 +281,9 @@ fn run(history: &History) -> Run {
                 .push(waiting);
         }
         execute(&mut run, time_ms, &queue);
-        run.checkpoints.take(&run.chain, &history.checkpoint_schedule, number);
+        if history.events[number] < 14 {
+            run.chain.keep_store();
+        }
     }
     run.chain.compare();
     run
@@ -395,31 +391,27 @@ fn config(cases: u32) -> ProptestConfig {
 proptest! {
     #![proptest_config(config(400))]
 
-    /// The model agrees, all invariants of `Chain` hold, and a second ledger produces identical
-    /// results.
+    /// The model agrees, all invariants of `Chain` hold, and other ledgers produce identical
+    /// results, whatever their caches, flushes, rollbacks and restarts.
     #[test]
     fn the_ledger_follows_the_model_and_is_deterministic(history in histories()) {
         let run = run(&history);
-        let (_, mut second, _) = kanjo_ledger::block::genesis_block(&run.chain.genesis);
-        for (context, items) in &run.executed {
-            let outcomes = feed(&mut second, *context, items);
-            let before: Vec<_> = items.iter().map(|(_, outcome)| outcome.clone()).collect();
-            prop_assert!(outcomes == before);
-            second.end_block();
+        let inputs: Vec<_> = run.executed.iter().map(|(_, items)| &items[..]).collect();
+        for bytes in [0, usize::MAX] {
+            common::failover::replay(&run.chain, &inputs, &history.events, bytes);
         }
-        prop_assert!(snapshots(&second) == snapshots(&run.chain.ledger));
     }
 
-    /// Loading partition checkpoints of different heights and redoing the log up to some height
-    /// restores the same rows and roots, and gives the same results from then on.
+    /// Opening the store of an earlier flush and redoing the log up to some height restores the
+    /// same rows and roots, and gives the same results from then on.
     #[test]
-    fn recovery_from_fuzzy_checkpoints_gives_the_same_ledger(
+    fn recovery_from_an_earlier_flush_gives_the_same_ledger(
         history in histories(),
         cut in any::<prop::sample::Index>(),
     ) {
         let run = run(&history);
         let restart_at = cut.index(run.chain.blocks.len());
-        let mut restored = run.checkpoints.restart(&run.chain, restart_at);
+        let mut restored = run.chain.restart(restart_at).ledger;
         let state_root = run.chain.blocks[restart_at].header.state_root;
         prop_assert_eq!(build_trees(&restored).root(), state_root);
         prop_assert!(restored.audit_supply().is_ok());
@@ -431,7 +423,7 @@ proptest! {
             let header = &run.chain.blocks[usize::try_from(context.height).unwrap()].header;
             prop_assert_eq!(&supply, &header.supply);
         }
-        prop_assert!(snapshots(&restored) == snapshots(&run.chain.ledger));
+        prop_assert!(all_rows(&restored) == all_rows(&run.chain.ledger));
         assert_no_id_is_recorded_twice(restored, run)?;
     }
 
@@ -473,7 +465,7 @@ proptest! {
         let stays = cut.index(run.chain.blocks.len());
         let (_, mut other, mut tree) = kanjo_ledger::block::genesis_block(&run.chain.genesis);
         other.enable_undo(0);
-        let mut before = snapshots(&other);
+        let mut before = all_rows(&other);
         for (number, (context, items)) in (1..).zip(&run.executed) {
             feed(&mut other, *context, items);
             if number <= stays || number < run.executed.len() || is_ended {
@@ -484,12 +476,12 @@ proptest! {
                 }
             }
             if number == stays {
-                before = snapshots(&other);
+                before = all_rows(&other);
                 other.prune_undo(context.height / 2);
             }
         }
         let taken = other.rollback(stays as u64).expect("remembered");
-        prop_assert!(snapshots(&other) == before);
+        prop_assert!(all_rows(&other) == before);
         prop_assert!(other.audit_supply().is_ok());
         tree.rollback(&taken.ends, &taken.leaves);
         prop_assert_eq!(tree.root(), run.chain.blocks[stays].header.state_root);
@@ -501,9 +493,9 @@ proptest! {
             let header = &run.chain.blocks[usize::try_from(context.height).unwrap()].header;
             prop_assert_eq!(tree.root(), header.state_root);
         }
-        prop_assert!(snapshots(&other) == snapshots(&run.chain.ledger));
+        prop_assert!(all_rows(&other) == all_rows(&run.chain.ledger));
         prop_assert!(other.rollback(stays as u64).is_some());
-        prop_assert!(snapshots(&other) == before);
+        prop_assert!(all_rows(&other) == before);
     }
 }
 

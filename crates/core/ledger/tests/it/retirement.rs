@@ -1,10 +1,9 @@
 //! Tests of the retirement of finished rows: the state stays flat, nothing can be repeated, and a
 //! replica that restarts or rolls back agrees.
 
-use crate::common::checkpoints::Checkpoints;
 use crate::common::{
-    Chain, KeySet, START_MS, body, empty_genesis, genesis_token, genesis_user, genesis_wallet,
-    snapshots,
+    Chain, KeySet, START_MS, all_rows, body, empty_genesis, genesis_token, genesis_user,
+    genesis_wallet,
 };
 use crate::tables::{Change, TABLE, create, definition, foreign, key, live, planned, write};
 use kanjo_ledger::BlockContext;
@@ -17,7 +16,7 @@ use kanjo_types::row::{ByteRange, RowChange, RowSelection, Value};
 use kanjo_types::stored::Entry;
 use kanjo_types::{
     Amount, BundleId, Operation, PaymentRequestId, PendingId, ResultCode, ScheduleId,
-    SignedTransaction, Table, TokenId, WalletId, codec,
+    SignedTransaction, Table, TokenId, WalletId,
 };
 
 /// The replay window plus the idempotency window of the test genesis.
@@ -146,10 +145,6 @@ impl Fixture {
         self.run_ok(vec![self.changes(ids().map(|id| Change::Insert(id, Some(id), None)))]);
         self.run_ok(vec![self.changes(ids().map(Change::Delete))]);
     }
-
-    fn checkpoint_bytes(&self) -> usize {
-        snapshots(&self.chain.ledger).iter().map(codec::length).sum()
-    }
 }
 
 fn retired(entry: &Entry) -> Vec<RowKey> {
@@ -157,17 +152,18 @@ fn retired(entry: &Entry) -> Vec<RowKey> {
 }
 
 #[test]
-fn rows_and_checkpoints_stay_flat_while_history_grows() {
+fn rows_and_the_store_stay_flat_while_history_grows() {
     const PER_ROUND: u32 = 200;
     let mut fixture = Fixture::new(definition());
     fixture.chain.compared_every = u64::MAX;
     let open = fixture.hold(20);
-    let (mut checkpoints, mut sizes) = (Checkpoints::none(), Vec::new());
-    let schedule: Vec<u8> = (0..64).map(|partition| partition % 13).collect();
+    let mut sizes = Vec::new();
     for round in 0..12 {
         fixture.churn(round, PER_ROUND);
-        checkpoints.take(&fixture.chain, &schedule, round as usize);
-        sizes.push(fixture.checkpoint_bytes());
+        if round == 9 {
+            fixture.chain.keep_store();
+        }
+        sizes.push(fixture.chain.stored_bytes());
         fixture.now_ms += RETENTION_MS + 1;
     }
     // A partition keeps as many slots as its busiest round needed.
@@ -180,8 +176,8 @@ fn rows_and_checkpoints_stay_flat_while_history_grows() {
     assert!(sizes[11] < sizes[5] * 5 / 4, "twice the history: {sizes:?}");
     assert!(open.iter().all(|hold| fixture.has(*hold)), "an open hold stays, however old");
     fixture.chain.compare();
-    let restarted = checkpoints.restart(&fixture.chain, fixture.chain.blocks.len() - 1);
-    assert!(snapshots(&restarted) == snapshots(&fixture.chain.ledger));
+    let restarted = fixture.chain.restart(fixture.chain.blocks.len() - 1);
+    assert!(all_rows(&restarted) == all_rows(&fixture.chain.ledger));
 }
 
 #[test]
@@ -312,13 +308,12 @@ fn run_replicated(fixture: &mut Fixture, operations: Vec<Operation>) -> Entry {
     run_all_replicated(fixture, vec![operations]).pop().unwrap()
 }
 
-/// Runs a block of successful transactions. A replica that has restarted from checkpoints must get
+/// Runs a block of successful transactions. A replica that has restarted from its store must get
 /// the same entries, work and root, and its old state back when it rolls the block back.
 fn run_all_replicated(fixture: &mut Fixture, transactions: Vec<Vec<Operation>>) -> Vec<Entry> {
-    let mut checkpoints = Checkpoints::none();
-    checkpoints.take(&fixture.chain, &[0; 64], 0);
-    let mut replica = checkpoints.restart(&fixture.chain, fixture.chain.blocks.len() - 1);
-    let (mut trees, before) = (build_trees(&replica), snapshots(&replica));
+    fixture.chain.keep_store();
+    let mut replica = fixture.chain.restart(fixture.chain.blocks.len() - 1);
+    let before = all_rows(&replica);
     let context = BlockContext { height: fixture.chain.height() + 1, time_ms: fixture.now_ms };
     let signed: Vec<_> = transactions.into_iter().map(|it| fixture.sign(it)).collect();
     let verified: Vec<_> = signed.iter().map(|it| fixture.chain.admit(it).unwrap()).collect();
@@ -331,12 +326,12 @@ fn run_all_replicated(fixture: &mut Fixture, transactions: Vec<Vec<Operation>>) 
         let execute = |(at, it)| replica.execute(context, at, it).unwrap();
         assert!((0..).zip(&verified).map(execute).eq(block.entries.iter().cloned()));
         assert_eq!(replica.block_work(), fixture.chain.work);
-        trees.update(&replica.end_block().leaves);
-        assert_eq!(trees.root(), block.header.state_root);
-        let undone = replica.rollback(parent.header.height).expect("in the undo log");
-        trees.rollback(&undone.ends, &undone.leaves);
-        assert_eq!([trees.root(), build_trees(&replica).root()], [parent.header.state_root; 2]);
-        assert!(snapshots(&replica) == before);
+        replica.end_block();
+        assert_eq!(replica.trees.root(), block.header.state_root);
+        replica.rollback(parent.header.height);
+        let roots = [replica.trees.root(), build_trees(&replica).root()];
+        assert_eq!(roots, [parent.header.state_root; 2]);
+        assert!(all_rows(&replica) == before);
         assert!(replica.retirement_height() <= parent.header.height);
     }
     block.entries.clone()

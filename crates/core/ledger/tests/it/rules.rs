@@ -9,7 +9,7 @@
 use crate::common;
 use crate::random;
 
-use common::snapshots;
+use common::all_rows;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::block::build_trees;
 use kanjo_types::Table;
@@ -26,7 +26,7 @@ const CASES: u64 = crate::common::cases(400) as u64;
 /// Returns the ledger right after the genesis.
 fn fresh(run: &Run) -> Ledger {
     let mut ledger = Ledger::new(&run.chain.genesis);
-    ledger.redo(&run.chain.blocks[0], |_| true);
+    ledger.redo(&run.chain.blocks[0]);
     ledger
 }
 
@@ -46,7 +46,7 @@ fn play_again(run: &Run, ledger: &mut Ledger, first: usize) {
         ledger.end_block();
         assert_eq!(ledger.next_due_ms(), executed.next_due_ms);
     }
-    assert!(snapshots(ledger) == snapshots(&run.chain.ledger), "the same rows at the end");
+    assert!(all_rows(ledger) == all_rows(&run.chain.ledger), "the same rows at the end");
 }
 
 /// Asserts that omitting failed and refused transactions does not change the other results.
@@ -71,11 +71,10 @@ fn play_without_failures(run: &Run) {
     assert_eq!(build_trees(&ledger).root(), last.header.state_root);
 }
 
-/// Recovers from partition checkpoints of different heights and the log, then re-executes the
-/// remaining blocks.
+/// Recovers from an earlier flush and the log, then re-executes the remaining blocks.
 fn restart(run: &Run, history: &History) {
     let cut = usize::from(history.restart_after) % run.chain.blocks.len();
-    let mut restored = run.checkpoints.restart(&run.chain, cut);
+    let mut restored = run.chain.restart(cut);
     assert_eq!(build_trees(&restored).root(), run.chain.blocks[cut].header.state_root);
     restored.audit_supply().expect("balances add up after a restart");
     let next_due_ms = cut.checked_sub(1).map(|last| run.executed[last].next_due_ms);
@@ -93,6 +92,13 @@ fn play_and_roll_back(run: &Run, history: &History) {
     assert_eq!(build_trees(&ledger).root(), run.chain.blocks[cut].header.state_root);
     let next_due_ms = cut.checked_sub(1).map(|last| run.executed[last].next_due_ms);
     assert_eq!(ledger.next_due_ms(), next_due_ms.flatten(), "timer queue after a rollback");
+}
+
+/// Re-executes all blocks with late flushes, rollbacks and restarts.
+fn play_with_failovers(run: &Run, history: &History) {
+    let inputs: Vec<_> = run.executed.iter().map(|executed| &executed.items[..]).collect();
+    let bytes = [0, 0, 30_000, usize::MAX][usize::from(history.restart_after) % 4];
+    common::failover::replay(&run.chain, &inputs, &history.events, bytes);
 }
 
 /// Coverage statistics, which reveal a generator that exercises too little.
@@ -155,6 +161,7 @@ fn random_histories_keep_all_invariants() {
         coverage.borrow_mut().add(&run);
         coverage.borrow_mut().loss_checks += run.check_losses();
         play_and_roll_back(&run, &history);
+        play_with_failovers(&run, &history);
         play_without_failures(&run);
         restart(&run, &history);
         Ok(())

@@ -3,7 +3,7 @@
 
 use crate::batch::{BLOCK, Fixture, USERS};
 use crate::common::split::{TestThreads, execute_split, random_split};
-use crate::common::{cases, snapshots};
+use crate::common::{all_rows, cases};
 use kanjo_ledger::block::sub_blocks;
 use kanjo_ledger::{Parallelism, VerifiedTransaction};
 use kanjo_types::sub_chain::SubChains;
@@ -95,7 +95,7 @@ proptest! {
         let fixture = Fixture::new();
         let payments: Vec<_> = payments.into_iter().map(|it| admit(&fixture, it)).collect();
         let (mut serial, mut split) = (fixture.ledger(), fixture.chain.ledger);
-        let before = snapshots(&split);
+        let before = all_rows(&split);
         split.enable_undo(0);
         let threads = &TestThreads { inline_max, ..TestThreads::default() };
         let results = [(&mut serial, SubChains::default()), (&mut split, random_split(Hash(seed)))];
@@ -103,10 +103,10 @@ proptest! {
             ledger.begin_block(BLOCK);
             let parallelism = Parallelism { sub_chains, threads };
             let outcomes = execute_split(ledger, BLOCK, 3, &payments, parallelism);
-            (outcomes, ledger.block_work(), ledger.end_block().leaves, snapshots(ledger))
+            (outcomes, ledger.block_work(), ledger.end_block().leaves, all_rows(ledger))
         });
         prop_assert!(found == expected);
         split.rollback(0).unwrap();
-        prop_assert!(snapshots(&split) == before);
+        prop_assert!(all_rows(&split) == before);
     }
 }

@@ -7,7 +7,6 @@ use crate::common;
 use crate::random::tables;
 pub use crate::random::tables::*;
 
-use common::checkpoints::Checkpoints;
 use common::{Chain, KeySet, START_MS, body, empty_genesis, genesis_user};
 use kanjo_ledger::BlockContext;
 use kanjo_types::record::RowKey;
@@ -167,8 +166,8 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// Runs random writes. Some transactions are also executed by a ledger recovered from fuzzy
-    /// checkpoints and the log, which must give the same result. Deleted rows are retired.
+    /// Runs random writes. Some transactions are also executed by a ledger recovered from a
+    /// store and the log, which must give the same result. Deleted rows are retired.
     #[test]
     fn writes_match_the_model_across_restarts(
         transactions in proptest::collection::vec(proptest::collection::vec(change(), 1..5), 1..40),
@@ -177,7 +176,6 @@ proptest! {
         let mut bench = Fixture::new();
         prop_assert_eq!(bench.run(vec![create("t", definition())]).result, ResultCode::Ok);
         let mut model = Model::new();
-        let mut copies = Checkpoints::none();
         for (number, changes) in transactions.iter().enumerate() {
             bench.now_ms += u64::from(turns[number] % 3) * 86_400_000;
             let expected = apply_to_model(&model, changes);
@@ -186,7 +184,7 @@ proptest! {
             let signed = bench.sign(vec![operation]);
             let verified = bench.chain.admit(&signed).expect("well formed");
             let last = bench.chain.blocks.len() - 1;
-            let restarted = (number % 7 == 6).then(|| copies.restart(&bench.chain, last));
+            let restarted = (number % 7 == 6).then(|| bench.chain.restart(last));
             let entry = bench.chain.block(bench.now_ms, std::slice::from_ref(&verified)).remove(0);
             let entry = entry.expect("recorded");
             if let Some(mut ledger) = restarted {
@@ -201,7 +199,9 @@ proptest! {
             prop_assert_eq!(entry.result, expected.as_ref().err().copied().unwrap_or(ResultCode::Ok));
             model = expected.unwrap_or(model);
             prop_assert_eq!(&bench.rows(), &model);
-            copies.take(&bench.chain, &turns, number);
+            if turns[number] < 10 {
+bench.chain.keep_store();
+}
         }
     }
 }
@@ -217,7 +217,7 @@ fn a_restarted_leader_refuses_a_duplicate_in_its_first_block() {
     let signed = bench.sign(vec![bench.write(insert(2))]);
     let verified = bench.chain.admit(&signed).expect("well formed");
     let last = bench.chain.blocks.len() - 1;
-    let mut restarted = Checkpoints::none().restart(&bench.chain, last);
+    let mut restarted = bench.chain.restart(last);
     let context = BlockContext { height: last as u64 + 1, time_ms: START_MS };
     let entry = restarted.execute(context, 0, &verified).expect("recorded");
     assert_eq!(entry.result, ResultCode::NotUnique);

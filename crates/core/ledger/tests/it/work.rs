@@ -1,15 +1,13 @@
 //! Tests of the work budgets, and of work that the ledger does later: due schedules and the purge
 //! of dropped tables.
 
-use crate::common::checkpoints::Checkpoints;
+use crate::common::replica::Replica;
 use crate::common::rules::used;
-use crate::common::{START_MS, empty_genesis, genesis_token, genesis_wallet, snapshots};
+use crate::common::{START_MS, all_rows, empty_genesis, genesis_token, genesis_wallet};
 use crate::tables::{Fixture, TABLE, create, definition, unique, values};
 use bytes::Bytes;
 use kanjo_ledger::block::validate::{BlockMismatch, check_block, reexecute};
-use kanjo_ledger::{
-    BLOCK_WORK_MAX, BlockContext, Ledger, TRANSACTION_WORK_MAX, VerifiedTransaction,
-};
+use kanjo_ledger::{BLOCK_WORK_MAX, BlockContext, TRANSACTION_WORK_MAX, VerifiedTransaction};
 use kanjo_types::expression::{Expression, Step};
 use kanjo_types::money::{OnInsufficientFunds, Recurrence, SCHEDULE_FAILURES_MAX};
 use kanjo_types::outcome::Refusal;
@@ -34,8 +32,8 @@ fn admitted(fixture: &Fixture, all: &[SignedTransaction]) -> Vec<VerifiedTransac
 }
 
 /// Returns the ledger as a restart would recover it, and the context of the next block.
-pub fn restarted(fixture: &Fixture) -> (Ledger, BlockContext) {
-    let ledger = Checkpoints::none().restart(&fixture.chain, fixture.chain.blocks.len() - 1);
+pub fn restarted(fixture: &Fixture) -> (Replica, BlockContext) {
+    let ledger = fixture.chain.restart(fixture.chain.blocks.len() - 1);
     (ledger, BlockContext { height: fixture.chain.height() + 1, time_ms: START_MS })
 }
 
@@ -148,12 +146,12 @@ fn a_dropped_table_is_purged_in_steps_and_its_slots_stay_charged() {
         let entries = &fixture.chain.blocks.last().unwrap().entries;
         assert!(entries.len() == 1 && entries[0].result.is_ok() && entries[0].rows.len() <= 1_100);
         for _ in 0..2 {
-            ledger.rollback(context.height - 1).expect("in the undo log");
+            ledger.rollback(context.height - 1);
             ledger.begin_block(context);
             assert!(ledger.run_timers(context) == *entries);
             ledger.end_block();
         }
-        assert!(snapshots(&ledger) == snapshots(&fixture.chain.ledger));
+        assert!(all_rows(&ledger) == all_rows(&fixture.chain.ledger));
     }
     assert_eq!(fixture.chain.height(), 3 + 2);
     let ledger = &fixture.chain.ledger;

@@ -7,20 +7,24 @@
     clippy::indexing_slicing
 )]
 
-pub mod checkpoints;
 pub mod cluster;
 mod dates;
 mod dry_run;
+pub mod failover;
 mod freezes;
 mod journal;
+pub mod replica;
 pub mod rules;
 pub mod split;
 
+use kanjo_cache::{Kind, MemoryStore};
 use kanjo_ledger::block::{build_trees, genesis_block, roots};
 use kanjo_ledger::ops::money::reversal::inclusion;
+use kanjo_ledger::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
+use kanjo_ledger::state::table;
 use kanjo_ledger::{
-    BlockContext, Ledger, NoticeError, Parallelism, PartitionSnapshot, PreparedTransaction,
-    VerifiedTransaction, prepare, verify,
+    BlockContext, Ledger, NoticeError, Parallelism, PreparedTransaction, VerifiedTransaction,
+    prepare, verify,
 };
 use kanjo_proof::account_statement::StatementVersion;
 use kanjo_proof::merkle;
@@ -34,8 +38,8 @@ use kanjo_types::id::PaymentId;
 use kanjo_types::journal::{PostingIndex, StateJournal};
 use kanjo_types::membership::{Notice, NoticeSignature};
 use kanjo_types::money::ReversalEvidence;
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::PaymentRequestStatus;
-use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::{
     Block, Entry, ImpliedKeys, Location, Row, decode_block, encode_block, paying_states,
@@ -45,6 +49,7 @@ use kanjo_types::{
     Access, Amount, ChainId, Genesis, Hash, KeySignature, Operation, Policy, Record, ResultCode,
     SignedTransaction, Table, TransactionBody, TransactionId, UserId, codec,
 };
+use replica::Replica;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -159,18 +164,35 @@ pub fn effects(entry: &Entry) -> usize {
     entry.rows.iter().filter(|row| !matches!(row.record, Record::Quota(_))).count()
 }
 
-pub fn snapshots(ledger: &Ledger) -> Vec<PartitionSnapshot> {
-    (0..64).map(|partition| ledger.snapshot(partition)).collect()
+/// The rows of all tables, in the order of their slots.
+#[derive(PartialEq)]
+pub struct Rows(Vec<UserRow>, Vec<WalletRow>, Vec<TokenRow>, Vec<StateRow>, Vec<AuxiliaryRow>);
+
+pub fn all_rows(ledger: &Ledger) -> Rows {
+    fn of<R: table::Row>(table: &table::Table<R>) -> Vec<R> {
+        let partitions = 0..if table.is_empty() { 0 } else { 64 };
+        let rows: Vec<R> = partitions.flat_map(|it| table.rows(it)).cloned().collect();
+        assert_eq!(rows.len(), table.len());
+        rows
+    }
+    let auxiliary = Table::AUXILIARY.iter().flat_map(|it| of(ledger.auxiliary(*it))).collect();
+    let (users, wallets) = (of(ledger.users()), of(ledger.wallets()));
+    Rows(users, wallets, of(ledger.tokens()), of(ledger.states()), auxiliary)
 }
 
-/// The ledger under test, a second ledger that only redoes its blocks, and the history so far.
+/// The ledger under test, which has all its rows in memory, two ledgers that must agree with it,
+/// and the history so far.
 pub struct Chain {
     pub genesis: Genesis,
     pub ledger: Ledger,
     pub tree: StateTree,
-    pub redone: Ledger,
-    /// A ledger that executes every block with a transfer under a random split.
-    split: Ledger,
+    /// A ledger that only redoes the blocks.
+    pub redone: Replica,
+    /// A ledger that executes every block under a random split, and caches nothing: it is flushed
+    /// after every block, and trimmed after every transaction.
+    uncached: Replica,
+    /// Copies of its store, by height.
+    stores: BTreeMap<u64, MemoryStore>,
     pub blocks: Vec<Block>,
     /// The number of timer transactions in the last block.
     pub due: usize,
@@ -197,17 +219,17 @@ impl Chain {
         let (block, ledger, tree) = genesis_block(&genesis);
         let decoded = decode_block(&encode_block(&block), genesis.chain_id()).expect("decodes");
         assert_eq!(decoded, block, "the genesis block survives its encoding");
-        let [redone, split] = [(); 2].map(|()| {
-            let mut ledger = Ledger::new(&genesis);
-            ledger.redo(&decoded, |_| true);
-            ledger
+        let [redone, mut uncached] = [usize::MAX, 0].map(|bytes| {
+            Replica::recover(&genesis, MemoryStore::default(), bytes, std::slice::from_ref(&block))
         });
+        uncached.flush(0);
         let mut chain = Self {
             genesis,
             ledger,
             tree,
             redone,
-            split,
+            uncached,
+            stores: BTreeMap::new(),
             blocks: Vec::new(),
             due: 0,
             work: 0,
@@ -283,33 +305,30 @@ impl Chain {
             entries.extend(executed.iter().flatten().cloned());
             outcomes.extend(executed);
         }
-        let split_leaves = self.repeat_split(context, transactions, &outcomes);
-        self.finish(context, entries, split_leaves);
+        self.repeat_uncached(context, transactions, &outcomes, &entries[..self.due]);
+        self.finish(context, entries);
         outcomes
     }
 
-    /// Repeats a block that has a transfer under a random split, and returns the changed leaves.
-    fn repeat_split(
+    /// Repeats a block on the uncached ledger, under a random split.
+    fn repeat_uncached(
         &mut self,
         context: BlockContext,
         transactions: &[VerifiedTransaction],
         expected: &[Result<Entry, RefusalError>],
-    ) -> Option<Vec<LeafUpdate>> {
-        let is_transfer = |it: &&VerifiedTransaction| {
-            matches!(it.prepared().transaction().body.operations[..], [Operation::Transfer { .. }])
-        };
-        let sub_chains =
-            split::random_split(transactions.iter().find(is_transfer)?.prepared().id().0);
+        due: &[Entry],
+    ) {
+        let seed = transactions.first().map_or(Hash::ZERO, |it| it.prepared().id().0);
+        let sub_chains = split::random_split(seed);
         let transactions: Vec<_> =
             transactions.iter().map(|it| self.with_headers(it.clone())).collect();
-        let ledger = &mut self.split;
+        let ledger = &mut self.uncached;
         ledger.begin_block(context);
-        let due = ledger.run_timers(context).len();
+        assert!(ledger.run_timers(context) == due, "the same timers fire without a cache");
         let parallelism = Parallelism { sub_chains, threads: &split::TestThreads::default() };
-        let found = split::execute_split(ledger, context, due, &transactions, parallelism);
-        assert!(found == expected, "{sub_chains:?} give the serial results");
+        let found = split::execute_split(ledger, context, due.len(), &transactions, parallelism);
+        assert!(found == expected, "{sub_chains:?} without a cache give the serial results");
         assert_eq!(ledger.block_work(), self.ledger.block_work());
-        Some(ledger.end_block().leaves)
     }
 
     /// Executes a block of member notices. Rejected notices leave no trace.
@@ -321,29 +340,26 @@ impl Chain {
         let context = BlockContext { height: self.height() + 1, time_ms };
         self.ledger.begin_block(context);
         let mut entries = self.ledger.run_timers(context);
+        self.repeat_uncached(context, &[], &[], &entries);
         let mut outcomes = Vec::new();
         for (notice, statements) in notices {
             let position = u32::try_from(entries.len()).unwrap();
             let before = Arc::clone(self.ledger.membership());
-            let (notice, statements) = (notice.clone(), statements.clone());
-            let outcome = self.ledger.apply_notice(context, position, notice, statements);
+            let [outcome, repeated] = [&mut self.ledger, &mut self.uncached.ledger]
+                .map(|it| it.apply_notice(context, position, notice.clone(), statements.clone()));
+            assert!(outcome == repeated, "a notice has the same result without a cache");
             match &outcome {
                 Ok(entry) => entries.push(entry.clone()),
                 Err(_) => assert_eq!(*self.ledger.membership(), before, "nothing changes"),
             }
             outcomes.push(outcome);
         }
-        self.finish(context, entries, None);
+        self.finish(context, entries);
         outcomes
     }
 
     /// Ends a block and checks all invariants.
-    fn finish(
-        &mut self,
-        context: BlockContext,
-        entries: Vec<Entry>,
-        split_leaves: Option<Vec<LeafUpdate>>,
-    ) {
+    fn finish(&mut self, context: BlockContext, entries: Vec<Entry>) {
         let time_ms = context.time_ms;
         let roots = roots(&entries);
         self.work = self.ledger.block_work();
@@ -368,16 +384,13 @@ impl Chain {
         };
         let certificate = Certificate { epoch: 0, votes: Vec::new() };
         let block = Block { header, certificate, entries, genesis_rows: Vec::new() };
-        match split_leaves {
-            Some(leaves) => assert!(leaves == effects.leaves, "a split changes the same leaves"),
-            None => drop(self.split.redo(&block, |_| true)),
-        }
-        let changed = self.check_block(&block);
-        // Redo must report exactly the trees that changed.
-        let keys = effects.leaves.iter().map(|leaf| (leaf.table, leaf.partition));
-        let expected: BTreeSet<_> =
-            keys.filter(|(table, _)| *table != Table::WalletStates).collect();
-        assert_eq!(changed, expected);
+        let repeated = self.uncached.end_block();
+        assert!(repeated.leaves == effects.leaves, "the same leaves change without a cache");
+        assert_eq!((&repeated.supply, &repeated.fees), (&block.header.supply, &block.header.fees));
+        assert_eq!(self.uncached.trees.root(), block.header.state_root, "without a cache");
+        self.uncached.flush(context.height);
+        assert_eq!(self.uncached.backing().usage().bytes, 0, "nothing stays cached");
+        assert!(self.check_block(&block) == effects.leaves, "redo changes the same leaves");
         self.blocks.push(block);
         self.check_state();
     }
@@ -396,8 +409,8 @@ impl Chain {
         heights.into_iter().filter_map(hash).collect()
     }
 
-    /// Checks a block, redoes it, and returns the tables and partitions that the redo changed.
-    fn check_block(&mut self, block: &Block) -> BTreeSet<(Table, u16)> {
+    /// Checks a block, redoes it, and returns the leaves that the redo changed.
+    fn check_block(&mut self, block: &Block) -> Vec<LeafUpdate> {
         for (position, entry) in (0u32..).zip(&block.entries) {
             self.check_entry(entry, Location { height: block.header.height, position });
             self.freezes.check(entry);
@@ -408,7 +421,8 @@ impl Chain {
         assert!(tokens.is_sorted_by(|a, b| a.token < b.token), "supplies by ascending token");
         let decoded = decode_block(&encode_block(block), self.chain()).expect("decodes");
         assert_eq!(&decoded, block, "a block survives its encoding");
-        self.redone.redo(&decoded, |_| true).into_iter().collect()
+        self.redone.redo(&decoded);
+        self.redone.take_leaves()
     }
 
     fn check_entry(&mut self, entry: &Entry, at: Location) {
@@ -502,7 +516,7 @@ impl Chain {
 
     /// Checks the supply and the money invariants, and at some heights the trees and the redone
     /// ledger.
-    fn check_state(&self) {
+    fn check_state(&mut self) {
         self.ledger.audit_supply().expect("balances add up");
         rules::check(&self.ledger);
         if self.height().is_multiple_of(self.compared_every) {
@@ -510,16 +524,23 @@ impl Chain {
         }
     }
 
-    /// Compares the incrementally updated trees with trees built in bulk, and the ledger with the
-    /// redone one.
-    pub fn compare(&self) {
+    /// Compares the incrementally updated trees with trees built in bulk, the ledger with the
+    /// redone one, and what that stores with what the uncached one does.
+    pub fn compare(&mut self) {
         self.redone.audit_supply().expect("balances add up after redo");
         assert_eq!(self.tree.root(), build_trees(&self.ledger).root(), "trees");
         assert_eq!(self.tree.root(), self.blocks.last().unwrap().header.state_root);
-        assert!(snapshots(&self.ledger) == snapshots(&self.redone), "redo gives the same rows");
+        assert!(all_rows(&self.ledger) == all_rows(&self.redone), "redo gives the same rows");
         assert_eq!(self.ledger.next_due_ms(), self.redone.next_due_ms(), "agenda");
         assert_eq!(self.ledger.membership(), self.redone.membership(), "membership");
-        assert_eq!(PARTITIONS, 64);
+        self.redone.flush(self.height());
+        // The redone ledger's trees are not updated, and its head also counts empty blocks.
+        let skipped = [Kind::Groups, Kind::TreesHead, Kind::LedgerHead].map(|kind| kind as u8);
+        let [redone, uncached] = [&self.redone, &self.uncached].map(|it| {
+            Vec::from_iter(it.store.entries().into_iter().filter(|it| !skipped.contains(&it.0[0])))
+        });
+        let difference = redone.iter().zip(&uncached).find(|(one, other)| one != other);
+        assert_eq!((difference, redone.len()), (None, uncached.len()), "redo stores the same");
     }
 }
 

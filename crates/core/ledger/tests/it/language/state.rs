@@ -120,7 +120,7 @@ impl ScenarioState {
             return TokenId(number.parse().unwrap());
         }
         let tokens = self.chain().ledger.tokens();
-        let found = tokens.rows(0).iter().find(|row| row.record.symbol == symbol);
+        let found = tokens.rows(0).find(|row| row.record.symbol == symbol);
         found.map_or(TokenId(999), |row| row.record.id)
     }
 

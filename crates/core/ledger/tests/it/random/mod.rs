@@ -114,8 +114,8 @@ pub struct TransactionPlan {
 #[derive(Debug, Clone)]
 pub struct History {
     pub blocks: Vec<(u64, Vec<TransactionPlan>)>,
-    /// For each partition, the block after which it is checkpointed for the restart.
-    pub checkpoint_schedule: Vec<u8>,
+    /// What happens after each block of a [replay](crate::common::failover::replay).
+    pub events: Vec<u8>,
     /// The block after which the ledger is restarted.
     pub restart_after: u8,
     /// The token that most operations use.
@@ -198,13 +198,8 @@ pub fn histories() -> impl Strategy<Value = History> {
     ];
     let blocks =
         prop::collection::vec((gap, prop::collection::vec(transaction_plans(), 0..9)), 1..48);
-    let checkpoint_schedule = prop::collection::vec(0..50u8, 64);
-    (blocks, checkpoint_schedule, any::<u8>(), 1..=TOKENS).prop_map(
-        |(blocks, checkpoint_schedule, restart_after, focus)| History {
-            blocks,
-            checkpoint_schedule,
-            restart_after,
-            focus,
-        },
-    )
+    let events = prop::collection::vec(0..50u8, 64);
+    (blocks, events, any::<u8>(), 1..=TOKENS).prop_map(|(blocks, events, restart_after, focus)| {
+        History { blocks, events, restart_after, focus }
+    })
 }

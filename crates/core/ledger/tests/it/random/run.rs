@@ -2,7 +2,6 @@
 
 use super::banking::BANKS;
 use super::{History, Kind, Plan, TOKENS, TransactionPlan, USERS};
-use crate::common::checkpoints::Checkpoints;
 use crate::common::{self, Chain, KeySet, START_MS};
 use kanjo_ledger::{BlockContext, VerifiedTransaction};
 use kanjo_types::money::{
@@ -32,8 +31,6 @@ pub struct ExecutedBlock {
 pub struct Run {
     pub chain: Chain,
     pub executed: Vec<ExecutedBlock>,
-    /// The partition checkpoints taken so far.
-    pub checkpoints: Checkpoints,
     /// For each kind of operation, how often it occurred in a successful transaction.
     pub done: BTreeMap<Kind, u32>,
     pub users: Vec<UserId>,
@@ -127,17 +124,8 @@ impl Run {
             .collect();
         let id = |sets: &Vec<KeySet>| UserId::derive(chain.chain(), &sets[0].access, 0);
         let users = key_sets.iter().map(id).collect();
-        let (executed, checkpoints, done) = (Vec::new(), Checkpoints::none(), BTreeMap::new());
-        Self {
-            chain,
-            executed,
-            checkpoints,
-            done,
-            users,
-            key_sets,
-            delay_unit_ms: super::SECOND_MS,
-            salt: 0,
-        }
+        let (executed, done) = (Vec::new(), BTreeMap::new());
+        Self { chain, executed, done, users, key_sets, delay_unit_ms: super::SECOND_MS, salt: 0 }
     }
 
     pub fn user(&self, number: u8) -> UserId {
@@ -397,7 +385,9 @@ pub fn run(history: &History) -> Run {
         }
         run.block(time_ms, admitted);
         run.count(&admitted_plans);
-        run.checkpoints.take(&run.chain, &history.checkpoint_schedule, number);
+        if history.events[number] < 8 {
+            run.chain.keep_store();
+        }
     }
     run.chain.compare();
     run
