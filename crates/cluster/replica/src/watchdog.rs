@@ -94,7 +94,7 @@ pub enum StepDown {
     FutureBlock,
     /// Its log or its certificates are not being written. The followers could still commit its
     /// entries, but it votes at most [`VOTES_AHEAD`](crate::finality::VOTES_AHEAD) heights beyond
-    /// the certificates on its disk, so payments would stall.
+    /// the certificates on its disk, so payments would stall. Or its execution waits for a flush.
     #[error("its disk has stalled")]
     DiskStalled,
 }
@@ -114,7 +114,7 @@ pub struct Observation<'a> {
     pub membership: &'a Membership,
     /// The lowest height that is not final on this member.
     pub next_final: u64,
-    /// The lowest final height whose entry or certificate waits for the disk.
+    /// The lowest height whose entry, certificate or execution waits for the disk.
     pub unpersisted: Option<u64>,
     /// The time of the newest final block.
     pub last_block_ms: u64,
@@ -238,7 +238,9 @@ impl Watchdog {
         }
         self.started_ms.get_or_insert(now_ms);
         self.leader = raft.leader.filter(|leader| *leader != seen.me);
-        self.can_sign = seen.can_sign;
+        let is_disk_stalled = self.observe_disk(seen, now_ms);
+        // If all disks stall, nobody is replaceable, and so one member remains the leader.
+        self.can_sign = seen.can_sign && !is_disk_stalled;
         let has_advanced =
             std::mem::replace(&mut self.next_final, seen.next_final) < seen.next_final;
         self.reach_targets();
@@ -247,7 +249,7 @@ impl Watchdog {
         // since its log is longest, and then commit nothing, since followers refuse that block.
         let has_future_block = self.uncommitted.is_some_and(|(_, at_ms)| clock.is_future(at_ms));
         let distrust = clock.block_time_ms(0).err();
-        let yields_for_disk = self.observe_disk(seen, now_ms) && self.is_replaceable(seen, now_ms);
+        let yields_for_disk = is_disk_stalled && self.is_replaceable(seen, now_ms);
         let may_campaign = distrust.is_none() && !has_future_block && !yields_for_disk;
         if raft.role != Role::Leader {
             self.term = None;

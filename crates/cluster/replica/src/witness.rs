@@ -10,9 +10,9 @@ use kanjo_types::membership::Membership;
 use kanjo_types::stored::Block;
 use std::sync::Arc;
 
-/// Maximum number of heights between two checkpoints of a witness, which bounds the work of a
+/// Maximum number of heights between two flushes of a witness, which bounds the work of a
 /// restart.
-pub const CHECKPOINT_INTERVAL: u64 = 8_192;
+pub const FLUSH_INTERVAL: u64 = 8_192;
 
 /// The rows of a block are not those that its header commits to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

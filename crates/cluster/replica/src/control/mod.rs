@@ -124,6 +124,9 @@ pub trait Host: Send + Sync + 'static {
     /// Returns the height and the time, in milliseconds, of the newest block that readers see.
     fn tip(&self) -> (u64, u64);
 
+    /// Returns whether execution waits for a flush that is being written.
+    fn waits_for_flush(&self) -> bool;
+
     /// Runs `work` on the ledger clock, advanced to the present.
     fn with_clock<T>(&self, work: impl FnOnce(&mut LedgerClock) -> T) -> T;
 

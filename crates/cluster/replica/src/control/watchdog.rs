@@ -104,7 +104,7 @@ impl<H: Host> WatchdogTask<H> {
         }
     }
 
-    /// Returns the lowest height up to `tip` that waits for the disk.
+    /// Returns the lowest height that waits for the disk.
     fn unpersisted(&self, tip: u64) -> Option<u64> {
         let state = self.host.state();
         // A full disk does not count as a stall, because the manager transfers leadership for it.
@@ -113,7 +113,9 @@ impl<H: Host> WatchdogTask<H> {
             self.raft.is_disk_full() || state.certificates_blocked.load(Ordering::Acquire);
         let height = state.persisted_to.load(Ordering::Acquire);
         // The genesis is the tip even before it has a certificate.
-        (height <= tip && tip > 0 && !is_full).then_some(height)
+        let awaits_certificate = height <= tip && tip > 0 && !is_full;
+        // A sequencer that waits makes no block that could stall, and cannot hand over either.
+        (awaits_certificate || self.host.waits_for_flush()).then_some(height)
     }
 
     fn examine_log(&self, raft: &RaftStatus) {

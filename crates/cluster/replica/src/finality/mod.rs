@@ -211,8 +211,8 @@ pub enum Action<B: Batch, P> {
     /// Advance the tip to the height that has just become final. No batch waits for it, because it
     /// is the genesis or this node is a witness.
     AdvanceTip {
-        /// The membership that a witness must checkpoint now, if any.
-        checkpoint: Option<Arc<Membership>>,
+        /// The membership that a witness must flush now, if any.
+        flush: Option<Arc<Membership>>,
     },
     /// A certificate gained votes.
     UpdateCertificate {
@@ -347,8 +347,8 @@ pub struct Finality<B: Batch, P> {
     barriers: Vec<B::Barrier>,
     /// The term of the newest committed blank entry that this node appended as leader.
     own_blank: Option<u64>,
-    /// On a witness: the height of its last checkpoint.
-    checkpointed_at: u64,
+    /// On a witness: the height of its last flush.
+    flushed_at: u64,
     actions: VecDeque<Action<B, P>>,
 }
 
@@ -394,7 +394,7 @@ impl<B: Batch, P> Finality<B, P> {
             next_vote: next,
             barriers: Vec::new(),
             own_blank: None,
-            checkpointed_at: tip,
+            flushed_at: tip,
             actions: entered.into_iter().collect(),
         }
     }

@@ -349,10 +349,10 @@ fn a_witness_takes_memberships_from_rows_that_the_header_commits_to() {
     fixture.vote(1, 1, change.hash());
     let certified = fixture.vote(3, 1, change.hash());
     let remembered = certified.iter().find_map(|action| match action {
-        Action::AdvanceTip { checkpoint: remembers } => remembers.clone(),
+        Action::AdvanceTip { flush: remembers } => remembers.clone(),
         _ => None,
     });
-    assert_eq!(remembered, Some(after), "the witness checkpoints the change");
+    assert_eq!(remembered, Some(after), "the witness flushes the change");
 
     // The same rows under a header that does not commit to them.
     let chain = fixture.genesis.chain_id();

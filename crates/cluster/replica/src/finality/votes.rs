@@ -173,7 +173,7 @@ impl<B: Batch, P> Finality<B, P> {
         }
         let created = self.memberships.get(&(height + 1));
         self.actions.extend(created.map(|membership| Action::EnterEpoch(membership.epoch)));
-        let checkpoint = self.witness_checkpoint(height, newest == Some(height + 1));
+        let flush = self.witness_flush(height, newest == Some(height + 1));
         self.request_votes();
         loop {
             match self.waiting.front() {
@@ -182,19 +182,19 @@ impl<B: Batch, P> Finality<B, P> {
                 }
                 Some(next) if next.needs < height => self.release_next(false),
                 // No batch waits for the genesis, or for any height on a witness.
-                _ => return self.emit(Action::AdvanceTip { checkpoint }),
+                _ => return self.emit(Action::AdvanceTip { flush }),
             }
         }
     }
 
-    /// Returns the membership that a witness must checkpoint now that `height` is final: after a
+    /// Returns the membership that a witness must flush now that `height` is final: after a
     /// membership change, and periodically to record its progress.
-    fn witness_checkpoint(&mut self, height: u64, is_changed: bool) -> Option<Arc<Membership>> {
-        let is_due = height >= self.checkpointed_at + witness::CHECKPOINT_INTERVAL;
+    fn witness_flush(&mut self, height: u64, is_changed: bool) -> Option<Arc<Membership>> {
+        let is_due = height >= self.flushed_at + witness::FLUSH_INTERVAL;
         if !self.is_witness || !(is_changed || is_due) {
             return None;
         }
-        self.checkpointed_at = height;
+        self.flushed_at = height;
         self.membership_at(height + 1).cloned()
     }
 

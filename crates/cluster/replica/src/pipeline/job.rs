@@ -2,6 +2,7 @@
 
 use crate::pipeline::run_queue::TRANSFER_US;
 use crate::pipeline::submission::Submission;
+use kanjo_cache::Prefetch;
 use kanjo_ledger::admission::AuthorKeys;
 use kanjo_ledger::{
     Ledger, PreparedTransaction, SignatureMismatch, VerifiedTransaction, verify_one,
@@ -9,6 +10,7 @@ use kanjo_ledger::{
 use kanjo_types::Hash;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
+use parking_lot::{RwLock, RwLockReadGuard};
 use std::sync::Arc;
 
 /// A job after signature verification.
@@ -76,8 +78,10 @@ impl Item {
         }
     }
 
+    /// Returns the transaction if its signatures are valid.
     #[inline]
-    pub(crate) fn verified(&self) -> Option<&VerifiedTransaction> {
+    #[must_use]
+    pub fn verified(&self) -> Option<&VerifiedTransaction> {
         match self {
             Self::Verified(verified) => Some(verified),
             _ => None,
@@ -121,6 +125,29 @@ impl NeedsRecheck {
         };
         verified.map_err(|refused| invalid.unwrap_or(refused))
     }
+}
+
+/// Reads from the state store what `transactions` will need, and returns a read lock on the ledger.
+/// No lock is held while the disk works. For `limits`, see [`kanjo_ledger::State::predict_reads`].
+pub fn prefetch<'a, 't>(
+    ledger: &'a RwLock<Ledger>,
+    transactions: impl Iterator<Item = &'t PreparedTransaction> + Clone,
+    limits: (u64, usize),
+) -> RwLockReadGuard<'a, Ledger> {
+    let name = |prefetch: &mut Prefetch| {
+        let ledger = ledger.read();
+        ledger.warm(transactions.clone());
+        transactions.clone().for_each(|it| ledger.predict_reads(it, limits, prefetch));
+        ledger
+    };
+    let mut prefetch = Prefetch::default();
+    let locked = name(&mut prefetch);
+    if prefetch.is_empty() {
+        return locked;
+    }
+    drop(locked);
+    prefetch.read();
+    name(&mut prefetch)
 }
 
 /// Refuses expired and duplicate transactions, and those of suspended users, before their

@@ -6,13 +6,14 @@ use crate::finality::{self, ExecutedBlock};
 use crate::pipeline::encoding::{self, EncodedBody};
 use crate::pipeline::sequencer::{Batch, Origin, UnsealedBlock};
 use crate::pipeline::submission::Reply;
-use crate::storage::checkpoint::PartitionCheckpoint;
+use crate::storage::Tip;
 use bytes::Bytes;
+use kanjo_cache::{Flush, Kind};
 use kanjo_ledger::block::validate::BlockMismatch;
 use kanjo_ledger::block::{Roots, sub_blocks};
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::{LeafUpdate, StateTree};
+use kanjo_proof::{HistoryTree, Subtrees as _};
 use kanjo_types::Hash;
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header};
 use kanjo_types::invariant::narrow;
@@ -66,8 +67,8 @@ pub struct SealedBatch<S, A> {
     pub replies: Vec<Reply>,
     /// The answers to the queries.
     pub answers: A,
-    /// The checkpoints to write once the block is final.
-    pub checkpoints: Vec<PartitionCheckpoint>,
+    /// The flush to write once all earlier blocks are final.
+    pub flush: Option<Flush>,
     /// Barriers to notify once all blocks produced before them are committed.
     pub barriers: Vec<oneshot::Sender<()>>,
 }
@@ -115,13 +116,15 @@ pub struct Sealer {
     /// This node's member number, which local blocks carry as their producer.
     pub me: u16,
     /// The tree over all header hashes, which only this stage extends.
-    pub history: Arc<RwLock<AppendTree>>,
+    pub history: Arc<RwLock<HistoryTree>>,
     /// The state trees at `last`.
     pub trees: StateTree,
     /// The epoch of the membership that votes on the next height.
     pub epoch: u64,
     /// The last sealed header.
     pub last: SignedHeader,
+    /// Transactions in all blocks up to that one.
+    pub transactions: u64,
 }
 
 impl Sealer {
@@ -134,11 +137,16 @@ impl Sealer {
         batch: Batch<E::Query>,
         env: &mut E,
     ) -> SealedBatch<E::Summary, E::Answers> {
-        let Batch { block, replies, queries, mut checkpoints, barriers } = batch;
+        let Batch { block, replies, queries, mut flush, barriers } = batch;
         let block = block.map(|block| self.seal_block(block, env));
         let answers = env.answer(queries, &self.trees, &self.last);
-        checkpoints.iter_mut().for_each(|checkpoint| checkpoint.capture_base_levels(&self.trees));
-        SealedBatch { block, replies, answers, checkpoints, barriers }
+        if let Some(flush) = &mut flush {
+            flush.put(Kind::Tip, &Tip::at(&self.last.header, self.transactions));
+            self.trees.freeze(flush);
+            self.history.write().freeze(flush);
+        }
+        self.trees.trim();
+        SealedBatch { block, replies, answers, flush, barriers }
     }
 
     fn seal_block<E: Environment>(
@@ -177,6 +185,7 @@ impl Sealer {
         }
         self.last = SignedHeader { header: header.clone(), certificate };
         self.epoch = membership.epoch;
+        self.transactions += u64::from(header.transactions);
         SealedBlock {
             header,
             hash,

@@ -10,6 +10,9 @@
 //! While the [splitter](super::splitter) has split the chain, consecutive turns of transfers are
 //! executed together, on the threads of their sub-chains.
 //!
+//! Between two blocks it trims the cache, and begins a [flush](crate::storage::flush) if one is
+//! due. It waits if the next flush is due while the last is still being written.
+//!
 //! The driver performs the [actions](Sequencer::next_action) in a loop. It answers each
 //! [`Action::Receive`] with [`Sequencer::on_message`] or [`Sequencer::on_timeout`].
 //!
@@ -26,9 +29,9 @@ use crate::pipeline::splitter::{SplitPolicy, Splitter};
 use crate::pipeline::submission::{Reply, recorded, replayed};
 use crate::production::{Mode, ProductionState};
 use crate::storage::Tip;
-use crate::storage::checkpoint::{self, CheckpointBases, InFlightToken, PartitionCheckpoint};
 use bytes::Bytes;
 use kanjo_api::SubmitOutcome;
+use kanjo_cache::{Flush, Mark, Storage};
 use kanjo_ledger::block::chain::CommittedHeader;
 use kanjo_ledger::block::estimated_bytes;
 use kanjo_ledger::block::validate::{BlockMismatch, CheckedBlock, Reexecution};
@@ -51,6 +54,9 @@ use tokio::sync::oneshot;
 
 /// Interval at which the clock is checked while a timer is pending.
 const TIMER_POLL: Duration = Duration::from_millis(50);
+
+/// Interval at which an idle sequencer trims the cache, which readers fill too.
+const TRIM_POLL: Duration = Duration::from_millis(100);
 
 /// Maximum number of transactions in a block that closes early. More mean that the node is under
 /// load, where fewer and larger blocks leave more processor time for verification.
@@ -107,8 +113,8 @@ pub enum Message<Q> {
     Follow,
     /// A query to resolve at the next block boundary.
     Query(Q),
-    /// Checkpoint a partition at the next block boundary.
-    Checkpoint(u16, InFlightToken),
+    /// Begin no more flushes but a last one after [`Message::Stop`], for a fast restart.
+    FlushAtStop,
     /// Execute the jobs that are waiting, close the open block and stop.
     Stop,
 }
@@ -122,10 +128,17 @@ pub struct Batch<R> {
     pub replies: Vec<Reply>,
     /// The queries that were resolved after the block.
     pub queries: Vec<R>,
-    /// The partitions that were captured after the block.
-    pub checkpoints: Vec<PartitionCheckpoint>,
+    /// The ledger's changes up to the last block.
+    pub flush: Option<Flush>,
     /// Barriers to notify once all blocks produced before them are committed.
     pub barriers: Vec<oneshot::Sender<()>>,
+}
+
+impl<R> Default for Batch<R> {
+    fn default() -> Self {
+        let (block, replies, queries, flush, barriers) = Default::default();
+        Self { block, replies, queries, flush, barriers }
+    }
 }
 
 /// An executed block that is not sealed yet.
@@ -178,6 +191,9 @@ pub struct BlockLimits {
     pub bytes_max: usize,
     /// The settings for sub-chains.
     pub split: SplitPolicy,
+    /// The longest time between two flushes while the ledger changes. It bounds the work of a start
+    /// after a crash. `None` on a witness, whose ledger is not in the store.
+    pub flush_interval: Option<Duration>,
 }
 
 /// An action for the driver. `R` is the type of [resolved queries](Environment::Resolved).
@@ -186,6 +202,8 @@ pub enum Action<R> {
     Seal(Batch<R>),
     /// Wait for a message, at most until the given time. One that is queued comes before a timeout.
     Receive(Option<Instant>),
+    /// Let a moment pass without receiving, because the state store is behind.
+    Wait,
     /// The ledger has diverged from the cluster's: roll back to the last final block.
     Rollback(Divergence),
     /// The sequencer has stopped.
@@ -251,12 +269,13 @@ pub struct Sequencer<E: Environment> {
     pub env: E,
     /// The ledger, which others read between transactions.
     ledger: Arc<RwLock<Ledger>>,
-    /// The bases for incremental checkpoints; `None` on a single-node ledger.
-    bases: Option<Arc<CheckpointBases>>,
+    storage: Arc<Storage>,
+    /// The height and the time at which the last flush began.
+    flushed: (u64, Instant),
+    /// Whether [`Message::FlushAtStop`] has arrived.
+    flushes_at_stop: bool,
     limits: BlockLimits,
     next_height: u64,
-    /// Transactions in all blocks below `next_height`.
-    transactions: u64,
     last_time_ms: u64,
     /// The time of the earliest timer, as of the last block.
     due_ms: Option<u64>,
@@ -287,7 +306,6 @@ struct OpenBlock<Q> {
     expensive_time: Duration,
     replies: Vec<Reply>,
     queries: Vec<Q>,
-    snapshots: Vec<(u16, InFlightToken)>,
     barriers: Vec<oneshot::Sender<()>>,
 }
 
@@ -301,7 +319,6 @@ impl<Q> OpenBlock<Q> {
             expensive_time: Duration::ZERO,
             replies: Vec::new(),
             queries: Vec::new(),
-            snapshots: Vec::new(),
             barriers: Vec::new(),
         }
     }
@@ -310,7 +327,6 @@ impl<Q> OpenBlock<Q> {
         self.entries.is_empty()
             && self.replies.is_empty()
             && self.queries.is_empty()
-            && self.snapshots.is_empty()
             && self.barriers.is_empty()
     }
 
@@ -353,26 +369,28 @@ fn refuse(job: &mut CheckedJob, refusal: Refusal) {
 }
 
 impl<E: Environment> Sequencer<E> {
-    /// Creates a sequencer for `ledger`, which is at `tip`. A cluster member passes its checkpoint
-    /// `bases` and starts as a follower; a single node passes none and produces blocks at once.
+    /// Creates a sequencer for `ledger`, which is at `tip`. A single node `leads` and produces
+    /// blocks at once; a cluster member starts as a follower.
     pub fn new(
         env: E,
         ledger: Arc<RwLock<Ledger>>,
         tip: Tip,
         limits: BlockLimits,
-        bases: Option<Arc<CheckpointBases>>,
+        leads: bool,
     ) -> Self {
-        let production = ProductionState { leads: bases.is_none(), paused: false };
+        let production = ProductionState { leads, paused: false };
+        let storage = ledger.read().backing().clone();
         let due_ms = ledger.read().next_due_ms();
         Self {
             splitter: Splitter::new(limits.split, env.now()),
             is_last_split: false,
+            flushed: (storage.store().height().unwrap_or(0), env.now()),
+            flushes_at_stop: false,
             env,
             ledger,
-            bases,
+            storage,
             limits,
             next_height: tip.height + 1,
-            transactions: tip.transactions,
             last_time_ms: tip.time_ms,
             due_ms,
             run_queue: RunQueue::default(),
@@ -395,6 +413,9 @@ impl<E: Environment> Sequencer<E> {
             }
             if self.must_stop {
                 return Action::Stop;
+            }
+            if self.close_at.is_none() && self.storage.is_saturated() {
+                return Action::Wait;
             }
             let takes_turns = self.production.mode() != Mode::Paused;
             if takes_turns
@@ -441,8 +462,33 @@ impl<E: Environment> Sequencer<E> {
         let is_late = after_timeout && now >= close_at && !self.is_held(now - close_at);
         if is_late || self.is_full() || self.open.is_empty() || (self.is_small() && self.is_idle())
         {
-            self.flush();
-            self.must_stop |= self.stop_by.is_some() && self.is_drained();
+            self.close();
+            if !self.must_stop {
+                self.must_stop = self.stop_by.is_some() && self.is_drained();
+                self.maintain_cache(now);
+            }
+        }
+    }
+
+    /// Begins a flush if one is due, and trims the cache. No block may be open.
+    fn maintain_cache(&mut self, now: Instant) {
+        let ((flushed_height, flushed_at), height) = (self.flushed, self.next_height - 1);
+        let is_due = |interval| match self.flushes_at_stop {
+            true => self.must_stop,
+            false => self.storage.needs_flush() || now >= flushed_at + interval,
+        };
+        if height > flushed_height
+            && self.limits.flush_interval.is_some_and(is_due)
+            && !self.storage.is_flushing()
+        {
+            let mut flush =
+                Flush::new(&self.storage, Some(Mark { height, time_ms: self.last_time_ms }));
+            self.ledger.write().freeze(&mut flush);
+            self.flushed = (height, now);
+            self.actions.push_back(Action::Seal(Batch { flush: Some(flush), ..Batch::default() }));
+        }
+        if self.ledger.read().needs_trim() {
+            self.ledger.write().trim();
         }
     }
 
@@ -459,7 +505,8 @@ impl<E: Environment> Sequencer<E> {
     /// Returns the time at which the open block or the timers must be looked at again.
     fn deadline(&self) -> Option<Instant> {
         let Some(close_at) = self.close_at else {
-            return self.next_timer_check().into_iter().chain(self.next_join_check()).min();
+            let checks = [self.next_timer_check(), self.next_join_check()].into_iter().flatten();
+            return checks.chain([self.env.now() + TRIM_POLL]).min();
         };
         let now = self.env.now();
         Some(if now >= close_at && self.is_held(now - close_at) {
@@ -539,8 +586,6 @@ impl<E: Environment> Sequencer<E> {
         self.open.entries.len() >= self.limits.transactions_max
             || self.open.bytes >= self.limits.bytes_max
             || self.open.is_out_of_work
-            // Checkpoint one partition at a time: together they are as large as the state.
-            || !self.open.snapshots.is_empty()
             // Payments must not wait for a block to fill up with expensive transactions.
             || (self.open.expensive_time > self.limits.interval
                 && self.run_queue.is_contended(self.env.now()))
@@ -552,9 +597,7 @@ impl<E: Environment> Sequencer<E> {
             Message::Checked(jobs) => jobs.into_iter().for_each(|job| self.run_queue.add(job)),
             Message::Notice(notice, statements) => self.record_notice(notice, statements),
             Message::Query(query) => self.open.queries.push(query),
-            Message::Checkpoint(partition, in_flight) => {
-                self.open.snapshots.push((partition, in_flight));
-            }
+            Message::FlushAtStop => self.flushes_at_stop = true,
             Message::Committed(block) => self.execute_committed(*block),
             Message::Barrier(barrier) => self.open.barriers.push(barrier),
             Message::Pause => {
@@ -656,7 +699,7 @@ impl<E: Environment> Sequencer<E> {
     }
 
     /// Closes the open block and passes it to the sealer.
-    fn flush(&mut self) {
+    fn close(&mut self) {
         self.close_at = None;
         let batch = self.close_block();
         self.actions.extend(batch.map(Action::Seal));
@@ -673,7 +716,7 @@ impl<E: Environment> Sequencer<E> {
             self.production = production;
             return;
         }
-        self.flush();
+        self.close();
         self.production = production;
         tracing::debug!(?from, ?to, next_height = self.next_height, "sequencer");
     }
@@ -707,7 +750,7 @@ impl<E: Environment> Sequencer<E> {
             // This node executed a block at this height that the cluster did not commit.
             return self.diverge("another leader's block was committed".to_owned(), None);
         }
-        self.flush();
+        self.close();
         let context = BlockContext { height, time_ms: assigned.header.time_ms };
         let sub_chains = guaranteed(SubChains::of(&assigned.header), "the chain has checked them");
         let (assigned, mut entries) = (Box::new(assigned), Entries::default());
@@ -739,7 +782,6 @@ impl<E: Environment> Sequencer<E> {
     ) {
         self.is_last_split = false;
         self.next_height = context.height + 1;
-        self.transactions += entries.len() as u64;
         self.last_time_ms = context.time_ms;
         let membership = self.ledger.read().membership().clone();
         let block = Some(UnsealedBlock {
@@ -751,9 +793,7 @@ impl<E: Environment> Sequencer<E> {
             membership,
             sub_chains,
         });
-        let (replies, queries, checkpoints, barriers) = Default::default();
-        let batch = Batch { block, replies, queries, checkpoints, barriers };
-        self.actions.push_back(Action::Seal(batch));
+        self.actions.push_back(Action::Seal(Batch { block, ..Batch::default() }));
     }
 
     /// Executes another leader's transactions, and collects the results in `entries`.
@@ -903,16 +943,14 @@ impl<E: Environment> Sequencer<E> {
                 let mut ledger = self.ledger.write();
                 ledger.prune_undo(final_height);
                 let work = ledger.block_work();
-                // Call this only for a block that is really produced, because it forgets the ids
-                // that have expired by the block's time. If no block recorded that time and the
-                // clock were set back, those transactions could be accepted a second time.
+                // Call this only for a block that is really produced. If no block recorded its time
+                // and the clock were set back, expired transactions could be accepted again.
                 ledger.begin_block(context);
                 let effects = ledger.end_block();
                 self.due_ms = ledger.next_due_ms();
                 let membership = ledger.membership().clone();
                 drop(ledger);
                 self.next_height += 1;
-                self.transactions += open.entries.len() as u64;
                 self.last_time_ms = context.time_ms;
                 let (entries, origin) = (open.entries, Origin::Local);
                 self.splitter.count(&entries);
@@ -931,19 +969,8 @@ impl<E: Environment> Sequencer<E> {
             _ => None,
         };
         let ledger = self.ledger.read();
-        let height = self.next_height - 1;
-        let checkpoints =
-            open.snapshots.into_iter().map(|(partition, in_flight)| PartitionCheckpoint {
-                partition,
-                height,
-                transactions: self.transactions,
-                content: checkpoint::capture(self.bases.as_deref(), &ledger, partition, height),
-                base_levels: Vec::new(),
-                in_flight,
-            });
-        let checkpoints = checkpoints.collect();
         let queries = open.queries.into_iter().map(|query| E::resolve(query, &ledger)).collect();
-        Some(Batch { block, replies: open.replies, queries, checkpoints, barriers: open.barriers })
+        Some(Batch { block, replies: open.replies, queries, flush: None, barriers: open.barriers })
     }
 }
 

@@ -2,11 +2,12 @@
 //!
 //! Every executor verifies every signature itself, also during catch-up.
 
+use crate::pipeline::job::prefetch;
 use crate::pipeline::sequencer::{CommittedBlock, Divergence, Message};
 use bytes::Bytes;
-use kanjo_ledger::Ledger;
 use kanjo_ledger::block::chain::CommittedHeader;
 use kanjo_ledger::block::validate::{BlockMismatch, CheckedBlock, DecodedBlock, check_all};
+use kanjo_ledger::{Ledger, PreparedTransaction};
 use kanjo_types::ChainId;
 use kanjo_types::codec::DecodeError;
 use kanjo_types::stored::decode_transactions;
@@ -83,7 +84,11 @@ impl Task {
     pub fn run(self) -> TaskResult {
         let Self { chain, ledger, chunk } = self;
         let (numbers, raws): (Vec<usize>, Vec<_>) = chunk.into_iter().unzip();
-        let decode = |raws| DecodedBlock::new(chain, raws, |it| ledger.read().look_up(it));
+        let limits = (ledger.read().time_ms(), usize::MAX);
+        let look_up = |batch: &mut [(PreparedTransaction, _)]| {
+            prefetch(&ledger, batch.iter().map(|(prepared, _)| prepared), limits).look_up(batch);
+        };
+        let decode = |raws| DecodedBlock::new(chain, raws, look_up);
         let checked = raws.into_iter().map(decode).collect::<Result<_, _>>().and_then(check_all);
         TaskResult(checked.map(|checked| numbers.into_iter().zip(checked).collect()))
     }

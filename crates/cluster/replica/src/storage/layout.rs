@@ -1,4 +1,4 @@
-//! The paths of the logs and checkpoints in a data directory.
+//! The paths of the logs and the state store in a data directory.
 
 use std::path::{Path, PathBuf};
 
@@ -14,10 +14,10 @@ pub fn certificates_path(dir: &Path) -> PathBuf {
     dir.join("certificates")
 }
 
-/// Returns the path of the directory of checkpoints.
+/// Returns the path of the state store.
 #[must_use]
-pub fn checkpoints_path(dir: &Path) -> PathBuf {
-    dir.join("checkpoints")
+pub fn state_path(dir: &Path) -> PathBuf {
+    dir.join("state")
 }
 
 /// Returns the path of a cluster member's range files.

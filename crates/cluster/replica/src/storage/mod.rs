@@ -1,18 +1,18 @@
-//! Durable state: checkpoints, rollback and crash recovery.
+//! Durable state: flushes, rollback and crash recovery.
 //!
-//! These modules reach files only through the [`Disk`](kanjo_store::disk::Disk) that their stores
-//! were opened on, and start no threads. The node passes the real disk, the simulator a faulty one.
+//! These modules reach files only through the stores that they are given, and start no threads. The
+//! node passes stores on the real disk, the simulator stores on a faulty one.
 
 pub mod blocks;
-pub mod checkpoint;
+pub mod flush;
 pub mod layout;
 pub mod restore;
-pub mod witness;
 
+use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::{Hash, Header};
 
 /// The newest final block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Tip {
     /// The block's height.
     pub height: u64,
@@ -25,6 +25,13 @@ pub struct Tip {
 }
 
 impl Tip {
+    /// Returns the tip at `header`, up to which there are `transactions`.
+    #[must_use]
+    pub fn at(header: &Header, transactions: u64) -> Self {
+        let (height, time_ms) = (header.height, header.time_ms);
+        Self { height, header_hash: header.hash(), time_ms, transactions }
+    }
+
     /// Advances to the next final block.
     pub fn advance(&mut self, header: &Header, header_hash: Hash) {
         let transactions = self.transactions + u64::from(header.transactions);

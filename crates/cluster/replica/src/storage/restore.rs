@@ -1,34 +1,34 @@
-//! Rollback and crash recovery: the two ways to the state at the last certified block.
+//! Rollback and crash recovery: the ways to the state at the last certified block.
 //!
-//! A rollback undoes the blocks that are not final in memory. Recovery loads the checkpoints,
-//! redoes the rest of the log and rebuilds the state trees.
+//! A rollback undoes the blocks that are not final in memory. Recovery opens the state store and
+//! redoes the blocks after its last flush. A rebuild empties the store, and fills it from a
+//! snapshot and the log, or from the log alone.
 //!
 //! # Invariants
 //! - An executor's state is returned only if its root equals that of the last header.
-//! - Each way falls back on a slower one: rollback, checkpoints and log, the log alone.
+//! - Each way falls back on the next, and all of them stay within the budget of the cache.
 
 use crate::storage::Tip;
 use crate::storage::blocks::FinalBlocks;
-use crate::storage::checkpoint::CheckpointBases;
-use crate::storage::witness::{self, WitnessState};
-use crate::witness::RowsMismatch;
-use borsh::BorshDeserialize;
+use crate::storage::flush::settle;
+use crate::witness::{RowsMismatch, membership_created_by};
+use kanjo_cache::{Budget, Flush, Kind, StateStore, Storage, StoreError};
+use kanjo_ledger::Ledger;
 use kanjo_ledger::block::genesis_block;
-use kanjo_ledger::{AccountRows, Ledger, OtherRows, PartitionSnapshot, PreparedPartition};
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_proof::merkle::AppendTree;
-use kanjo_proof::state::StateTree;
-use kanjo_proof::{BaseLevel, BuiltTree};
-use kanjo_store::checkpoint::{Checkpoint, CheckpointError, CheckpointStore, Payload, PayloadKind};
+use kanjo_proof::{HistoryTree, StateTree, Subtrees as _};
 use kanjo_types::membership::Membership;
-use kanjo_types::record::{PARTITIONS, Record, Table};
+use kanjo_types::record::Record;
 use kanjo_types::signature::cache_keys;
 use kanjo_types::stored::Block;
-use kanjo_types::{Access, Certificate, Genesis, Hash};
-use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufReader, Read};
+use kanjo_types::{Access, Genesis, Hash, Header};
 use std::ops::Range;
 use std::sync::Arc;
+
+/// The number of header hashes that are read, and flushed, at a time.
+const HASHES_PER_READ: u64 = 1 << 15;
+/// The number of transactions after which a long recovery reports its progress.
+const PROGRESS_TRANSACTIONS: u64 = 1 << 19;
 
 /// The state cannot be recovered from the disk. `E` is the [reader's error](FinalBlocks::Error).
 #[derive(Debug, thiserror::Error)]
@@ -39,9 +39,9 @@ pub enum RestoreError<E> {
     /// A witness found a block whose membership row does not match its header.
     #[error(transparent)]
     Membership(#[from] RowsMismatch),
-    /// Checkpoints could not be listed or read.
-    #[error("checkpoints: {0}")]
-    Checkpoint(#[from] CheckpointError),
+    /// The state store cannot be used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
     /// The state recovered from the log does not match the last header.
     #[error(
         "the state root after block {height} is {found}, but its header has {expected}; \
@@ -72,19 +72,8 @@ pub enum RestoreError<E> {
     },
 }
 
-/// The threads on which recovery works. The default methods use only the caller's.
+/// The threads on which recovery works. The default method uses only the caller's.
 pub trait Workers {
-    /// Applies `work` to all items and passes the results to `consume` on this thread, in any
-    /// order. Stops at the first error, and returns it.
-    fn map_unordered<T: Copy + Sync + Send, O: Send, E>(
-        &self,
-        items: &[T],
-        work: &(impl Fn(T) -> O + Sync),
-        mut consume: impl FnMut(T, O) -> Result<(), E>,
-    ) -> Result<(), E> {
-        items.iter().try_for_each(|item| consume(*item, work(*item)))
-    }
-
     /// Reads `heights` and passes the results to `consume` on this thread, in order. Stops at the
     /// first error, and returns it.
     fn read_ahead<O: Send, E>(
@@ -96,6 +85,22 @@ pub trait Workers {
         heights.try_for_each(|height| consume(height, read(height)))
     }
 }
+
+/// A snapshot from which a state can be rebuilt. `E` is the [reader's error](FinalBlocks::Error).
+pub trait Base<E> {
+    /// Returns the block after which it holds the state.
+    fn tip(&self) -> Tip;
+
+    /// Returns the membership whose votes count above that block, unless it is the genesis's.
+    fn membership(&self) -> Option<Membership>;
+
+    /// Adds its rows, and the ids and keys that still count, to an empty ledger. Calls `settle`
+    /// after every few.
+    fn load(&self, ledger: &mut Ledger, settle: &mut dyn FnMut(&mut Ledger)) -> Result<(), E>;
+}
+
+/// A [`Base`], if there is one.
+pub type FoundBase<'a, E> = Result<Option<Box<dyn Base<E> + 'a>>, E>;
 
 /// The in-memory state that a member retains across a rollback. Blocks that are not final still
 /// have to be undone.
@@ -113,11 +118,10 @@ pub struct RetainedState {
 pub enum Source {
     /// By a rollback in memory.
     Memory,
-    /// From the checkpoints, if any, and the log.
-    Disk {
-        /// The lowest height that was redone for some partition.
-        redone_from: u64,
-    },
+    /// From the state store and the blocks after it.
+    Store,
+    /// From a snapshot and the log, or the log alone, because the store was empty or damaged.
+    Rebuilt,
     /// By a slower way, because this faster one gave the wrong state root. That takes a bug, or
     /// damage that no checksum detected.
     Fallback(&'static str),
@@ -125,239 +129,303 @@ pub enum Source {
 
 /// The state at the last certified block.
 pub struct RecoveredState {
-    /// The ledger. On a witness it stays at the genesis.
+    /// The storage of the ledger and the trees, or of a witness's state.
+    pub storage: Arc<Storage>,
+    /// The ledger. On a witness it stays at the genesis, in memory.
     pub ledger: Ledger,
     /// The ledger's state trees.
     pub trees: StateTree,
+    /// The tree over the hashes of all headers.
+    pub history: HistoryTree,
     /// The membership whose votes count above the last block.
     pub membership: Arc<Membership>,
-    /// Transactions in all blocks.
-    pub transactions: u64,
-    /// The last header. It has no votes if not even the genesis is certified yet.
+    /// The last block.
+    pub tip: Tip,
+    /// Its header. It has no votes if not even the genesis is certified yet.
     pub last: SignedHeader,
-    /// The checkpoints that incremental ones can build on.
-    pub bases: CheckpointBases,
     /// The way in which the state was recovered.
     pub source: Source,
 }
 
-impl RecoveredState {
-    fn at_genesis(genesis: &Genesis) -> Self {
-        let (block, ledger, trees) = genesis_block(genesis);
-        let membership = ledger.membership().clone();
-        let last = SignedHeader { header: block.header, certificate: Certificate::no_votes() };
-        let (bases, source) = (CheckpointBases::default(), Source::Disk { redone_from: 0 });
-        Self { ledger, trees, membership, transactions: 0, last, bases, source }
-    }
+type Restored<T, B> = Result<T, RestoreError<<B as FinalBlocks>::Error>>;
 
-    /// Returns the last block as a tip.
-    #[must_use]
-    pub fn tip(&self) -> Tip {
-        let header = &self.last.header;
-        let (height, time_ms) = (header.height, header.time_ms);
-        Tip { height, header_hash: header.hash(), time_ms, transactions: self.transactions }
-    }
+/// What a state is recovered from.
+pub struct Recovery<'a, B: FinalBlocks, W> {
+    /// The genesis.
+    pub genesis: &'a Genesis,
+    /// The final blocks.
+    pub blocks: &'a B,
+    /// The lowest height that `blocks` can read.
+    pub first_height: u64,
+    /// The state store.
+    pub store: Arc<dyn StateStore>,
+    /// The budget of its caches.
+    pub budget: Budget,
+    /// The snapshot that a rebuild starts from. It is needed unless `first_height` is 0.
+    pub base: &'a dyn Fn() -> FoundBase<'a, B::Error>,
+    /// The threads.
+    pub workers: &'a W,
 }
 
-/// Recovers an executor's state: by rolling back `retained` if that is possible, or else from the
-/// disk.
-///
-/// # Errors
-/// Returns [`RestoreError`] if the log cannot be read or does not lead to the last header.
-pub fn restore_executor<B: FinalBlocks>(
-    genesis: &Genesis,
-    blocks: &B,
-    checkpoints: &CheckpointStore,
-    retained: Option<RetainedState>,
-    workers: &impl Workers,
-) -> Result<RecoveredState, RestoreError<B::Error>> {
-    let mut wrong = None;
-    if let Some(state) = retained.and_then(|retained| roll_back(retained, blocks)) {
-        let (found, expected) = (state.trees.root(), state.last.header.state_root);
-        if found == expected {
-            return Ok(state);
+impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
+    /// Recovers an executor's state: by rolling back `retained` if that is possible, or else from
+    /// the disk.
+    ///
+    /// # Errors
+    /// Returns [`RestoreError`] if the log cannot be read or does not lead to the last header.
+    pub fn executor(&self, retained: Option<RetainedState>) -> Restored<RecoveredState, B> {
+        let mut wrong = None;
+        let retained = retained.filter(|it| it.ledger.backing().failure().is_none());
+        if let Some(retained) = retained {
+            let storage = retained.ledger.backing().clone();
+            match storage.guard(|| self.roll_back(retained)) {
+                Ok(Ok(Some(state))) => return Ok(state),
+                Ok(Err(error @ RestoreError::StateMismatch { .. })) => {
+                    tracing::error!(%error, "the in-memory rollback gave the wrong state root");
+                    wrong = Some("the rollback");
+                }
+                Ok(Ok(None) | Err(_)) | Err(_) => {}
+            }
         }
-        tracing::error!(%found, %expected, "the in-memory rollback gave the wrong state root");
-        wrong = Some("the rollback");
+        let resumed = match self.attempt(|storage| self.resume(storage)) {
+            Err(RestoreError::StateMismatch { .. }) => {
+                tracing::warn!("the state store does not match the log; rebuilding it");
+                wrong = Some("the state store");
+                None
+            }
+            resumed => resumed?,
+        };
+        let state = match resumed {
+            Some(state) => state,
+            None => self.with_empty_store(|storage| self.rebuild(storage))?,
+        };
+        Ok(RecoveredState { source: wrong.map_or(state.source, Source::Fallback), ..state })
     }
-    let state = match restore(genesis, blocks, Some(checkpoints), workers) {
-        Err(RestoreError::StateMismatch { .. }) => {
-            tracing::warn!("the checkpoints do not match the log; recovering from the log alone");
-            wrong = Some("the checkpoints");
-            restore(genesis, blocks, None, workers)
+
+    /// Recovers a witness's state, which is only the membership and a transaction count.
+    ///
+    /// # Errors
+    /// Returns [`RestoreError`] if the log cannot be read.
+    pub fn witness(&self) -> Restored<RecoveredState, B> {
+        let resume = |storage: &Arc<Storage>| {
+            let stored = storage.record_of::<(Tip, Membership)>(Kind::Witness);
+            let Some((tip, membership)) = stored else { return Ok(None) };
+            let follow = || self.follow(storage, (tip, membership), Source::Store);
+            self.continues(&tip)?.then(follow).transpose()
+        };
+        let rebuild = |storage: &Arc<Storage>| {
+            let base = (self.base)().map_err(RestoreError::Block)?;
+            let membership = base.as_ref().and_then(|base| base.membership());
+            let membership = membership.unwrap_or_else(|| Membership::from_genesis(self.genesis));
+            let tip = base.map_or_else(|| Tip::at(&self.genesis_header(), 0), |base| base.tip());
+            self.follow(storage, (tip, membership), Source::Rebuilt)
+        };
+        self.attempt(resume)?.map_or_else(|| self.with_empty_store(rebuild), Ok)
+    }
+
+    /// Runs `recover` on the store as it is. Returns `None` if the store turns out to be damaged.
+    fn attempt(
+        &self,
+        recover: impl FnOnce(&Arc<Storage>) -> Restored<Option<RecoveredState>, B>,
+    ) -> Restored<Option<RecoveredState>, B> {
+        let storage = Storage::new(self.store.clone(), self.budget);
+        match storage.guard(|| recover(&storage)) {
+            Err(error @ StoreError::Damaged(_)) => {
+                tracing::warn!(%error, "rebuilding the state store");
+                Ok(None)
+            }
+            recovered => recovered?,
         }
-        restored => restored,
-    }?;
-    Ok(RecoveredState { source: wrong.map_or(state.source, Source::Fallback), ..state })
-}
+    }
 
-/// Recovers a witness's state from its checkpoint and the blocks above it.
-///
-/// # Errors
-/// Returns [`RestoreError`] if the log cannot be read.
-pub fn restore_witness<B: FinalBlocks>(
-    genesis: &Genesis,
-    blocks: &B,
-    checkpoints: &CheckpointStore,
-) -> Result<RecoveredState, RestoreError<B::Error>> {
-    let state = RecoveredState::at_genesis(genesis);
-    Ok(match witness::restore(genesis, blocks, checkpoints)? {
-        Some(WitnessState { membership, transactions, last }) => {
-            RecoveredState { membership, transactions, last, ..state }
+    /// Empties the store, and runs `recover`.
+    fn with_empty_store(
+        &self,
+        recover: impl FnOnce(&Arc<Storage>) -> Restored<RecoveredState, B>,
+    ) -> Restored<RecoveredState, B> {
+        self.store.clear()?;
+        let storage = Storage::new(self.store.clone(), self.budget);
+        storage.guard(|| recover(&storage))?
+    }
+
+    fn genesis_header(&self) -> Header {
+        genesis_block(self.genesis).0.header
+    }
+
+    /// Returns the last final header, or that of the genesis if not even that is certified.
+    fn last(&self) -> Restored<SignedHeader, B> {
+        let Some(height) = self.blocks.next_height().checked_sub(1) else {
+            let Block { header, certificate, .. } = genesis_block(self.genesis).0;
+            return Ok(SignedHeader { header, certificate });
+        };
+        self.blocks.signed_header(height).map_err(RestoreError::Block)
+    }
+
+    /// Returns whether `tip` is a block of this log, which holds all later ones.
+    fn continues(&self, tip: &Tip) -> Restored<bool, B> {
+        if tip.height + 1 < self.first_height || tip.height >= self.blocks.next_height() {
+            return Ok(false);
         }
-        None => state,
-    })
+        let logged = self.blocks.header_hashes(tip.height..tip.height + 1);
+        Ok(logged.map_err(RestoreError::Block)? == [tip.header_hash.0])
+    }
+
+    /// Undoes the blocks that are not final. Returns `None` if that is impossible.
+    fn roll_back(&self, retained: RetainedState) -> Restored<Option<RecoveredState>, B> {
+        let RetainedState { mut ledger, mut trees, tip } = retained;
+        if tip.height + 1 != self.blocks.next_height() {
+            tracing::info!(in_memory = tip.height, "reading the ledger from disk");
+            return Ok(None);
+        }
+        let Some(undone) = ledger.rollback(tip.height) else { return Ok(None) };
+        trees.rollback(&undone.ends, &undone.leaves);
+        tracing::info!(tip.height, leaves = undone.leaves.len(), "rolled back blocks in memory");
+        self.finish((ledger, trees), tip.transactions, Source::Memory).map(Some)
+    }
+
+    /// Continues from the store's last flush. Returns `None` if it has none that the log continues.
+    fn resume(&self, storage: &Arc<Storage>) -> Restored<Option<RecoveredState>, B> {
+        let Some(tip) = storage.record_of::<Tip>(Kind::Tip) else { return Ok(None) };
+        let state = || (Ledger::open(self.genesis, storage), StateTree::open(storage));
+        self.continues(&tip)?.then(|| self.redo(state(), tip, Source::Store)).transpose()
+    }
+
+    fn rebuild(&self, storage: &Arc<Storage>) -> Restored<RecoveredState, B> {
+        let (mut ledger, mut trees) =
+            (Ledger::open(self.genesis, storage), StateTree::open(storage));
+        let tip = match (self.base)().map_err(RestoreError::Block)? {
+            Some(base) => {
+                let mut settle = |ledger: &mut Ledger| {
+                    settle((ledger, &mut trees), None, None).unwrap_or_else(|it| storage.fail(it));
+                };
+                base.load(&mut ledger, &mut settle).map_err(RestoreError::Block)?;
+                base.tip()
+            }
+            None => {
+                let (block, ..) = genesis_block(self.genesis);
+                ledger.redo(&block);
+                Tip::at(&block.header, 0)
+            }
+        };
+        ledger.recovered_to(tip.height, tip.time_ms);
+        self.redo((ledger, trees), tip, Source::Rebuilt)
+    }
+
+    /// Redoes the blocks after `tip`.
+    fn redo(
+        &self,
+        (mut ledger, mut trees): (Ledger, StateTree),
+        mut tip: Tip,
+        source: Source,
+    ) -> Restored<RecoveredState, B> {
+        let (heights, blocks) = (tip.height + 1..self.blocks.next_height(), self.blocks);
+        tracing::info!(from = heights.start, to = heights.end, ?source, "redoing the log");
+        let mut can_flush = true;
+        let read = |height| read_and_cache_keys(blocks, height);
+        self.workers.read_ahead(heights.clone(), &read, |height, block| {
+            let (block, before) = (block.map_err(RestoreError::Block)?, tip.transactions);
+            ledger.redo(&block);
+            tip.advance(&block.header, block.header.hash());
+            if before / PROGRESS_TRANSACTIONS != tip.transactions / PROGRESS_TRANSACTIONS {
+                tracing::info!(height, to = heights.end, "redoing the log");
+            }
+            match can_flush.then(|| settle((&mut ledger, &mut trees), None, Some(&tip))) {
+                // A node must be able to start on a full disk. These changes were in its memory
+                // before, so they fit.
+                Some(Err(StoreError::Unavailable(_))) if source == Source::Store => {
+                    can_flush = false
+                }
+                Some(settled) => settled?,
+                None => {
+                    trees.update(&ledger.take_leaves());
+                    ledger.trim();
+                }
+            }
+            Ok::<(), RestoreError<B::Error>>(())
+        })?;
+        trees.update(&ledger.take_leaves());
+        self.finish((ledger, trees), tip.transactions, source)
+    }
+
+    /// Compares a state with the last header.
+    fn finish(
+        &self,
+        (ledger, trees): (Ledger, StateTree),
+        transactions: u64,
+        source: Source,
+    ) -> Restored<RecoveredState, B> {
+        let (last, storage) = (self.last()?, ledger.backing().clone());
+        let (height, found, expected) = (last.header.height, trees.root(), last.header.state_root);
+        if found != expected {
+            return Err(RestoreError::StateMismatch { height, found, expected });
+        }
+        let history = self.history(&storage, &last.header)?;
+        let (membership, tip) = (ledger.membership().clone(), Tip::at(&last.header, transactions));
+        Ok(RecoveredState { storage, ledger, trees, history, membership, tip, last, source })
+    }
+
+    /// Brings a witness's state up to the last block.
+    fn follow(
+        &self,
+        storage: &Arc<Storage>,
+        (Tip { height, mut transactions, .. }, membership): (Tip, Membership),
+        source: Source,
+    ) -> Restored<RecoveredState, B> {
+        let mut membership = Arc::new(membership);
+        for height in height + 1..self.blocks.next_height() {
+            let block = self.blocks.read(height).map_err(RestoreError::Block)?;
+            transactions += u64::from(block.header.transactions);
+            membership = membership_created_by(&block)?.unwrap_or(membership);
+        }
+        let (last, (_, ledger, trees)) = (self.last()?, genesis_block(self.genesis));
+        let (history, tip) =
+            (self.history(storage, &last.header)?, Tip::at(&last.header, transactions));
+        let storage = storage.clone();
+        Ok(RecoveredState { storage, ledger, trees, history, membership, tip, last, source })
+    }
+
+    /// Completes the stored history tree from the header hashes in the log's sidecars, and verifies
+    /// it against the last header.
+    fn history(&self, storage: &Arc<Storage>, last: &Header) -> Restored<HistoryTree, B> {
+        let (height, expected) = (last.height, last.history_root);
+        let complete = |len_max| {
+            let mut history = HistoryTree::open(storage, len_max);
+            for from in (history.len()..height).step_by(HASHES_PER_READ as usize) {
+                let to = height.min(from + HASHES_PER_READ);
+                let hashes = self.blocks.header_hashes(from..to).map_err(RestoreError::Block)?;
+                hashes.into_iter().for_each(|hash| history.push(Hash(hash)));
+                if to < height {
+                    let mut flush = Flush::new(storage, None);
+                    history.freeze(&mut flush);
+                    flush.write()?;
+                }
+            }
+            match history.root() {
+                found if found == expected => Ok(history),
+                found => Err(RestoreError::HistoryMismatch { height, found, expected }),
+            }
+        };
+        let mut history = match complete(height) {
+            Err(RestoreError::HistoryMismatch { .. }) => complete(0),
+            completed => completed,
+        }?;
+        history.push(last.hash());
+        Ok(history)
+    }
 }
 
-/// Undoes the blocks that are not final. Returns `None` if that is impossible; the state must then
-/// be read from disk.
-fn roll_back(retained: RetainedState, blocks: &impl FinalBlocks) -> Option<RecoveredState> {
-    let RetainedState { mut ledger, mut trees, tip } = retained;
-    let height = blocks.next_height().checked_sub(1)?;
-    if tip.height != height {
-        tracing::info!(in_memory = tip.height, on_disk = height, "reading the ledger from disk");
-        return None;
-    }
-    let Block { header, certificate, .. } = blocks.read(height).ok()?;
-    let undone = ledger.rollback(height)?;
-    trees.rollback(&undone.ends, &undone.leaves);
-    tracing::info!(height, leaves = undone.leaves.len(), "rolled back blocks in memory");
-    let (membership, transactions) = (ledger.membership().clone(), tip.transactions);
-    let last = SignedHeader { header, certificate };
-    let bases = CheckpointBases::default();
-    let source = Source::Memory;
-    Some(RecoveredState { ledger, trees, membership, transactions, last, bases, source })
-}
-
-/// Rebuilds the history tree from the header hashes in the log's sidecars and verifies it against
-/// the last header.
-///
-/// # Errors
-/// Returns [`RestoreError`] if the hashes cannot be read or do not match.
-pub fn restore_history<B: FinalBlocks>(
-    blocks: &B,
-    last: &SignedHeader,
-) -> Result<AppendTree, RestoreError<B::Error>> {
-    let mut history = AppendTree::new();
-    for hash in blocks.header_hashes(0..last.header.height).map_err(RestoreError::Block)? {
-        history.push(Hash(hash));
-    }
-    let height = last.header.height;
-    let (found, expected) = (history.root(), last.header.history_root);
-    if found != expected {
-        return Err(RestoreError::HistoryMismatch { height, found, expected });
-    }
-    history.push(last.header.hash());
-    Ok(history)
-}
-
-/// Returns the data that shows that the log has lost its tail, and the height of that data.
-/// Checkpoints and the index are written after finality, so neither can otherwise cover a block at
+/// Returns the data that shows that the log has lost its tail, and the height of that data. The
+/// state store and the index are written after finality, so neither can otherwise cover a block at
 /// or above the log's `next_height`.
 #[must_use]
 pub fn evidence_of_lost_blocks(
     next_height: u64,
-    checkpoints: &CheckpointStore,
+    flushed: Option<u64>,
     indexed: Option<u64>,
 ) -> Option<(&'static str, u64)> {
-    let checkpointed = checkpoints.list().into_iter().map(|(_, height)| height).max();
-    [("a checkpoint", checkpointed), ("the index", indexed)].into_iter().find_map(
+    [("the state store", flushed), ("the index", indexed)].into_iter().find_map(
         |(evidence, known)| Some((evidence, known.filter(|height| *height >= next_height)?)),
     )
-}
-
-/// Size of a read from a checkpoint. It is small enough to stay in the CPU cache.
-const READ_BYTES: usize = 256 << 10;
-
-/// A loaded partition checkpoint.
-struct LoadedCheckpoint {
-    height: u64,
-    /// The height of the full checkpoint that holds the users and wallets.
-    base_height: u64,
-    transactions: u64,
-    ready: PreparedPartition,
-    /// The trees of the users and wallets.
-    trees: Vec<(Table, BuiltTree)>,
-}
-
-/// The decoded content of a checkpoint or of its base: the transaction count up to its height, the
-/// rows, and the base levels that save rehashing users and wallets.
-type CheckpointParts = (u64, AccountRows, Option<OtherRows>, Vec<BaseLevel>);
-
-/// Reads the base levels that follow a checkpoint's rows. Checkpoints of earlier builds have none.
-fn base_levels(payload: &mut impl BufRead) -> io::Result<Vec<BaseLevel>> {
-    if payload.fill_buf()?.is_empty() {
-        return Ok(Vec::new());
-    }
-    let base_levels = BorshDeserialize::deserialize_reader(payload)?;
-    // The store cannot detect trailing bytes, because this reader buffers more than it consumes.
-    let is_at_end = payload.fill_buf()?.is_empty();
-    is_at_end.then_some(base_levels).ok_or_else(|| io::Error::other("unexpected trailing bytes"))
-}
-
-/// Loads the newest valid checkpoint of a partition that is not above `tip_height`.
-fn read_checkpoint(
-    store: &CheckpointStore,
-    partition: u16,
-    tip_height: u64,
-) -> Result<Option<LoadedCheckpoint>, CheckpointError> {
-    let take = |payload: &mut Payload<'_>, part: PayloadKind<CheckpointParts>| {
-        let mut payload = BufReader::with_capacity(READ_BYTES, payload as &mut dyn Read);
-        let transactions = u64::deserialize_reader(&mut payload)?;
-        let accounts = match part {
-            PayloadKind::Base => {
-                return Ok((transactions, AccountRows::read(&mut payload)?, None, Vec::new()));
-            }
-            PayloadKind::Full => AccountRows::read(&mut payload)?,
-            PayloadKind::Incremental((_, accounts, ..)) => accounts,
-        };
-        Ok((
-            transactions,
-            accounts,
-            Some(OtherRows::read(&mut payload)?),
-            base_levels(&mut payload)?,
-        ))
-    };
-    let loaded = store.read_at_most(partition, tip_height, take)?;
-    for rejected in &loaded.rejected {
-        let (path, reason) = (rejected.path.display(), &rejected.reason);
-        tracing::warn!(%path, %reason, "bad checkpoint");
-    }
-    Ok(loaded.checkpoint.and_then(|Checkpoint { height, base, payload, .. }| {
-        let (transactions, accounts, others, base_levels) = payload;
-        let ready = PreparedPartition::from(PartitionSnapshot { accounts, others: others? });
-        let trees = ready.trees(partition, base_levels);
-        Some(LoadedCheckpoint {
-            height,
-            base_height: base.unwrap_or(height),
-            transactions,
-            ready,
-            trees,
-        })
-    }))
-}
-
-/// Builds the state trees of all rows, reusing those in `built`.
-fn build_trees(
-    ledger: &Ledger,
-    built: BTreeMap<(Table, u16), BuiltTree>,
-    workers: &impl Workers,
-) -> StateTree {
-    let mut trees = StateTree::new();
-    let partitions = || (0u16..).take(PARTITIONS);
-    let missing = Table::ALL.into_iter().flat_map(|table| partitions().map(move |p| (table, p)));
-    let missing: Vec<(Table, u16)> = missing.filter(|place| !built.contains_key(place)).collect();
-    built.into_values().for_each(|built| trees.put(built));
-    let build = |(table, partition): (Table, u16)| {
-        BuiltTree::new(table, partition, ledger.leaves(table, partition))
-    };
-    let built = workers.map_unordered(&missing, &build, |_, built| {
-        built.into_iter().for_each(|built| trees.put(built));
-        Ok::<(), std::convert::Infallible>(())
-    });
-    match built {
-        Ok(()) => trees,
-    }
 }
 
 /// Reads a block and decompresses its new users' keys before their rows are created; see
@@ -371,75 +439,4 @@ fn read_and_cache_keys<B: FinalBlocks>(blocks: &B, height: u64) -> Result<Block,
     });
     cache_keys(access.flat_map(Access::keys));
     Ok(block)
-}
-
-/// Loads each partition from its checkpoint, then redoes the log from the lowest checkpoint on.
-fn restore<B: FinalBlocks>(
-    genesis: &Genesis,
-    blocks: &B,
-    checkpoints: Option<&CheckpointStore>,
-    workers: &impl Workers,
-) -> Result<RecoveredState, RestoreError<B::Error>> {
-    if blocks.next_height() == 0 {
-        // A member whose genesis is not certified yet.
-        return Ok(RecoveredState::at_genesis(genesis));
-    }
-    let mut ledger = Ledger::new(genesis);
-    let tip_height = blocks.next_height().saturating_sub(1);
-    // The first height that each partition still needs.
-    let mut needs_from = [0u64; PARTITIONS];
-    let (mut counted_to, mut transactions) = (None, 0u64);
-    let (mut built, bases) = (BTreeMap::new(), CheckpointBases::default());
-    let read = |partition| {
-        checkpoints.map_or(Ok(None), |store| read_checkpoint(store, partition, tip_height))
-    };
-    let partitions: Vec<u16> = (0u16..).take(PARTITIONS).collect();
-    workers.map_unordered(&partitions, &read, |partition, found| {
-        let Some(LoadedCheckpoint { height, base_height, transactions: counted, ready, trees }) =
-            found?
-        else {
-            return Ok(());
-        };
-        ledger.load(partition, ready);
-        // Record the base before the redo. If the redo changes a user or wallet, the next
-        // checkpoint then sees the difference and is a full one.
-        bases.record(partition, ledger.account_changes(partition), base_height);
-        built.extend(trees.into_iter().map(|(table, tree)| ((table, partition), tree)));
-        if let Some(needs_from) = needs_from.get_mut(usize::from(partition)) {
-            *needs_from = height + 1;
-        }
-        if counted_to.is_none_or(|to| to < height) {
-            (counted_to, transactions) = (Some(height), counted);
-        }
-        Ok::<(), CheckpointError>(())
-    })?;
-    let start = needs_from.iter().copied().min().unwrap_or(0).min(tip_height);
-    tracing::info!(from = start, to = tip_height, "redoing the log");
-    let mut last = None;
-    workers.read_ahead(
-        start..tip_height + 1,
-        &|height| read_and_cache_keys(blocks, height),
-        |height, block| {
-            let block = block.map_err(RestoreError::Block)?;
-            let changed = ledger.redo(&block, |partition| {
-                needs_from.get(usize::from(partition)).is_none_or(|from| *from <= height)
-            });
-            changed.iter().for_each(|place| drop(built.remove(place)));
-            if counted_to.is_none_or(|counted| height > counted) {
-                transactions += u64::from(block.header.transactions);
-            }
-            last = Some(SignedHeader { header: block.header, certificate: block.certificate });
-            Ok::<(), RestoreError<B::Error>>(())
-        },
-    )?;
-    let Some(last) = last else { unreachable!("the last block is always read") };
-    let trees = build_trees(&ledger, built, workers);
-    let found = trees.root();
-    let expected = last.header.state_root;
-    if found != expected {
-        return Err(RestoreError::StateMismatch { height: tip_height, found, expected });
-    }
-    let membership = ledger.membership().clone();
-    let source = Source::Disk { redone_from: start };
-    Ok(RecoveredState { ledger, trees, membership, transactions, last, bases, source })
 }

@@ -164,6 +164,7 @@ fn a_leader_whose_disk_stalls_steps_down_if_the_others_can_go_on() {
     member.up.push(2);
     let step_down = Some(StepDown::DiskStalled);
     assert_eq!(member.run(100), Decision { step_down, may_campaign: false });
+    assert!(!member.watchdog.report(&member.clock, 0).can_sign, "no leader yields to it");
     for height in 6..9 {
         member.unpersisted = Some(height);
         assert_eq!(member.run(DISK_STALL_MS), CARRY_ON, "the disk is only slow");
