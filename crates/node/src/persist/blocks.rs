@@ -66,6 +66,12 @@ pub enum HistoryError {
     },
 }
 
+impl From<super::snapshot::SnapshotError> for HistoryError {
+    fn from(error: super::snapshot::SnapshotError) -> Self {
+        Self::Snapshot(Box::new(error))
+    }
+}
+
 impl HistoryError {
     /// Returns whether the block was pruned or lost, or is out of reach.
     pub(crate) fn is_not_held(&self) -> bool {
@@ -77,14 +83,18 @@ impl HistoryError {
     }
 }
 
+/// Reads the header hashes of a range of heights from a snapshot.
+pub(crate) type HeaderHashes =
+    Arc<dyn Fn(Range<u64>) -> Result<Vec<HeaderHash>, HistoryError> + Send + Sync>;
+
 /// A reader of final blocks. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct BlockReader {
     chain: ChainId,
     log: LogReader,
     cluster: Option<ClusterLogs>,
-    /// The header hashes below the first certificate, which come from a snapshot.
-    prefix: Arc<[HeaderHash]>,
+    /// The number of heights below the first certificate, and the snapshot with their hashes.
+    prefix: Option<(u64, Arc<RwLock<HeaderHashes>>)>,
     history: Option<Arc<History>>,
 }
 
@@ -115,12 +125,19 @@ pub(crate) type UnpersistedCertificates = Arc<RwLock<BTreeMap<u64, SignedHeader>
 
 impl BlockReader {
     pub(crate) fn new(chain: ChainId, log: LogReader, cluster: Option<ClusterLogs>) -> Self {
-        Self { chain, log, cluster, prefix: Arc::default(), history: None }
+        Self { chain, log, cluster, prefix: None, history: None }
     }
 
-    /// Returns a reader that also knows the header hashes below the first certificate.
-    pub(crate) fn with_prefix(self, prefix: Vec<HeaderHash>) -> Self {
-        Self { prefix: prefix.into(), ..self }
+    /// Returns a reader that takes the first `len` header hashes from a snapshot.
+    pub(crate) fn with_prefix(self, len: u64, hashes: HeaderHashes) -> Self {
+        Self { prefix: Some((len, Arc::new(RwLock::new(hashes)))), ..self }
+    }
+
+    /// Makes this reader and its clones use a newer snapshot, before the old one is deleted.
+    pub(crate) fn renew_prefix(&self, hashes: HeaderHashes) {
+        if let Some((_, source)) = &self.prefix {
+            *source.write() = hashes;
+        }
     }
 
     /// Keeps the certificate of block 0 readable without the start of the certificate log.
@@ -228,8 +245,13 @@ impl BlockReader {
         Ok(SignedHeader { header, certificate })
     }
 
+    /// Returns the time of the newest final block, in milliseconds.
+    pub(crate) fn tip_time_ms(&self) -> Result<u64, HistoryError> {
+        Ok(self.signed_header(self.next_height().saturating_sub(1))?.header.time_ms)
+    }
+
     /// Returns the header hashes of the heights in `range`.
-    pub(crate) fn header_hashes(&self, range: Range<u64>) -> Result<Vec<HeaderHash>, ReadError> {
+    pub(crate) fn header_hashes(&self, range: Range<u64>) -> Result<Vec<HeaderHash>, HistoryError> {
         let log = self.cluster.as_ref().map_or(&self.log, |cluster| &cluster.certificates);
         // Read the in-memory certificates first: any that are evicted meanwhile are on disk by
         // then.
@@ -238,11 +260,11 @@ impl BlockReader {
             unpersisted.range(range.clone()).map(|(_, signed)| signed.header.hash().0).collect()
         });
         let on_disk = range.end.saturating_sub(unpersisted.len() as u64).max(range.start);
-        let prefix = &self.prefix;
-        let within = |height: u64| height.min(prefix.len() as u64) as usize;
-        let mut hashes =
-            prefix.get(within(range.start)..within(range.end)).unwrap_or_default().to_vec();
-        hashes.extend(log.header_hashes(range.start.max(prefix.len() as u64)..on_disk)?);
+        let (mut hashes, mut start) = (Vec::new(), range.start);
+        if let Some((len, source)) = self.prefix.as_ref().filter(|(len, _)| range.start < *len) {
+            (hashes, start) = (source.read()(range.start..range.end.min(*len))?, *len);
+        }
+        hashes.extend(log.header_hashes(start..on_disk)?);
         hashes.extend(unpersisted);
         Ok(hashes)
     }
@@ -333,7 +355,7 @@ impl FinalBlocks for BlockReader {
     }
 
     fn header_hashes(&self, range: Range<u64>) -> Result<Vec<HeaderHash>, HistoryError> {
-        Ok(Self::header_hashes(self, range)?)
+        Self::header_hashes(self, range)
     }
 }
 

@@ -4,7 +4,7 @@
 //! # Invariants
 //! - The heights of snapshots follow from the chain and the interval alone, so members with the
 //!   same interval can stand in for each other during a transfer.
-//! - A block is deleted only if a snapshot, the checkpoints and the index on disk all cover it, the
+//! - A block is deleted only if a snapshot, the state store and the index on disk all cover it, the
 //!   [keeper](kanjo_replica::history::Keeper) has counted its copies, and Raft no longer reads it.
 //! - A certificate is deleted with its block. The header's hash stays.
 
@@ -20,7 +20,6 @@ use crate::priority::lower_priority;
 use crate::query::reader::Reader;
 use kanjo_replica::history::{History, Peers};
 use kanjo_replica::watchdog::peers;
-use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::log::Preparer;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -41,7 +40,6 @@ pub(crate) struct Compactor {
     pub cluster: Arc<ClusterState>,
     pub health: HealthMonitor,
     pub files: SnapshotFiles,
-    pub checkpoints: Arc<CheckpointStore>,
     pub log: Preparer,
     pub certificates: Preparer,
     pub history: Arc<History>,
@@ -105,6 +103,7 @@ impl Compactor {
         if replacement.is_none() && (held.start > 0 || self.files.retain(|_| false).is_err()) {
             return Some(from);
         }
+        replacement.iter().for_each(|it| store.log.renew_prefix(it.header_hashes()));
         store.snapshots.replace(replacement);
         *backlog = Backlog::after(store.snapshots.height());
         None
@@ -133,7 +132,9 @@ impl Compactor {
         if !compaction.count(backlog, self.interval_transactions, before_ms)? {
             return Ok(false);
         }
-        let oldest = store.snapshots.push(compaction.build(backlog.height)?);
+        let built = compaction.build(backlog.height)?;
+        store.log.renew_prefix(built.header_hashes());
+        let oldest = store.snapshots.push(built);
         *backlog = Backlog::after(backlog.height);
         self.files.retain(|height| height >= oldest)?;
         Ok(true)
@@ -161,9 +162,9 @@ impl Compactor {
         let limit = store.index.indexed_height().unwrap_or(0).min(oldest.height()).min(releasable);
         // The start of a segment, so Raft's log starts where the files do, also after a restart.
         let below = match self.cluster.is_witness {
-            // A witness seldom writes a checkpoint, and the snapshot holds all of its state.
+            // A witness seldom flushes, and the snapshot holds all of its state.
             true => older_below(&store.log, limit, before_ms)?,
-            false => archivable_below(&store.log, &self.checkpoints, limit, before_ms)?,
+            false => archivable_below((&store.log, &self.files.data), limit, before_ms)?,
         };
         let first = store.log.first_local_height();
         if below <= first {

@@ -1,13 +1,15 @@
 //! Log compaction: folds final blocks into the previous snapshot to give the next one.
 //!
 //! It reads only the log, so it never delays execution, and a witness can do it too. The blocks'
-//! rows are first sorted into one temporary file per partition, and then one partition at a time is
-//! in memory. The result depends only on the chain, so all members build the same chunks.
+//! rows are first sorted into one temporary file per partition, and then one [tree](super::rows) at
+//! a time is rewritten. The result depends only on the chain, so all members build the same chunks.
 
 use super::format::{
-    CHUNK_LEAVES_MAX, ChunkRange, FORMAT, HISTORY_CHUNK_LEN, Manifest, StateChunk, StoredEntry,
-    Version, partition_roots, tree_index,
+    CHUNK_LEAVES_MAX, ChunkRange, FORMAT, HISTORY_CHUNK_LEN, Manifest, StoredEntry,
+    partition_roots, tree_index,
 };
+use super::rows::{TreeRows, key_of};
+use super::window::{Recent, WindowWriter};
 use super::{
     InvalidSnapshot, Snapshot, SnapshotError, SnapshotFiles, append_chunks, io_error, remove_dir,
 };
@@ -15,17 +17,18 @@ use crate::persist::blocks::{BlockReader, HistoryError};
 use kanjo_consensus::entry::Content;
 use kanjo_ledger::block::membership_proof;
 use kanjo_proof::merkle;
-use kanjo_proof::state::{Leaf, StateTree, leaf_group};
+use kanjo_proof::state::StateTree;
 use kanjo_store::log::BlockLog;
-use kanjo_types::invariant::{guaranteed, narrow};
+use kanjo_store::state::TemporaryStore;
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::record::{PARTITIONS, RowKey, TransactionRecord};
 use kanjo_types::stored::Row;
 use kanjo_types::{Genesis, Hash, Record, Table, codec};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::path::Path;
-use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Size above which a chunk of several rows is halved.
 const CHUNK_BYTES_TARGET: usize = 1 << 20;
@@ -34,16 +37,15 @@ const PENDING_BYTES_MAX: usize = 4 << 20;
 /// Number of header hashes that cost a snapshot about as much as one row.
 const HASHES_PER_ROW: u64 = 16;
 
-/// The rows of one partition by table, in slot order.
-pub(super) type Tables = BTreeMap<Table, Vec<Version>>;
+/// Interval at which a long build reports its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What one transaction, or the genesis, wrote to one partition: each record with the key of the
-/// row that it retired.
+/// What one transaction, or the genesis, wrote to one tree: each record with the key of the row
+/// that it retired.
 type Change = (Option<TransactionRecord>, Vec<(Record, Option<RowKey>)>);
 
-fn key_of(record: &Record) -> (Table, RowKey) {
-    guaranteed(record.table_and_key(), "a decoded block and a verified chunk hold only rows")
-}
+/// Trees, each as its partition and its table.
+type Trees = BTreeSet<(u16, Table)>;
 
 /// How far the blocks after the newest snapshot have been counted.
 pub(crate) struct Backlog {
@@ -108,7 +110,6 @@ impl Compaction<'_> {
     }
 
     fn build_in(&self, dir: &Path, height: u64) -> Result<(), SnapshotError> {
-        let scratch = StateTree::new();
         let mut manifest = Manifest {
             format: FORMAT,
             at: self.blocks.signed_header(height)?,
@@ -120,7 +121,7 @@ impl Compaction<'_> {
             voters: StoredEntry { height: 0, bytes: Vec::new() },
             transactions: 0,
             history: Vec::new(),
-            roots: partition_roots(&scratch),
+            roots: partition_roots(&StateTree::new()),
             ranges: Vec::new(),
         };
         if let Some(Snapshot { manifest: previous, .. }) = self.previous {
@@ -129,25 +130,37 @@ impl Compaction<'_> {
             manifest.transactions = previous.transactions;
         }
         let log = self.files.open_chunks(dir)?;
-        let mut writer = ChunkWriter { log, pending: Vec::new(), manifest, scratch };
-        self.split_changes(dir, &mut writer.manifest)?;
+        let mut writer = ChunkWriter { log, pending: Vec::new(), manifest };
+        let changed = self.split_changes(dir, &mut writer.manifest)?;
         for from in (0..height).step_by(HISTORY_CHUNK_LEN as usize) {
             let hashes = self.blocks.header_hashes(from..height.min(from + HISTORY_CHUNK_LEN))?;
             let leaves: Vec<Hash> = hashes.iter().copied().map(Hash).collect();
             writer.manifest.history.push(merkle::root(&leaves));
             writer.push(hashes.concat())?;
         }
-        for partition in (0u16..).take(PARTITIONS) {
+        let earlier = self.previous.iter().flat_map(|it| &it.manifest.ranges);
+        let trees: Trees =
+            earlier.map(|it| (it.partition, it.table)).chain(changed.clone()).collect();
+        let mut report_at = Instant::now() + PROGRESS_INTERVAL;
+        for (done, tree) in trees.iter().enumerate() {
             self.check_running()?;
-            let previous = self.previous.map(|previous| previous.partition(partition));
-            let mut tables = previous.transpose()?.unwrap_or_default();
-            let path = dir.join(format!("changes-{partition}"));
-            apply_changes(&path, &mut tables).map_err(io_error(&path))?;
-            for (table, rows) in &tables {
-                writer.write_tree(*table, partition, rows)?;
+            match self.previous.filter(|_| !changed.contains(tree)) {
+                Some(previous) => writer.copy_tree(previous, *tree)?,
+                None => {
+                    let storage = TemporaryStore::storage(dir, self.files.memory_bytes);
+                    let rows = || self.rows_of(dir, *tree, TreeRows::new(&storage));
+                    storage.guard(|| writer.write_tree(*tree, rows()?, self.is_stopping))??;
+                }
+            }
+            if Instant::now() >= report_at {
+                report_at = Instant::now() + PROGRESS_INTERVAL;
+                tracing::info!(height, done, trees = trees.len(), "building a snapshot");
             }
         }
-        let ChunkWriter { mut log, pending, manifest, .. } = writer;
+        (0..PARTITIONS)
+            .try_for_each(|it| std::fs::remove_file(changes_path(dir, it)))
+            .map_err(io_error(dir))?;
+        let ChunkWriter { mut log, pending, manifest } = writer;
         append_chunks(&mut log, &pending)?;
         drop(log);
         manifest.verify(self.genesis)?;
@@ -159,12 +172,41 @@ impl Compaction<'_> {
         if (self.is_stopping)() { Err(SnapshotError::Stopping) } else { Ok(()) }
     }
 
+    /// Fills `rows` with those of one tree: the previous snapshot's, and then the changes.
+    fn rows_of(
+        &self,
+        dir: &Path,
+        (partition, table): (u16, Table),
+        mut rows: TreeRows,
+    ) -> Result<TreeRows, SnapshotError> {
+        if let Some(previous) = self.previous {
+            for (number, _) in chunks_of(previous, (partition, table)) {
+                self.check_running()?;
+                let versions = previous.linked_versions(number)?;
+                versions.into_iter().for_each(|(version, next)| rows.restore(version, next));
+            }
+        }
+        let path = changes_path(dir, partition.into());
+        let mut file = BufReader::new(File::open(&path).map_err(io_error(&path))?);
+        while let Some((by, records)) = read_change(&mut file, table).map_err(io_error(&path))? {
+            self.check_running()?;
+            records.into_iter().for_each(|record| rows.put(record, by.as_ref()));
+        }
+        Ok(rows)
+    }
+
     /// Writes the rows of the new blocks to one file per partition, and adds to `manifest` what
-    /// else those blocks changed.
-    fn split_changes(&self, dir: &Path, manifest: &mut Manifest) -> Result<(), SnapshotError> {
-        let create = |at| File::create(dir.join(format!("changes-{at}"))).map(BufWriter::new);
+    /// else those blocks changed. Returns the trees that they changed.
+    fn split_changes(&self, dir: &Path, manifest: &mut Manifest) -> Result<Trees, SnapshotError> {
+        let create = |at| File::create(changes_path(dir, at)).map(BufWriter::new);
         let files: io::Result<Vec<_>> = (0..PARTITIONS).map(create).collect();
-        let mut files = files.map_err(io_error(dir))?;
+        let mut changes = Changes { files: files.map_err(io_error(dir))?, trees: Trees::new() };
+        let mut window = None;
+        if !self.blocks.is_clustered() {
+            let Self { files, genesis, blocks, previous, .. } = *self;
+            let recent = Recent { files, genesis, blocks, time_ms: blocks.tip_time_ms()? };
+            window = WindowWriter::begin(recent, dir, previous)?;
+        }
         for height in self.previous.map_or(0, |it| it.height() + 1)..=manifest.height() {
             self.check_running()?;
             let block = self.blocks.read(height)?;
@@ -176,78 +218,76 @@ impl Compaction<'_> {
                     manifest.voters = StoredEntry::of(&entry);
                 }
             }
-            write_change(&mut files, None, &block.genesis_rows).map_err(io_error(dir))?;
+            window.as_mut().map(|window| window.add(&block)).transpose()?;
+            changes.write(None, &block.genesis_rows).map_err(io_error(dir))?;
             for entry in &block.entries {
                 // A joining member finds a row's location through this link.
                 if entry.rows.iter().any(|row| row.record.transaction() != entry.hash) {
                     return Err(HistoryError::NoSuchVersion { height }.into());
                 }
-                write_change(&mut files, Some(&entry.record), &entry.rows)
-                    .map_err(io_error(dir))?;
+                changes.write(Some(&entry.record), &entry.rows).map_err(io_error(dir))?;
             }
         }
-        files.iter_mut().try_for_each(Write::flush).map_err(io_error(dir))
+        window.map(WindowWriter::finish).transpose()?;
+        changes.files.iter_mut().try_for_each(Write::flush).map_err(io_error(dir))?;
+        Ok(changes.trees)
     }
 }
 
-/// Appends a length-prefixed [`Change`] to the file of each partition that `rows` are in.
-fn write_change(
-    files: &mut [BufWriter<File>],
-    transaction: Option<&TransactionRecord>,
-    rows: &[Row],
-) -> io::Result<()> {
-    let mut by_partition: BTreeMap<u16, Vec<_>> = BTreeMap::new();
-    for row in rows {
-        let change = (&row.record, row.retired.as_ref().map(|retired| retired.key));
-        by_partition.entry(key_of(&row.record).1.partition()).or_default().push(change);
-    }
-    for (partition, records) in by_partition {
-        let file = guaranteed(files.get_mut(usize::from(partition)), "a partition has six bits");
-        let bytes = codec::to_bytes(&(transaction, records));
-        file.write_all(&bytes.len().to_ne_bytes())?;
-        file.write_all(&bytes)?;
-    }
-    Ok(())
+fn changes_path(dir: &Path, partition: usize) -> std::path::PathBuf {
+    dir.join(format!("changes-{partition}"))
 }
 
-/// Applies the changes in the file at `path` and deletes it. A new row takes the slot of the row
-/// that it retired, or else the next one.
-fn apply_changes(path: &Path, tables: &mut Tables) -> io::Result<()> {
-    let positions = tables.values().flat_map(|rows| rows.iter().enumerate());
-    let mut positions: HashMap<_, _> =
-        positions.map(|(at, row)| (key_of(&row.record), at)).collect();
-    let (mut file, mut bytes) = (BufReader::new(File::open(path)?), Vec::new());
+/// Returns the chunks of one tree, with their numbers.
+fn chunks_of(snapshot: &Snapshot, tree: (u16, Table)) -> impl Iterator<Item = (u64, &ChunkRange)> {
+    snapshot.manifest.numbered_ranges().filter(move |(_, it)| (it.partition, it.table) == tree)
+}
+
+/// The files of changes, by partition, and the trees that they concern.
+struct Changes {
+    files: Vec<BufWriter<File>>,
+    trees: Trees,
+}
+
+impl Changes {
+    /// Appends a [`Change`], after its table and its length, for each tree that `rows` are in.
+    fn write(&mut self, transaction: Option<&TransactionRecord>, rows: &[Row]) -> io::Result<()> {
+        let mut by_tree: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for row in rows {
+            let (table, key) = key_of(&row.record);
+            let change = (&row.record, row.retired.as_ref().map(|retired| retired.key));
+            by_tree.entry((key.partition(), table)).or_default().push(change);
+        }
+        for ((partition, table), records) in by_tree {
+            self.trees.insert((partition, table));
+            let file = self.files.get_mut(usize::from(partition));
+            let (file, bytes) = (
+                guaranteed(file, "a partition has six bits"),
+                codec::to_bytes(&(transaction, records)),
+            );
+            file.write_all(&[table as u8])?;
+            file.write_all(&(bytes.len() as u64).to_le_bytes())?;
+            file.write_all(&bytes)?;
+        }
+        Ok(())
+    }
+}
+
+/// Reads the next change of `table` from a partition's file.
+fn read_change(file: &mut BufReader<File>, table: Table) -> io::Result<Option<Change>> {
     while !file.fill_buf()?.is_empty() {
-        let mut length = [0; size_of::<usize>()];
-        file.read_exact(&mut length)?;
-        bytes.clear();
-        file.by_ref().take(usize::from_ne_bytes(length) as u64).read_to_end(&mut bytes)?;
-        let (transaction, records): Change = codec::from_bytes(&bytes).map_err(io::Error::other)?;
-        let transaction = transaction.map(Arc::new);
-        for (record, retired) in records {
-            let key = key_of(&record);
-            let rows = tables.entry(key.0).or_default();
-            let freed = retired.and_then(|retired| positions.remove(&(key.0, retired)));
-            let at = *positions.entry(key).or_insert(freed.unwrap_or(rows.len()));
-            let version = Version { record, transaction: transaction.clone() };
-            match rows.get_mut(at) {
-                Some(old) => *old = version,
-                None => rows.push(version),
-            }
+        let mut head = [0; 9];
+        file.read_exact(&mut head)?;
+        let [of, length @ ..] = head;
+        let length = u64::from_le_bytes(length);
+        if of == table as u8 {
+            let mut bytes = Vec::new();
+            file.by_ref().take(length).read_to_end(&mut bytes)?;
+            return codec::from_bytes(&bytes).map(Some).map_err(io::Error::other);
         }
+        file.seek_relative(length.cast_signed())?;
     }
-    std::fs::remove_file(path)
-}
-
-/// Returns the leaves of a partition that holds `rows`, starting with the bound leaf.
-fn leaves_of(rows: &[Version]) -> Vec<Leaf> {
-    let hashes = Record::hashes(rows.iter().map(|row| &row.record));
-    let keys = rows.iter().map(|row| key_of(&row.record).1);
-    let mut sorted: Vec<RowKey> = keys.clone().collect();
-    sorted.sort_unstable();
-    let at = |position: usize| sorted.get(position).copied().unwrap_or(RowKey::MAX);
-    let leaf = |(key, row)| Leaf { key, next: at(sorted.partition_point(|it| *it <= key)), row };
-    std::iter::once(Leaf::bound(at(0))).chain(keys.zip(hashes).map(leaf)).collect()
+    Ok(None)
 }
 
 /// Writes chunks in order, and records them in the manifest.
@@ -255,7 +295,6 @@ struct ChunkWriter {
     log: BlockLog,
     pending: Vec<Vec<u8>>,
     manifest: Manifest,
-    scratch: StateTree,
 }
 
 impl ChunkWriter {
@@ -267,51 +306,49 @@ impl ChunkWriter {
         append_chunks(&mut self.log, &std::mem::take(&mut self.pending))
     }
 
+    fn set_root(&mut self, (partition, table): (u16, Table), new: Option<Hash>) {
+        if let Some((root, new)) =
+            self.manifest.roots.get_mut(tree_index(table, partition)).zip(new)
+        {
+            *root = new;
+        }
+    }
+
+    /// Copies a tree that has not changed.
+    fn copy_tree(&mut self, previous: &Snapshot, tree: (u16, Table)) -> Result<(), SnapshotError> {
+        self.set_root(tree, previous.manifest.roots.get(tree_index(tree.1, tree.0)).copied());
+        for (number, range) in chunks_of(previous, tree) {
+            self.manifest.ranges.push(*range);
+            self.push(previous.chunk(number)?)?;
+        }
+        Ok(())
+    }
+
     fn write_tree(
         &mut self,
-        table: Table,
-        partition: u16,
-        rows: &[Version],
+        (partition, table): (u16, Table),
+        mut rows: TreeRows,
+        is_stopping: &dyn Fn() -> bool,
     ) -> Result<(), SnapshotError> {
-        let leaves = leaves_of(rows);
-        self.scratch.load_partition(table, partition, leaves.iter().copied());
-        let root = self.manifest.roots.get_mut(tree_index(table, partition));
-        if let Some((root, built)) = root.zip(self.scratch.partition_root(table, partition)) {
-            *root = built;
-        }
+        rows.hash(table, partition);
+        self.set_root((partition, table), rows.trees.partition_root(table, partition));
         let mut first = 0;
-        while first < leaves.len() {
-            // The widest aligned subtree that starts here, halved until it is small enough.
-            let mut width = 1 << (first | CHUNK_LEAVES_MAX as usize).trailing_zeros();
-            let slot = narrow(first, "slots have 32 bits");
-            let path = self.scratch.path(table, partition, slot, leaf_group(table, slot, &leaves));
+        while first < rows.leaves() {
+            if is_stopping() {
+                return Err(SnapshotError::Stopping);
+            }
+            let path = rows.trees.path(table, partition, first);
             let siblings = path.ok_or(InvalidSnapshot::Manifest("a leaf has no path"))?.siblings;
-            let (end, bytes) = loop {
-                let end = leaves.len().min(first + width);
-                let rows = rows.get(first.saturating_sub(1)..end - 1).unwrap_or_default();
-                let bytes = encode(rows, leaves.get(first..end).unwrap_or_default(), &siblings);
-                if bytes.len() <= CHUNK_BYTES_TARGET || width == 1 {
-                    break (end, bytes);
-                }
-                width /= 2;
-            };
-            let count = narrow(end - first, "a chunk has few leaves");
-            self.manifest.ranges.push(ChunkRange { partition, table, first: slot, count });
+            // The widest aligned subtree that starts here, halved until it is small enough.
+            let chunk = (0..=(first | CHUNK_LEAVES_MAX).trailing_zeros()).rev().find_map(|level| {
+                let end = rows.leaves().min(first + (1 << level));
+                Some((end, rows.encode(first..end, &siblings, CHUNK_BYTES_TARGET)?))
+            });
+            let (end, bytes) = guaranteed(chunk, "a single leaf is always encoded");
+            self.manifest.ranges.push(ChunkRange { partition, table, first, count: end - first });
             self.push(bytes)?;
             first = end;
         }
         Ok(())
     }
-}
-
-fn encode(rows: &[Version], leaves: &[Leaf], siblings: &[Hash]) -> Vec<u8> {
-    let transactions =
-        rows.iter().filter_map(|row| Some((row.location(), row.transaction.as_ref()?)));
-    let transactions: BTreeMap<_, _> = transactions.collect();
-    codec::to_bytes(&StateChunk {
-        records: rows.iter().map(|row| row.record.clone()).collect(),
-        transactions: transactions.into_values().map(|it| (**it).clone()).collect(),
-        next: leaves.iter().map(|leaf| leaf.next).collect(),
-        siblings: siblings.to_vec(),
-    })
 }

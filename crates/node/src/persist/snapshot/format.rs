@@ -14,7 +14,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_consensus::entry::{Content, Entry};
 use kanjo_proof::ProofError;
 use kanjo_proof::light_client::{LightClient, SignedHeader};
-use kanjo_proof::merkle::{self, AppendTree};
+use kanjo_proof::merkle::{self, AppendTree, Subtrees as _};
 use kanjo_proof::path::StatePath;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_proof::state::{self, Leaf, StateTree, TREES};
@@ -375,8 +375,7 @@ impl ChunkVerifier<'_> {
         let ChunkRange { partition, table, first: slot, .. } = *range;
         self.scratch.load_partition(table, partition, leaves.iter().copied());
         let root = || {
-            let within =
-                self.scratch.path(table, partition, 0, state::leaf_group(table, 0, leaves));
+            let within = self.scratch.path(table, partition, 0);
             let siblings = path.starts_with(&within?.siblings).then(|| path.to_vec())?;
             let partitions =
                 self.top.inclusion(tree_index(table, partition) as u64, TREES as u64)?;

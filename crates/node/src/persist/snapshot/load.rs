@@ -1,117 +1,79 @@
-//! Loads a snapshot into the data that is derived from the log: checkpoints and the index.
+//! Loads a snapshot into the data that is derived from the log: the state and the index.
 
-use super::format::Version;
-use super::{InvalidSnapshot, Snapshot, SnapshotError};
-use crate::persist::store::BlockStore;
+use super::window::Recent;
+use super::{Snapshot, SnapshotError};
+use crate::persist::store::{BlockStore, Tip};
 use crate::persist::{HistoryError, index_keys};
-use kanjo_ledger::state::dedup::DedupSnapshot;
-use kanjo_ledger::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
+use kanjo_cache::{Cache, Flush, Kind, Shard as _, Storage};
+use kanjo_ledger::Ledger;
 use kanjo_replica::history::Absence;
-use kanjo_replica::storage::witness::WitnessCheckpoint;
-use kanjo_store::checkpoint::CheckpointStore;
+use kanjo_replica::storage::restore::Base;
 use kanjo_store::index::Index;
+use kanjo_store::state::TemporaryStore;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::PARTITIONS;
-use kanjo_types::signature::KeyHint;
-use kanjo_types::zone::binding::is_zone_wallet_number;
-use kanjo_types::{Access, Genesis, Record, Table, codec};
-use std::collections::{HashMap, HashSet};
+use kanjo_types::{Record, Table};
+use std::borrow::Borrow;
+use std::sync::Arc;
 
-/// The rows of a partition in the form in which the ledger holds them.
-#[derive(Default)]
-struct LedgerRows {
-    users: Vec<UserRow>,
-    wallets: Vec<WalletRow>,
-    tokens: Vec<TokenRow>,
-    states: Vec<StateRow>,
-    auxiliary: HashMap<Table, Vec<AuxiliaryRow>>,
-    wallet_slots: HashMap<kanjo_types::WalletId, u32>,
-}
-
-impl LedgerRows {
-    /// Adds the next row of its table. Returns `None` if no ledger could hold it.
-    fn push(&mut self, version: Version) -> Option<()> {
-        let (at, hash) = (version.location().into(), version.record.hash());
-        // A row of the genesis has no transaction, and is not finished.
-        let time_ms = version.transaction.as_ref().map_or(0, |by| by.time_ms);
-        match version.record {
-            Record::User(user) => {
-                let hint = match &user.access {
-                    Access::Single(key) => KeyHint::for_key(key),
-                    Access::Shared { .. } => KeyHint::default(),
-                };
-                let (id, sponsor, version) = (user.id, user.sponsor, user.version);
-                let access = user.access;
-                self.users.push(UserRow { id, access, hint, sponsor, version, hash, at });
-            }
-            Record::Wallet(wallet) => {
-                let (id, owner) = (wallet.id, wallet.owner);
-                let is_zone_wallet = is_zone_wallet_number(wallet.number);
-                let version = wallet.version.try_into().ok()?;
-                self.wallets.push(WalletRow { id, owner, is_zone_wallet, version, hash, at });
-                self.wallet_slots.insert(id, self.wallets.len().try_into().ok()?);
-            }
-            Record::Token(record) => self.tokens.push(TokenRow { record: *record, hash, at }),
-            Record::WalletState(state) => self.states.push(StateRow {
-                wallet: state.wallet,
-                token: state.token,
-                wallet_slot: *self.wallet_slots.get(&state.wallet)?,
-                balance: state.balance,
-                extra: state.extra,
-                version: state.version,
-                hash,
-                transaction: state.transaction,
-                at,
-            }),
-            record => {
-                let (table, key) = record.table_and_key()?;
-                let rows = self.auxiliary.entry(table).or_default();
-                rows.push(AuxiliaryRow::new(key, record, hash, at, time_ms));
-            }
-        }
-        Some(())
-    }
-}
+/// The number of chunks after which loading a state reports its progress.
+const PROGRESS_CHUNKS: usize = 2_048;
+/// The memory for the keys of the rows that seeding the index leaves out.
+const CREATED_ROWS_BYTES: usize = 32 << 20;
 
 impl Snapshot {
-    /// Returns the encoding of a [`PartitionSnapshot`](kanjo_ledger::PartitionSnapshot) with the
-    /// rows of one partition. It remembers no ids and no idempotency keys.
-    pub(crate) fn encode_partition(&self, partition: u16) -> Result<Vec<u8>, SnapshotError> {
-        let mut rows = LedgerRows::default();
-        for version in self.partition(partition)?.into_values().flatten() {
-            rows.push(version).ok_or(InvalidSnapshot::Manifest("a balance has no wallet"))?;
-        }
-        let LedgerRows { users, wallets, tokens, states, mut auxiliary, .. } = rows;
-        let auxiliary = Table::AUXILIARY.map(|table| auxiliary.remove(&table).unwrap_or_default());
-        let (auxiliary, ids, keys) = (Vec::from(auxiliary), DedupSnapshot::default(), 0u32);
-        Ok(codec::to_bytes(&(users, wallets, tokens, states, auxiliary, ids, keys)))
-    }
-
-    /// Writes a checkpoint for each partition that has none which the log, starting at height
-    /// `first_held`, continues. Crash recovery then needs to know nothing of snapshots.
-    pub(crate) fn seed_checkpoints(
+    /// Adds the rows to an empty ledger, and calls `settle` after each chunk.
+    pub(crate) fn load_rows(
         &self,
-        store: &CheckpointStore,
-        genesis: &Genesis,
-        first_held: u64,
-        is_witness: bool,
+        ledger: &mut Ledger,
+        settle: &mut dyn FnMut(&mut Ledger),
     ) -> Result<(), SnapshotError> {
-        let usable = store.list().into_iter().filter(|(_, height)| height + 1 >= first_held);
-        let usable: HashSet<u16> = usable.map(|(partition, _)| partition).collect();
-        let partitions = (0u16..).take(if is_witness { 1 } else { PARTITIONS });
-        let transactions = self.manifest.transactions;
-        for partition in partitions.filter(|partition| !usable.contains(partition)) {
-            let payload = if is_witness {
-                let newest = self.manifest.memberships.last().map(|it| it.membership.clone());
-                let membership = newest.unwrap_or_else(|| Membership::from_genesis(genesis));
-                codec::to_bytes(&WitnessCheckpoint { transactions, membership })
-            } else {
-                [codec::to_bytes(&transactions), self.encode_partition(partition)?].concat()
-            };
-            store.write(partition, self.height(), None, &mut |out| out.write_all(&payload))?;
+        let mut chunks: Vec<_> = self.manifest.numbered_ranges().collect();
+        chunks.sort_by_key(|(_, range)| range.table);
+        for (done, (number, _)) in chunks.iter().enumerate() {
+            for (version, next) in self.linked_versions(*number)? {
+                // A row of the genesis has no transaction, and is not finished.
+                let time_ms = version.transaction.as_ref().map_or(0, |by| by.time_ms);
+                ledger.restore(&version.record, (version.location(), time_ms), next);
+            }
+            settle(ledger);
+            if done % PROGRESS_CHUNKS == PROGRESS_CHUNKS - 1 {
+                tracing::info!(done, chunks = chunks.len(), "loading the snapshot");
+            }
         }
         Ok(())
+    }
+}
+
+/// A snapshot from which a node rebuilds its state.
+pub(crate) struct SnapshotBase<'a, S> {
+    pub snapshot: S,
+    pub recent: Recent<'a>,
+}
+
+impl<S: Borrow<Snapshot>> Base<HistoryError> for SnapshotBase<'_, S> {
+    fn tip(&self) -> Tip {
+        let manifest = &self.snapshot.borrow().manifest;
+        Tip::at(&manifest.at.header, manifest.transactions)
+    }
+
+    fn membership(&self) -> Option<Membership> {
+        self.snapshot.borrow().manifest.memberships.last().map(|it| it.membership.clone())
+    }
+
+    fn load(
+        &self,
+        ledger: &mut Ledger,
+        settle: &mut dyn FnMut(&mut Ledger),
+    ) -> Result<(), HistoryError> {
+        let snapshot = self.snapshot.borrow();
+        snapshot.load_rows(ledger, settle)?;
+        Ok(self.recent.read(snapshot, &mut |chunk| {
+            chunk.iter().for_each(|remembered| ledger.remember(remembered));
+            settle(ledger);
+            Ok(())
+        })?)
     }
 }
 
@@ -137,7 +99,32 @@ pub(crate) fn seed_index(
     if is_witness {
         return Ok(());
     }
-    let mut created_later = HashSet::new();
+    // There can be as many of them as the snapshot has rows.
+    let storage = TemporaryStore::storage(&store.state.scratch_dir(), CREATED_ROWS_BYTES);
+    storage.guard(|| index_rows(store, (index, first), (&base, &storage), is_stopping))?
+}
+
+/// Indexes the rows of `base`, except those that the blocks from `first` on have created.
+fn index_rows(
+    store: &BlockStore,
+    (index, first): (&Index, u64),
+    (base, storage): (&Snapshot, &Arc<Storage>),
+    is_stopping: &dyn Fn() -> bool,
+) -> Result<(), SnapshotError> {
+    let mut created_later = Cache::<33, ()>::new(&storage.rows(), Kind::Rows.into(), None);
+    let key_of = |record: &Record| {
+        let (table, key) = record.table_and_key()?;
+        [&[table as u8][..], &key.0.0].concat().try_into().ok()
+    };
+    let settle = |set: &mut Cache<33, ()>| {
+        if storage.needs_flush() {
+            let mut flush = Flush::new(storage, None);
+            set.freeze(&mut flush);
+            flush.write()?;
+        }
+        storage.rows().trim(|visit| visit(set));
+        Ok::<(), SnapshotError>(())
+    };
     for height in first..=base.height() {
         let block = match store.log.read(height) {
             // Its rows then come from the snapshot too.
@@ -146,18 +133,22 @@ pub(crate) fn seed_index(
         };
         let rows = block.entries.into_iter().flat_map(|entry| entry.rows);
         let created = rows.filter(|row| row.record.links().is_some_and(|it| it.version == 1));
-        created_later.extend(created.filter_map(|row| row.record.table_and_key()));
+        created
+            .filter_map(|row| key_of(&row.record))
+            .for_each(|it| created_later.set(&it, Some(())));
+        settle(&mut created_later)?;
     }
     let mut items = Vec::new();
     for (number, range) in base.manifest.numbered_ranges() {
         if is_stopping() {
             return Err(SnapshotError::Stopping);
         }
+        settle(&mut created_later)?;
         if range.table == Table::WalletStates {
             continue;
         }
         for (slot, version) in (range.first.max(1)..).zip(base.versions(number)?) {
-            if version.record.table_and_key().is_some_and(|it| created_later.contains(&it)) {
+            if key_of(&version.record).is_some_and(|it| created_later.get_at(&it, 0).is_some()) {
                 continue;
             }
             // The row's number in its transaction is unknown; it only has to be unique.

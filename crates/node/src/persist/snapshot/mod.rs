@@ -11,8 +11,9 @@
 //! and is only ever used with a tail so long that all of them have expired: crash recovery then
 //! fills both windows from the tail's certified blocks.
 //!
-//! A standalone node needs such a tail only when it is restored from a backup. Otherwise it just
-//! reads the rows whose blocks it has [removed](super::archive).
+//! A standalone node may [remove](super::archive) blocks sooner than that. It therefore keeps the
+//! ids and keys that still count in `DIR/snapshots/S/window/`, which it neither certifies nor
+//! sends.
 //!
 //! # Invariants
 //! - A member's durable certified tip is more than [`window_ms`] younger than every snapshot.
@@ -22,20 +23,23 @@
 pub(crate) mod build;
 pub(crate) mod format;
 pub(crate) mod load;
+mod rows;
 pub(crate) mod staging;
+pub(crate) mod window;
 
 pub use format::InvalidSnapshot;
 
 use crate::config::Config;
-use crate::persist::blocks::{BlockReader, HistoryError};
-use format::{ChunkRange, Manifest, StateChunk, Version};
-use kanjo_store::checkpoint::CheckpointError;
+use crate::persist::blocks::{BlockReader, HeaderHashes, HistoryError};
+use format::{ChunkRange, HISTORY_CHUNK_LEN, Manifest, StateChunk, Version};
+use kanjo_cache::StoreError;
+use kanjo_store::BlockRef;
 use kanjo_store::disk::{Disk, create_dir_durably, replace_durably};
 use kanjo_store::index::IndexError;
 use kanjo_store::log::{
     AppendError, BlockLog, Condition, LogOptions, LogReader, OpenError, ReadError,
 };
-use kanjo_store::{BlockRef, HeaderHash};
+use kanjo_types::record::RowKey;
 use kanjo_types::{ChainId, Genesis, Table, codec};
 use parking_lot::RwLock;
 use std::path::{Path, PathBuf};
@@ -83,9 +87,17 @@ pub enum SnapshotError {
     /// A block could not be read.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// Its rows could not be written to a checkpoint.
+    /// The temporary store for its rows failed.
     #[error(transparent)]
-    Checkpoint(#[from] CheckpointError),
+    Store(#[from] StoreError),
+    /// A state that was rebuilt from the snapshot would not know all transactions that can still
+    /// be repeated.
+    #[error(
+        "the state cannot be rebuilt from the snapshot at block {0}: the list of recent transactions \
+        beside it is missing or damaged, so they could be paid twice. Put 'snapshots' \
+        back into the data directory, or restore the node from a backup"
+    )]
+    WindowLost(u64),
     /// Its rows could not be indexed.
     #[error(transparent)]
     Index(#[from] IndexError),
@@ -113,11 +125,14 @@ pub(crate) struct SnapshotFiles {
     pub chain: ChainId,
     /// The segment size of the member's logs.
     pub segment_bytes: u64,
+    /// The memory for building a snapshot, in bytes.
+    pub memory_bytes: usize,
 }
 
 impl SnapshotFiles {
     pub(crate) fn new(config: &Config, disk: Arc<dyn Disk>, chain: ChainId) -> Self {
-        Self { disk, data: config.data.clone(), chain, segment_bytes: config.segment_bytes }
+        let (segment_bytes, memory_bytes) = (config.segment_bytes, config.cache_shares().snapshot);
+        Self { disk, data: config.data.clone(), chain, segment_bytes, memory_bytes }
     }
 
     fn root(&self) -> PathBuf {
@@ -185,14 +200,12 @@ impl SnapshotFiles {
         genesis: &Genesis,
         log: LogReader,
     ) -> Result<BlockReader, SnapshotError> {
-        let first = usize::try_from(log.first_height()).unwrap_or(usize::MAX);
+        let first = log.first_height();
         let blocks = BlockReader::new(self.chain, log, None);
         if first > 0
             && let Some(snapshot) = self.standalone(genesis, &blocks)?
         {
-            let mut header_hashes = snapshot.header_hashes()?;
-            header_hashes.truncate(first);
-            return Ok(blocks.with_prefix(header_hashes));
+            return Ok(blocks.with_prefix(first, snapshot.header_hashes()));
         }
         Ok(blocks)
     }
@@ -307,6 +320,10 @@ fn append_chunks(log: &mut BlockLog, chunks: &[Vec<u8>]) -> Result<(), SnapshotE
     Ok(())
 }
 
+fn read_chunk(chunks: &LogReader, number: u64) -> Result<Vec<u8>, SnapshotError> {
+    Ok(chunks.read(number)?.ok_or(InvalidSnapshot::Chunk { number, why: "it is missing" })?)
+}
+
 /// A complete snapshot on this node's disk.
 pub(crate) struct Snapshot {
     pub manifest: Manifest,
@@ -320,25 +337,25 @@ impl Snapshot {
 
     /// Returns the bytes of a chunk.
     pub(crate) fn chunk(&self, number: u64) -> Result<Vec<u8>, SnapshotError> {
-        let missing = InvalidSnapshot::Chunk { number, why: "it is missing" };
-        Ok(self.chunks.read(number)?.ok_or(missing)?)
+        read_chunk(&self.chunks, number)
     }
 
     /// Returns the rows of a state chunk, in slot order.
     pub(crate) fn versions(&self, number: u64) -> Result<Vec<Version>, SnapshotError> {
-        let chunk = codec::from_bytes::<StateChunk>(&self.chunk(number)?).ok();
-        let versions = chunk.and_then(|chunk| chunk.into_versions(self.manifest.at.header.chain));
-        Ok(versions.ok_or(InvalidSnapshot::Chunk { number, why: "it does not decode" })?)
+        Ok(self.linked_versions(number)?.into_iter().map(|(version, _)| version).collect())
     }
 
-    /// Returns the rows of one partition by table, in slot order.
-    fn partition(&self, partition: u16) -> Result<build::Tables, SnapshotError> {
-        let mut tables = build::Tables::new();
-        let ranges = self.manifest.numbered_ranges();
-        for (number, range) in ranges.filter(|(_, range)| range.partition == partition) {
-            tables.entry(range.table).or_default().extend(self.versions(number)?);
-        }
-        Ok(tables)
+    /// Returns the rows of a state chunk in slot order, each with the next key of its leaf.
+    fn linked_versions(&self, number: u64) -> Result<Vec<(Version, RowKey)>, SnapshotError> {
+        let decode = |mut chunk: StateChunk| {
+            // The first leaf may be the bound leaf, which has no row.
+            let next = chunk.next.split_off(chunk.next.len().checked_sub(chunk.records.len())?);
+            Some(
+                chunk.into_versions(self.manifest.at.header.chain)?.into_iter().zip(next).collect(),
+            )
+        };
+        let versions = codec::from_bytes(&self.chunk(number)?).ok().and_then(decode);
+        Ok(versions.ok_or(InvalidSnapshot::Chunk { number, why: "it does not decode" })?)
     }
 
     /// Returns the row in `slot`, unless it was created after the snapshot.
@@ -357,13 +374,19 @@ impl Snapshot {
         Ok(slot.checked_sub(1.max(*first)).and_then(|at| versions.into_iter().nth(at as usize)))
     }
 
-    /// Returns the hashes of the headers below the snapshot's height.
-    pub(crate) fn header_hashes(&self) -> Result<Vec<HeaderHash>, SnapshotError> {
-        let mut hashes = Vec::new();
-        for number in 0..self.manifest.history.len() as u64 {
-            hashes.extend_from_slice(self.chunk(number)?.as_chunks::<32>().0);
-        }
-        Ok(hashes)
+    /// Returns a reader of the hashes of the headers below the snapshot's height.
+    pub(crate) fn header_hashes(&self) -> HeaderHashes {
+        let chunks = self.chunks.clone();
+        Arc::new(move |heights| {
+            let mut hashes = Vec::new();
+            for number in heights.start / HISTORY_CHUNK_LEN..heights.end.div_ceil(HISTORY_CHUNK_LEN)
+            {
+                let chunk = read_chunk(&chunks, number)?;
+                let all = (number * HISTORY_CHUNK_LEN..).zip(chunk.as_chunks::<32>().0);
+                hashes.extend(all.filter(|(at, _)| heights.contains(at)).map(|(_, hash)| *hash));
+            }
+            Ok(hashes)
+        })
     }
 
     /// Completes `blocks`, whose log starts at height `first_held` and whose certificates start at
@@ -374,19 +397,17 @@ impl Snapshot {
         blocks: BlockReader,
         (first_held, first_certified): (u64, u64),
     ) -> Result<(&'a Self, BlockReader), SnapshotError> {
-        let tip = blocks.signed_header(blocks.next_height().saturating_sub(1))?.header;
+        let tip_ms = blocks.tip_time_ms()?;
         let is_usable = |it: &&Self| {
             it.height() >= first_held.max(first_certified)
-                && it.manifest.at.header.time_ms.saturating_add(window_ms(genesis)) < tip.time_ms
+                && it.manifest.at.header.time_ms.saturating_add(window_ms(genesis)) < tip_ms
         };
         let snapshot = snapshot.filter(is_usable).ok_or(SnapshotError::Missing(first_held))?;
         if first_certified == 0 {
             return Ok((snapshot, blocks));
         }
-        let mut header_hashes = snapshot.header_hashes()?;
-        header_hashes.truncate(usize::try_from(first_certified).unwrap_or(usize::MAX));
         blocks.set_signed_genesis(&snapshot.manifest.genesis);
-        Ok((snapshot, blocks.with_prefix(header_hashes)))
+        Ok((snapshot, blocks.with_prefix(first_certified, snapshot.header_hashes())))
     }
 }
 

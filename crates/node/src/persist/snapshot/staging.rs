@@ -166,7 +166,7 @@ impl SnapshotFiles {
             }
             self.rename(&complete, &installing)?;
         }
-        remove_dir(&data::checkpoints_path(&self.data))?;
+        remove_dir(&data::state_path(&self.data))?;
         crate::persist::reindex::remove_all(&self.data)?;
         let (raft, voters) = (data::raft_path(&self.data), voters.voters()?);
         create_dir_durably(&*self.disk, &raft)
