@@ -13,10 +13,10 @@ use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red};
 use kanjo_cli_kit::output::{format, print_json};
 use kanjo_cli_kit::say;
 use kanjo_ethereum::anchor::{self, Anchored};
-use kanjo_node::audit::{self, AuditError, Finding, Progress, Report};
+use kanjo_node::audit::{self, AuditError, Finding, Progress, Report, Workspace};
 use kanjo_types::Address;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 /// Options of `kanjo verify`.
@@ -38,9 +38,13 @@ pub struct VerifyArgs {
     /// The backup key or, to check the nodes' files as well, the restore key.
     #[arg(long, value_name = "FILE", requires = "backup")]
     key: Option<PathBuf>,
-    /// Directory with space for a temporary copy of the backup's blocks [default: $TMPDIR].
-    #[arg(long, value_name = "DIR", requires = "backup")]
+    /// Directory with space for the state that does not fit in memory, and for a copy of a backup's
+    /// blocks [default: $TMPDIR].
+    #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
+    /// Memory for the state, in MiB (default: a quarter of the machine's, and at most 1024).
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(1..))]
+    cache_mib: Option<u32>,
     /// Also require the newest header in this anchor contract of a bridge. That catches a history
     /// which was rewritten with the voters' own keys.
     #[arg(long, value_name = "ADDRESS")]
@@ -52,24 +56,26 @@ pub struct VerifyArgs {
 /// Runs the audit. For a backup, also returns the members that it lacks.
 fn audit(
     args: &VerifyArgs,
+    scratch: &Path,
     progress: &mut dyn FnMut(Progress),
 ) -> CliResult<(Report, Option<Vec<String>>)> {
+    let cache_bytes = args.cache_mib.map(|mib| (mib as usize) << 20);
+    let cache_bytes = cache_bytes.unwrap_or(Workspace::default().cache_bytes);
+    let workspace = Workspace { cache_bytes, scratch: scratch.to_owned() };
     if let Some((target, key)) = args.backup.as_ref().zip(args.key.as_ref()) {
         let key = read_key(key)?;
         let backup = Backup::open(target, &key.backup_key(), None).map_err(repository_error)?;
-        let parent = args.scratch.clone().unwrap_or_else(std::env::temp_dir);
-        let scratch = tempfile::tempdir_in(&parent).map_err(|it| CliError::file(&parent, it))?;
-        kanjo_auth::files::private_dir(scratch.path())?;
-        remove_on_interrupt(scratch.path().to_owned());
-        let report = kanjo_node::backup::verify(&backup, &key, scratch.path(), progress)
+        let report = kanjo_node::backup::verify(&backup, &key, &workspace, progress)
             .map_err(backup_error)?;
         return Ok((report.audit, Some(report.missing)));
     }
-    let report = audit::verify(backup::required(args.data.as_ref(), "--data")?, progress);
+    let report =
+        audit::verify_in(backup::required(args.data.as_ref(), "--data")?, &workspace, progress);
     report.map(|report| (report, None)).map_err(|error| {
         let hint = match error {
             AuditError::Data(_) => "pass a node's data directory: kanjo verify --data DIR",
             AuditError::Archive(_) => "verify again once the archive is available",
+            AuditError::Scratch(_) => "choose a directory with more space: --scratch DIR",
             AuditError::Log(_) => "check that the directory is complete and readable",
         };
         CliError::new("verify", error).hint(hint)
@@ -87,15 +93,15 @@ fn read_anchor(args: &VerifyArgs) -> CliResult<Option<Anchored>> {
 
 /// Fails a successful audit unless its history contains the anchored header.
 pub fn compare_with_anchor(report: &mut Report, anchored: &Anchored) {
-    let own = usize::try_from(anchored.height).ok().and_then(|at| report.header_hashes.get(at));
-    let problem = match own {
+    let problem = match report.header_hashes.get(anchored.height) {
         _ if !report.ok => return,
         _ if anchored.chain != report.chain => format!("it is for the ledger {}", anchored.chain),
-        Some(own) if *own == anchored.header => return,
-        Some(own) => {
+        Ok(Some(own)) if own == anchored.header => return,
+        Err(error) => error.to_string(),
+        Ok(Some(own)) => {
             format!("the history was rewritten: {} is anchored, not {own}", anchored.header)
         }
-        None => {
+        Ok(None) => {
             "this data ends before the anchored block: it is out of date, or was cut".to_owned()
         }
     };
@@ -110,7 +116,18 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
     let anchored = read_anchor(args)?;
     let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
     let start = Instant::now();
-    let report = audit(args, &mut |progress| {
+    let parent = args.scratch.clone().unwrap_or_else(std::env::temp_dir);
+    let scratch = match tempfile::tempdir_in(&parent) {
+        // A state that fits in memory needs no directory, so a read-only machine can verify it.
+        Err(_) if args.scratch.is_none() && args.backup.is_none() => None,
+        created => Some(created.map_err(|it| CliError::file(&parent, it))?),
+    };
+    if let Some(scratch) = &scratch {
+        kanjo_auth::files::private_dir(scratch.path())?;
+        remove_on_interrupt(scratch.path().to_owned());
+    }
+    let directory = scratch.as_ref().map_or(parent.as_path(), tempfile::TempDir::path);
+    let report = audit(args, directory, &mut |progress| {
         bar.set_length(progress.blocks_total);
         bar.set_position(progress.blocks_done);
         let transactions = grouped(progress.transactions);

@@ -3,8 +3,8 @@
 //! For each block it verifies the parent link, the history root, the certificate, every signature,
 //! the execution of every transaction, the system transactions due at the block's time, every
 //! record version with its links, the transaction, receipt and state roots, the supplies and the
-//! fees. The node's derived state (checkpoints, index) is not trusted. The audit reports the first
-//! error.
+//! fees. The node's derived state (state store, index) is not trusted. The audit reports the first
+//! error. Its own state is in memory as far as it fits, and otherwise in a temporary store.
 //!
 //! # Invariants
 //! - The audit takes no [fast path](kanjo_types::fast_path) on any of its threads, so it checks
@@ -21,17 +21,18 @@ use crate::persist::blocks::{BlockReader, MemberLogs};
 use crate::persist::data::{self, DataError};
 use crate::persist::read_only::{FinalLogs, OPEN_ATTEMPTS, ReadOnlyDisk, is_cluster, is_running};
 use crate::persist::recovery::check_nothing_lost;
-use crate::persist::snapshot::SnapshotFiles;
+use crate::persist::snapshot::{SnapshotFiles, window};
 use crate::persist::watermark;
+use kanjo_cache::{Storage, StoreError};
 use kanjo_ledger::block::{genesis_block, is_empty, roots_of, sub_blocks};
 use kanjo_ledger::ops::governance::membership::{is_recovery, notice_of};
 use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare, verify_one};
 use kanjo_proof::light_client::{LightClient, SignedHeader, VerifiedHeader};
-use kanjo_proof::merkle::AppendTree;
-use kanjo_proof::state::StateTree;
-use kanjo_store::checkpoint::CheckpointStore;
+use kanjo_proof::{HistoryTree, StateTree, Subtrees as _};
+use kanjo_replica::storage::flush::settle;
 use kanjo_store::disk::Disk;
 use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError, ReadError};
+use kanjo_store::state::TemporaryStore;
 use kanjo_types::block::{HEADER_VERSION, Header};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::membership::Membership;
@@ -40,7 +41,7 @@ use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::{LEDGER, RefusalError};
 use kanjo_types::{ChainId, Genesis, Hash, fast_path};
 use serde::Serialize;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Number of transactions whose signatures are verified in parallel before they are executed.
@@ -77,6 +78,55 @@ pub struct Finding {
     pub problem: String,
 }
 
+/// Where an audit keeps its state.
+#[derive(Debug, Clone)]
+pub struct Workspace {
+    /// The memory for the state, in bytes.
+    pub cache_bytes: usize,
+    /// The directory in which a temporary store is created if the state does not fit.
+    pub scratch: PathBuf,
+}
+
+impl Default for Workspace {
+    fn default() -> Self {
+        let cache_bytes = kanjo_limits::Memory::of_process().scale(1 << 30);
+        Self { cache_bytes, scratch: std::env::temp_dir() }
+    }
+}
+
+/// The hashes of the headers that an audit has verified. They keep its temporary store alive.
+#[derive(Clone, Default)]
+pub struct HeaderHashes(Option<Arc<(HistoryTree, Arc<Storage>)>>);
+
+impl HeaderHashes {
+    /// Returns the hash of the header at `height`, or `None` if that was not verified.
+    ///
+    /// # Errors
+    /// Returns [`AuditError::Scratch`] if the temporary store cannot be read.
+    pub fn get(&self, height: u64) -> Result<Option<Hash>, AuditError> {
+        let Some((history, storage)) = self.0.as_deref() else { return Ok(None) };
+        Ok(storage.guard(|| history.header_hash(height))?)
+    }
+
+    fn root(&self) -> Option<Hash> {
+        self.0.as_deref().map(|(history, _)| history.root())
+    }
+}
+
+impl PartialEq for HeaderHashes {
+    fn eq(&self, other: &Self) -> bool {
+        self.root() == other.root()
+    }
+}
+
+impl Eq for HeaderHashes {}
+
+impl std::fmt::Debug for HeaderHashes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("HeaderHashes").field(&self.root()).finish()
+    }
+}
+
 /// The result of an audit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Report {
@@ -97,7 +147,7 @@ pub struct Report {
     pub header_hash: Option<Hash>,
     /// The hashes of all headers up to that one, by height.
     #[serde(skip)]
-    pub header_hashes: Vec<Hash>,
+    pub header_hashes: HeaderHashes,
     /// The height of that header. On a running member, it precedes any empty blocks at the end.
     pub height: Option<u64>,
     /// The snapshot from which execution started, if the log lacks the oldest blocks. The blocks up
@@ -129,6 +179,9 @@ pub enum AuditError {
     /// An archived block is unreachable, which says nothing about whether it is right.
     #[error(transparent)]
     Archive(ReadError),
+    /// The temporary store failed, which says nothing about the ledger either.
+    #[error("the audit's temporary files: {0}")]
+    Scratch(#[from] StoreError),
 }
 
 pub(crate) fn finding_for(record: impl Into<String>, problem: impl Into<String>) -> Finding {
@@ -153,12 +206,24 @@ pub(crate) fn compare<T: PartialEq + std::fmt::Debug>(
 /// Returns [`AuditError`] if the ledger cannot be opened. Damaged data is reported as a
 /// [`Finding`], not as an error.
 pub fn verify(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Report, AuditError> {
+    verify_in(dir, &Workspace::default(), progress)
+}
+
+/// Works like [`verify`], in the given workspace.
+///
+/// # Errors
+/// See [`verify`].
+pub fn verify_in(
+    dir: &Path,
+    workspace: &Workspace,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Report, AuditError> {
     if !is_running(dir) {
-        return verify_on(dir, Arc::new(ReadOnlyDisk), progress);
+        return audit((dir, workspace), Arc::new(ReadOnlyDisk), None, progress);
     }
     let logs = FinalLogs::open(dir, &data::load_genesis(dir)?, true).map_err(AuditError::Log)?;
     let end = Some(logs.next_height);
-    let mut attempt = || fast_path::disabled(|| audit(dir, Arc::new(ReadOnlyDisk), end, progress));
+    let mut attempt = || audit((dir, workspace), Arc::new(ReadOnlyDisk), end, progress);
     let mut outcome = attempt();
     for _ in 1..OPEN_ATTEMPTS {
         if !outcome.as_ref().is_ok_and(|report| report.blocks > 0) {
@@ -177,12 +242,30 @@ pub fn verify_on(
     disk: Arc<dyn Disk>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
-    fast_path::disabled(|| audit(dir, disk, None, progress))
+    audit((dir, &Workspace::default()), disk, None, progress)
 }
 
 /// `live_end` is the height at which to stop, if the node is running.
 fn audit(
-    dir: &Path,
+    (dir, workspace): (&Path, &Workspace),
+    disk: Arc<dyn Disk>,
+    live_end: Option<u64>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Report, AuditError> {
+    let storage = workspace.storage();
+    let audit = || audit_with((dir, &storage), disk, live_end, progress);
+    let report = storage.guard(|| fast_path::disabled(audit))?;
+    storage.failure().map_or(report, |failure| Err(failure.clone().into()))
+}
+
+impl Workspace {
+    fn storage(&self) -> Arc<Storage> {
+        TemporaryStore::storage(&self.scratch, self.cache_bytes)
+    }
+}
+
+fn audit_with(
+    (dir, storage): (&Path, &Arc<Storage>),
     disk: Arc<dyn Disk>,
     live_end: Option<u64>,
     progress: &mut dyn FnMut(Progress),
@@ -208,13 +291,13 @@ fn audit(
             return Ok(report);
         }
     };
-    let mut auditor = Auditor::new(&genesis, light_client);
+    let mut auditor = Auditor::new(&genesis, light_client, storage);
     let (log_end, end) = (reader.next_height(), live_end.unwrap_or(u64::MAX));
     if is_cluster(&genesis) && !report.has_member_logs(dir, &*disk) {
         return Ok(report);
     }
     let (data, segment_bytes) = (dir.to_owned(), options.segment_bytes);
-    let files = SnapshotFiles { disk: disk.clone(), data, chain, segment_bytes };
+    let files = SnapshotFiles { disk: disk.clone(), data, chain, segment_bytes, memory_bytes: 0 };
     let next_height = if data::has_certificate_log(dir) {
         let logs = match MemberLogs::open(dir, &disk, chain, reader) {
             Ok(logs) => logs,
@@ -241,9 +324,9 @@ fn audit(
     report.header_hash = auditor.last.as_ref().map(|(hash, _)| *hash);
     report.height = auditor.last.as_ref().map(|(_, header)| header.height);
     if report.ok {
-        check_end((dir, live_end.is_some()), disk, next_height.min(end), &auditor, &mut report);
+        check_end((dir, live_end.is_some()), next_height.min(end), &auditor, &mut report);
     }
-    report.header_hashes = auditor.headers;
+    report.header_hashes = HeaderHashes(Some(Arc::new((auditor.history, storage.clone()))));
     Ok(report)
 }
 
@@ -257,7 +340,7 @@ impl Report {
             first_error: None,
             chain,
             header_hash: None,
-            header_hashes: Vec::new(),
+            header_hashes: HeaderHashes::default(),
             height: None,
             snapshot: None,
             recoveries: Vec::new(),
@@ -336,8 +419,11 @@ fn check_blocks(
     }
     let chain = auditor.light_client.chain();
     if reader.first_held() > 0 {
-        let base = files.standalone(genesis, &BlockReader::new(chain, reader.clone(), None));
-        let start = |base| auditor.start_from(&base, genesis, progress);
+        let blocks = BlockReader::new(chain, reader.clone(), None);
+        let (base, start) = (files.standalone(genesis, &blocks), |base| {
+            window::check((files, genesis, &blocks), &base)?;
+            auditor.start_from(&base, genesis, progress)
+        });
         match base.and_then(|base| base.map(start).transpose()) {
             Ok(snapshot) => report.snapshot = snapshot,
             Err(error) => return report.fail(None, finding_for("snapshot", error.to_string())),
@@ -393,7 +479,6 @@ pub(crate) fn check_all<T: Send>(
 /// Checks the token supplies, and that the log has not lost its tail.
 fn check_end(
     (dir, is_running): (&Path, bool),
-    disk: Arc<dyn Disk>,
     next_height: u64,
     auditor: &Auditor,
     report: &mut Report,
@@ -402,13 +487,10 @@ fn check_end(
         return report
             .fail(next_height.checked_sub(1), finding_for("supply", mismatch.to_string()));
     } else if is_running {
-        // A running node may have written checkpoints of blocks that the audit has not read.
+        // A running node may have flushed blocks that the audit has not read.
         return;
     }
-    let checkpoints = data::checkpoints_path(dir);
-    let store = CheckpointStore::open(disk, &checkpoints, report.chain.0.0);
-    // Unreadable checkpoints prove nothing either way.
-    let lost = store.ok().and_then(|store| check_nothing_lost(next_height, &store, None).err());
+    let lost = check_nothing_lost((dir, report.chain), next_height, None).err();
     let lost = lost.map(|lost| lost.to_string()).or_else(|| {
         // Compare the watermark only on a standalone node that was not restored. A restore can end
         // early on purpose, and a member's watermark counts entries, not certificates.
@@ -433,23 +515,20 @@ pub(crate) struct Auditor {
     genesis_block: Option<Block>,
     ledger: Ledger,
     trees: StateTree,
-    history: AppendTree,
-    /// Hashes of the verified headers, by height. Reversal proofs are checked against them.
-    headers: Vec<Hash>,
+    /// The verified headers. Reversal proofs are checked against them.
+    history: HistoryTree,
     last: Option<(Hash, Header)>,
     recoveries: Vec<VerifiedHeader>,
 }
 
 impl Auditor {
-    fn new(genesis: &Genesis, light_client: LightClient) -> Self {
-        let (block, ledger, trees) = genesis_block(genesis);
+    fn new(genesis: &Genesis, light_client: LightClient, storage: &Arc<Storage>) -> Self {
         Self {
             light_client,
-            genesis_block: Some(block),
-            ledger,
-            trees,
-            history: AppendTree::new(),
-            headers: Vec::new(),
+            genesis_block: Some(genesis_block(genesis).0),
+            ledger: Ledger::open(genesis, storage),
+            trees: StateTree::open(storage),
+            history: HistoryTree::open(storage, 0),
             last: None,
             recoveries: Vec::new(),
         }
@@ -467,6 +546,22 @@ impl Auditor {
 
     /// Checks one block and returns its number of transactions.
     pub(crate) fn check_block(&mut self, height: u64, block: &Block) -> Result<u32, Finding> {
+        self.guarded(|auditor| auditor.check_certified(height, block))?
+    }
+
+    /// Runs `work`, and reports a failure of the temporary store.
+    fn guarded<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> Result<T, Finding> {
+        let storage = self.ledger.backing().clone();
+        storage.guard(|| work(self)).map_err(|it| finding_for("temporary files", it.to_string()))
+    }
+
+    /// Keeps the state within its budget.
+    fn settle(&mut self) {
+        let settled = settle((&mut self.ledger, &mut self.trees), Some(&mut self.history), None);
+        settled.unwrap_or_else(|error| self.ledger.backing().fail(error));
+    }
+
+    fn check_certified(&mut self, height: u64, block: &Block) -> Result<u32, Finding> {
         let header = &block.header;
         let hash = header.hash();
         let signed =
@@ -486,6 +581,7 @@ impl Auditor {
         if let Some(expected) = self.genesis_block.take() {
             compare("genesis header", header, &expected.header)?;
             compare("genesis rows", &block.genesis_rows, &expected.genesis_rows)?;
+            self.ledger.redo(&expected);
         } else {
             self.check_links(height, header)?;
             if !self.is_empty(header) {
@@ -500,7 +596,7 @@ impl Auditor {
     fn push(&mut self, header: &Header, hash: Hash) -> Result<(), Finding> {
         self.learn_membership()?;
         self.history.push(hash);
-        self.headers.push(hash);
+        self.settle();
         self.last = Some((hash, header.clone()));
         Ok(())
     }
@@ -586,10 +682,7 @@ impl Auditor {
     /// The auditor holds all of them, so only heights that are not earlier are left out.
     fn headers_for(&self, verified: &VerifiedTransaction) -> Vec<(u64, Hash)> {
         let wanted = verified.required_header_heights().into_iter();
-        let known = |height: u64| {
-            let hash = self.headers.get(usize::try_from(height).ok()?)?;
-            Some((height, *hash))
-        };
+        let known = |height| Some((height, self.history.header_hash(height)?));
         wanted.filter_map(known).collect()
     }
 

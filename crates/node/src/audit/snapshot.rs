@@ -1,11 +1,10 @@
 //! Offline audit of the snapshot that stands in for a node's oldest blocks.
 
 use crate::audit::{Auditor, Progress, SnapshotReport};
+use crate::persist::snapshot::format::HISTORY_CHUNK_LEN;
 use crate::persist::snapshot::{InvalidSnapshot, Snapshot, SnapshotError};
-use kanjo_ledger::block::build_trees;
-use kanjo_ledger::{Ledger, PartitionSnapshot};
-use kanjo_types::record::PARTITIONS;
-use kanjo_types::{Genesis, Hash, codec};
+use kanjo_replica::storage::flush::settle;
+use kanjo_types::{Genesis, Hash};
 
 impl Auditor {
     /// Verifies every chunk of `snapshot` from the genesis, and continues from its state.
@@ -22,26 +21,41 @@ impl Auditor {
             let phase = "snapshot";
             progress(Progress { blocks_done: done, blocks_total: total, transactions: 0, phase });
         }
-        let mut ledger = Ledger::new(genesis);
-        for partition in (0u16..).take(PARTITIONS) {
-            // The chunks are verified, and only the quotas bound the state.
-            let bytes = snapshot.encode_partition(partition)?;
-            let rows = codec::from_bytes_within::<PartitionSnapshot>(&bytes, usize::MAX);
-            ledger.load(partition, rows.map_err(InvalidSnapshot::from)?.0);
-        }
-        let (header, trees) = (&manifest.at.header, build_trees(&ledger));
-        if trees.root() != header.state_root {
+        let (header, storage) = (&manifest.at.header, self.ledger.backing().clone());
+        storage.guard(|| self.load(snapshot, progress))??;
+        if self.trees.root() != header.state_root {
             return Err(InvalidSnapshot::Manifest("its rows give another state root").into());
         }
-        let earlier = snapshot.header_hashes()?.into_iter().map(Hash);
         let steps = manifest.memberships.iter().filter(|step| step.at.certificate.is_recovery());
         let recoveries = steps.map(|step| light_client.check(&step.at));
         self.recoveries = recoveries.collect::<Result<_, _>>().map_err(InvalidSnapshot::from)?;
-        self.headers = earlier.chain([header.hash()]).collect();
-        self.history = self.headers.iter().copied().collect();
         self.last = Some((header.hash(), header.clone()));
         (self.light_client, self.genesis_block) = (light_client, None);
-        (self.ledger, self.trees) = (ledger, trees);
         Ok(SnapshotReport { height: header.height, rows: manifest.rows() })
+    }
+
+    /// Fills the empty state and history from `snapshot`.
+    fn load(
+        &mut self,
+        snapshot: &Snapshot,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<(), SnapshotError> {
+        let (Self { ledger, trees, .. }, header) = (&mut *self, &snapshot.manifest.at.header);
+        let (mut blocks_done, blocks_total) = (0, snapshot.manifest.ranges.len() as u64);
+        snapshot.load_rows(ledger, &mut |ledger| {
+            let settled = settle((ledger, trees), None, None);
+            settled.unwrap_or_else(|error| ledger.backing().fail(error));
+            blocks_done += 1;
+            progress(Progress { blocks_done, blocks_total, transactions: 0, phase: "snapshot" });
+        })?;
+        self.ledger.recovered_to(header.height, header.time_ms);
+        for from in (0..header.height).step_by(HISTORY_CHUNK_LEN as usize) {
+            let hashes =
+                snapshot.header_hashes()(from..header.height.min(from + HISTORY_CHUNK_LEN))?;
+            hashes.into_iter().for_each(|hash| self.history.push(Hash(hash)));
+            self.settle();
+        }
+        self.history.push(header.hash());
+        Ok(())
     }
 }

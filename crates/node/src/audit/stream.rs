@@ -1,6 +1,7 @@
 //! The audit of blocks that arrive one by one, from a source that is not trusted.
 
-use super::{Auditor, Finding, finding_for};
+use super::{Auditor, Finding, Workspace, finding_for};
+use kanjo_proof::Subtrees as _;
 use kanjo_proof::light_client::LightClient;
 use kanjo_types::stored::{Block, decode_block};
 use kanjo_types::{Genesis, fast_path};
@@ -16,13 +17,13 @@ impl BlockVerifier {
     pub fn new(genesis: &Genesis) -> Result<Self, Finding> {
         let light_client = LightClient::new(genesis);
         let light_client = light_client.map_err(|it| finding_for("genesis", it.to_string()))?;
-        Ok(Self(Auditor::new(genesis, light_client)))
+        Ok(Self(Auditor::new(genesis, light_client, &Workspace::default().storage())))
     }
 
     /// Returns the height of the next block.
     #[must_use]
     pub fn next_height(&self) -> u64 {
-        self.0.headers.len() as u64
+        self.0.history.len()
     }
 
     /// Decodes the next block, and checks all that [`verify`](super::verify) checks of a block.

@@ -1,6 +1,6 @@
 //! Execution beyond the last certificate: the state from which a disaster recovery continues.
 
-use crate::audit::{Auditor, Finding, Progress, Report, compare, finding_for};
+use crate::audit::{Auditor, Finding, Progress, Report, Workspace, compare, finding_for};
 use crate::persist::blocks::MemberLogs;
 use crate::persist::snapshot::SnapshotFiles;
 use kanjo_ledger::BlockContext;
@@ -8,7 +8,7 @@ use kanjo_ledger::block::chain::Chain;
 use kanjo_ledger::block::roots;
 use kanjo_ledger::ops::governance::membership::NoticeError;
 use kanjo_proof::LightClient;
-use kanjo_proof::merkle::Frontier;
+use kanjo_proof::Subtrees as _;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{Membership, Notice};
 use kanjo_types::stored::Block;
@@ -24,21 +24,23 @@ impl Auditor {
     ) -> Result<(Self, Chain), Finding> {
         let light_client = LightClient::new(genesis);
         let light_client = light_client.map_err(|it| finding_for("genesis", it.to_string()))?;
-        let mut auditor = Self::new(genesis, light_client);
+        // The temporary directory may be small, and a survivor's disk has held this state.
+        let workspace = Workspace { scratch: files.data.clone(), ..Workspace::default() };
+        let mut auditor = Self::new(genesis, light_client.clone(), &workspace.storage());
         let mut report = Report::new(genesis.chain_id());
         // `check_blocks` would read all old blocks, and a recovery must not depend on those.
         if let Ok(Some(snapshot)) = files.newest()
             && snapshot.height() < logs.next_height()
         {
             report.snapshot = auditor.start_from(&snapshot, genesis, progress).ok();
+            if report.snapshot.is_none() {
+                auditor = Self::new(genesis, light_client, &workspace.storage());
+            }
         }
         logs.check_blocks((files, genesis), u64::MAX, &mut auditor, &mut report, progress);
         report.first_error.map_or(Ok(()), Err)?;
         let last = auditor.last.clone().ok_or_else(|| finding_for("block", "is missing"))?;
-        let mut history = Frontier::default();
-        for hash in &auditor.headers {
-            history.push(*hash);
-        }
+        let history = auditor.history.edge().clone();
         Ok((auditor, Chain::new(last.1, history)))
     }
 
@@ -50,16 +52,26 @@ impl Auditor {
     /// Executes and checks the next block, which has no certificate yet.
     pub(crate) fn check_uncertified(&mut self, block: &Block) -> Result<(), Finding> {
         let header = &block.header;
-        self.check_links(self.headers.len() as u64, header)?;
+        self.check_links(self.history.len(), header)?;
         compare("number of genesis rows", &block.genesis_rows.len(), &0)?;
-        if !self.is_empty(header) {
-            self.execute(block)?;
-        }
-        self.push(header, header.hash())
+        self.guarded(|auditor| {
+            if !auditor.is_empty(header) {
+                auditor.execute(block)?;
+            }
+            auditor.push(header, header.hash())
+        })?
     }
 
     /// Returns the block that records `notice` in place of the `empty` header of the next height.
-    pub(crate) fn record(mut self, empty: Header, notice: Notice) -> Result<Sealed, NoticeError> {
+    pub(crate) fn record(
+        mut self,
+        empty: Header,
+        notice: Notice,
+    ) -> Result<Result<Sealed, NoticeError>, Finding> {
+        self.guarded(|auditor| auditor.seal(empty, notice))
+    }
+
+    fn seal(&mut self, empty: Header, notice: Notice) -> Result<Sealed, NoticeError> {
         let context = BlockContext { height: empty.height, time_ms: empty.time_ms };
         self.ledger.begin_block(context);
         let mut entries = self.ledger.run_timers(context);

@@ -73,8 +73,10 @@ fn build_base(backup: &Backup, dir: &Path, height: u64) -> Result<Snapshot, Erro
         true => MemberLogs::open(dir, &files.disk, files.chain, log)?.blocks().clone(),
         false => BlockReader::new(files.chain, log, None),
     };
-    let blocks =
-        &blocks.with_prefix(previous.map(Snapshot::header_hashes).transpose()?.unwrap_or_default());
+    let blocks = &match previous {
+        Some(previous) => blocks.with_prefix(previous.height(), previous.header_hashes()),
+        None => blocks,
+    };
     Ok(Compaction { files: &files, genesis, blocks, previous, is_stopping: &|| false }
         .build(height)?)
 }

@@ -1,7 +1,7 @@
 //! Backup and restore of a data directory, on the repository of [`kanjo_backup`].
 //!
 //! A backup holds the ledger's final blocks once, and each node's keys, credentials and audit logs.
-//! It leaves out what can be rebuilt (checkpoints, the index) and what would be dangerous if it
+//! It leaves out what can be rebuilt (the state store, the index) and what would be dangerous if it
 //! were stale (the Raft vote, the sentinel's guard, the watermark).
 //!
 //! # Invariants

@@ -1,13 +1,13 @@
 //! Restoring and auditing a backup. A restore is built in a staging directory beside its
 //! destination, audited there, and then renamed.
 
-use crate::audit::{self, Progress, Report};
+use crate::audit::{self, Progress, Report, Workspace};
 use crate::backup::members::Members;
 use crate::backup::source::complete_height;
 use crate::backup::{Error, base};
 use crate::clock::{Clock as _, SystemClock};
 use crate::persist::read_only::{FinalLogs, is_cluster, is_running};
-use crate::persist::snapshot::{Snapshot, SnapshotError};
+use crate::persist::snapshot::Snapshot;
 use crate::persist::{data, repair, timelines, watermark};
 use kanjo_auth::{AuthDir, Credential, Credentials};
 use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
@@ -15,7 +15,6 @@ use kanjo_consensus::entry::Entry;
 use kanjo_ledger::block::genesis_block;
 use kanjo_replica::history::mark_expired;
 use kanjo_store::BlockRef;
-use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::{Disk as _, RealDisk};
 use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_types::Genesis;
@@ -224,7 +223,11 @@ pub fn restore_blocks(
 }
 
 fn require_valid(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<(), Error> {
-    let report = audit::verify(dir, progress)?;
+    let report = audit::verify_in(
+        dir,
+        &Workspace { scratch: dir.to_owned(), ..Workspace::default() },
+        progress,
+    )?;
     if report.ok { Ok(()) } else { Err(Error::Invalid(Box::new(report))) }
 }
 
@@ -332,17 +335,18 @@ fn copy_content(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Audits a backup by restoring its blocks into the empty directory `scratch`. A restore key also
-/// checks every node's files.
+/// Audits a backup by restoring its blocks into the workspace's directory, which must be empty. A
+/// restore key also checks every node's files.
 ///
 /// # Errors
 /// Returns [`Error`] for a damaged backup. Invalid blocks are reported in the [`Report`].
 pub fn verify(
     backup: &Backup,
     key: &Key,
-    scratch: &Path,
+    workspace: &Workspace,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<VerifyReport, Error> {
+    let scratch = &workspace.scratch;
     let (nodes, damage) = list_nodes(backup)?;
     damage.map_or(Ok(()), Err)?;
     if let Key::Restore(key) = key {
@@ -353,7 +357,7 @@ pub fn verify(
     }
     let ledger = write_ledger(backup, scratch, RestorePoint::Latest, progress)?;
     let missing = ledger.members_without(nodes.iter());
-    Ok(VerifyReport { audit: audit::verify(scratch, progress)?, missing })
+    Ok(VerifyReport { audit: audit::verify_in(scratch, workspace, progress)?, missing })
 }
 
 /// Lets the restored or copied standalone node in `dir` sign again, and returns its height.
@@ -484,12 +488,6 @@ fn write_ledger(
     let after_ms = base::restorable_after_ms(base, genesis);
     if tip.time_ms <= after_ms {
         return Err(Error::Expired(after_ms));
-    }
-    // A member does this at its start, when it knows whether it is a witness.
-    if !is_cluster(genesis) {
-        let (path, chain) = (data::checkpoints_path(dir), genesis.chain_id().0.0);
-        let store = CheckpointStore::open(Arc::new(RealDisk), &path, chain);
-        base.seed_checkpoints(&store.map_err(SnapshotError::from)?, genesis, base.height(), false)?;
     }
     Ok(ledger)
 }

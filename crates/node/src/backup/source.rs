@@ -9,7 +9,6 @@ use kanjo_backup::{Backup, BackupError, BackupKey, Ledger, Record, Source, Targe
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::history::{Absence, CertifiedEntry, Heights, History};
 use kanjo_replica::storage::layout::history_path;
-use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::log::{LogReader, ReadError};
 use kanjo_store::ranges::RangeStore;
 use kanjo_types::stored::decode_head;
@@ -113,17 +112,14 @@ pub fn check_continues(dir: &Path, target: &Target, key: &BackupKey) -> Result<(
     Ok(())
 }
 
-/// Returns the newest block of a stopped standalone node, unless its watermark, a checkpoint or
+/// Returns the newest block of a stopped standalone node, unless its watermark, its state store or
 /// `acknowledged` shows that there was a later one.
 pub(super) fn complete_height(
     dir: &Path,
     genesis: &Genesis,
     acknowledged: u64,
 ) -> Result<u64, Error> {
-    let (path, chain) = (data::checkpoints_path(dir), genesis.chain_id());
-    // Unreadable checkpoints prove nothing either way.
-    let checkpoints = CheckpointStore::open(Arc::new(ReadOnlyDisk), &path, chain.0.0).ok();
-    let heights = checkpoints.iter().flat_map(CheckpointStore::list).map(|(_, height)| height);
+    let heights = data::flushed_height(dir, genesis.chain_id()).into_iter();
     let heights = heights.chain(watermark::peek(dir).map(|it| it.height));
     let expected = heights.fold(acknowledged, u64::max);
     let found = FinalLogs::open(dir, genesis, false)?.next_height.saturating_sub(1);

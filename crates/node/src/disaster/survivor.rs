@@ -188,7 +188,7 @@ impl<'a> Survivor<'a> {
         let (id, disk) = (self.genesis.chain_id(), Arc::new(ReadOnlyDisk) as Arc<dyn Disk>);
         let logs = MemberLogs::open(self.dir, &disk, id, self.log.reader()).map_err(storage)?;
         let (data, segment_bytes) = (self.dir.to_owned(), LogOptions::default().segment_bytes);
-        let files = SnapshotFiles { disk, data, chain: id, segment_bytes };
+        let files = SnapshotFiles { disk, data, chain: id, segment_bytes, memory_bytes: 0 };
         let audited = Auditor::at_last_certificate(&logs, (&files, &self.genesis), progress);
         let (mut auditor, mut chain) = audited.map_err(DisasterError::Invalid)?;
         let own = auditor.membership().numbered().find(|it| it.1.certificate == self.certificate);
@@ -226,7 +226,10 @@ impl<'a> Survivor<'a> {
         let RecoveryRequest { admit, floor, reason } = request;
         let notice = Notice::Recover { keep: vec![number], admit, floor, reason };
         let certificate = unsigned(&auditor);
-        let (block, membership) = match auditor.record(chain.empty(number), notice.clone()) {
+        let (block, membership) = match auditor
+            .record(chain.empty(number), notice.clone())
+            .map_err(DisasterError::Invalid)?
+        {
             Err(NoticeError::Floor(floor)) => return Err(DisasterError::Floor(floor)),
             recorded => recorded?,
         };

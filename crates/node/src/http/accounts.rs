@@ -24,12 +24,10 @@ use kanjo_api::accounts::{
 };
 use kanjo_api::schema;
 use kanjo_ledger::Ledger;
-use kanjo_ledger::state::table::{Row, Slot, Table as RowTable};
-use kanjo_types::invariant::narrow;
+use kanjo_ledger::state::table::{Row, Table as RowTable};
 use kanjo_types::label::{LabelKind, LabelSubject};
-use kanjo_types::record::{PARTITIONS, RowKey, Table};
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Record, UserId, WalletId};
-use std::iter::{once, successors};
 use std::sync::Arc;
 
 /// The id of a user or wallet, or a position in a listing.
@@ -108,12 +106,8 @@ pub(super) fn keys_after<R: Row>(
     table: &RowTable<R>,
     after: R::Key,
 ) -> impl Iterator<Item = R::Key> {
-    let floor = table.floor(R::row_key(&after).partition(), &after);
-    let later = floor.partition + 1..narrow(PARTITIONS, "there are 64 partitions");
-    // Slot 0 of a partition is its lower bound.
-    let starts = once(floor).chain(later.map(|partition| Slot { partition, slot: 0 }));
-    let slots = starts.flat_map(|start| successors(Some(start), |it| table.successor(*it)).skip(1));
-    slots.filter_map(|slot| table.at(slot).map(|row| row.key())).take(CANDIDATES_MAX)
+    let keys = table.scan(R::row_key(&after)).map(|row| row.key());
+    keys.filter(move |key| *key != after).take(CANDIDATES_MAX)
 }
 
 /// Returns the namespaces above `after` that have an external id, and what it names in each.

@@ -151,19 +151,29 @@ pub(super) async fn trial_balance(
     let books = read_final(&api, read).await?;
     let (has_books, request) = (books.is_some(), CancelOnDrop::default());
     // The permit also bounds the memory of the scans that wait to be rolled back.
-    let permit = match date.is_some() || query.height.is_some() {
+    let mut permit = match date.is_some() || query.height.is_some() {
         true => Some(HISTORY_SCANS.acquire(&caller()).await),
         false => None,
     };
+    let memory_bytes = api.trial_balance_bytes;
     let start = move || {
         let (cutoff, time_ms) = cutoff(&reader, &query, books.as_ref())?;
         let is_over = date.is_some_and(|date| time_ms >= date.end_ms(&cutoff.zone));
         let (point, default) =
             ((cutoff.height, time_ms, is_over), books.map(|it| it.default_category));
-        Ok((point, TrialScan::new(&reader, token, cutoff, default)))
+        Ok((point, TrialScan::new(&reader, token, cutoff, default, memory_bytes)))
     };
     let ((height, time_ms, is_over), mut scan) = run_blocking(&STATE_SCANS, start).await?;
-    wait_final(&api, scan.newest_height).await?;
+    let mut is_scanning = true;
+    while is_scanning {
+        wait_final(&api, scan.newest_height).await?;
+        let (reader, cancellation, held) = (api.reader.clone(), request.0.clone(), permit);
+        let pass = move || {
+            scan.roll_back(&reader, &cancellation)?;
+            Ok((scan.next_pass(&reader), scan, held))
+        };
+        (is_scanning, scan, permit) = run_blocking(&STATE_SCANS, pass).await?;
+    }
     let read = |rows: &mut TrackedReader<'_>| {
         let closes = rows.ledger.auxiliary(Table::Closes);
         let close = date.and_then(|date| closes.get(&RowKey::close(token, date)));
@@ -172,10 +182,7 @@ pub(super) async fn trial_balance(
         Ok((chart(rows, token), close.map(|it| it.trial_balance)))
     };
     let (chart, closed_with) = read_final(&api, read).await?;
-    let cancellation = request.0.clone();
     let finish = move || {
-        let _permit = permit;
-        scan.roll_back(&api.reader, &cancellation)?;
         let lines = scan.finish().map_err(too_large)?;
         let sides: BTreeMap<_, _> =
             chart.iter().map(|it| (&*it.category, it.normal_side)).collect();

@@ -131,9 +131,6 @@ fn run(
             headers.push((height, reader.store.log.signed_header(height)?.header.hash()));
         }
     }
-    if reader.ledger.read().has_stale_owner_index() {
-        reader.ledger.write().rebuild_owner_index();
-    }
     let (time_ms, ledger) = (reader.time_ms(), reader.ledger.read());
     let height = ledger.executed_height().max(reader.tip().height);
     let block = BlockContext { height: height + 1, time_ms };

@@ -56,7 +56,7 @@ impl Subscription {
     fn new(api: Arc<Api>, caller: Caller, wallet: Option<WalletId>) -> Result<Self, ApiError> {
         if let Some(wallet) = wallet {
             caller.check_wallet(&api, wallet)?;
-            api.reader.ledger.read().wallets().find(&wallet).ok_or_else(unknown_wallet)?;
+            api.reader.ledger.read().wallets().get(&wallet).ok_or_else(unknown_wallet)?;
         }
         let (events_max, bytes_max) = (PAGE_MAX, STREAM_BYTES_MAX);
         let (client, is_summary) = (caller.0, false);

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - The feed only pulls. The payment pipeline has no queue for followers and never waits for one;
-//!   the ledger's read lock is held for one bounded page at a time.
+//!   the ledger's read lock is held only briefly.
 //! - A client that reads slowly holds no permit, so it cannot starve other followers. The server
 //!   bounds the memory of all unread responses.
 
@@ -76,7 +76,7 @@ pub(super) async fn rows(
     let _page = PAGES.acquire(&caller()).await;
     let reader = Arc::clone(&api.reader);
     let (bytes, newest) = run_blocking(&READERS, move || {
-        let page = snapshot::page(&reader.ledger.read(), query.cursor);
+        let page = snapshot::page(&reader.ledger, query.cursor);
         let newest = page.rows.iter().map(|row| row.height).max().unwrap_or(0);
         Ok((codec::to_bytes(&page), newest))
     })

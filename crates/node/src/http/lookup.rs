@@ -252,19 +252,12 @@ pub(super) async fn wallet(
         let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
         reader.track(row.location());
         let (mut balances, mut next_token) = (Vec::new(), None);
-        let partition = RowKey::wallet(id).partition();
-        let before = TokenId(first.0.saturating_sub(1));
-        let mut slot = Some(ledger.states().floor(partition, &(id, before)));
-        while let Some(next) = slot.and_then(|slot| ledger.states().successor(slot))
-            && let Some(state) = ledger.states().at(next)
-            && state.wallet == id
-        {
+        for state in ledger.states().range(&(id, first), &(id, TokenId(u32::MAX))) {
             if balances.len() == PAGE_MAX {
                 next_token = Some(state.token);
                 break;
             }
             balances.push(reader.balance(state, row.owner));
-            slot = Some(next);
         }
         // Report the tip, not the height of the newest state, whose block may be only partly
         // executed.

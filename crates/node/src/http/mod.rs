@@ -106,6 +106,8 @@ pub(crate) struct Api {
     /// `None` on a single-node ledger.
     credentials: Option<Arc<CredentialSync>>,
     event_blocks: BlockCache,
+    /// The memory for one trial balance, in bytes.
+    trial_balance_bytes: usize,
     filters: eth::Filters,
     phones: passkey::Phones,
     web: WebApp,
@@ -138,6 +140,7 @@ impl Api {
             limiter,
             forwarder,
             event_blocks: BlockCache::default(),
+            trial_balance_bytes: config.trial_balance_bytes(),
             filters: eth::Filters::default(),
             phones: passkey::Phones::new(config.sponsor.clone()),
             web: config.web.clone(),
@@ -290,6 +293,11 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
         height,
         in_flight: api.limiter.transactions.used() as u64,
         index_lag: (height + 1).saturating_sub(api.reader.store.index.next_height().unwrap_or(0)),
+        state: crate::metrics::StateGauges {
+            usage: api.reader.store.storage.usage(),
+            flushed_height: api.reader.store.storage.store().height().unwrap_or(0),
+            disk_bytes: api.reader.store.state.disk_bytes(),
+        },
         recovering: api.recovery().is_some(),
         running: api.health.current() == Health::Running,
         access_denied: api.gate.refusals(),

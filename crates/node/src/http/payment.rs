@@ -307,12 +307,8 @@ fn states_of(
     token: Option<TokenId>,
 ) -> Result<Vec<(TokenId, u64, Location)>, ApiError> {
     let ledger = api.reader.ledger.read();
-    let (states, before) = (ledger.states(), TokenId(token.map_or(0, |it| it.0.saturating_sub(1))));
-    let floor = states.floor(RowKey::wallet(wallet).partition(), &(wallet, before));
-    let slots = std::iter::successors(states.successor(floor), |slot| states.successor(*slot));
-    let own = slots
-        .map_while(|slot| states.at(slot))
-        .take_while(|it| it.wallet == wallet && token.is_none_or(|token| token == it.token));
+    let [first, last] = [0, u32::MAX].map(|end| (wallet, token.unwrap_or(TokenId(end))));
+    let own = ledger.states().range(&first, &last);
     let found: Vec<_> =
         own.take(TOKENS_MAX + 1).map(|it| (it.token, it.version, it.location())).collect();
     if found.len() > TOKENS_MAX {

@@ -24,6 +24,7 @@ use crossbeam_channel::TrySendError;
 use kanjo_api::{TokenRef, schema};
 use kanjo_ledger::block::{receipt_hash, rows_root};
 use kanjo_limits::FairSemaphore;
+use kanjo_proof::Subtrees as _;
 use kanjo_proof::file::ProofFile;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle;

@@ -9,7 +9,7 @@ use kanjo_broker::Delivery;
 use kanjo_ledger::block::{receipt_hash, rows_root};
 use kanjo_proof::file::ProofFile;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_proof::merkle::AppendTree;
+use kanjo_proof::merkle::{AppendTree, Subtrees as _};
 use kanjo_proof::proof::{Proof, ProvenReceipt, ProvenTransaction, TransactionProof};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::{Block, decode_signed};

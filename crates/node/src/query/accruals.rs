@@ -70,9 +70,8 @@ pub(crate) fn next_wallets<T>(
             next = Slot { partition: next.partition + 1, slot: 1 };
             continue;
         };
-        let wallet = ledger.wallets().at(Slot { slot: state.wallet_slot, ..next });
-        wallets
-            .extend(wallet.filter(|_| state.token == token).and_then(|it| keep(it.id, it.owner)));
+        let wallet = (state.token == token).then(|| ledger.wallets().get(&state.wallet)).flatten();
+        wallets.extend(wallet.and_then(|it| keep(it.id, it.owner)));
         next.slot += 1;
     }
     (wallets, Some(next))

@@ -13,6 +13,7 @@ use kanjo_api::statistics::{Holder, HolderPage};
 use kanjo_ledger::State;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_types::journal::{Account, Balances};
+use kanjo_types::record::RowKey;
 use kanjo_types::{Amount, TokenId, WalletId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -49,17 +50,17 @@ impl HolderScan {
         let (height, changed, best) = (reader.tip().height, BTreeMap::new(), BinaryHeap::new());
         let mut it =
             Self { token, after, limit, height, newest_height: height, changed, best, total: 0 };
-        scan(reader, State::states, |_, _, state| {
-            if state.token != token {
-                return;
+        scan(reader, (State::states, RowKey::MIN), |_, states| {
+            for state in states.iter().filter(|state| state.token == token) {
+                let balances = Balances::new(state.balance, &state.extra());
+                if state.location().height > height {
+                    it.newest_height = it.newest_height.max(state.location().height);
+                    it.changed.insert(state.wallet, balances);
+                } else {
+                    it.add(state.wallet, balances);
+                }
             }
-            let balances = Balances::new(state.balance, &state.extra());
-            if state.location().height > height {
-                it.newest_height = it.newest_height.max(state.location().height);
-                it.changed.insert(state.wallet, balances);
-            } else {
-                it.add(state.wallet, balances);
-            }
+            true
         });
         it
     }

@@ -5,10 +5,12 @@ use crate::persist::index_keys::{Group, first_seen_items};
 use crate::persist::snapshot::SnapshotError;
 use crate::query::history::{BlockCursor, version_at};
 use crate::query::reader::Reader;
+use crate::query::trial_balance::scan;
+use kanjo_ledger::State;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_replica::history::Absence;
 use kanjo_store::index::{Index, IndexEntry, IndexError};
-use kanjo_types::record::{PARTITIONS, RowKey, Table};
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
 
 /// Returns the entries that `index`, which covers the earlier blocks, needs in the place of the
@@ -19,30 +21,27 @@ pub(crate) fn index_entries(
     lost: u64,
 ) -> Result<Vec<IndexEntry>, SnapshotError> {
     let (mut entries, mut changed) = (Vec::new(), Vec::new());
-    for partition in (0u16..).take(PARTITIONS) {
-        let ledger = reader.ledger.read();
-        let mut join = |group: Group<'_>, member, at: Location| {
-            entries.extend(
-                (at.height >= lost).then(|| IndexEntry::GroupMember { group: group.id(), member }),
-            );
-        };
-        // A first version that is not final may still be rolled back, and the indexer will see it.
-        let is_later = |is_first: bool, at: Location| is_first && at.height > lost;
-        let users = ledger
-            .users()
-            .rows(partition)
+    let mut join = |group: Group<'_>, member, is_first: bool, at: Location| {
+        if at.height >= lost && !is_later(is_first, at, lost) {
+            entries.push(IndexEntry::GroupMember { group: group.id(), member });
+        }
+    };
+    scan(reader, (State::users, RowKey::MIN), |_, users| {
+        users.iter().for_each(|it| {
+            join(Group::Sponsor(it.sponsor), it.id.0, it.version == 1, it.location())
+        });
+        true
+    });
+    scan(reader, (State::wallets, RowKey::MIN), |_, wallets| {
+        wallets
             .iter()
-            .filter(|it| !is_later(it.version == 1, it.location()));
-        users.for_each(|it| join(Group::Sponsor(it.sponsor), it.id.0, it.location()));
-        let wallets = ledger
-            .wallets()
-            .rows(partition)
-            .iter()
-            .filter(|it| !is_later(it.version == 1, it.location()));
-        wallets.for_each(|it| join(Group::Owner(it.owner), it.id.0, it.location()));
-        for table in Table::AUXILIARY {
-            let rows = ledger.auxiliary(table).rows(partition);
-            let rows = rows.iter().filter(|it| !is_later(it.record.version() == 1, it.location()));
+            .for_each(|it| join(Group::Owner(it.owner), it.id.0, it.version == 1, it.location()));
+        true
+    });
+    for table in Table::AUXILIARY {
+        scan(reader, (|it| it.auxiliary(table), RowKey::MIN), |_, rows| {
+            let rows =
+                rows.iter().filter(|it| !is_later(it.record.version() == 1, it.location(), lost));
             for row in rows.filter(|it| it.location().height >= lost) {
                 // Its number in its transaction is unknown, and only has to be unique.
                 let (mut items, number) = (Vec::new(), changed.len().try_into().unwrap_or(0));
@@ -52,7 +51,8 @@ pub(crate) fn index_entries(
                 changed
                     .extend((!items.is_empty()).then(|| (table, row.key, row.location(), items)));
             }
-        }
+            true
+        });
     }
     // Oldest first, which gives the newest versions time to become final.
     changed.sort_by_key(|(_, _, at, _)| *at);
@@ -69,6 +69,12 @@ pub(crate) fn index_entries(
         }
     }
     Ok(entries)
+}
+
+/// Returns whether a row was created after the lost block. A first version that is not final may
+/// still be rolled back, and the indexer will see it.
+fn is_later(is_first: bool, at: Location, lost: u64) -> bool {
+    is_first && at.height > lost
 }
 
 /// Follows a row's versions back from the one at `at`.

@@ -1,14 +1,14 @@
 //! Proofs of the current state. A query passes through the pipeline like a transaction, so that
 //! rows, trees and header all have the same height, and is answered once that height is final.
 
-use crate::query::rows;
 use kanjo_api::PAGE_MAX;
 use kanjo_ledger::Ledger;
-use kanjo_ledger::state::table::{LeafGroup, Row, Slot, Table};
+use kanjo_ledger::state::table::{Leaves, PlacedLeaf, Slot};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::path::StatePath;
 use kanjo_proof::state::{Leaf, StateTree};
-use kanjo_types::record::{self, CoreTable, RowKey};
+use kanjo_types::invariant::guaranteed;
+use kanjo_types::record::{self, RowKey};
 use kanjo_types::stored::Location;
 use kanjo_types::{Record, TokenId, TransactionId, UserId, WalletId};
 use tokio::sync::oneshot;
@@ -93,72 +93,16 @@ pub(crate) struct ProofQuery {
     pub reply: oneshot::Sender<ProofAnswer>,
 }
 
-struct ResolvedLeaf {
-    slot: Slot,
-    leaf: Leaf,
-    siblings: LeafGroup,
-    location: Option<Location>,
-}
-
 /// A query whose leaves the sequencer has looked up.
 pub(crate) struct ResolvedQuery {
     table: record::Table,
     key: RowKey,
-    floor: Option<ResolvedLeaf>,
-    low: Option<ResolvedLeaf>,
-    states: Vec<ResolvedLeaf>,
-    action: Option<ResolvedLeaf>,
-    lists: Vec<(KeyRange, ResolvedLeaf, Vec<ResolvedLeaf>)>,
+    floor: PlacedLeaf,
+    low: Option<PlacedLeaf>,
+    states: Vec<PlacedLeaf>,
+    action: Option<PlacedLeaf>,
+    lists: Vec<(KeyRange, PlacedLeaf, Vec<PlacedLeaf>)>,
     reply: oneshot::Sender<ProofAnswer>,
-}
-
-fn resolved<R: Row>(table: &Table<R>, slot: Slot) -> Option<ResolvedLeaf> {
-    let location = table.at(slot).map(|row| row.location());
-    Some(ResolvedLeaf { slot, leaf: table.leaf(slot)?, siblings: table.leaf_group(slot), location })
-}
-
-fn floor<R: Row>(table: &Table<R>, key: &R::Key) -> Option<ResolvedLeaf> {
-    resolved(table, table.floor(R::row_key(key).partition(), key))
-}
-
-/// Returns the leaf at or below `key`. Bytes after the id can only make the key greater than the
-/// row's, so the id alone determines the leaf.
-fn floor_of(ledger: &Ledger, table: record::Table, key: RowKey) -> Option<ResolvedLeaf> {
-    let (id, token) = rows::split_key(key);
-    match table.as_core() {
-        Some(CoreTable::Users) => floor(ledger.users(), &UserId(id)),
-        Some(CoreTable::Wallets) => floor(ledger.wallets(), &WalletId(id)),
-        Some(CoreTable::Tokens) => floor(ledger.tokens(), &rows::token_of(key)),
-        Some(CoreTable::WalletStates) => floor(ledger.states(), &(WalletId(id), token)),
-        None => floor(ledger.auxiliary(table), &key),
-    }
-}
-
-fn next<R: Row>(table: &Table<R>, slot: Slot) -> Option<ResolvedLeaf> {
-    resolved(table, table.successor(slot)?)
-}
-
-/// Returns the leaf that follows `slot` in key order.
-fn next_of(ledger: &Ledger, table: record::Table, slot: Slot) -> Option<ResolvedLeaf> {
-    match table.as_core() {
-        Some(CoreTable::Users) => next(ledger.users(), slot),
-        Some(CoreTable::Wallets) => next(ledger.wallets(), slot),
-        Some(CoreTable::Tokens) => next(ledger.tokens(), slot),
-        Some(CoreTable::WalletStates) => next(ledger.states(), slot),
-        None => next(ledger.auxiliary(table), slot),
-    }
-}
-
-/// Returns the bound leaf with which every partition starts.
-fn bound_of(ledger: &Ledger, table: record::Table, partition: u16) -> Option<ResolvedLeaf> {
-    let slot = Slot { partition, slot: 0 };
-    match table.as_core() {
-        Some(CoreTable::Users) => resolved(ledger.users(), slot),
-        Some(CoreTable::Wallets) => resolved(ledger.wallets(), slot),
-        Some(CoreTable::Tokens) => resolved(ledger.tokens(), slot),
-        Some(CoreTable::WalletStates) => resolved(ledger.states(), slot),
-        None => resolved(ledger.auxiliary(table), slot),
-    }
 }
 
 /// Returns the next lower key.
@@ -175,76 +119,70 @@ pub(crate) fn previous_key(key: RowKey) -> RowKey {
 }
 
 /// Returns the leaf below a range and at most `left` of the range's rows.
-fn resolve_range(
-    ledger: &Ledger,
-    of: KeyRange,
-    left: &mut usize,
-) -> Option<(KeyRange, ResolvedLeaf, Vec<ResolvedLeaf>)> {
-    let KeyRange { table, from, to } = of;
+fn resolve_range(ledger: &Ledger, of: KeyRange, left: &mut usize) -> (PlacedLeaf, Vec<PlacedLeaf>) {
+    let (KeyRange { from, to, .. }, leaves) = (of, ledger.leaves_of(of.table));
     let before = previous_key(from);
     let low = match before.partition() == from.partition() {
-        true => floor_of(ledger, table, before)?,
-        false => bound_of(ledger, table, from.partition())?,
+        true => leaves.floor(from.partition(), before),
+        false => bound_of(leaves, from.partition()),
     };
-    let mut rows = Vec::new();
-    let mut slot = low.slot;
+    let (mut rows, mut last) = (Vec::new(), low);
     while *left > 0
-        && let Some(row) = next_of(ledger, table, slot)
-        && row.leaf.key <= to
+        && last.leaf.next <= to
+        && let Some(row) = leaves.successor(&last)
     {
         *left -= 1;
-        slot = row.slot;
+        last = row;
         rows.push(row);
     }
-    Some((of, low, rows))
+    (low, rows)
+}
+
+/// Returns the bound leaf with which every partition starts.
+fn bound_of(leaves: &dyn Leaves, partition: u16) -> PlacedLeaf {
+    guaranteed(leaves.leaf(Slot { partition, slot: 0 }), "every partition has a bound leaf")
 }
 
 impl ProofQuery {
     pub(crate) fn resolve(self, ledger: &Ledger) -> ResolvedQuery {
         use record::Table as T;
-        let mut low = None;
-        let mut states = Vec::new();
-        let mut action = None;
-        let mut lists = Vec::new();
-        let (table, key, floor) = match self.target {
-            ProofTarget::User(id) => (T::Users, RowKey::user(id), floor(ledger.users(), &id)),
-            ProofTarget::Token(id) => (T::Tokens, RowKey::token(id), floor(ledger.tokens(), &id)),
+        let floor = |table, key: RowKey| ledger.leaves_of(table).floor(key.partition(), key);
+        let (mut low, mut states, mut action, mut lists) = (None, Vec::new(), None, Vec::new());
+        let (table, key) = match self.target {
+            ProofTarget::User(id) => (T::Users, RowKey::user(id)),
+            ProofTarget::Token(id) => (T::Tokens, RowKey::token(id)),
             ProofTarget::State(wallet, token) => {
-                let key = RowKey::wallet_state(wallet, token);
-                (T::WalletStates, key, floor(ledger.states(), &(wallet, token)))
+                (T::WalletStates, RowKey::wallet_state(wallet, token))
             }
             ProofTarget::Wallet(id, first) => {
-                let table = ledger.states();
-                // No token has the number 0, so this leaf is below `first` in every case.
-                low = floor(table, &(id, TokenId(first.0.saturating_sub(1))));
-                let mut slot = low.as_ref().map(|low| low.slot);
-                while let Some(next) = slot.and_then(|slot| table.successor(slot))
-                    && table.at(next).is_some_and(|row| row.wallet == id)
-                    && states.len() < PAGE_MAX
-                {
-                    states.extend(resolved(table, next));
-                    slot = Some(next);
-                }
-                (T::Wallets, RowKey::wallet(id), floor(ledger.wallets(), &id))
+                // No token has the number 0, so a leaf is below that of token 1 in every case.
+                let [from, to] =
+                    [first.0.max(1), u32::MAX].map(|it| RowKey::wallet_state(id, TokenId(it)));
+                let range = KeyRange { table: T::WalletStates, from, to };
+                let (below, rows) = resolve_range(ledger, range, &mut { PAGE_MAX });
+                (low, states) = (Some(below), rows);
+                (T::Wallets, RowKey::wallet(id))
             }
-            ProofTarget::Row(table, key) => (table, key, floor_of(ledger, table, key)),
+            ProofTarget::Row(table, key) => (table, key),
             ProofTarget::Reversal(original, token) => {
                 let key = RowKey::reversal(original, token);
                 if let Some(row) = ledger.auxiliary(T::Reversals).get(&key)
                     && let Record::Reversal(reversal) = &row.record
                 {
-                    action = floor_of(ledger, T::Actions, RowKey::item(reversal.action.0));
+                    action = Some(floor(T::Actions, RowKey::item(reversal.action.0)));
                 }
-                (T::Reversals, key, floor_of(ledger, T::Reversals, key))
+                (T::Reversals, key)
             }
             ProofTarget::Ranges(ranges) | ProofTarget::Slots(ranges) => {
                 let mut left = STATES_MAX + 1;
-                lists.extend(
-                    ranges.iter().filter_map(|range| resolve_range(ledger, *range, &mut left)),
-                );
-                (T::Users, RowKey::MIN, bound_of(ledger, T::Users, 0))
+                for range in ranges {
+                    let (low, rows) = resolve_range(ledger, range, &mut left);
+                    lists.push((range, low, rows));
+                }
+                (T::Users, RowKey::MIN)
             }
         };
+        let floor = floor(table, key);
         ResolvedQuery { table, key, floor, low, states, action, lists, reply: self.reply }
     }
 }
@@ -253,13 +191,8 @@ impl ResolvedQuery {
     /// Adds the Merkle paths. Returns `None` if the query cannot be answered, which closes the
     /// requester's channel.
     pub(crate) fn prove(self, trees: &StateTree, at: &SignedHeader) -> Option<PendingProof> {
-        let prove = |table, resolved: ResolvedLeaf| {
-            let path = trees.path(
-                table,
-                resolved.slot.partition,
-                resolved.slot.slot,
-                &resolved.siblings,
-            )?;
+        let prove = |table, resolved: PlacedLeaf| {
+            let path = trees.path(table, resolved.slot.partition, resolved.slot.slot)?;
             Some(LeafWithPath { leaf: resolved.leaf, path, location: resolved.location })
         };
         let state = |resolved| prove(record::Table::WalletStates, resolved);
@@ -281,7 +214,7 @@ impl ResolvedQuery {
             at: at.clone(),
             table: self.table,
             key: self.key,
-            floor: prove(self.table, self.floor?)?,
+            floor: prove(self.table, self.floor)?,
             low,
             states: self.states.into_iter().map(state).collect::<Option<Vec<_>>>()?,
             action,

@@ -10,7 +10,7 @@ use crate::query::transactions::IndexedBlockCache;
 use kanjo_api::health::ClockStatus;
 use kanjo_api::timeline::Timelines;
 use kanjo_ledger::Ledger;
-use kanjo_proof::merkle::AppendTree;
+use kanjo_proof::HistoryTree;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_replica::clock::ClockProblem;
 use kanjo_types::{ChainId, Genesis};
@@ -23,7 +23,7 @@ pub(crate) struct Reader {
     pub genesis: Genesis,
     pub ledger: Arc<RwLock<Ledger>>,
     /// The tree over all header hashes, including sealed headers that are not final yet.
-    pub history: Arc<RwLock<AppendTree>>,
+    pub history: Arc<RwLock<HistoryTree>>,
     pub store: Arc<BlockStore>,
     pub clock: Arc<NodeClock>,
     pub memberships: MembershipProofCache,

@@ -98,14 +98,7 @@ pub(crate) fn newest_location(ledger: &Ledger, table: Table, key: RowKey) -> Opt
 
 /// Returns the slot of a row, which all its versions share.
 pub(crate) fn slot_of(ledger: &Ledger, table: Table, key: RowKey) -> Option<Slot> {
-    let (id, token) = split_key(key);
-    match table.as_core() {
-        Some(CoreTable::Users) => ledger.users().find(&UserId(id)),
-        Some(CoreTable::Wallets) => ledger.wallets().find(&WalletId(id)),
-        Some(CoreTable::Tokens) => ledger.tokens().find(&token_of(key)),
-        Some(CoreTable::WalletStates) => ledger.states().find(&(WalletId(id), token)),
-        None => ledger.auxiliary(table).find(&key),
-    }
+    ledger.leaves_of(table).find(key).map(|found| found.slot)
 }
 
 /// Parses a key from 64 hexadecimal digits.

@@ -8,9 +8,16 @@ use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{Row, Slot};
 use kanjo_types::codec;
 use kanjo_types::record::{CoreTable, PARTITIONS, Record, Table};
+use parking_lot::{RwLock, RwLockReadGuard};
+use std::time::{Duration, Instant};
 
-/// Returns the page at `cursor`. Its rows may not be final yet.
-pub(crate) fn page(ledger: &Ledger, cursor: u64) -> RowPage {
+/// The time after which a page lets execution have the ledger's lock. Each row that is not cached
+/// is a read from disk.
+const LOCK_TIME_MAX: Duration = Duration::from_millis(2);
+
+/// Returns the page at `cursor`. Its rows may be from different heights, and not final yet.
+pub(crate) fn page(ledger: &RwLock<Ledger>, cursor: u64) -> RowPage {
+    let (mut ledger, mut locked_at) = (ledger.read(), Instant::now());
     let partitions = Table::ALL
         .into_iter()
         .flat_map(|table| (0u16..).take(PARTITIONS).map(move |partition| (table, partition)));
@@ -19,8 +26,12 @@ pub(crate) fn page(ledger: &Ledger, cursor: u64) -> RowPage {
     for (number, (table, partition)) in (0u64..).zip(partitions).skip_while(|(at, _)| *at < first) {
         let skipped = if number == first { cursor as u32 } else { 0 };
         for before in skipped..u32::MAX {
+            if locked_at.elapsed() >= LOCK_TIME_MAX {
+                RwLockReadGuard::bump(&mut ledger);
+                locked_at = Instant::now();
+            }
             // Slot 0 is the partition's lower bound, not a row.
-            let Some(row) = row_at(ledger, table, Slot { partition, slot: before + 1 }) else {
+            let Some(row) = row_at(&ledger, table, Slot { partition, slot: before + 1 }) else {
                 break;
             };
             if rows.len() == PAGE_ROWS_MAX || bytes >= RESPONSE_BYTES_TARGET {

@@ -4,7 +4,8 @@
 //! Holding the ledger's lock over millions of rows would stall payments, so the scan is fuzzy: it
 //! takes the lock for one chunk at a time. An account that has changed since the chosen point is
 //! set aside, and the entries that do not count are then undone. Nothing is dated into the future,
-//! so all of those are in the blocks after that point, and no earlier block is read.
+//! so all of those are in the blocks after that point, and no earlier block is read. If very many
+//! accounts have changed, the scan goes in several passes, each of which reads those blocks.
 //!
 //! # Invariants
 //! - Balances and categories are those of the chosen date, as known at the chosen height.
@@ -17,17 +18,26 @@ use crate::query::state_history::{Cancellation, ScanError};
 use jiff::tz::TimeZone;
 use kanjo_api::books::TrialBalanceLine;
 use kanjo_api::journal::{AccountKind, TotalTooLarge};
-use kanjo_ledger::state::table::{Row, Slot, Table as RowTable};
+use kanjo_ledger::state::rows::WalletRow;
+use kanjo_ledger::state::table::{Row, Table as RowTable};
 use kanjo_ledger::{Ledger, State};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Balances, JournalLine, block_lines};
-use kanjo_types::record::PARTITIONS;
+use kanjo_types::record::RowKey;
 use kanjo_types::stored::Location;
-use kanjo_types::{Amount, Date, NettingId, Record, SignedAmount, Table, TokenId, WalletId};
+use kanjo_types::{
+    Amount, Date, NettingId, Record, SignedAmount, Table, TokenId, UserId, WalletId,
+};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// Number of rows that are read under one lock.
-const CHUNK_ROWS: u32 = 512;
+const CHUNK_ROWS: usize = 512;
+/// Number of wallets that a scan passes over rather than seek.
+const SKIPPED_WALLETS_MAX: usize = 256;
+/// The memory of a wallet that is set aside, in bytes.
+const CHANGED_WALLET_BYTES: usize = 256;
 
 /// The entries that a trial balance counts.
 pub(crate) struct Cutoff {
@@ -62,28 +72,43 @@ pub(crate) struct TrialScan {
     sums: BTreeMap<(AccountKind, Category), (u64, Amount, Amount)>,
     is_too_large: bool,
     changed: BTreeMap<WalletId, ChangedWallet>,
+    /// The number of those above which a pass ends.
+    changed_max: usize,
     /// The funds of each netting, and minus the supply (`None`), with the location of the version
     /// that showed them.
     pools: BTreeMap<Option<NettingId>, (SignedAmount, Location)>,
+    /// The first wallet state that no pass has seen.
+    next: Option<RowKey>,
 }
 
-/// Calls `visit` for every row of a table, with its partition. Releases the lock between chunks.
+/// Calls `visit` with the rows of a table from `first` on, a chunk at a time and in key order,
+/// until it returns `false`. Releases the lock between chunks. Returns the key to continue with.
 pub(super) fn scan<R: Row>(
     reader: &Reader,
-    table: fn(&State) -> &RowTable<R>,
-    mut visit: impl FnMut(&Ledger, u16, &R),
-) {
-    'partitions: for partition in (0..).take(PARTITIONS) {
-        // Slot 0 is the partition's lower bound, not a row.
-        for first in (1..u32::MAX - CHUNK_ROWS).step_by(CHUNK_ROWS as usize) {
-            let ledger = reader.ledger.read();
-            for slot in first..first + CHUNK_ROWS {
-                let Some(row) = table(&ledger).at(Slot { partition, slot }) else {
-                    continue 'partitions;
-                };
-                visit(&ledger, partition, row);
-            }
+    (table, mut first): (impl Fn(&State) -> &RowTable<R>, RowKey),
+    mut visit: impl FnMut(&Ledger, &[Cow<'_, R>]) -> bool,
+) -> Option<RowKey> {
+    loop {
+        let ledger = reader.ledger.read();
+        let mut rows = table(&ledger).scan(first);
+        let goes_on = visit(&ledger, &rows.by_ref().take(CHUNK_ROWS).collect::<Vec<_>>());
+        first = R::row_key(&rows.next()?.key());
+        if !goes_on {
+            return Some(first);
         }
+    }
+}
+
+/// Returns the owners of wallets, which must be asked for in ascending order. It reads neighbouring
+/// wallets together.
+fn owners(ledger: &Ledger) -> impl FnMut(WalletId) -> Option<UserId> {
+    let mut rows = None;
+    move |id| {
+        let mut near = rows.iter_mut().flatten().take(SKIPPED_WALLETS_MAX);
+        let is_it = |row: &Cow<'_, WalletRow>| row.id == id;
+        let found = near.find(is_it);
+        let found = found.or_else(|| rows.insert(ledger.wallets().scan(RowKey::wallet(id))).next());
+        found.filter(is_it).map(|row| row.owner)
     }
 }
 
@@ -111,13 +136,14 @@ pub(super) fn balances_before(line: &JournalLine) -> Option<Balances> {
 }
 
 impl TrialScan {
-    /// Scans the current rows. Wait until `newest_height` is final, and then call
-    /// [`TrialScan::roll_back`].
+    /// Makes the first pass over the current rows. Wait until `newest_height` is final, and then
+    /// call [`TrialScan::roll_back`]. A pass sets aside about `memory_bytes`.
     pub(crate) fn new(
         reader: &Reader,
         token: TokenId,
         cutoff: Cutoff,
         default_category: Option<String>,
+        memory_bytes: usize,
     ) -> Self {
         let mut it = Self {
             token,
@@ -128,33 +154,45 @@ impl TrialScan {
             sums: BTreeMap::new(),
             is_too_large: false,
             changed: BTreeMap::new(),
+            changed_max: memory_bytes / CHANGED_WALLET_BYTES,
             pools: BTreeMap::new(),
+            next: Some(RowKey::MIN),
         };
         if let Some(row) = reader.ledger.read().tokens().get(&token) {
             let issuance = SignedAmount::between(row.record.issued.0, row.record.redeemed.0);
             it.pools.insert(None, (issuance, row.location()));
         }
-        scan(
-            reader,
-            |ledger| ledger.auxiliary(Table::Nettings),
-            |_, _, row| match &row.record {
-                Record::Netting(netting) if netting.token == token => {
+        scan(reader, (|ledger| ledger.auxiliary(Table::Nettings), RowKey::MIN), |_, rows| {
+            for row in rows {
+                if let Record::Netting(netting) = &row.record
+                    && netting.token == token
+                {
                     it.pools.insert(Some(netting.id), (netting.held.into(), row.location()));
                 }
-                _ => {}
-            },
-        );
-        scan(reader, State::states, |ledger, partition, state| {
-            let wallet = || ledger.wallets().at(Slot { partition, slot: state.wallet_slot });
-            let Some(wallet) = (state.token == token).then(wallet).flatten() else { return };
-            let Balances { balance, reserved } = Balances::new(state.balance, &state.extra());
-            let category = it.categories.look_up(ledger, state.wallet, wallet.owner);
-            let accounts = [balance, reserved.into()];
-            it.visit(state.wallet, ChangedWallet { category, accounts, seen_at: state.location() });
+            }
+            true
         });
         it.newest_height =
             it.pools.values().fold(it.newest_height, |max, (_, at)| max.max(at.height));
+        it.next_pass(reader);
         it
+    }
+
+    /// Makes the next pass, after the last was rolled back. Returns `false` if none was left.
+    pub(crate) fn next_pass(&mut self, reader: &Reader) -> bool {
+        let (Some(first), token) = (self.next, self.token) else { return false };
+        self.next = scan(reader, (State::states, first), |ledger, states| {
+            let mut owner_of = owners(ledger);
+            for state in states.iter().filter(|state| state.token == token) {
+                let owner = guaranteed(owner_of(state.wallet), "the wallet of a state exists");
+                let Balances { balance, reserved } = Balances::new(state.balance, &state.extra());
+                let category = self.categories.look_up(ledger, state.wallet, owner);
+                let (accounts, seen_at) = ([balance, reserved.into()], state.location());
+                self.visit(state.wallet, ChangedWallet { category, accounts, seen_at });
+            }
+            self.changed.len() <= self.changed_max
+        });
+        true
     }
 
     fn visit(&mut self, id: WalletId, wallet: ChangedWallet) {
@@ -243,15 +281,15 @@ impl TrialScan {
                 self.add_wallet(&category, wallet.accounts);
             }
         }
-        Ok(())
-    }
-
-    /// Returns the lines in order. Call [`TrialScan::roll_back`] first.
-    pub(crate) fn finish(mut self) -> Result<Vec<TrialBalanceLine>, TotalTooLarge> {
         for (pool, (funds, _)) in std::mem::take(&mut self.pools) {
             let account = pool.map_or(AccountKind::Issuance, |_| AccountKind::Netting);
             self.add(account, &Category::default(), funds);
         }
+        Ok(())
+    }
+
+    /// Returns the lines in order, once the last pass is rolled back.
+    pub(crate) fn finish(self) -> Result<Vec<TrialBalanceLine>, TotalTooLarge> {
         let default_category = self.default_category.as_deref();
         let line = |((account, it), (accounts, debit, credit)): ((AccountKind, Category), _)| {
             let is_wallet = matches!(account, AccountKind::Balance | AccountKind::Reserved);
