@@ -1,6 +1,7 @@
 //! Node configuration.
 
 use kanjo_auth::{AccessConfig, PlannerAddress};
+use kanjo_cache::Budget;
 use kanjo_http::WebApp;
 use kanjo_limits::Limits;
 use kanjo_replica::pipeline::splitter::SplitPolicy;
@@ -34,9 +35,11 @@ pub struct Config {
     /// Approximate size in bytes at which a block is closed. It counts the transactions and the
     /// rows they change other than balances.
     pub block_bytes_max: usize,
-    /// Approximate interval between checkpoints of each partition while the ledger changes, in
-    /// seconds.
-    pub checkpoint_interval_s: u64,
+    /// The memory for the state and the other caches, in bytes. It bounds what grows with the
+    /// ledger.
+    pub cache_bytes: usize,
+    /// The longest time between two flushes of the state while the ledger changes, in seconds.
+    pub flush_interval_s: u64,
     /// Number of signature verification threads; 0 for one per core. Half as many hash the state
     /// trees of a large block.
     pub verify_threads: usize,
@@ -127,7 +130,39 @@ impl Default for SnapshotPolicy {
     }
 }
 
+/// Returns the default of [`Config::cache_bytes`]: a quarter of the memory, and at most 2 GiB.
+fn default_cache_bytes() -> usize {
+    (kanjo_limits::Memory::of_process().mib() / 4).min(2_048) << 20
+}
+
+/// The division of [`Config::cache_bytes`], in bytes.
+pub(crate) struct CacheShares {
+    /// Rows and digests.
+    pub state: Budget,
+    /// The state store's blocks, filters and block indexes.
+    pub store_blocks: usize,
+    /// The same of the index.
+    pub index_blocks: usize,
+    /// Decompressed public keys.
+    pub keys: usize,
+    /// The rows of a snapshot that is being built.
+    pub snapshot: usize,
+}
+
 impl Config {
+    pub(crate) fn cache_shares(&self) -> CacheShares {
+        let unit = self.cache_bytes / 16;
+        let (store_blocks, snapshot) = (2 * unit, unit.min(256 << 20));
+        let (index_blocks, keys) = (unit.min(64 << 20), (2 * unit).min(128 << 20));
+        let state = Budget::of(self.cache_bytes - store_blocks - index_blocks - keys - snapshot);
+        CacheShares { state, store_blocks, index_blocks, keys, snapshot }
+    }
+
+    /// Returns the memory that a trial balance takes besides the caches while it runs, in bytes.
+    pub(crate) fn trial_balance_bytes(&self) -> usize {
+        (self.cache_bytes / 16).min(48 << 20)
+    }
+
     /// Returns the default configuration for the data directory `data`.
     #[must_use]
     pub fn new(data: impl Into<PathBuf>) -> Self {
@@ -140,7 +175,8 @@ impl Config {
             closes_blocks_early: true,
             block_transactions_max: 8_192,
             block_bytes_max: 8 << 20,
-            checkpoint_interval_s: 60,
+            cache_bytes: default_cache_bytes(),
+            flush_interval_s: 60,
             verify_threads: 0,
             sub_chains_max: 0,
             split_rate: 50_000,

@@ -123,6 +123,14 @@ impl HealthMonitor {
         self.stop_threads();
     }
 
+    /// Stops the node so that it is started again, because its state store has failed.
+    pub(crate) fn request_restart(&self, failure: &kanjo_cache::StoreError) {
+        if self.current() != Health::Stopping {
+            self.request_rollback(&failure.to_string(), None);
+        }
+        self.stop_threads();
+    }
+
     /// Stops the node for a rollback, because the in-memory ledger has diverged from the committed
     /// log; the supervisor then restarts it. `void` is a block whose local execution gave a
     /// different result.

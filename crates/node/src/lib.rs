@@ -3,7 +3,7 @@
 //! ```text
 //!  HTTP ──▶ admission ───▶ sequencer ─────▶ sealer ───────────▶ writer ──────▶ replies, streams
 //!           decode,        order, dedup,    roots, state tree,  one append,    └▶ indexer
-//!           signatures     execute, link    header, vote,       one fsync      └▶ checkpoints
+//!           signatures     execute, link    header, vote,       one fsync      └▶ state store
 //!           (all cores)    (one thread)     encode (one)        (one)
 //! ```
 //! Stages are threads joined by bounded channels. Blocks are pipelined: while one is written, the
@@ -21,7 +21,7 @@
 //! | `backup_status` | metrics of the continuous backup | [`BackupStatus`] |
 //! | `config`, `clock`, `activity`, `metrics` | settings, time, counters | `NodeClock`, `Metrics` |
 //! | `health` | failure, rollback and the stop signal | `HealthMonitor` |
-//! | `persist` | data directory, recovery, index, checkpoints, snapshots | `BlockStore`, `Pacing` |
+//! | `persist` | data directory, recovery, index, flushes, snapshots | `BlockStore`, `Pacing` |
 //! | `audit` | re-execution of a node's log | |
 //! | `query` | rows, history and proofs | `Reader` |
 //! | `pipeline` | admission, sequencer, sealer, writer, publisher | `PipelineHandle` |

@@ -3,7 +3,6 @@
 use crossbeam_channel::bounded;
 use kanjo_replica::storage::restore::Workers;
 use std::ops::Range;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{available_parallelism, scope};
 
 /// Number of consecutive heights that one thread reads, so that blocks written together are read
@@ -15,32 +14,6 @@ const READERS_MAX: usize = 4;
 
 pub(crate) fn cores() -> usize {
     available_parallelism().map_or(1, std::num::NonZero::get)
-}
-
-/// Applies `work` to all items on all cores and passes the results to `consume` on this thread, in
-/// any order. Stops at the first error.
-pub(crate) fn map_unordered<T: Copy + Sync + Send, O: Send, E>(
-    items: &[T],
-    work: &(impl Fn(T) -> O + Sync),
-    mut consume: impl FnMut(T, O) -> Result<(), E>,
-) -> Result<(), E> {
-    let next = AtomicUsize::new(0);
-    scope(|scope| {
-        // Keep the queue short, because each result may be a large part of the ledger.
-        let (sender, done) = bounded(1);
-        for _ in 0..cores() {
-            let (sender, next) = (sender.clone(), &next);
-            scope.spawn(move || {
-                while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    if sender.send((*item, work(*item))).is_err() {
-                        return;
-                    }
-                }
-            });
-        }
-        drop(sender);
-        done.into_iter().try_for_each(|(item, outcome)| consume(item, outcome))
-    })
 }
 
 /// Reads `heights` ahead on other threads and passes the results to `consume` on this thread, in
@@ -84,15 +57,6 @@ pub(crate) fn read_ahead<O: Send, E>(
 pub(crate) struct AllCores;
 
 impl Workers for AllCores {
-    fn map_unordered<T: Copy + Sync + Send, O: Send, E>(
-        &self,
-        items: &[T],
-        work: &(impl Fn(T) -> O + Sync),
-        consume: impl FnMut(T, O) -> Result<(), E>,
-    ) -> Result<(), E> {
-        map_unordered(items, work, consume)
-    }
-
     fn read_ahead<O: Send, E>(
         &self,
         heights: Range<u64>,

@@ -102,7 +102,7 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
         let _ = node.stop();
         return health;
     }
-    run_until_shutdown(node, sql, &shutdown)?;
+    run_until_shutdown(node, sql, &shutdown, |_| {})?;
     if !ctx.json {
         say!();
         say!("Stopped. Run 'kanjo dev' again to resume.");

@@ -20,7 +20,7 @@ use std::time::Duration;
 #[command(
     after_help = "Example:\n  kanjo archive --data ./bank --older-than 90d --to /archive/bank\n\n\
     Moves old blocks, with their payments, receipts and past balances, out of a stopped node's\n\
-    data directory. Only whole segments that every checkpoint covers are moved. Archived blocks\n\
+    data directory. Only whole segments that the state store covers are moved. Archived blocks\n\
     and their proofs remain readable. Of dropped blocks, the header hashes and the current rows\n\
     are kept. A running node can archive automatically: kanjo node --keep 90d --archive DIR."
 )]
@@ -136,7 +136,7 @@ pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
     let segments = grouped(done.segments as u64);
     match (done.segments, &archiving.to) {
         (0, _) => {
-            say!("Nothing to do: no whole segment is old enough and covered by every checkpoint.")
+            say!("Nothing to do: no whole segment is old enough and covered by the state store.")
         }
         (_, Some(to)) => say!(
             "{} {} moved to {}: {segments} log segments",
@@ -146,6 +146,8 @@ pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
         ),
         (_, None) => say!("{} {} freed: {segments} log segments", green("✓"), bold(&bytes)),
     }
-    say!("  blocks below {} are no longer in {}", grouped(done.below), args.data.display());
+    if done.below > 0 {
+        say!("  blocks below {} are no longer in {}", grouped(done.below), args.data.display());
+    }
     Ok(())
 }

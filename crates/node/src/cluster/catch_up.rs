@@ -22,8 +22,4 @@ impl Pacing for CatchUpDetector {
         let behind = self.cluster.catch_up_target().saturating_sub(self.log.next_height());
         self.log.unfinalized_count().max(behind) > CATCH_UP_LAG
     }
-
-    fn has_recovering_peer(&self) -> bool {
-        self.cluster.has_recovering_peer()
-    }
 }

@@ -75,11 +75,6 @@ pub(super) fn is_removed(member: &Member) -> bool {
     member.status == MemberStatus::Removed
 }
 
-/// Returns whether `member` is an executor that left or was ejected, and is expected to rejoin.
-fn is_inactive_executor(member: &Member) -> bool {
-    member.executes() && matches!(member.status, MemberStatus::Left | MemberStatus::Ejected)
-}
-
 /// Returns the members whose connections are all up.
 pub(crate) fn reachable(mesh: &Mesh) -> BTreeSet<u16> {
     let up = mesh.peers().into_iter().filter(|peer| peer.connected.iter().all(|up| *up));
@@ -237,15 +232,6 @@ impl ClusterState {
         } else {
             self.committed.load(Ordering::Relaxed)
         }
-    }
-
-    /// Returns whether another executor is catching up: it is connected but not yet a voter again.
-    pub(crate) fn has_recovering_peer(&self) -> bool {
-        let connected = self.transport().map(|transport| reachable(transport)).unwrap_or_default();
-        let membership = self.membership();
-        connected
-            .into_iter()
-            .any(|number| membership.member(number).is_some_and(is_inactive_executor))
     }
 
     pub(crate) fn transport(&self) -> Option<&Arc<Mesh>> {

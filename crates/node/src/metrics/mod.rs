@@ -34,7 +34,7 @@ pub(crate) enum Stage {
     Log,
     /// Votes and certificates.
     Certificate,
-    /// Indexes and checkpoints.
+    /// The index and the state store.
     Background,
 }
 
@@ -63,8 +63,8 @@ pub(crate) struct Metrics {
     /// The number of sub-blocks in the newest final block.
     pub sub_blocks: AtomicU64,
     pub parallel_transactions: AtomicU64,
-    /// The height up to which checkpoints cover every partition.
-    pub checkpointed: AtomicU64,
+    /// The milliseconds for which the sequencer has waited for a flush.
+    pub flush_waits: AtomicU64,
     pub activity: ActivitySeries,
     pub submit_latency: LatencyHistogram,
     pub read_latency: LatencyHistogram,
@@ -145,11 +145,44 @@ struct StageLabel {
     stage: &'static str,
 }
 
+/// The state store and its cache at the time of a scrape.
+pub(crate) struct StateGauges {
+    pub usage: kanjo_cache::Usage,
+    pub flushed_height: u64,
+    pub disk_bytes: u64,
+}
+
+impl Metrics {
+    fn render_state(&self, registry: &mut Registry, state: &StateGauges) {
+        let (set, count) = (register_gauge, register_counter);
+        let help = "Height that the state store holds; a start redoes the log from the next block";
+        set(registry, "flushed_height", help, state.flushed_height);
+        let usage = &state.usage;
+        set(registry, "state_cache_bytes", "Memory of the cached state", usage.bytes as u64);
+        set(registry, "state_store_bytes", "Size of the state store on disk", state.disk_bytes);
+        count(
+            registry,
+            "state_reads",
+            "Reads that the cache passed to the state store",
+            usage.reads,
+        );
+        count(registry, "state_flushes", "Flushes written to the state store", usage.flushes);
+        let help = "Time for which execution has waited for a flush";
+        count(
+            registry,
+            "state_flush_wait_milliseconds",
+            help,
+            self.flush_waits.load(Ordering::Relaxed),
+        );
+    }
+}
+
 /// Gauge values sampled at the time of a scrape.
 pub(crate) struct Gauges {
     pub height: u64,
     pub in_flight: u64,
     pub index_lag: u64,
+    pub state: StateGauges,
     pub recovering: bool,
     pub running: bool,
     pub access_denied: u64,
@@ -260,13 +293,7 @@ impl Metrics {
         kanjo_http::server::register_limit_metrics(&mut registry, limiter);
         set(&mut registry, "height", "Newest final block", gauges.height);
         set(&mut registry, "in_flight", "Transactions not final yet", gauges.in_flight);
-        set(
-            &mut registry,
-            "checkpointed_height",
-            "Height up to which checkpoints cover all state; crash recovery replays the \
-                log from the next block",
-            load(&self.checkpointed),
-        );
+        self.render_state(&mut registry, &gauges.state);
         set(&mut registry, "index_lag_blocks", "Final blocks not indexed yet", gauges.index_lag);
         set(
             &mut registry,

@@ -11,14 +11,12 @@ use crate::node::member::MemberThreads;
 use crate::node::threads::{Group, Threads};
 use crate::node::{RunningNode, StartError};
 use crate::persist::archive::Archiver;
-use crate::persist::checkpointer::{
-    CheckpointBases, CheckpointScheduler, Checkpointer, InFlightToken,
-};
 use crate::persist::data::{DataError, disk_free};
+use crate::persist::flusher::Flusher;
 use crate::persist::indexer::Indexer;
 use crate::persist::pacing::{Pacing, Unpaced};
 use crate::persist::recovery::{OpenLedgerError, RecoveredLedger};
-use crate::persist::snapshot::SnapshotFiles;
+use crate::persist::snapshot::{SnapshotFiles, window};
 use crate::persist::store::BlockStore;
 use crate::persist::timelines;
 use crate::persist::watermark::WatermarkFile;
@@ -36,31 +34,25 @@ use crate::query::payee_names::PayeeNames;
 use crate::query::reader::Reader;
 use crate::query::reversal_proof::{HeaderSource, PendingHeaders};
 use crate::query::tables::TableQueryQueue;
-use crossbeam_channel::{Receiver, Sender, bounded};
+use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use kanjo_auth::Gate;
 use kanjo_proof::state::StateTree;
 use kanjo_replica::pipeline::STAGE_QUEUE;
 use kanjo_replica::pipeline::sealer::Sealer;
 use kanjo_replica::pipeline::sequencer::{BlockLimits, Sequencer};
-use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::log::{BlockLog, Preparer};
 use parking_lot::RwLock;
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 /// Number of blocks queued for the indexer. The index entries of a block full of new accounts take
 /// a few megabytes.
 const INDEX_QUEUE: usize = 64;
-/// Number of partition checkpoints queued for writing.
-const CHECKPOINT_QUEUE: usize = 2;
 /// Number of messages queued for the sequencer.
 const SEQUENCER_QUEUE: usize = 1_024;
 /// Number of final blocks by which a slow stream may lag.
 const STREAM_QUEUE: usize = 64;
-/// Size of the cache of decompressed keys, which anyone can fill; lower with little memory.
-const KEY_CACHE_BYTES: usize = 128 << 20;
 /// Time by which a standalone node's watermark may trail its log.
 const WATERMARK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -88,8 +80,6 @@ pub(super) struct NodeBuilder {
     pub pending_headers: PendingHeaders,
     pub threads: Threads,
     cluster: Option<Arc<ClusterState>>,
-    pub checkpoints: Arc<CheckpointStore>,
-    bases: Arc<CheckpointBases>,
     retained_trees: Receiver<StateTree>,
     cleanup: StartupGuard,
 }
@@ -128,7 +118,12 @@ impl NodeBuilder {
             genesis,
             ledger,
             history: Arc::new(RwLock::new(history)),
-            store: Arc::new(BlockStore::new(blocks, index, tip)),
+            store: Arc::new(BlockStore::new(
+                blocks,
+                index,
+                (opened.store, opened.storage.clone()),
+                tip,
+            )),
             clock,
             memberships: MembershipProofCache::default(),
         });
@@ -145,10 +140,8 @@ impl NodeBuilder {
             metrics: Arc::default(),
             pacing,
             pending_headers: PendingHeaders::default(),
-            threads: Threads::new(health.clone()),
+            threads: Threads::new(health.clone(), opened.storage),
             cluster,
-            checkpoints: Arc::new(opened.checkpoints),
-            bases: Arc::new(opened.bases),
             retained_trees,
             cleanup: StartupGuard(Some((health.clone(), admission))),
             health: health.clone(),
@@ -157,7 +150,8 @@ impl NodeBuilder {
         builder.start_admission()?;
         builder.start_sequencer(messages, to_sealer)?;
         let (me, history) = (certify_mode.me(), builder.reader.history.clone());
-        let sealer = Sealer { me, history, trees, epoch, last: opened.last };
+        let sealer =
+            Sealer { me, history, trees, epoch, last: opened.last, transactions: tip.transactions };
         let thread = SealerThread {
             metrics: builder.metrics.clone(),
             batches,
@@ -193,8 +187,7 @@ impl NodeBuilder {
     }
 
     fn start_admission(&mut self) -> Result<(), StartError> {
-        let memory = kanjo_limits::Memory::of_process();
-        kanjo_types::signature::limit_key_cache(memory.scale(KEY_CACHE_BYTES));
+        kanjo_types::signature::limit_key_cache(self.config.cache_shares().keys);
         let context = AdmissionContext {
             chain: self.reader.chain(),
             reader: self.reader.clone(),
@@ -246,10 +239,12 @@ impl NodeBuilder {
             transactions_max: self.config.block_transactions_max,
             bytes_max: self.config.block_bytes_max,
             split,
+            flush_interval: (!self.is_witness())
+                .then(|| Duration::from_secs(self.config.flush_interval_s)),
         };
-        let bases = self.cluster.is_some().then(|| self.bases.clone());
+        let leads = self.cluster.is_none();
         let machine =
-            Sequencer::new(handles, self.reader.ledger.clone(), store.tip(), limits, bases);
+            Sequencer::new(handles, self.reader.ledger.clone(), store.tip(), limits, leads);
         self.threads.spawn(Group::Producer, "sequencer", move || sequencer::run(machine))
     }
 
@@ -270,7 +265,7 @@ impl NodeBuilder {
         })
     }
 
-    /// Starts the indexer, the checkpointer and the maintenance of the block log `log`, and returns
+    /// Starts the indexer, the flusher and the maintenance of the block log `log`, and returns
     /// their queues.
     pub(super) fn start_write_behind(
         &mut self,
@@ -290,16 +285,17 @@ impl NodeBuilder {
             metrics: self.metrics.clone(),
         };
         self.threads.spawn(Group::Background, "index", move || indexer.run(&index_queue))?;
-        let (checkpoints, checkpoint_queue) = bounded(CHECKPOINT_QUEUE);
-        let last_write_us = Arc::<AtomicU64>::default();
-        let checkpointer = Checkpointer {
-            store: self.checkpoints.clone(),
-            bases: self.bases.clone(),
-            last_write_us: last_write_us.clone(),
+        let (flushes, flush_queue) = unbounded();
+        let flusher = Flusher {
+            storage: self.reader.store.storage.clone(),
+            store: self.reader.store.state.clone(),
+            health: self.health.clone(),
             metrics: self.metrics.clone(),
         };
-        let work = move || checkpointer.run(&checkpoint_queue);
-        self.threads.spawn(Group::Background, "checkpoints", work)?;
+        let maintainer = flusher.clone();
+        self.threads
+            .spawn(Group::Background, "flush", move || flusher.write_flushes(&flush_queue))?;
+        self.threads.spawn(Group::Background, "state", move || maintainer.maintain())?;
         // A member's blocks are deleted by its compactor, which knows what a snapshot replaces.
         // Of a sharded history, the keeper puts only this member's share into the archive.
         let is_sharded = self.reader.genesis.cluster.copies.is_some();
@@ -311,7 +307,6 @@ impl NodeBuilder {
                 policy,
                 snapshot_interval: self.config.snapshots.interval_transactions.get(),
                 log: log.preparer(),
-                checkpoints: self.checkpoints.clone(),
                 files,
                 backup: self.config.backup.clone(),
             };
@@ -319,21 +314,19 @@ impl NodeBuilder {
             let work = move || archiver.run(&reader.genesis, &reader.store, &reader.clock, &health);
             self.threads.spawn(Group::Background, "archive", work)?;
         }
-        if !self.is_witness() {
-            let scheduler = CheckpointScheduler {
-                interval: Duration::from_secs(self.config.checkpoint_interval_s.max(1)),
-                last_write_us,
-                store: self.reader.store.clone(),
-                pacing: self.pacing.clone(),
-                health: self.health.clone(),
-            };
-            let sequencer = self.pipeline.sequencer.clone();
-            let request = move |partition| {
-                sequencer.send(ToSequencer::Checkpoint(partition, InFlightToken::default())).is_ok()
-            };
-            self.threads.spawn(Group::Background, "scheduler", move || scheduler.run(request))?;
-        }
-        Ok(WriteBehindQueues { index, checkpoints, health: self.health.clone() })
+        Ok(WriteBehindQueues { index, flushes })
+    }
+
+    /// Warns if a standalone node that has pruned could not rebuild its state.
+    pub(super) fn check_snapshot(&mut self, files: SnapshotFiles) -> Result<(), StartError> {
+        let Some(snapshot) = self.reader.store.snapshots.base() else { return Ok(()) };
+        let reader = self.reader.clone();
+        self.threads.spawn(Group::Background, "window", move || {
+            lower_priority();
+            if let Err(error) = window::check((&files, &reader.genesis, &reader.store.log), &snapshot) {
+                tracing::warn!(%error, "this node could not recover from the loss of its state store");
+            }
+        })
     }
 
     fn start_clock_monitor(&mut self) -> Result<(), StartError> {
@@ -434,6 +427,7 @@ impl NodeBuilder {
             threads,
             member,
             retained_trees,
+            restart: None,
         })
     }
 }

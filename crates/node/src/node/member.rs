@@ -26,7 +26,7 @@ use crate::node::threads::{Group, Threads};
 use crate::node::{Carryover, RunningNode, StartError, bind};
 use crate::persist::blocks::UnpersistedCertificates;
 use crate::persist::data;
-use crate::persist::recovery::{self, MemberWriteLogs, OpenLedgerError, RecoveredLedger};
+use crate::persist::recovery::{self, MemberWriteLogs, RecoveredLedger};
 use crate::persist::watermark::WatermarkFile;
 use crate::pipeline::in_flight::InFlightLimiter;
 use crate::pipeline::publish::{WriteBehind, WriteBehindQueues};
@@ -35,7 +35,6 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use kanjo_broker::{BrokerBus, BrokerHandler};
 use kanjo_consensus::log::LogParts;
 use kanjo_consensus::raft::{RaftNode, RaftParts};
-use kanjo_proof::merkle::Frontier;
 use kanjo_replica::control::Timeouts;
 use kanjo_replica::control::leadership::{SentinelSignatureCheck, watch_role};
 use kanjo_replica::control::manager::{Manager, ToManager};
@@ -132,7 +131,7 @@ pub(crate) fn start_member(
     let (finality, events) = unbounded();
     let (to_signer, requests) = unbounded();
     let commit = CommitPath { finality, signer: to_signer, limiter: limiter_for(&cluster) };
-    let initial = initial_state(&opened, &cluster, void)?;
+    let initial = initial_state(&opened, &cluster, void);
     let applied =
         (!initial.last.certificate.votes.is_empty()).then_some(initial.last.header.height);
     let certify_mode = CertifyMode::Cluster { me: cluster.me, limiter: commit.limiter.clone() };
@@ -276,23 +275,17 @@ fn initial_state(
     opened: &RecoveredLedger,
     cluster: &ClusterState,
     void: BTreeSet<(u64, Hash)>,
-) -> Result<InitialState, OpenLedgerError> {
-    let last = opened.last.clone();
-    let mut history = Frontier::default();
-    for hash in opened.blocks.header_hashes(0..last.header.height)? {
-        history.push(Hash(hash));
-    }
-    history.push(last.header.hash());
-    Ok(InitialState {
+) -> InitialState {
+    InitialState {
         me: cluster.me,
         is_witness: cluster.is_witness,
         binary_hash: cluster.binary_hash(),
-        last,
-        history,
+        last: opened.last.clone(),
+        history: opened.history.edge().clone(),
         membership: opened.membership.clone(),
         governors: Governors::of(&opened.genesis),
         void,
-    })
+    }
 }
 
 impl CommitPath {

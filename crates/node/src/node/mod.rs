@@ -157,6 +157,7 @@ pub fn start_with(
     clock: Arc<dyn Clock>,
 ) -> Result<RunningNode, StartError> {
     let listener = bind(&config)?;
+    let again = (config.clone(), disk.clone(), clock.clone());
     let (opened, log, voter) = recovery::open(&config, disk.clone())?;
     let files = SnapshotFiles::new(&config, disk, opened.genesis.chain_id());
     let height = opened.tip.height;
@@ -171,6 +172,7 @@ pub fn start_with(
     let mut builder = NodeBuilder::new(config, clock, opened, None, certify_mode, next)?;
     let (store, genesis) = (&builder.reader.store, &builder.reader.genesis);
     store.snapshots.open_standalone(&files, genesis, &store.log).map_err(OpenLedgerError::from)?;
+    builder.check_snapshot(files.clone())?;
     let queues = builder.start_write_behind(&log, files)?;
     builder.start_watermark(watermark)?;
     let writer = Writer {
@@ -181,5 +183,8 @@ pub fn start_with(
         metrics: builder.metrics.clone(),
     };
     builder.threads.spawn(threads::Group::Stage, "writer", move || writer.run())?;
-    builder.finish(listener, gate, None)
+    let mut node = builder.finish(listener, gate, None)?;
+    let ((config, disk, clock), listen) = (again, node.address());
+    node.restart = Some(Box::new(move || start_with(Config { listen, ..config }, disk, clock)));
+    Ok(node)
 }

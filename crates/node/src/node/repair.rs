@@ -12,15 +12,14 @@ use crate::cluster::snapshot::replacement::SnapshotSources;
 use crate::config::Config;
 use crate::node::StartError;
 use crate::node::member::{mesh_config, runtime};
-use crate::persist::blocks::{BlockReader, ClusterLogs};
+use crate::persist::blocks::{BlockReader, ClusterLogs, HeaderHashes};
 use crate::persist::data;
 use crate::persist::recovery::{self, OpenLedgerError};
 use crate::persist::repair::{self, Damage};
 use crate::persist::snapshot::build::{Backlog, Compaction};
-use crate::persist::snapshot::{SnapshotError, SnapshotFiles, remove_dir};
+use crate::persist::snapshot::{Snapshot, SnapshotError, SnapshotFiles, remove_dir};
 use bytes::Bytes;
 use kanjo_replica::history::{History, Scrubber, salvage};
-use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::{Disk, replace_durably};
 use kanjo_store::index::Index;
 use kanjo_store::log::BlockLog;
@@ -103,10 +102,8 @@ impl Repair<'_> {
             return Ok(None);
         }
         replace_durably(&**disk, &repair::marker_path(dir), &[]).map_err(failed)?;
-        let checkpoints =
-            CheckpointStore::open(disk.clone(), &data::checkpoints_path(dir), chain.0.0)?;
         let indexed = Index::open(&data::index_path(dir)).ok().and_then(|it| it.indexed_height());
-        let newest = checkpoints.list().into_iter().map(|(_, height)| height).chain(indexed).max();
+        let newest = data::flushed_height(dir, chain).max(indexed);
         let (options, final_below) =
             ((chain.0.0, recovery::log_options(config)), newest.map_or(0, |it| it + 1));
         let logs =
@@ -172,12 +169,21 @@ impl Repair<'_> {
     ) -> Result<(), SnapshotError> {
         let (end, is_stopping) = (blocks.first_held(), self.should_stop);
         tracing::warn!(height = end, "no member offers a snapshot; building it from old blocks");
-        let hash = |height| match is_stopping() {
-            true => Err(SnapshotError::Stopping),
-            false => Ok(blocks.signed_header(height)?.header.hash().0),
+        // Each step takes the hashes that the step before has not stored from the headers.
+        let source = |previous: Option<&Snapshot>| -> HeaderHashes {
+            let (stored, blocks) =
+                (previous.map(|it| (it.height(), it.header_hashes())), blocks.clone());
+            Arc::new(move |heights| {
+                let split = stored.as_ref().map_or(0, |it| it.0).clamp(heights.start, heights.end);
+                let read = stored.as_ref().filter(|_| split > heights.start);
+                let mut hashes = read.map_or(Ok(Vec::new()), |it| it.1(heights.start..split))?;
+                for height in split..heights.end {
+                    hashes.push(blocks.signed_header(height)?.header.hash().0);
+                }
+                Ok(hashes)
+            })
         };
-        let prefix = (0..end).map(hash).collect::<Result<_, _>>()?;
-        let (blocks, mut newest, mut height) = (&blocks.with_prefix(prefix), None, 0);
+        let (mut newest, mut height) = (None, 0);
         let interval = self.config.snapshots.interval_transactions.get();
         // The damaged ones stay until the end, in case a block turns out to be missing.
         let scratch = &SnapshotFiles { data: files.data.join("snapshot-rebuild"), ..files.clone() };
@@ -186,7 +192,7 @@ impl Repair<'_> {
             let step = Compaction {
                 files: scratch,
                 genesis,
-                blocks,
+                blocks: &blocks.clone().with_prefix(end, source(newest.as_ref())),
                 previous: newest.as_ref(),
                 is_stopping,
             };

@@ -3,10 +3,9 @@
 use crate::cluster::{ClusterState, LeaveError};
 use crate::health::{Health, HealthMonitor};
 use crate::http;
-use crate::node::StopError;
 use crate::node::member::MemberThreads;
 use crate::node::threads::{Group, Threads};
-use crate::persist::checkpointer::InFlightToken;
+use crate::node::{StartError, StopError};
 use crate::persist::recovery::RetainedState;
 use crate::pipeline::PipelineHandle;
 use crate::pipeline::sequencer::ToSequencer;
@@ -17,18 +16,18 @@ use kanjo_proof::state::StateTree;
 use kanjo_replica::departure::Departure;
 use kanjo_replica::storage::restore;
 use kanjo_types::membership::Membership;
-use kanjo_types::record::PARTITIONS;
 use kanjo_types::{ChainId, Genesis, Hash};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Number of partition checkpoints held in memory during shutdown, and how long to wait for one to
-/// reach the disk. The wait is bounded because they are written only after finality, which a member
-/// may never observe.
-const SHUTDOWN_CHECKPOINTS_MAX: usize = 4;
-const SHUTDOWN_CHECKPOINT_WAIT: Duration = Duration::from_secs(5);
+/// How long a shutdown waits for a flush in progress before it gives up its own. A flush is written
+/// only after finality, which a member may never observe.
+const SHUTDOWN_FLUSH_WAIT: Duration = Duration::from_secs(5);
+
+/// Starts a stopped standalone node again.
+type Restart = Box<dyn FnOnce() -> Result<RunningNode, StartError> + Send + Sync>;
 
 /// A running node. Dropping it without [`RunningNode::stop`] leaves its threads running.
 pub struct RunningNode {
@@ -46,6 +45,7 @@ pub struct RunningNode {
     pub(super) member: Option<MemberThreads>,
     /// The state trees that the sealer hands over for a rollback.
     pub(super) retained_trees: Receiver<StateTree>,
+    pub(super) restart: Option<Restart>,
 }
 
 /// The reason why a node stopped on its own.
@@ -53,8 +53,9 @@ pub struct RunningNode {
 pub enum StopReason {
     /// A failure that needs an operator's attention.
     Failed(String),
-    /// The in-memory ledger diverged from the committed log. A
-    /// [`Supervisor`](crate::member::Supervisor) restarts the node from the last final block.
+    /// The in-memory ledger diverged from the committed log, or its state store failed. A
+    /// [`Supervisor`](crate::member::Supervisor), or for a standalone node
+    /// [`RunningNode::restart`], starts it again from the last final block.
     Rollback {
         /// A description of the divergence.
         reason: String,
@@ -207,30 +208,41 @@ impl RunningNode {
             let empty = Ledger::new(&reader.genesis);
             let ledger = std::mem::replace(&mut *reader.ledger.write(), empty);
             let state = restore::RetainedState { ledger, trees, tip: reader.tip() };
-            RetainedState { state, index: reader.store.index.clone() }
+            RetainedState {
+                state,
+                store: reader.store.state.clone(),
+                index: reader.store.index.clone(),
+            }
         });
         Ok(Carryover { state, listener })
     }
 
-    /// Checkpoints all partitions, a few at a time, because together they are as large as the
-    /// state.
-    fn checkpoint_all(&self) {
-        let (in_flight, mut waits) = (InFlightToken::default(), true);
-        for partition in (0u16..).take(PARTITIONS) {
-            let copy = ToSequencer::Checkpoint(partition, in_flight.clone());
-            if self.pipeline.sequencer.send(copy).is_err() {
-                return;
-            }
-            let deadline = Instant::now() + SHUTDOWN_CHECKPOINT_WAIT;
-            while waits && Arc::strong_count(&in_flight) > SHUTDOWN_CHECKPOINTS_MAX {
-                std::thread::sleep(Duration::from_millis(1));
-                waits = Instant::now() < deadline;
-            }
+    /// Stops a standalone node that must [roll back](StopReason::Rollback), and starts it again on
+    /// the same address. That rebuilds a damaged state store. Returns `None` for a cluster member.
+    ///
+    /// # Errors
+    /// Returns [`StartError`]; nothing is left running.
+    pub fn restart(mut self) -> Option<Result<Self, StartError>> {
+        let start = self.restart.take();
+        if let Err(error) = self.stop() {
+            tracing::warn!(%error, "the node did not stop cleanly for the restart");
+        }
+        start.map(|start| start())
+    }
+
+    /// Makes the sequencer end with a flush.
+    fn prepare_last_flush(&self) {
+        let deadline = Instant::now() + SHUTDOWN_FLUSH_WAIT;
+        let sequencer = &self.pipeline.sequencer;
+        let is_sent = sequencer.send(ToSequencer::FlushAtStop).is_ok();
+        let is_busy = || !sequencer.is_empty() || self.reader.store.storage.is_flushing();
+        while is_sent && is_busy() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
         }
     }
 
     /// Shuts down gracefully: stops accepting requests, finalizes the in-flight blocks, and
-    /// checkpoints the state for a fast restart.
+    /// flushes the state for a fast restart.
     ///
     /// # Errors
     /// Returns [`StopError`] if the node had already failed or a thread panicked.
@@ -246,7 +258,7 @@ impl RunningNode {
         }
         let workers = self.threads.join(Group::Admission);
         if was_running && !self.cluster.as_ref().is_some_and(|cluster| cluster.is_witness) {
-            self.checkpoint_all();
+            self.prepare_last_flush();
         }
         // The sequencer may be gone already when the node has failed.
         let _ = self.pipeline.sequencer.send(ToSequencer::Stop);

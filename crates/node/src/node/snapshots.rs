@@ -75,7 +75,6 @@ impl SnapshotStartup {
             cluster: cluster.clone(),
             health: builder.health.clone(),
             files,
-            checkpoints: builder.checkpoints.clone(),
             log: log.preparer(),
             runtime: runtime.clone(),
             interval_transactions: config.snapshots.interval_transactions.get(),

@@ -1,10 +1,13 @@
 //! The node's threads, grouped by the phase of the shutdown in which they are joined.
 //!
 //! # Invariants
-//! - A panic on any of these threads fails the node.
+//! - A panic on any of these threads fails the node, unless the state store has failed: the node is
+//!   then restarted.
 
 use crate::health::HealthMonitor;
 use crate::node::{StartError, StopError};
+use kanjo_cache::Storage;
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 /// The threads that a shutdown joins together, in the order in which it does.
@@ -25,12 +28,13 @@ pub(super) enum Group {
 /// The threads of one node.
 pub(super) struct Threads {
     health: HealthMonitor,
+    storage: Arc<Storage>,
     running: Vec<(Group, &'static str, JoinHandle<()>)>,
 }
 
 impl Threads {
-    pub(super) fn new(health: HealthMonitor) -> Self {
-        Self { health, running: Vec::new() }
+    pub(super) fn new(health: HealthMonitor, storage: Arc<Storage>) -> Self {
+        Self { health, storage, running: Vec::new() }
     }
 
     pub(super) fn spawn(
@@ -39,12 +43,14 @@ impl Threads {
         name: &'static str,
         work: impl FnOnce() + Send + 'static,
     ) -> Result<(), StartError> {
-        let health = self.health.clone();
+        let (health, storage) = (self.health.clone(), self.storage.clone());
         let guarded = move || {
             let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
-            if outcome.is_err() {
+            match outcome.map_err(|_| storage.failure()) {
+                Ok(()) => {}
+                Err(Some(failure)) => health.request_restart(failure),
                 // An invariant is broken, so nothing more may be built on this state.
-                health.fail(format!("the {name} thread panicked"));
+                Err(None) => health.fail(format!("the {name} thread panicked")),
             }
         };
         let handle = std::thread::Builder::new().name(format!("kanjo-{name}")).spawn(guarded);

@@ -2,11 +2,11 @@
 //! stay readable, or deletes them.
 //!
 //! Only whole log segments are removed, and only those that recovery does not need because the
-//! checkpoints of all partitions and the index cover them.
+//! state store and the index cover them.
 //!
 //! # Invariants
 //! - A standalone node deletes a block only once a snapshot holds the current rows that it wrote.
-//!   Users, wallets and balances are not complete in memory, so lookups and proofs need those.
+//!   Users, wallets and balances are not complete in the state, so lookups and proofs need those.
 //! - No block is deleted that the node's continuous backup has yet to store.
 
 use crate::clock::NodeClock;
@@ -20,13 +20,10 @@ use crate::persist::snapshot::{SnapshotError, SnapshotFiles, Snapshots};
 use crate::persist::store::BlockStore;
 use crate::priority::lower_priority;
 use kanjo_backup::archive::WithObjectStore;
-use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::index::{Index, IndexError};
 use kanjo_store::log::{ArchiveError, ArchiveReport, BlockLog, LogOptions, OpenError, Preparer};
 use kanjo_types::Genesis;
-use kanjo_types::record::PARTITIONS;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,9 +37,6 @@ pub enum ArchiveLedgerError {
     /// The log is in use or can't be opened.
     #[error("block log: {0}")]
     Log(#[from] OpenError),
-    /// Checkpoints could not be listed.
-    #[error("checkpoints: {0}")]
-    Checkpoint(#[from] CheckpointError),
     /// The index could not be opened.
     #[error("index: {0}")]
     Index(#[from] IndexError),
@@ -116,12 +110,11 @@ pub fn archive(
         false => None,
     };
     let (config, snapshots) = (Config::new(dir), Snapshots::default());
-    let files = SnapshotFiles::new(&config, disk.clone(), chain);
+    let files = SnapshotFiles::new(&config, disk, chain);
     let blocks = match &member {
         Some(member) => member.blocks().clone(),
         None => files.standalone_blocks(&genesis, log.reader())?,
     };
-    let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
     let index = Index::open(&data::index_path(dir))?;
     if let Some(to) = &archiving.to {
         log.preparer().relocate_archive(to)?;
@@ -135,7 +128,6 @@ pub fn archive(
         policy: archiving.clone(),
         snapshot_interval: config.snapshots.interval_transactions.get(),
         log: log.preparer(),
-        checkpoints: Arc::new(checkpoints),
         files,
         backup: None,
     };
@@ -145,25 +137,18 @@ pub fn archive(
 }
 
 /// Returns the start of the first segment that must stay. The local blocks before it are below
-/// height `limit`, older than `before_ms` and covered by the checkpoints.
+/// height `limit`, older than `before_ms` and covered by the state store in the data directory
+/// `dir`.
 pub(crate) fn archivable_below(
-    blocks: &BlockReader,
-    checkpoints: &CheckpointStore,
+    (blocks, dir): (&BlockReader, &Path),
     limit: u64,
     before_ms: u64,
 ) -> Result<u64, HistoryError> {
-    // Use the older of the two retained checkpoints, in case the newer one is damaged.
-    let mut oldest: BTreeMap<u16, u64> = BTreeMap::new();
-    for (partition, height) in checkpoints.list() {
-        let known = oldest.entry(partition).or_insert(height);
-        *known = height.min(*known);
-    }
-    let is_complete = oldest.len() == PARTITIONS || blocks.is_clustered();
-    let checkpointed = oldest.into_values().min().filter(|_| is_complete);
-    older_below(blocks, checkpointed.map_or(0, |height| height + 1).min(limit), before_ms)
+    let flushed = data::flushed_height(dir, blocks.chain());
+    older_below(blocks, flushed.map_or(0, |height| height + 1).min(limit), before_ms)
 }
 
-/// Works like [`archivable_below`], but without regard to checkpoints.
+/// Works like [`archivable_below`], but without regard to the state store.
 pub(crate) fn older_below(
     blocks: &BlockReader,
     limit: u64,
@@ -203,7 +188,6 @@ pub(crate) struct Archiver {
     /// See [`SnapshotPolicy::interval_transactions`](crate::SnapshotPolicy::interval_transactions).
     pub snapshot_interval: u64,
     pub log: Preparer,
-    pub checkpoints: Arc<CheckpointStore>,
     pub files: SnapshotFiles,
     pub backup: Option<crate::backup_status::BackupStatus>,
 }
@@ -257,7 +241,7 @@ impl Archiver {
             limit = limit.min(backup.stored_height());
         }
         let before_ms = now_ms.saturating_sub(self.policy.older_than_ms);
-        let below = archivable_below(chain.blocks, &self.checkpoints, limit, before_ms)?;
+        let below = archivable_below((chain.blocks, &self.files.data), limit, before_ms)?;
         if below > chain.blocks.first_local_height() {
             // After a crash, the blocks of buffered index entries are read again.
             chain.index.flush()?;
@@ -303,7 +287,9 @@ impl Archiver {
             };
             let mut backlog = Backlog::after(snapshots.height());
             compaction.count(&mut backlog, self.snapshot_interval, u64::MAX)?;
-            let oldest = snapshots.push(compaction.build(backlog.height)?);
+            let built = compaction.build(backlog.height)?;
+            blocks.renew_prefix(built.header_hashes());
+            let oldest = snapshots.push(built);
             self.files.retain(|height| height >= oldest)?;
         }
         Ok(())

@@ -6,7 +6,7 @@
 //! DIR/log/           the block log: the source of truth
 //! DIR/watermark/     shows that the directory is not a copy or rolled back; see `watermark`
 //! DIR/clock          the time at which the node last ran; see `clock`
-//! DIR/checkpoints/   state by partition, for fast recovery
+//! DIR/state/         the state store, rebuilt from a snapshot and the log when damaged
 //! DIR/index/         secondary index, rebuilt from the log when damaged
 //! DIR/auth/          credentials, certificates and logs of the API ([`kanjo_auth::files`])
 //! ```
@@ -19,12 +19,12 @@ use kanjo_transport::keys::TransportKey;
 use kanjo_types::block::{Certificate, Header, Vote, challenge, integrity_answer, vote_digest};
 use kanjo_types::genesis::GenesisError;
 use kanjo_types::signature::{KeyKind, SecretKey};
-use kanjo_types::{Genesis, Hash};
+use kanjo_types::{ChainId, Genesis, Hash};
 use std::fs;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-pub(crate) use kanjo_replica::storage::layout::{certificates_path, checkpoints_path, log_path};
+pub(crate) use kanjo_replica::storage::layout::{certificates_path, log_path, state_path};
 
 /// Maximum size of a genesis file.
 const GENESIS_BYTES_MAX: u64 = 64 << 20;
@@ -106,6 +106,21 @@ pub(crate) fn raft_path(dir: &Path) -> PathBuf {
 /// Returns the path of a cluster member's transport key.
 pub(crate) fn transport_key_path(dir: &Path) -> PathBuf {
     dir.join("transport.key")
+}
+
+/// Returns the path of the file that says which ledger the state store belongs to.
+pub(crate) fn state_chain_path(dir: &Path) -> PathBuf {
+    state_path(dir).join("chain")
+}
+
+/// Returns whether the state store in `dir` is known to belong to `chain`.
+pub(crate) fn has_state_of(dir: &Path, chain: ChainId) -> bool {
+    fs::read(state_chain_path(dir)).is_ok_and(|stored| stored == chain.0.0)
+}
+
+/// Returns the height up to which the state of `chain` in `dir` was flushed.
+pub(crate) fn flushed_height(dir: &Path, chain: ChainId) -> Option<u64> {
+    kanjo_store::state::stored_height(&state_path(dir)).filter(|_| has_state_of(dir, chain))
 }
 
 pub(crate) fn index_path(dir: &Path) -> PathBuf {

@@ -1,12 +1,12 @@
-//! The data directory: block log, checkpoints, index, archive and crash recovery.
+//! The data directory: block log, state store, index, archive and crash recovery.
 //!
 //! The block log is the source of truth; everything else can be rebuilt from it and, if it does not
 //! start at the genesis, from the snapshot that stands in for its first blocks.
 
 pub mod archive;
 pub(crate) mod blocks;
-pub(crate) mod checkpointer;
 pub mod data;
+pub(crate) mod flusher;
 pub(crate) mod index_keys;
 pub(crate) mod index_pruning;
 pub(crate) mod indexer;

@@ -4,9 +4,6 @@
 pub(crate) trait Pacing: Send + Sync {
     /// Returns whether this node is in catch-up, which takes priority over all other work.
     fn is_catching_up(&self) -> bool;
-
-    /// Returns whether another executor is catching up, and so may be reading this node's disk.
-    fn has_recovering_peer(&self) -> bool;
 }
 
 /// The pacing of a single-node ledger, where nobody ever catches up.
@@ -14,10 +11,6 @@ pub(crate) struct Unpaced;
 
 impl Pacing for Unpaced {
     fn is_catching_up(&self) -> bool {
-        false
-    }
-
-    fn has_recovering_peer(&self) -> bool {
         false
     }
 }

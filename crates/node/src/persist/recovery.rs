@@ -1,32 +1,36 @@
-//! Crash recovery: opens the logs, checkpoints and index of a data directory, and
-//! [restores](kanjo_replica::storage::restore) the state from them on all cores.
+//! Crash recovery: opens the logs, state store and index of a data directory, and
+//! [restores](kanjo_replica::storage::restore) the state from them.
 
 use crate::binary_hash::measurement;
 use crate::config::Config;
 use crate::parallel::AllCores;
 use crate::persist::blocks::{BlockReader, ClusterLogs, HistoryError, UnpersistedCertificates};
-use crate::persist::checkpointer::CheckpointBases;
 use crate::persist::data::{self, DataError, Voter};
 use crate::persist::reindex;
 use crate::persist::repair::{self, Damage};
+use crate::persist::snapshot::load::SnapshotBase;
+use crate::persist::snapshot::window::Recent;
 use crate::persist::snapshot::{Snapshot, SnapshotError, SnapshotFiles, remove_dir};
 use crate::persist::store::Tip;
 use crate::priority::run_at_low_priority;
+use kanjo_cache::{Storage, StoreError};
+use kanjo_files::Readers;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::block::genesis_block;
+use kanjo_proof::HistoryTree;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
 use kanjo_replica::history::{History, salvage};
-use kanjo_replica::storage::restore::{self, RecoveredState, RestoreError};
+use kanjo_replica::storage::restore::{self, FoundBase, RecoveredState, Recovery, RestoreError};
 use kanjo_store::BlockRef;
-use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
 use kanjo_store::disk::Disk;
 use kanjo_store::index::{Index, IndexError};
 use kanjo_store::log::{AppendError, BlockLog, LogOptions, LogReader, OpenError, ReadError};
+use kanjo_store::state::DiskStore;
 use kanjo_types::membership::Membership;
 use kanjo_types::stored::{Block, encode_block};
 use kanjo_types::{ChainId, Genesis};
+use std::borrow::Borrow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -48,29 +52,29 @@ pub enum OpenLedgerError {
     /// A block could not be decoded.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// Checkpoints could not be listed or read.
-    #[error("checkpoints: {0}")]
-    Checkpoint(#[from] CheckpointError),
+    /// The state store could not be opened.
+    #[error(transparent)]
+    Store(#[from] StoreError),
     /// The index could not be opened or rebuilt.
     #[error("index: {0}")]
     Index(#[from] IndexError),
     /// A snapshot could not be installed or loaded.
     #[error("snapshot: {0}")]
     Snapshot(#[from] SnapshotError),
-    /// The state could not be restored from the checkpoints and the log.
+    /// The state could not be restored from the state store and the log.
     #[error(transparent)]
     Restore(#[from] RestoreError<HistoryError>),
     /// The log ends below a height that was already final.
     #[error(
         "the block log has {blocks} blocks, but {evidence} was written at height {height}, after \
             that block was final: acknowledged blocks are missing from the end of the log. \
-            Restore the log from another copy. To accept the loss instead, remove 'checkpoints' \
+            Restore the log from another copy. To accept the loss instead, remove 'state' \
             and 'index' first"
     )]
     LostBlocks {
         /// The number of blocks in the log, including the genesis.
         blocks: u64,
-        /// The data that shows the loss: a checkpoint or the index.
+        /// The data that shows the loss: the state store or the index.
         evidence: &'static str,
         /// The height of that data.
         height: u64,
@@ -93,6 +97,11 @@ impl OpenLedgerError {
     /// Returns the damage behind this error, if a member's peers could repair it.
     pub(crate) fn damage(&self) -> Option<Damage> {
         use SnapshotError::{History, Invalid, Missing, Open, Read};
+        let of_snapshot = |error: &SnapshotError| {
+            let is_damaged = matches!(error, Missing(_) | Invalid(_))
+                || matches!(error, Read(error) if error.damaged_height().is_some());
+            is_damaged.then_some(Damage::Snapshot)
+        };
         match self {
             Self::Log(error) | Self::Snapshot(Open(error)) => {
                 error.is_damage().then_some(Damage::Logs)
@@ -104,14 +113,16 @@ impl OpenLedgerError {
             | Self::Restore(RestoreError::Block(HistoryError::Read(error))) => {
                 error.damaged_height().map(Damage::Block)
             }
-            Self::Snapshot(Missing(_) | Invalid(_)) => Some(Damage::Snapshot),
-            Self::Snapshot(Read(error)) => error.damaged_height().map(|_| Damage::Snapshot),
+            Self::Snapshot(error) => of_snapshot(error),
+            Self::History(HistoryError::Snapshot(error))
+            | Self::Restore(RestoreError::Block(HistoryError::Snapshot(error))) => {
+                of_snapshot(error)
+            }
             Self::Data(_)
             | Self::Append(_)
             | Self::History(_)
-            | Self::Checkpoint(_)
+            | Self::Store(_)
             | Self::Index(_)
-            | Self::Snapshot(_)
             | Self::Restore(_)
             | Self::LostBlocks { .. }
             | Self::Repair(_)
@@ -126,11 +137,11 @@ pub(crate) struct RecoveredLedger {
     pub genesis: Genesis,
     pub ledger: Ledger,
     pub trees: StateTree,
-    pub history: AppendTree,
+    pub history: HistoryTree,
     pub blocks: BlockReader,
     pub index: Arc<Index>,
-    pub checkpoints: CheckpointStore,
-    pub bases: CheckpointBases,
+    pub store: Arc<DiskStore>,
+    pub storage: Arc<Storage>,
     pub tip: Tip,
     /// The membership whose votes count above the tip.
     pub membership: Arc<Membership>,
@@ -149,6 +160,7 @@ pub(crate) struct MemberWriteLogs {
 /// The state that a member retains across a rollback.
 pub(crate) struct RetainedState {
     pub state: restore::RetainedState,
+    pub store: Arc<DiskStore>,
     pub index: Arc<Index>,
 }
 
@@ -187,18 +199,27 @@ pub(crate) fn open(
     let voter = data::load_voter(dir, &genesis)?;
     let chain = genesis.chain_id();
     let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
-    let checkpoints = CheckpointStore::open(disk.clone(), &data::checkpoints_path(dir), chain.0.0)?;
-    let index = open_index(&data::index_path(dir))?;
-    check_nothing_lost(log.next_height(), &checkpoints, index.indexed_height())?;
+    let index = open_index(config)?;
+    check_nothing_lost((dir, chain), log.next_height(), index.indexed_height())?;
     if log.next_height() == 0 {
         let (mut block, _, _) = genesis_block(&genesis);
         block.certificate = voter.certify(&measurement(config.binary_hash), 0, &block.header);
         append_block(&mut log, &block)?;
     }
-    let blocks =
-        SnapshotFiles::new(config, disk, chain).standalone_blocks(&genesis, log.reader())?;
-    let state = restore_executor(&genesis, &blocks, &checkpoints, None)?;
-    Ok((opened(genesis, state, blocks, index, checkpoints)?, log, voter))
+    let files = SnapshotFiles::new(config, disk, chain);
+    let (blocks, store) =
+        (files.standalone_blocks(&genesis, log.reader())?, open_store(config, chain)?);
+    let base = || base_of(files.standalone(&genesis, &blocks)?, (&files, &genesis, &blocks));
+    let restore = |base| restore(config, (&genesis, &blocks, &store), base, Role::Executor(None));
+    let state = match restore(&base) {
+        // A complete log does not need the snapshot.
+        Err(RestoreError::Block(HistoryError::Snapshot(error))) if blocks.first_held() == 0 => {
+            tracing::warn!(%error, "rebuilding the state from the log alone");
+            restore(&|| Ok(None))
+        }
+        restored => restored,
+    }?;
+    Ok((opened(genesis, state, blocks, index, store), log, voter))
 }
 
 /// Opens a cluster member's ledger and recovers the state up to the last certified height. Later
@@ -223,14 +244,14 @@ pub(crate) fn open_member(
     let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
     let certificates = open_log(config, &disk, chain, &data::certificates_path(dir))?;
     let certified = certificates.next_height();
-    let checkpoints = CheckpointStore::open(disk.clone(), &data::checkpoints_path(dir), chain.0.0)?;
-    let (mut retained, index) = retained.map(|it| (it.state, it.index)).unzip();
+    let retained = retained.filter(|it| it.state.ledger.backing().failure().is_none());
+    let (retained, index) = retained.map(|it| ((it.state, it.store), it.index)).unzip();
     // The index holds only final blocks, which a rollback never undoes.
     let index = index.filter(|_| !reindex::is_pending(dir));
     reindex::install(dir)?;
-    let index = index.map_or_else(|| open_index(&data::index_path(dir)), Ok)?;
+    let index = index.map_or_else(|| open_index(config), Ok)?;
     if log.next_height() < certified
-        || check_nothing_lost(certified, &checkpoints, index.indexed_height()).is_err()
+        || check_nothing_lost((dir, chain), certified, index.indexed_height()).is_err()
         || repair::marker_path(dir).exists()
     {
         return lost_blocks();
@@ -249,25 +270,19 @@ pub(crate) fn open_member(
         repair::restore_voters(&disk, dir, completed.0, &completed.1)?;
         (base, blocks) = (Some(completed.0), completed.1);
     }
-    let is_witness = is_witness(&genesis);
-    let mut restore = || {
-        base.map(|base| base.seed_checkpoints(&checkpoints, &genesis, first.0, is_witness))
-            .transpose()?;
-        if is_witness {
-            return Ok(restore::restore_witness(&genesis, &blocks, &checkpoints)?);
-        }
-        restore_executor(&genesis, &blocks, &checkpoints, retained.take())
-    };
-    let state = match (restore(), checkpoints.remove_rejected()?) {
-        // The snapshot now stands in for the damaged checkpoints.
-        (Err(_), 1..) => restore(),
-        (state, _) => state,
-    }?;
+    let (retained, store) = retained.unzip();
+    let (files, store) = (
+        SnapshotFiles::new(config, disk.clone(), chain),
+        store.map_or_else(|| open_store(config, chain), Ok)?,
+    );
+    let base = || base_of(base, (&files, &genesis, &blocks));
+    let role = if is_witness(&genesis) { Role::Witness } else { Role::Executor(retained) };
+    let state = restore(config, (&genesis, &blocks, &store), &base, role)?;
     let history = blocks
         .open_history(&disk, dir, config.archive(), &genesis)
         .map_err(OpenLedgerError::Ranges)?;
     history.add_memberships(snapshot.map_or(&[], |it| &it.manifest.memberships));
-    let mut recovered = opened(genesis, state, blocks, index, checkpoints)?;
+    let mut recovered = opened(genesis, state, blocks, index, store);
     recovered.blocks = recovered.blocks.with_history(history.clone());
     Ok((recovered, MemberWriteLogs { log, certificates, history }))
 }
@@ -303,60 +318,105 @@ fn append_block(log: &mut BlockLog, block: &Block) -> Result<(), OpenLedgerError
     Ok(())
 }
 
-fn restore_executor(
-    genesis: &Genesis,
-    blocks: &BlockReader,
-    checkpoints: &CheckpointStore,
-    retained: Option<restore::RetainedState>,
-) -> Result<RecoveredState, OpenLedgerError> {
-    Ok(run_at_low_priority(|| {
-        restore::restore_executor(genesis, blocks, checkpoints, retained, &AllCores)
-    })?)
+fn base_of<'a>(
+    snapshot: Option<impl Borrow<Snapshot> + 'a>,
+    (files, genesis, blocks): (&'a SnapshotFiles, &'a Genesis, &'a BlockReader),
+) -> FoundBase<'a, HistoryError> {
+    let Some(snapshot) = snapshot else { return Ok(None) };
+    let recent = Recent { files, genesis, blocks, time_ms: blocks.tip_time_ms()? };
+    Ok(Some(Box::new(SnapshotBase { snapshot, recent })))
+}
+
+/// What a node keeps of the state. An executor may have one to roll back.
+enum Role {
+    Executor(Option<restore::RetainedState>),
+    Witness,
+}
+
+fn restore<'a>(
+    config: &Config,
+    (genesis, blocks, store): (&'a Genesis, &'a BlockReader, &Arc<DiskStore>),
+    base: &'a (dyn Fn() -> FoundBase<'a, HistoryError> + Sync),
+    role: Role,
+) -> Result<RecoveredState, RestoreError<HistoryError>> {
+    let (first_height, budget) = (blocks.first_held(), config.cache_shares().state);
+    run_at_low_priority(|| {
+        let (store, workers) = (store.clone(), &AllCores);
+        let recovery = Recovery { genesis, blocks, first_height, store, budget, base, workers };
+        match role {
+            Role::Executor(retained) => recovery.executor(retained),
+            Role::Witness => recovery.witness(),
+        }
+    })
 }
 
 fn opened(
     genesis: Genesis,
-    restored: RecoveredState,
+    RecoveredState { storage, ledger, trees, history, membership, tip, last, .. }: RecoveredState,
     blocks: BlockReader,
     index: Arc<Index>,
-    checkpoints: CheckpointStore,
-) -> Result<RecoveredLedger, OpenLedgerError> {
-    let tip = restored.tip();
-    let RecoveredState { ledger, trees, membership, last, bases, .. } = restored;
-    let history = restore::restore_history(&blocks, &last)?;
-    Ok(RecoveredLedger {
+    store: Arc<DiskStore>,
+) -> RecoveredLedger {
+    RecoveredLedger {
         genesis,
         ledger,
         trees,
         history,
         blocks,
         index,
-        checkpoints,
-        bases,
+        store,
+        storage,
         tip,
         membership,
         last,
-    })
+    }
 }
 
-fn open_index(path: &Path) -> Result<Arc<Index>, OpenLedgerError> {
+fn open_store(config: &Config, chain: ChainId) -> Result<Arc<DiskStore>, StoreError> {
+    let (path, cache_bytes) = (data::state_path(&config.data), config.cache_shares().store_blocks);
+    if !data::has_state_of(&config.data, chain) {
+        let claim = || {
+            // The directory itself may be a mount point.
+            std::fs::create_dir_all(&path)?;
+            for entry in std::fs::read_dir(&path)? {
+                let entry = entry?.path();
+                if entry.is_dir() {
+                    std::fs::remove_dir_all(entry)
+                } else {
+                    std::fs::remove_file(entry)
+                }?;
+            }
+            kanjo_files::replace(&data::state_chain_path(&config.data), &chain.0.0, Readers::Owner)
+        };
+        claim().map_err(|error| StoreError::unavailable(format!("{}: {error}", path.display())))?;
+    }
+    let (store, damage) = DiskStore::open(&path, cache_bytes)?;
+    damage.inspect(|error| tracing::warn!(%error, "rebuilding the state store"));
+    Ok(Arc::new(store))
+}
+
+fn open_index(config: &Config) -> Result<Arc<Index>, OpenLedgerError> {
+    let path = data::index_path(&config.data);
+    let open = || Index::open_with(&path, config.cache_shares().index_blocks);
     // The index's compaction thread inherits the priority of the thread that opens it.
     let opened = run_at_low_priority(|| {
-        Index::open(path).or_else(|error| {
+        open().or_else(|error| {
             tracing::warn!(%error, "the index is damaged; rebuilding it");
-            Index::rebuild(path)
+            drop(Index::rebuild(&path)?);
+            open()
         })
     });
     Ok(Arc::new(opened?))
 }
 
-/// Checks that the log has not lost its tail.
+/// Checks that the log in the data directory `dir` has not lost its tail.
 pub(crate) fn check_nothing_lost(
+    (dir, chain): (&Path, ChainId),
     next_height: u64,
-    checkpoints: &CheckpointStore,
     indexed: Option<u64>,
 ) -> Result<(), OpenLedgerError> {
-    let lost = restore::evidence_of_lost_blocks(next_height, checkpoints, indexed);
+    let flushed = data::flushed_height(dir, chain);
+    let lost = restore::evidence_of_lost_blocks(next_height, flushed, indexed);
     let Some((evidence, height)) = lost else { return Ok(()) };
     Err(OpenLedgerError::LostBlocks { blocks: next_height, evidence, height })
 }

@@ -111,7 +111,7 @@ pub(crate) fn restore_voters(
 pub(crate) fn set_aside(files: &SnapshotFiles) -> Result<(), SnapshotError> {
     let (dir, staging) = (&files.data, files.data.join(SETTING_ASIDE));
     record_loss(dir).map_err(io_error(dir))?;
-    for name in ["log", "certificates", "snapshots", "checkpoints", "engine"] {
+    for name in ["log", "certificates", "snapshots", "state", "engine"] {
         if dir.join(name).exists() {
             files.rename(&dir.join(name), &staging.join(name))?;
         }

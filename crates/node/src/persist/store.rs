@@ -8,7 +8,9 @@ use crate::clock::NodeClock;
 use crate::persist::blocks::BlockReader;
 use crate::persist::index_keys::first_indexed;
 use crate::persist::snapshot::Snapshots;
+use kanjo_cache::Storage;
 use kanjo_store::index::Index;
+use kanjo_store::state::DiskStore;
 use kanjo_types::{Hash, Header};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -21,16 +23,26 @@ pub(crate) struct BlockStore {
     pub log: BlockReader,
     pub index: Arc<Index>,
     pub snapshots: Snapshots,
+    /// The state store, and the same with its caches.
+    pub state: Arc<DiskStore>,
+    pub storage: Arc<Storage>,
     /// The progress of the [replacement](super::reindex) of the index.
     pub reindexed_to: AtomicU64,
     tip: watch::Sender<Tip>,
 }
 
 impl BlockStore {
-    pub(crate) fn new(log: BlockReader, index: Arc<Index>, tip: Tip) -> Self {
+    pub(crate) fn new(
+        log: BlockReader,
+        index: Arc<Index>,
+        (state, storage): (Arc<DiskStore>, Arc<Storage>),
+        tip: Tip,
+    ) -> Self {
         Self {
             log,
             index,
+            state,
+            storage,
             snapshots: Snapshots::default(),
             reindexed_to: AtomicU64::new(0),
             tip: watch::Sender::new(tip),

@@ -31,7 +31,7 @@ use kanjo_ledger::{
     DecodedTransaction, Ledger, PreparedTransaction, Undecoded, decode, decode_light,
 };
 use kanjo_limits::{LimitError, Load, Permit, Reason};
-use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
+use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck, prefetch};
 use kanjo_replica::pipeline::run_queue::estimate_us;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, SignedTransaction};
@@ -174,6 +174,10 @@ struct LookupGroup {
 /// A transaction's refusal before verification, or `None` if it is in the signature batch.
 type EarlyRefusal = Option<RefusalError>;
 
+/// The rows of a transaction with more operations are read from disk only once its signatures are
+/// verified.
+const UNVERIFIED_OPERATIONS_MAX: usize = 4;
+
 /// The work that a batch may still do besides its Ed25519 signatures, in Ed25519 verifications.
 struct Budget(usize);
 
@@ -197,14 +201,11 @@ impl LookupGroup {
         budget: &mut Budget,
     ) -> Result<Vec<EarlyRefusal>, TooExpensive> {
         let (before, mut cost_alone) = (self.to_verify.len(), 0);
-        let mut authors = ledger.find_authors(items.iter().flatten()).into_iter();
-        ledger.dedup_window().prefetch(items.iter().flatten().map(|it| it.dedup_key()));
         let take = |item: Result<PreparedTransaction, RefusalError>| {
             let item = match item {
                 Ok(item) => item,
                 Err(refused) => return Some(refused),
             };
-            let author = authors.next().flatten();
             if let Err(refused) = precheck(ledger, now_ms, &item) {
                 return Some(refused);
             }
@@ -215,7 +216,7 @@ impl LookupGroup {
             {
                 return Some(refused);
             }
-            let keys = ledger.author_keys_at(item.transaction(), author);
+            let keys = ledger.author_keys(item.transaction());
             cost_alone += keys.as_ref().map_or(0, AuthorKeys::unbatched_cost);
             cost_alone += PROOF_COST * item.proofs();
             self.records.push(keys.as_ref().map(AuthorKeys::record));
@@ -351,7 +352,10 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
             to_verify: Vec::with_capacity(count),
             records: Vec::with_capacity(count),
         };
-        let (now_ms, ledger) = (context.reader.block_time_ms().ok(), context.ledger.read());
+        let now_ms = context.reader.block_time_ms().ok();
+        let all = prepared.iter().filter_map(|(items, ..)| items.as_ref().ok()).flatten().flatten();
+        let limits = (now_ms.unwrap_or(u64::MAX), UNVERIFIED_OPERATIONS_MAX);
+        let ledger = prefetch(&context.ledger, all, limits);
         for (items, job, memory) in prepared {
             let early_refusals = items.and_then(|items| {
                 group.add((&ledger, &context.reserve), now_ms, items, &mut budget)
@@ -376,6 +380,12 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
             Some(refused) => Some(Item::Refused(refused)),
             None => verified.next(),
         }));
+        let signed = items.iter().filter_map(Item::verified).map(|it| it.prepared());
+        let long =
+            signed.filter(|it| it.transaction().body.operations.len() > UNVERIFIED_OPERATIONS_MAX);
+        if long.clone().next().is_some() {
+            drop(prefetch(&context.ledger, long, (u64::MAX, usize::MAX)));
+        }
         Ok(finish(job, items, memory))
     };
     looked_up.into_iter().map(complete).collect()

@@ -1,9 +1,7 @@
 //! Post-commit publishing: once a block is final, sends the replies, advances the tip, and feeds
-//! streams, the index and checkpoints.
+//! streams, the index and the state store.
 
-use crate::health::{Health, HealthMonitor};
 use crate::metrics::Metrics;
-use crate::persist::checkpointer::PartitionCheckpoint;
 use crate::persist::indexer::IndexJob;
 use crate::persist::store::BlockStore;
 use crate::pipeline::sealer::{SealedBatch, SealedBlock, SealedSummary};
@@ -13,7 +11,7 @@ use crate::query::tables::PendingTables;
 use crossbeam_channel::Sender;
 use kanjo_api::SubmitOutcome;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_replica::storage::witness;
+use kanjo_replica::storage::flush::FlushJob;
 use kanjo_types::Header;
 use kanjo_types::membership::Membership;
 use std::sync::Arc;
@@ -31,7 +29,7 @@ pub(crate) struct Publisher {
     pub write_behind: WriteBehind,
 }
 
-/// The route by which write-behind work reaches the indexer and the checkpointer.
+/// The route by which write-behind work reaches the indexer and the flusher.
 pub(crate) enum WriteBehind {
     /// Directly, because the block log already holds the certificates.
     Direct(WriteBehindQueues),
@@ -46,7 +44,7 @@ pub(crate) struct PersistJob {
     pub signed: Option<SignedHeader>,
     /// The height and the summary of its entries.
     pub index: Option<(u64, SealedSummary)>,
-    pub checkpoints: Vec<PartitionCheckpoint>,
+    pub flush: Option<FlushJob>,
 }
 
 impl Publisher {
@@ -60,11 +58,11 @@ impl Publisher {
             refused.filter(|(_, outcome)| matches!(outcome, SubmitOutcome::Refused { .. })).count();
         self.metrics.refused.fetch_add(refused as u64, Ordering::Relaxed);
         sealed.replies.into_iter().for_each(Reply::send);
-        self.persist(PersistJob { signed, index, checkpoints: sealed.checkpoints });
+        self.persist(PersistJob { signed, index, flush: sealed.flush.map(FlushJob::State) });
     }
 
     /// Advances the tip to a final height that has no batch: the genesis, or any height on a
-    /// witness. `witness_membership` is the membership that a witness must checkpoint.
+    /// witness. `witness_membership` is the membership that a witness must flush.
     pub(crate) fn advance_tip(
         &self,
         signed: &SignedHeader,
@@ -75,11 +73,8 @@ impl Publisher {
         self.metrics.sub_blocks.store(header.sub_blocks.len() as u64, Ordering::Relaxed);
         let is_empty = header.transactions == 0 && header.height > 0;
         let index = is_empty.then(|| (header.height, SealedSummary::default()));
-        let transactions = self.store.tip().transactions;
-        let checkpoint = witness_membership
-            .map(|membership| witness::new_checkpoint(header.height, transactions, membership));
-        let checkpoints = checkpoint.into_iter().collect();
-        self.persist(PersistJob { signed: Some(signed.clone()), index, checkpoints });
+        let flush = witness_membership.map(|it| FlushJob::Witness(self.store.tip(), it));
+        self.persist(PersistJob { signed: Some(signed.clone()), index, flush });
     }
 
     fn persist(&self, job: PersistJob) {
@@ -108,15 +103,15 @@ impl Publisher {
     }
 }
 
-/// The queues of the indexer and the checkpointer, which end when this is dropped.
+/// The queues of the indexer and the flusher, which end when this is dropped.
 pub(crate) struct WriteBehindQueues {
     pub index: Sender<IndexJob>,
-    pub checkpoints: Sender<PartitionCheckpoint>,
-    pub health: HealthMonitor,
+    /// Unbounded, because only one flush of an executor exists at a time.
+    pub flushes: Sender<FlushJob>,
 }
 
 impl WriteBehindQueues {
-    /// Passes a job to the indexer and the checkpointer.
+    /// Passes a job to the indexer and the flusher.
     pub(crate) fn dispatch(&self, job: PersistJob) {
         // If the queue is full, the indexer reads the block from the log, so finality never waits
         // for it.
@@ -124,15 +119,7 @@ impl WriteBehindQueues {
             // Index entries are a tenth of the size of their block, so many blocks can be queued.
             let _ = self.index.try_send(IndexJob { height, index_items: facts });
         }
-        for checkpoint in job.checkpoints {
-            // The log has everything, so a checkpoint is dropped rather than delaying finality when
-            // the queue is full. At shutdown it is worth waiting, because each checkpoint speeds up
-            // the next start.
-            if self.health.current() == Health::Stopping {
-                let _ = self.checkpoints.send(checkpoint);
-            } else {
-                let _ = self.checkpoints.try_send(checkpoint);
-            }
-        }
+        // The receiver is gone only when the node is stopping.
+        job.flush.into_iter().for_each(|flush| drop(self.flushes.send(flush)));
     }
 }

@@ -123,6 +123,10 @@ pub(crate) fn run(mut sequencer: Sequencer<SequencerHandles>) {
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
             }
+            Action::Wait => {
+                metrics.flush_waits.fetch_add(1, Ordering::Relaxed);
+                std::thread::sleep(Duration::from_millis(1));
+            }
             Action::Rollback(why) => sequencer.env.health.request_rollback(&why.reason, why.void),
             Action::Stop => return,
         }

@@ -34,6 +34,12 @@ impl Memory {
         *MEMORY
     }
 
+    /// Returns the amount, in MiB.
+    #[must_use]
+    pub fn mib(self) -> usize {
+        self.mib
+    }
+
     /// Scales the size of a pool or cache: `full` from 4 GiB, and less in proportion below.
     #[must_use]
     pub fn scale(self, full: usize) -> usize {

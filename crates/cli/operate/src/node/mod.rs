@@ -31,7 +31,7 @@ use serde_json::json;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Interval at which a running node is polled for shutdown or failure.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -71,6 +71,10 @@ pub struct NodeArgs {
     sign_up: SignUpArgs,
     #[command(flatten)]
     split: SplitArgs,
+    /// Memory for the state and the other caches, in MiB (default: a quarter of the machine's, and
+    /// at most 2048). The ledger can be any size: what does not fit is read from disk.
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(1..))]
+    cache_mib: Option<u32>,
     /// Close a block at most this many milliseconds after its first transaction.
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(..=60_000))]
     block_interval_ms: Option<u64>,
@@ -100,9 +104,9 @@ pub struct NodeArgs {
     /// Size of a block log segment, in bytes. For tests.
     #[arg(long, hide = true)]
     segment_bytes: Option<u64>,
-    /// Seconds between checkpoints of a partition. For tests.
-    #[arg(long, hide = true)]
-    checkpoint_interval_s: Option<u64>,
+    /// Longest time between two flushes of the state, in seconds. For tests.
+    #[arg(long, hide = true, alias = "checkpoint-interval-s")]
+    flush_interval_s: Option<u64>,
     /// Stop when standard input closes. For programs that run the node as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -121,6 +125,10 @@ enum NodeCommand {
     /// Confirm that a running node's system clock is right, after a jump or a long downtime.
     ConfirmClock(ConfirmClockArgs),
 }
+
+/// A standalone node whose state store fails more often than this within this time stays stopped.
+const RESTARTS_MAX: usize = 5;
+const RESTART_WINDOW: Duration = Duration::from_secs(600);
 
 /// Default listen address of the HTTP API.
 const LISTEN_DEFAULT: &str = "127.0.0.1:8480";
@@ -185,12 +193,13 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     config.sql_planner = sql.planner();
     let backup = args.backup.start(&mut config)?;
     let node = start(config, &mut sql)?;
-    backup.iter().for_each(|backup| backup.follow(&node));
+    let follow = |node: &RunningNode| backup.iter().for_each(|backup| backup.follow(node));
+    follow(&node);
     // Install the signal handlers before announcing readiness, so that an immediate signal still
     // causes a clean shutdown.
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     announce(ctx, &node, data, &sql);
-    run_until_shutdown(node, sql, &shutdown)?;
+    run_until_shutdown(node, sql, &shutdown, follow)?;
     backup.into_iter().for_each(kanjo_node::backup::ContinuousBackup::finish);
     if !ctx.json {
         say!("Stopped. Everything acknowledged is on disk.");
@@ -239,9 +248,10 @@ impl NodeArgs {
         if let Some(bytes) = args.segment_bytes {
             config.segment_bytes = bytes;
         }
-        if let Some(interval) = args.checkpoint_interval_s {
-            config.checkpoint_interval_s = interval;
+        if let Some(interval) = args.flush_interval_s {
+            config.flush_interval_s = interval;
         }
+        config.cache_bytes = args.cache_mib.map_or(config.cache_bytes, |mib| (mib as usize) << 20);
     }
 }
 
@@ -306,9 +316,27 @@ pub fn with_sql(node: RunningNode, sql: &mut Sql) -> CliResult<RunningNode> {
     }
 }
 
-/// Runs the node until shutdown is requested or the node fails. Stops SQL before the node.
-pub fn run_until_shutdown(node: RunningNode, sql: Sql, shutdown: &ShutdownSignal) -> CliResult {
-    let ended = wait_while(&node, shutdown, || true);
+/// Runs the node until shutdown is requested or the node fails. Stops SQL before the node. A node
+/// whose state store has failed is started again, and passed to `on_restart`.
+pub fn run_until_shutdown(
+    mut node: RunningNode,
+    sql: Sql,
+    shutdown: &ShutdownSignal,
+    on_restart: impl Fn(&RunningNode),
+) -> CliResult {
+    let mut restarts: Vec<Instant> = Vec::new();
+    let ended = loop {
+        let ended = wait_while(&node, shutdown, || true);
+        restarts.retain(|at| at.elapsed() < RESTART_WINDOW);
+        let Some(reason @ StopReason::Rollback { .. }) = &ended else { break ended };
+        if restarts.len() == RESTARTS_MAX {
+            break ended;
+        }
+        let restarted = node.restart().ok_or_else(|| unexpected_stop(reason))?;
+        node = restarted.map_err(|error| CliError::new("start", error).hint("check the disk"))?;
+        restarts.push(Instant::now());
+        on_restart(&node);
+    };
     drop(sql);
     let stopped = node.stop();
     if let Some(ended) = ended {

@@ -57,7 +57,10 @@ impl WorkerPool {
         }
         let mut results: Vec<(usize, R)> = results.into_iter().collect();
         // A worker's panic ends this thread and with it the node; there is no retry.
-        assert_eq!(results.len(), count, "a signature verification thread panicked");
+        if results.len() < count {
+            // The worker has reported its panic, or the failure of the state store.
+            std::panic::resume_unwind(Box::new("a signature verification thread panicked"));
+        }
         results.sort_by_key(|(number, _)| *number);
         results.into_iter().map(|(_, result)| result).collect()
     }

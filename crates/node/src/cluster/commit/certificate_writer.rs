@@ -1,5 +1,5 @@
 //! The certificate writer thread: drives [`certificate_writer`], and then passes the blocks on to
-//! the indexer and the checkpointer.
+//! the indexer and the flusher.
 
 use crate::cluster::ClusterState;
 use crate::cluster::commit::finality::Event;

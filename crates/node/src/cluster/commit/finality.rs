@@ -211,9 +211,9 @@ impl FinalityThread {
             }
             Action::Final { signed } => self.on_final(signed),
             Action::Release { batch, is_newest } => self.publish_batch(*batch, is_newest),
-            Action::AdvanceTip { checkpoint } => {
+            Action::AdvanceTip { flush } => {
                 if let Some(newest) = &self.newest {
-                    self.publisher.advance_tip(newest, checkpoint);
+                    self.publisher.advance_tip(newest, flush);
                 }
             }
             Action::UpdateCertificate { height, certificate } => {

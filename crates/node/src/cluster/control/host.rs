@@ -89,6 +89,10 @@ impl Host for NodeHost {
         (tip.height, tip.time_ms)
     }
 
+    fn waits_for_flush(&self) -> bool {
+        self.store.storage.is_saturated()
+    }
+
     fn with_clock<T>(&self, work: impl FnOnce(&mut LedgerClock) -> T) -> T {
         work(&mut self.clock.now())
     }
