@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
-const DATA: &str = "log certificates genesis-log checkpoints index engine watermark";
+const DATA: &str = "log certificates genesis-log state index engine watermark";
 /// Longer than an election takes, for showing that none takes place.
 const ELECTION: Duration = Duration::from_secs(4);
 
@@ -236,8 +236,7 @@ fn survives(c: &str, damages: &[(&str, &str)]) {
 #[test]
 #[ignore = "slow: cargo xtask e2e cluster"]
 fn an_executor_recovers_from_the_loss_of_any_part_of_its_directory() {
-    let restore =
-        "for d in log certificates checkpoints index; do rm -r $d; cp -a ../c.old/$d .; done";
+    let restore = "for d in log certificates state index; do rm -r $d; cp -a ../c.old/$d .; done";
     survives(
         "--executor",
         &[

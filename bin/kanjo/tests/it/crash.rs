@@ -10,9 +10,10 @@ use kanjo_cli_devnet::load::drive;
 use kanjo_cli_kit::process::{Process, node_command};
 use kanjo_client::{Client, ClientError, Limits, Page, TransactionBuilder};
 use kanjo_harness::load::submit;
-use kanjo_harness::{WAIT_TIMEOUT, program};
+use kanjo_harness::{WAIT_TIMEOUT, program, wait};
 use kanjo_proof::{Fact, ProofFile};
 use kanjo_store::faults::SeededRng;
+use kanjo_store::state::stored_height;
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
@@ -250,18 +251,20 @@ struct Connection {
     unknown: Vec<SignedTransaction>,
 }
 
-/// Starts the node without waiting until it listens.
-fn spawn(data: &Path) -> Process {
+/// Starts the node without waiting until it listens. With a flush interval of 0, a kill under load
+/// mostly hits a flush; otherwise it leaves more blocks to redo.
+fn spawn(data: &Path, flush_interval_s: u64) -> Process {
     let mut command = node_command(Command::new(program()), data);
     command.args(["--listen", "127.0.0.1:0", "--verify-threads", "2"]);
-    command.args(["--segment-bytes", "131072", "--checkpoint-interval-s", "1"]);
+    command.args(["--segment-bytes", "131072", "--cache-mib", "1"]);
+    command.args(["--flush-interval-s", &flush_interval_s.to_string()]);
     let log = data.with_extension("stderr");
     Process::spawn("the node", command, Some(&log)).expect("the node is spawned")
 }
 
 /// Starts the node and waits until it listens.
-fn start(data: &Path) -> Process {
-    let mut node = spawn(data);
+fn start(data: &Path, flush_interval_s: u64) -> Process {
+    let mut node = spawn(data, flush_interval_s);
     if let Err(error) = node.wait_ready(WAIT_TIMEOUT) {
         let stderr = std::fs::read_to_string(data.with_extension("stderr"));
         panic!("{}\n{}", error.message, stderr.unwrap_or_default());
@@ -522,7 +525,7 @@ impl Ledger {
 
     fn verify(&self) {
         let output = Command::new(program())
-            .args(["--json", "verify", "--data"])
+            .args(["--json", "verify", "--cache-mib", "1", "--data"])
             .arg(&self.data)
             .output()
             .expect("the audit runs");
@@ -551,12 +554,12 @@ fn crash(rounds: u64, seed: u64) {
         }
         // Kill the node during start-up, including its very first start.
         for _ in 0..rng.below(3) {
-            let mut node = spawn(&ledger.data);
+            let mut node = spawn(&ledger.data, round % 2);
             std::thread::sleep(Duration::from_micros(rng.below(60_000)));
             node.kill();
             early_kills += 1;
         }
-        let node = start(&ledger.data);
+        let node = start(&ledger.data, round % 2);
         let last = round + 1 == rounds || (round + 1) % ROUNDS_PER_LEDGER == 0;
         ledger.check(&client(&node), &mut rng, last);
         ledger.load_and_kill(node, &mut rng);
@@ -565,7 +568,7 @@ fn crash(rounds: u64, seed: u64) {
         if last || (round + 1) % ROUNDS_PER_AUDIT == 0 {
             // Restart and resolve the unanswered transactions, so that the model is exact for the
             // audit.
-            let mut node = start(&ledger.data);
+            let mut node = start(&ledger.data, round % 2);
             ledger.check(&client(&node), &mut rng, last);
             node.kill();
             ledger.verify();
@@ -583,6 +586,35 @@ fn crash(rounds: u64, seed: u64) {
 #[test]
 fn a_few_kills_lose_nothing_acknowledged() {
     crash(5, number_from_env("KANJO_CRASH_SEED", 2));
+}
+
+#[test]
+fn a_running_node_rebuilds_its_damaged_state_store() {
+    let (dir, mut rng) = (tempfile::tempdir().expect("a directory"), SeededRng::new(3));
+    let mut ledger = Ledger::new(dir.path().join("ledger"), "Damage");
+    let mut node = start(&ledger.data, 0);
+    let (client, log) = (client(&node), ledger.data.with_extension("stderr"));
+    let mut register = |ledger: &mut Ledger| {
+        let transaction = ledger.new_user(&mut rng);
+        let outcome = client.submit(&transaction);
+        match &outcome {
+            Ok(outcome) => ledger.model.acknowledged.push((transaction, outcome.clone())),
+            Err(_) => ledger.model.unknown.push(transaction),
+        }
+        outcome.is_ok()
+    };
+    assert!(register(&mut ledger));
+    let state = ledger.data.join("state");
+    wait("it has flushed", || stored_height(&state) == Some(1));
+    kanjo_testing::damage_files(&state.join("tree/tables"));
+    wait("the same process has rebuilt the store", || {
+        assert_eq!(node.exit_status(), None);
+        let log = std::fs::read_to_string(&log).expect("a log");
+        register(&mut ledger) && log.contains("rebuilding the state store")
+    });
+    ledger.check(&client, &mut rng, true);
+    node.stop(WAIT_TIMEOUT).expect("a clean stop");
+    ledger.verify();
 }
 
 #[test]

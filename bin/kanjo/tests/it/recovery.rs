@@ -144,7 +144,7 @@ fn node_line(options: &str) -> String {
 fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     let mut site = Site::new();
     site.ok("init bank --no-passphrase");
-    let node = site.start("--data bank --checkpoint-interval-s 1");
+    let node = site.start("--data bank --flush-interval-s 1");
     site.ok(REGISTER);
     let (backup, is_done) = ("backup --to b --key keys/backup.key --data", AtomicBool::new(false));
     std::thread::scope(|scope| {
@@ -169,8 +169,8 @@ fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     node.stop();
     site.ok(&format!("{backup} bank"));
 
-    // A plain copy of a running node can have checkpoints that are newer than its log.
-    site.shell("cp -r bank/checkpoints partial");
+    // A plain copy of a running node can have a state store that is newer than its log.
+    site.shell("cp -r bank/state partial");
     site.fails("verify --data partial", r#""incomplete":true"#);
     site.shell("cp -a bank copy");
     site.fails(&node_line("--data copy"), "restore confirm");
@@ -228,7 +228,7 @@ fn a_standalone_node_does_not_start_from_a_partial_copy_or_an_older_log() {
         "cp -a bank bare; rm -r bare/watermark
         cp -a bank damaged; head -c 16384 /dev/urandom > damaged/watermark/record
         mkdir -m 700 keys-only; cp -p bank/genesis.json bank/vote.key keys-only
-        rm -r bank/log bank/checkpoints bank/index; mv old-log bank/log",
+        rm -r bank/log bank/state bank/index; mv old-log bank/log",
     );
     site.fails("verify --data bank", r#""incomplete":true"#);
     site.fails("backup --to other --key keys/backup.key --data bank", "lacks_blocks");
@@ -578,7 +578,7 @@ fn old_blocks_move_to_a_real_s3_server_and_stay_provable() {
     let mut site = Site::new();
     let mut weed = start_s3(&mut site);
     site.ok("init bank --no-passphrase");
-    let options = "--data bank --checkpoint-interval-s 1 --keep 1s --archive s3://backups/log";
+    let options = "--data bank --flush-interval-s 1 --keep 1s --archive s3://backups/log";
     let node = site.start(options);
     site.ok(REGISTER);
     let paid = site.ok("pay operator alice 1 --token VSM");
@@ -680,7 +680,7 @@ fn a_sharded_site_survives_the_loss_of_its_snapshots_its_old_blocks_and_its_disk
     site.ok(&format!(
         "cluster init c {SHORT_WINDOWS} --executor a --executor b --witness w --copies 2"
     ));
-    let options = "--snapshot-interval 10 --checkpoint-interval-s 2";
+    let options = "--snapshot-interval 10 --flush-interval-s 2";
     let mut members = site.start_members("c", options);
     site.ok("cluster found --data c/a");
     site.wait_ready();

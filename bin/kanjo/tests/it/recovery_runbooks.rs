@@ -178,13 +178,13 @@ fn lose_two_of_three(bank: &mut Bank) {
     bank.run("a", "cluster disaster prepare stale.json --data a --alone --reason drill");
     bank.sign("stale.json", "ann");
     bank.sign("stale.json", "bob");
-    bank.shell("mkdir early; cp -a a/certificates a/checkpoints a/index early");
+    bank.shell("mkdir early; cp -a a/certificates a/state a/index early");
     bank.start(&["a"]);
     bank.wait_until_settled(&["a", "b", "c"]);
     (0..2).for_each(|_| bank.pay("a"));
     bank.wait_until_settled(&["a", "b", "c"]);
     bank.kill(&["a"]);
-    bank.shell("rm -r a/certificates a/checkpoints a/index; mv early/* a");
+    bank.shell("rm -r a/certificates a/state a/index; mv early/* a");
     bank.wait_until_settled(&["b", "c"]);
     bank.run("b", "pay operator alice 100 --token VSM");
     bank.kill(&["b", "c"]);

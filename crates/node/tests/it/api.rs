@@ -503,7 +503,7 @@ fn the_same_bytes_are_recorded_once_however_they_are_sent() {
     let mut resigned = payment.clone();
     resigned.signatures[0].signature[0] ^= 1;
     assert_eq!(client.submit(&resigned).expect("recorded"), repeated);
-    // After a restart, first from checkpoints and then from the log alone.
+    // After a restart, first from the state store and then from the log alone.
     let address = node.address();
     let found = look_up(&client_at(address), payment.body.id());
     stop(node);
@@ -514,7 +514,7 @@ fn the_same_bytes_are_recorded_once_however_they_are_sent() {
         assert_eq!(look_up(&client, payment.body.id()), found, "as it was recorded");
         assert_eq!(balance(&client, ledger.wallets[0], VSM), GENESIS_BALANCE - paid);
         stop(node);
-        std::fs::remove_dir_all(ledger.data().join("checkpoints")).expect("removed");
+        std::fs::remove_dir_all(ledger.data().join("state")).expect("removed");
     }
 }
 
@@ -1101,7 +1101,7 @@ fn a_clock_that_jumps_ahead_and_back_does_not_let_a_payment_in_twice() {
     assert_eq!(client(&node).submit(&payment).expect("recorded"), repeated);
     assert_eq!(balance(&client(&node), ledger.wallets[0], VSM), GENESIS_BALANCE - 5);
     stop(node);
-    // The same must hold after a restart from the checkpoints written meanwhile.
+    // The same must hold after a restart from the state store.
     let node = ledger.start_with_clock(clock);
     assert_eq!(client(&node).submit(&payment).expect("recorded"), repeated);
     assert_eq!(balance(&client(&node), ledger.wallets[0], VSM), GENESIS_BALANCE - 5);

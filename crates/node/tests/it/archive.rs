@@ -30,10 +30,6 @@ fn ledger_with_history(accounts: u64) -> (TestLedger, TransactionId) {
     });
     let first = model.acknowledged.first().expect("a payment").0.body.id();
     stop(node);
-    // Recovery must be possible from the older of two checkpoints, so both must cover these blocks.
-    let node = ledger.start();
-    load(&ledger, &node, 1, 3);
-    stop(node);
     assert!(files_in(&ledger.log_dir(), ".seg").len() > 4);
     (ledger, first)
 }
@@ -236,11 +232,9 @@ fn an_index_that_shrinks_or_is_rebuilt_after_pruning_denies_nothing_that_it_lack
 
 /// Adds several segments of payments to a stopped ledger, and deletes the blocks before them.
 pub fn prune(ledger: &TestLedger) {
-    for payments in [120, 3] {
-        let node = ledger.start();
-        load(ledger, &node, 2, payments);
-        stop(node);
-    }
+    let node = ledger.start();
+    load(ledger, &node, 2, 123);
+    stop(node);
     let drop = RetentionPolicy { older_than_ms: 0, to: None };
     assert!(archive(&ledger.data(), &drop, u64::MAX).expect("dropped").segments > 2);
 }

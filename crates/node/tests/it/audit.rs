@@ -9,7 +9,7 @@ use crate::common;
 use common::forgery::{FORGED_HEIGHT, Forger, Forgery, finding, sign};
 use common::{GENESIS_BALANCE, TestLedger, VSM, client, key, submit_all, succeeded, transfer};
 use kanjo_node::audit;
-use kanjo_store::disk::{Disk, RealDisk};
+use kanjo_store::disk::RealDisk;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_types::block::vote_digest;
 use kanjo_types::fast_path::FastPath;
@@ -135,9 +135,7 @@ fn a_node_does_not_start_on_a_changed_balance() {
     state.balance.0 += 1_000;
     forgery.write();
     let Forgery { ledger, disk, .. } = forgery;
-    let checkpoints = ledger.data().join("checkpoints");
-    let files = disk.files().into_iter().filter(|path| path.starts_with(&checkpoints));
-    files.for_each(|path| disk.remove(&path).expect("removed"));
+    std::fs::remove_dir_all(ledger.data().join("state")).expect("removed");
     let error = ledger.try_start_on(&disk).map(|_| ()).expect_err("refused");
     assert!(error.to_string().contains("state root"), "{error}");
 }
@@ -507,7 +505,7 @@ fn parallel_tree_hashing_gives_the_same_roots_as_one_thread() {
     let mut config = ledger.config();
     (config.block_interval_ms, config.block_transactions_max) = (60_000, ACCOUNTS);
     config.closes_blocks_early = false;
-    (config.verify_threads, config.checkpoint_interval_s) = (4, 86_400);
+    config.verify_threads = 4;
     let node = kanjo_node::start(config).expect("it starts");
     let payments: Vec<_> = (0..ACCOUNTS).map(|n| ledger.pay(n, (n + 1) % ACCOUNTS, 1)).collect();
     let client = client(&node);

@@ -4,6 +4,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use crate::common;
+use kanjo_cache::{Kind, StateStore as _};
+use kanjo_store::state::DiskStore;
 
 use common::cluster::Cluster;
 use kanjo_types::ResultCode;
@@ -134,17 +136,11 @@ fn a_witness_that_restarts_knows_the_members_and_holds_no_balances() {
     let leader = cluster.wait_leader();
     cluster.pay_rounds(leader, 10);
     cluster.stop(2);
-    let checkpoints = cluster.members[2].dir.join("checkpoints");
-    let checkpoints: Vec<_> =
-        std::fs::read_dir(checkpoints).unwrap().map(|file| file.unwrap().path()).collect();
-    assert!(
-        (1..=2).contains(&checkpoints.len()),
-        "only the membership is checkpointed: {checkpoints:?}"
-    );
-    assert!(
-        checkpoints.iter().all(|file| file.metadata().unwrap().len() < 4_096),
-        "{checkpoints:?}"
-    );
+    let holds = |n: usize, kind: Kind| {
+        let (store, _) = DiskStore::open(&cluster.members[n].dir.join("state"), 0).unwrap();
+        store.scan(&[], usize::MAX).unwrap().iter().any(|(key, _)| key[0] == kind as u8)
+    };
+    assert!(holds(2, Kind::Witness) && !holds(2, Kind::Rows) && holds(leaving, Kind::Rows));
     cluster.start(2);
     cluster.start(leaving);
     cluster.wait_voters(3);

@@ -339,7 +339,7 @@ fn pruning_waits_for_a_backup_and_for_a_member_that_keeps_everything() {
         pruning(config);
         config.backup = config.data.ends_with("node-3").then(kanjo_node::BackupStatus::default);
     });
-    // Enough for two checkpoints of every partition, after which pruning would begin.
+    // Enough for several flushes, after which pruning would begin.
     for _ in 0..25 {
         pay(&mut cluster, 0, 1);
         std::thread::sleep(std::time::Duration::from_millis(200));

@@ -26,6 +26,8 @@ const DAY_MS: u64 = 86_400_000;
 pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn frequent_snapshots(config: &mut Config) {
+    // With less, every snapshot would go through temporary stores, which is slow.
+    config.cache_bytes = 4 << 20;
     config.segment_bytes = 16 << 10;
     config.snapshots.interval_transactions = NonZeroU64::new(80).unwrap();
 }
@@ -197,7 +199,7 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
         pay(cluster, leader, 1);
         status_of(cluster, leader, &format!("/v1/transactions/{}", old.body.id())).0 == 410
     });
-    // The witness has pruned past its checkpoint.
+    // The witness has pruned past its last flush.
     cluster.stop(witness);
     cluster.start(witness);
     cluster.assert_agree(TIMEOUT);
@@ -238,7 +240,7 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
 }
 
 /// Has user 0 place holds of 7 for wallet 1, and returns their ids.
-fn place_holds(cluster: &mut Cluster, at: usize, count: usize) -> Vec<PendingId> {
+pub fn place_holds(cluster: &mut Cluster, at: usize, count: usize) -> Vec<PendingId> {
     let hold = Operation::Reserve {
         token: VSM,
         from: cluster.wallets[0],
@@ -255,7 +257,7 @@ fn place_holds(cluster: &mut Cluster, at: usize, count: usize) -> Vec<PendingId>
     (0..).take(count).map(|operation| PendingId::derive(signed.body.id(), operation, 0)).collect()
 }
 
-fn post_holds(cluster: &mut Cluster, at: usize, holds: &[PendingId]) {
+pub fn post_holds(cluster: &mut Cluster, at: usize, holds: &[PendingId]) {
     let posts =
         holds.iter().map(|hold| Operation::Post { pending: *hold, amount: None, keep_rest: false });
     let signed = cluster.draft(1).operations(posts).sign(&key(1)).unwrap();
@@ -346,7 +348,7 @@ fn a_pruned_leader_brings_up_a_follower_that_is_behind_its_first_block() {
     let balances = cluster.balances(0);
     cluster.stop_all();
     // The snapshot stands in for whatever can be rebuilt from a complete log.
-    for derived in ["checkpoints", "index"] {
+    for derived in ["state", "index"] {
         std::fs::remove_dir_all(cluster.members[0].dir.join(derived)).unwrap();
     }
     cluster.start_all();
@@ -479,7 +481,12 @@ fn a_transfer_survives_wrong_staged_blocks_and_a_crash_at_every_step_of_its_inst
     // Each start gets one rename further than the one before.
     let mut crashes = 0;
     while staging.exists() {
-        assert!(cluster.try_start(2, 1).is_err() && crashes < 20);
+        if cluster.try_start(2, 1).is_ok() {
+            assert!(!staging.exists(), "only the start that completes the installation succeeds");
+            // Its disk has no renames left, so it may have failed.
+            let _ = cluster.members[2].node.take().unwrap().stop();
+        }
+        assert!(crashes < 20);
         crashes += 1;
     }
     assert!(crashes >= 6, "it crashed {crashes} times");

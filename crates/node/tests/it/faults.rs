@@ -10,11 +10,12 @@ use common::{
     Model, TestLedger, VOTE_SECRET, client, genesis, get, load, load_at, load_until, look_up,
     succeeded, wait_until, with_timeout,
 };
+use kanjo_cache::{Kind, StateStore as _};
 use kanjo_client::ClientError;
 use kanjo_node::{RunningNode, StartError, audit};
-use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::Disk;
 use kanjo_store::faults::{Fault, FaultyDisk, SeededRng};
+use kanjo_store::state::DiskStore;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -213,7 +214,7 @@ fn a_power_failure_at_any_write_loses_nothing_acknowledged() {
     ledger.assert_audit_clean(Arc::new(disk.clone()));
 }
 
-/// Returns a ledger with several segments and checkpoints, after a clean stop.
+/// Returns a ledger with several segments, after a clean stop.
 fn ledger_with_history(seed: u64) -> (TestLedger, FaultyDisk, Model) {
     let ledger = TestLedger::new(ACCOUNTS);
     let disk = FaultyDisk::new(seed);
@@ -300,68 +301,31 @@ fn a_flipped_bit_in_the_log_is_detected() {
 }
 
 #[test]
-fn damaged_checkpoints_are_skipped() {
-    for seed in 60..64 {
-        let (ledger, disk, model) = ledger_with_history(seed);
-        let checkpoints = files(&disk, ".ckpt");
-        assert!(checkpoints.len() >= 64, "there is one for each partition");
-        let mut rng = SeededRng::new(seed);
-        for path in &checkpoints {
-            let content = disk.get(path).expect("a checkpoint");
-            match (seed + rng.below(3)) % 3 {
-                0 => disk.flip(path, rng.below(content.len() as u64), 0x10).expect("flipped"),
-                1 => disk.put(path, &content[..content.len() / 2]).expect("cut"),
-                _ => disk.put(path, b"").expect("emptied"),
-            }
-        }
-        assert_correct_or_error(&ledger, &disk, &model).expect("it starts from the log");
-        // The stop above wrote valid checkpoints; damage some, so that the partitions' heights
-        // differ.
-        for path in files(&disk, ".ckpt").iter().step_by(3) {
-            disk.flip(path, 40, 0xff).expect("flipped");
-        }
-        assert_correct_or_error(&ledger, &disk, &model)
-            .expect("it starts from the valid checkpoints");
-        for path in files(&disk, ".ckpt") {
-            disk.remove(&path).expect("removed");
-        }
-        assert_correct_or_error(&ledger, &disk, &model).expect("it starts without checkpoints");
-        ledger.assert_audit_clean(Arc::new(disk.clone()));
-    }
+fn a_well_formed_state_store_with_wrong_trees_is_rebuilt() {
+    let (ledger, disk, mut model) = ledger_with_history(70);
+    let open = || DiskStore::open(&ledger.data().join("state"), 0).expect("a store").0;
+    let is_stale = |key: &[u8]| [Kind::TreesHead as u8, Kind::Rows as u8].contains(&key[0]);
+    let mut stale = open().scan(&[], usize::MAX).expect("read");
+    stale.retain(|(key, _)| is_stale(key));
+    check_after(&ledger, &disk, &mut model);
+    // The rows and the roots of an earlier block, with valid checksums.
+    let written = open()
+        .write(None, &mut |sink| stale.iter().try_for_each(|(key, value)| sink(key, Some(value))));
+    written.expect("written");
+    assert_correct_or_error(&ledger, &disk, &model)
+        .expect("the state root reveals it; the log is used instead");
 }
 
 #[test]
-fn a_well_formed_checkpoint_with_wrong_content_does_not_change_a_balance() {
-    for seed in 70..73 {
-        let (ledger, disk, model) = ledger_with_history(seed);
-        let dir = ledger.data().join("checkpoints");
-        let open = || CheckpointStore::open(Arc::new(disk.clone()), &dir, ledger.chain.0.0);
-        let store = open().expect("checkpoints");
-        let load = |partition| store.load(partition).expect("read").checkpoint.expect("there");
-        // The partition of a wallet gets the valid, checksummed content of another partition.
-        let first = ledger.wallets[0].0[0] >> 2;
-        let other = load((u16::from(first) + 1) % 64);
-        let mine = load(u16::from(first));
-        store
-            .write(mine.partition, mine.height, None, &mut |out| out.write_all(&other.payload))
-            .expect("written");
-        drop(store);
-        assert_correct_or_error(&ledger, &disk, &model)
-            .expect("the state root reveals it; the log is used instead");
-    }
-}
-
-#[test]
-fn the_checkpoints_of_another_ledger_are_skipped() {
+fn the_state_store_of_another_ledger_is_rebuilt() {
     let (ledger, disk, model) = ledger_with_history(75);
-    let (other, other_disk, _) = ledger_with_history(76);
-    // Reuse this ledger's file names: a height above the end of the log would be reported as lost
-    // blocks.
-    let foreign = files(&other_disk, ".ckpt");
-    for (mine, foreign) in files(&disk, ".ckpt").iter().zip(foreign.iter().cycle()) {
-        disk.put(mine, &other_disk.get(foreign).expect("a checkpoint")).expect("put");
-    }
-    drop(other);
+    // It is shorter: a height above the end of the log would be reported as lost blocks.
+    let other = TestLedger::named("Another ledger", ACCOUNTS);
+    let node = other.start();
+    load(&other, &node, 1, 5);
+    with_timeout("stop", move || node.stop()).expect("a clean stop");
+    std::fs::remove_dir_all(ledger.data().join("state")).expect("removed");
+    std::fs::rename(other.data().join("state"), ledger.data().join("state")).expect("moved");
     assert_correct_or_error(&ledger, &disk, &model).expect("it starts from the log");
 }
 
@@ -425,9 +389,7 @@ fn a_log_that_lost_its_end_is_refused() {
     let error = assert_correct_or_error(&ledger, &damaged, &model).expect_err("blocks are missing");
     assert!(error.to_string().len() > 30, "{error}");
     // The index alone also reveals the loss.
-    for path in files(&damaged, ".ckpt") {
-        damaged.remove(&path).expect("removed");
-    }
+    std::fs::remove_dir_all(ledger.data().join("state")).expect("removed");
     let error = assert_correct_or_error(&ledger, &damaged, &model).expect_err("blocks are missing");
     assert!(error.to_string().len() > 30, "{error}");
     assert_correct_or_error(&ledger, &disk, &model).expect("the whole log is served");

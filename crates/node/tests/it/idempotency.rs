@@ -67,7 +67,7 @@ fn a_repeat_by_key_gets_the_first_outcome_if_it_is_signed() {
         ledger.draft(0).operation(Operation::SuspendUser { user: ledger.users[1], reason });
     assert!(succeeded(&client.submit(&suspend.at(NOON).sign(&key(0)).unwrap()).unwrap()));
     node.stop().unwrap();
-    // The key survives a restart, first from checkpoints and then from the log alone.
+    // The key survives a restart, first from the state store and then from the log alone.
     clock.set(NOON + 600_000);
     for _ in 0..2 {
         let node = ledger.start_with_clock(clock.clone());
@@ -80,7 +80,7 @@ fn a_repeat_by_key_gets_the_first_outcome_if_it_is_signed() {
         );
         assert_eq!(balance(&client, ledger.wallets[1], VSM), GENESIS_BALANCE - 5);
         node.stop().unwrap();
-        std::fs::remove_dir_all(ledger.data().join("checkpoints")).expect("removed");
+        std::fs::remove_dir_all(ledger.data().join("state")).expect("removed");
     }
     ledger.assert_audit_clean(Arc::new(RealDisk));
 }

@@ -56,6 +56,7 @@ mod schedule_labels;
 mod side_channels;
 mod slow_lane;
 mod splits;
+mod state_store;
 mod statistics;
 mod sub_chains;
 mod submission_stream;

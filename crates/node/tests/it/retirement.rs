@@ -96,7 +96,7 @@ fn a_retired_hold_is_read_and_proven_by_its_parties_also_after_a_restart() {
         assert_code(&bank.send(Some(&stranger), "GET", &path), 404, "unknown_pending");
     }
 
-    for derived in [&[][..], &["index", "checkpoints"]] {
+    for derived in [&[][..], &["index", "state"]] {
         bank.node.stop().unwrap();
         derived.iter().for_each(|it| std::fs::remove_dir_all(bank.ledger.data().join(it)).unwrap());
         bank.node = bank.ledger.start_with_clock(clock.clone());

@@ -112,15 +112,14 @@ fn timers_fire_without_traffic_and_survive_restarts() {
 }
 
 #[test]
-fn timers_are_recovered_alike_from_checkpoints_and_from_the_log() {
-    let kinds: [&[&str]; 3] = [&[], &["checkpoints"], &["checkpoints", "index"]];
+fn timers_are_recovered_alike_from_the_state_store_and_from_the_log() {
+    let kinds: [&[&str]; 3] = [&[], &["state"], &["state", "index"]];
     for lost in kinds {
         let (ledger, clock) = (TestLedger::new(3), ManualClock::at(NOON));
         let node = ledger.start_with_clock(clock.clone());
         let (reserved, schedule_id) = create_timers(&ledger, &client(&node));
         stop(node);
-        // Add blocks above that shutdown's checkpoints: two more reservations, one of which is
-        // voided.
+        // Add blocks above that shutdown's flush: two more reservations, one of which is voided.
         let node = ledger.start_with_clock(clock.clone());
         let operations = vec![
             reserve(&ledger, VSM, 2, 1, 7, NOON + 1_500),
@@ -156,8 +155,6 @@ fn system_transactions_come_first_in_a_block_and_count_towards_its_limit() {
     // Only a full block closes before a submission times out.
     config.block_interval_ms = 600_000;
     config.closes_blocks_early = false;
-    // A checkpoint would close the block early.
-    config.checkpoint_interval_s = 600;
     config.block_transactions_max = 4;
     let node = kanjo_node::start_with(config, Arc::new(RealDisk), clock.clone()).expect("starts");
     let reserves = |count| {
@@ -217,8 +214,6 @@ fn recorded_history() -> Forgery {
     let mut config = ledger.config();
     config.block_interval_ms = 400;
     config.closes_blocks_early = false;
-    // A checkpoint would close the block early.
-    config.checkpoint_interval_s = 600;
     let disk_ = Arc::new(disk.clone());
     let node = kanjo_node::start_with(config, disk_, clock.clone()).expect("starts");
     let pay = || signed(&ledger, 1, vec![ledger.transfer(1, 2, 1)]);
@@ -316,7 +311,7 @@ fn an_idle_node_does_not_wait_for_the_block_interval() {
     let ledger = TestLedger::new(2);
     let mut config = ledger.config();
     // Nothing else closes a block before the client gives up.
-    (config.block_interval_ms, config.checkpoint_interval_s) = (3_600_000, 86_400);
+    config.block_interval_ms = 3_600_000;
     let node = kanjo_node::start(config).expect("starts");
     let client = client(&node);
     for _ in 0..3 {

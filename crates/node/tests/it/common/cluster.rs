@@ -359,7 +359,7 @@ impl Cluster {
         config.listen = member.api;
         config.block_interval_ms = 2;
         config.segment_bytes = 256 << 10;
-        config.checkpoint_interval_s = 1;
+        (config.cache_bytes, config.flush_interval_s) = (CACHE_BYTES, 1);
         config.verify_threads = 1;
         config.sponsor = self.sponsor.clone();
         (self.configure)(&mut config);

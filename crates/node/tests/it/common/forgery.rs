@@ -4,6 +4,7 @@
 use super::{TestLedger, VOTE_SECRET};
 use kanjo_ledger::block::roots_of;
 use kanjo_node::audit::{self, Finding, Report};
+use kanjo_proof::Subtrees as _;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_store::BlockRef;
 use kanjo_store::disk::Disk;

@@ -33,6 +33,8 @@ pub const JPY: TokenId = TokenId(2);
 /// The genesis balance of each wallet in each of the two tokens.
 pub const GENESIS_BALANCE: u128 = 1_000_000;
 pub const VOTE_SECRET: [u8; 32] = [77; 32];
+/// A cache so small that most tests evict rows and read them again.
+pub const CACHE_BYTES: usize = 256 << 10;
 
 /// The start time of tests that use a manual clock.
 pub const NOON: u64 = 1_800_000_000_000;
@@ -163,15 +165,15 @@ impl TestLedger {
         self.data().join("log")
     }
 
-    /// Returns a configuration with small segments and frequent checkpoints, so that short tests
-    /// exercise both.
+    /// Returns a configuration with small segments, a small cache and frequent flushes, so that
+    /// short tests exercise them.
     pub fn config(&self) -> Config {
         let mut config = Config::new(self.data());
         config.binary_hash = Some(kanjo_types::Hash([1; 32]));
         config.listen = SocketAddr::from(([127, 0, 0, 1], 0));
         config.block_interval_ms = 1;
         config.segment_bytes = 48 << 10;
-        config.checkpoint_interval_s = 1;
+        (config.cache_bytes, config.flush_interval_s) = (CACHE_BYTES, 1);
         config.verify_threads = 2;
         config
     }
