@@ -1,14 +1,16 @@
 //! The limits of the SQL process.
 //!
-//! Statements account for their memory by estimates, and the copy of the ledger's rows is not
-//! accounted for. So the allocator enforces a limit on the whole heap: an allocation that would
-//! exceed it fails, the process aborts, and its supervisor restarts it. A resource limit of the
-//! kernel would not do, because it also counts reserved address space such as thread stacks.
+//! Statements account for their memory by estimates. So the allocator enforces a limit on the whole
+//! heap: an allocation that would exceed it fails, the process aborts, and its supervisor restarts
+//! it. A resource limit of the kernel would not do, because it also counts reserved address space
+//! such as thread stacks. The copy of the ledger's rows has a lower limit, at which SQL stops in an
+//! orderly way.
 
 use cap::Cap;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::sql::control::LimitArgs;
-use kanjo_sql::Limits;
+use kanjo_cli_kit::sql::control::{self, LimitArgs};
+use kanjo_limits::Memory;
+use kanjo_sql::{Limits, RowMemory, SqlError};
 use mimalloc::MiMalloc;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::time::Duration;
@@ -16,12 +18,59 @@ use std::time::Duration;
 #[global_allocator]
 static ALLOCATOR: Cap<MiMalloc> = Cap::new(MiMalloc, usize::MAX);
 
+/// The share of the heap that the rows may take, in percent. The rest is left for statements.
+const ROWS_PERCENT: usize = 75;
+/// The share of the machine's or container's memory that the heap may take, in percent. The rest is
+/// left for the allocator's overhead, stacks and code.
+const HEAP_PERCENT: usize = 75;
+
+/// Returns the limit of the heap, in MiB.
+fn heap_mib(args: &LimitArgs) -> usize {
+    (args.memory_mib() as usize).min(Memory::of_process().mib() * HEAP_PERCENT / 100)
+}
+
+fn rows_mib(args: &LimitArgs) -> usize {
+    heap_mib(args) * ROWS_PERCENT / 100
+}
+
+/// Returns the memory that the copy of the rows may take.
+pub fn row_memory(args: &LimitArgs) -> RowMemory {
+    RowMemory { bytes_max: rows_mib(args) << 20, heap_bytes: || ALLOCATOR.allocated() }
+}
+
+/// Explains that rows of `bytes` do not fit, and what they need.
+pub fn describe_shortage(args: &LimitArgs, bytes: usize) -> String {
+    let (needed, machine) = (bytes.div_ceil(1 << 20), Memory::of_process().mib());
+    let cause = format!(
+        "the ledger's rows need at least {needed} MiB of memory, and may take {} of the SQL \
+         server's {} MiB",
+        rows_mib(args),
+        heap_mib(args)
+    );
+    let heap_needed = (needed * 100).div_ceil(ROWS_PERCENT);
+    let machine_needed = (heap_needed * 100).div_ceil(HEAP_PERCENT);
+    let option = format!("Restart with --sql-memory-mib {heap_needed} or more");
+    let remedy = match machine_needed > machine {
+        true => format!(
+            "{option}, on a machine or in a container with at least {machine_needed} MiB; this one \
+             has {machine}"
+        ),
+        false => option,
+    };
+    control::out_of_memory_message(&cause, &remedy)
+}
+
+/// Returns the error that clients get when the rows do not fit: PostgreSQL's `out_of_memory`.
+pub fn out_of_memory(message: String) -> SqlError {
+    SqlError::new("53200", message)
+}
+
 /// Limits the heap, and returns SQL limits that fit into it, so that a large statement fails with
 /// an error before it reaches the limit.
 pub fn apply(args: &LimitArgs) -> CliResult<Limits> {
     let to_bytes = |mib: u32| (mib as usize).saturating_mul(1 << 20);
-    let mib = args.memory_mib();
-    let bytes = to_bytes(mib);
+    let mib = heap_mib(args);
+    let bytes = mib << 20;
     ALLOCATOR.set_limit(bytes).map_err(|()| {
         CliError::usage(format!("{mib} MiB is too little for the SQL server"))
             .hint("raise --sql-memory-mib")

@@ -5,23 +5,27 @@
 //! - It writes only the audit log. All rows come from the node again after a restart.
 //! - It accepts no connection before the rows are loaded; clients wait in the listen backlog.
 //! - It exits on any failure that it cannot recover from, and leaves the retry to its supervisor.
+//!   If the rows do not fit into memory it reports that first, so that there is no retry.
 
 use crate::limits;
 use kanjo_access::handshake::Authenticator;
 use kanjo_access::tls::Tls;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::note;
-use kanjo_cli_kit::sql::control::{self, WorkerConfig, WorkerStatus};
+use kanjo_cli_kit::sql::control::{self, LimitArgs, WorkerConfig, WorkerEvent, WorkerStatus};
 use kanjo_cli_kit::sql::{anonymous_client, is_served};
 use kanjo_client::{ApiKey, Client, ClientAuth};
 use kanjo_custody::KeySource;
-use kanjo_sql::{Follower, Limits, Role, Roles, Service, SqlServer};
+use kanjo_sql::{
+    FollowError, Follower, Limits, RefusalServer, Role, Roles, RowMemory, Service, SqlServer,
+};
 use kanjo_types::{Access, ChainId, UserId};
 use std::fs::{File, TryLockError};
-use std::io::{self, Read as _};
+use std::io::{self, BufReader, Read as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
+use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -49,9 +53,15 @@ fn failed(error: impl std::fmt::Display) -> CliError {
     CliError::new("sql", error)
 }
 
+/// The reason why the process cannot serve.
+enum Failure {
+    Follower(FollowError),
+    Other(CliError),
+}
+
 /// An event that the main thread waits for.
 enum Event {
-    Loaded(CliResult<(Follower, SqlServer)>),
+    Loaded(Result<(Follower, SqlServer), Failure>),
     SupervisorGone,
 }
 
@@ -60,7 +70,9 @@ fn serve() -> CliResult {
         failed(format!("no configuration from a supervisor ({error}); use 'kanjo sql serve'"))
     };
     let control = UnixStream::from(io::stdin().as_fd().try_clone_to_owned().map_err(unsupervised)?);
-    let config = control::receive(&control).map_err(unsupervised)?;
+    let mut reader = BufReader::new(control.try_clone().map_err(failed)?);
+    let config: WorkerConfig = control::receive(&mut reader).map_err(unsupervised)?;
+    let (args, out_of_memory) = (config.limits.clone(), config.out_of_memory.clone());
     let (prepared, _lock) = match Prepared::new(config) {
         Ok(prepared) => prepared,
         // The supervisor reports the error.
@@ -69,28 +81,54 @@ fn serve() -> CliResult {
     let planner = prepared.planner.local_addr().map_err(failed)?;
     let secret = prepared.secret.clone();
     control::send(&control, &WorkerStatus::Started { planner, secret }).map_err(failed)?;
+    // The supervisor sends nothing more, so this returns only when its end is closed.
+    let mut wait_for_supervisor = move || drop(reader.read_exact(&mut [0]));
+    if let Some(message) = out_of_memory {
+        let _server = prepared.refuse(message)?;
+        wait_for_supervisor();
+        return Ok(());
+    }
 
     // Loading can take long, or wait for the node, and must not delay the exit.
     let (loaded, events) = channel();
-    let gone = loaded.clone();
-    std::thread::spawn(move || {
-        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| prepared.load()));
-        let outcome = outcome.unwrap_or_else(|_| Err(failed("loading panicked")));
+    let (gone, memory) = (loaded.clone(), limits::row_memory(&args));
+    let load = move || {
+        let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| prepared.load(memory)));
+        let outcome = outcome.unwrap_or_else(|_| Err(Failure::Other(failed("loading panicked"))));
         // Sending fails only when the process is already exiting.
         let _ = loaded.send(Event::Loaded(outcome));
-    });
+    };
+    std::thread::Builder::new().name("kanjo-loader".to_owned()).spawn(load).map_err(failed)?;
     std::thread::spawn(move || {
-        // The supervisor sends nothing more, so this returns only when its end is closed.
-        let _ = (&control).read_exact(&mut [0]);
+        wait_for_supervisor();
         let _ = gone.send(Event::SupervisorGone);
     });
-    let Ok(Event::Loaded(loaded)) = events.recv() else { return Ok(()) };
-    let (follower, server) = loaded?;
+    let (follower, server) = match events.recv() {
+        Ok(Event::Loaded(Ok(loaded))) => loaded,
+        Ok(Event::Loaded(Err(Failure::Follower(error)))) => return report(&control, &args, error),
+        Ok(Event::Loaded(Err(Failure::Other(error)))) => return Err(error),
+        Ok(Event::SupervisorGone) | Err(_) => return Ok(()),
+    };
+    // Sending fails only if the supervisor is gone, which the next event says.
+    let _ = control::send(&control, &WorkerEvent::Serving);
     while follower.failure().is_none()
         && matches!(events.recv_timeout(POLL_INTERVAL), Err(RecvTimeoutError::Timeout))
     {}
-    server.stop();
-    follower.failure().map_or(Ok(()), |error| Err(failed(error)))
+    let failure = follower.failure();
+    match failure {
+        Some(FollowError::OutOfMemory { bytes }) => {
+            server.stop_with(&limits::out_of_memory(limits::describe_shortage(&args, bytes)));
+        }
+        _ => server.stop(),
+    }
+    failure.map_or(Ok(()), |error| report(&control, &args, error))
+}
+
+/// Passes a lack of memory on to the supervisor, which logs it. Returns any other error.
+fn report(control: &UnixStream, args: &LimitArgs, error: FollowError) -> CliResult {
+    let FollowError::OutOfMemory { bytes } = error else { return Err(failed(error)) };
+    let event = WorkerEvent::OutOfMemory(limits::describe_shortage(args, bytes));
+    control::send(control, &event).map_err(failed)
 }
 
 /// A checked configuration, with everything that does not need the node.
@@ -139,6 +177,9 @@ impl Prepared {
         let listener = io::stdout().as_fd().try_clone_to_owned().map_err(failed)?.into();
         let planner = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
         let (node, auth, chain) = (config.node, config.auth, config.chain);
+        // The node's first credential may be created while this server runs.
+        let anonymous = anonymous_client(&node, &auth)?;
+        let authenticator = authenticator.open_while(move || is_served(&anonymous));
         let secret = ApiKey::generate()?;
         Ok((
             Self { node, auth, chain, listener, planner, secret, authenticator, roles, limits },
@@ -146,27 +187,37 @@ impl Prepared {
         ))
     }
 
+    /// Refuses every client with `message`, which says that the rows do not fit into memory.
+    fn refuse(self, message: String) -> CliResult<RefusalServer> {
+        let (planner, error) = ((self.planner, &self.secret), limits::out_of_memory(message));
+        RefusalServer::start(self.listener, planner, self.authenticator, &self.limits, error)
+            .map_err(failed)
+    }
+
     /// Loads the node's rows and starts serving.
-    fn load(self) -> CliResult<(Follower, SqlServer)> {
+    fn load(self, memory: RowMemory) -> Result<(Follower, SqlServer), Failure> {
+        let follower = Follower::start(&self.node, &self.auth, self.chain, memory)
+            .map_err(Failure::Follower)?;
+        let server = self.serve(&follower).map_err(Failure::Other)?;
+        Ok((follower, server))
+    }
+
+    fn serve(self, follower: &Follower) -> CliResult<SqlServer> {
         let Self { node, auth, chain, listener, planner, secret, authenticator, roles, limits } =
             self;
-        let follower = Follower::start(&node, &auth, chain).map_err(failed)?;
         let client = Client::with_auth(&node, kanjo_client::Limits::default(), &auth)?;
         let genesis = client.genesis()?;
         if genesis.chain_id() != chain {
             return Err(failed(format!("{node} sent the genesis of another ledger")));
         }
         let operators = genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name));
-        // The node's first credential may be created while this server runs.
-        let anonymous = anonymous_client(&node, &auth)?;
-        let authenticator = authenticator.open_while(move || is_served(&anonymous));
         let authenticator = Arc::new(authenticator.with_operators(operators));
         let (store, log, client) = (follower.store(), follower.log(), Some(Arc::new(client)));
         let service = Service { store, log, chain, client, roles, limits };
         let server =
             kanjo_sql::serve_with_auth(listener, service, authenticator).map_err(failed)?;
         server.serve_plans(planner, &secret).map_err(failed)?;
-        Ok((follower, server))
+        Ok(server)
     }
 }
 

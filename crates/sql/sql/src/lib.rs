@@ -30,10 +30,11 @@ mod session;
 mod temporal;
 mod values;
 
-pub use follower::{FollowError, Follower};
+pub use follower::{FollowError, Follower, RowMemory};
 pub use kanjo_sql_types::SqlError;
 pub use limits::Limits;
 pub use proofs::{Range, Recheck, RecheckError, RecheckResult, Rows};
+pub use protocol::refusal::RefusalServer;
 pub use protocol::server::{ServeError, Service, SqlServer, serve, serve_with_auth};
 pub use session::planner::{Plan, Planner};
 pub use session::roles::{Role, Roles};

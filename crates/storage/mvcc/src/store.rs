@@ -11,7 +11,7 @@
 
 use crate::index::{Index, IndexDefinition, Indexes};
 use crate::snapshot::Snapshot;
-use crate::version::Version;
+use crate::version::{Content, Version};
 use crate::version_chain::VersionChain;
 use kanjo_types::RelationId;
 use kanjo_types::record::{PARTITIONS, RowKey, Table};
@@ -65,6 +65,9 @@ pub enum SnapshotError {
 
 type Rows = BTreeMap<RowKey, VersionChain>;
 
+/// The memory of an entry of [`Rows`]. The nodes of a B-tree are about two thirds full.
+const ENTRY_BYTES: usize = size_of::<(RowKey, VersionChain)>() * 3 / 2;
+
 #[derive(Default)]
 pub(crate) struct Partition {
     pub rows: Rows,
@@ -114,6 +117,8 @@ pub struct MvccStore {
     partitions: Vec<RwLock<Partition>>,
     /// The row count of each table, including rows of a block that is still being applied.
     counts: Vec<AtomicUsize>,
+    /// The memory that the newest versions of all rows own.
+    content_bytes: AtomicUsize,
     /// The height of the last block that changed a relation, even if it is still being applied.
     pub(crate) relations_changed: AtomicU64,
     /// A height above which no row was retired.
@@ -136,6 +141,7 @@ impl MvccStore {
         Self {
             partitions: (0..tables * PARTITIONS).map(|_| RwLock::default()).collect(),
             counts: (0..tables).map(|_| AtomicUsize::new(0)).collect(),
+            content_bytes: AtomicUsize::new(0),
             relations_changed: AtomicU64::new(0),
             retirement_height: AtomicU64::new(0),
             state: Mutex::default(),
@@ -150,8 +156,10 @@ impl MvccStore {
             return;
         };
         let partition = &mut *partition.write();
-        if partition.rows.insert(key, VersionChain::new(version)).is_none() {
-            self.count(table, key, partition);
+        self.charge(&version);
+        match partition.rows.insert(key, VersionChain::new(version)) {
+            Some(replaced) => self.refund(&replaced),
+            None => self.count(table, key, partition),
         }
     }
 
@@ -196,7 +204,9 @@ impl MvccStore {
             let Some(partition) = self.partitions.get(at) else { continue };
             let partition = &mut *partition.write();
             partition.indexes.add(key, &version);
+            self.charge(&version);
             if let Some(chain) = partition.rows.get_mut(&key) {
+                self.refund(chain);
                 if let Some(dropped) = chain.push(version) {
                     partition.indexes.remove(key, &dropped, chain);
                 }
@@ -283,15 +293,24 @@ impl MvccStore {
 
     /// Removes a finished row, which has no index entries and no older version that is visible.
     fn remove(&self, table: Table, key: RowKey, partition: &mut Partition) {
-        if partition.rows.remove(&key).is_none() {
-            return;
-        }
+        let Some(removed) = partition.rows.remove(&key) else { return };
+        self.refund(&removed);
         if let Some(count) = self.counts.get(table as usize) {
             count.fetch_sub(1, Ordering::Relaxed);
         }
         if table == Table::Rows {
             partition.relation_rows.entry(relation_of_key(key)).and_modify(|count| *count -= 1);
         }
+    }
+
+    /// Counts the memory of a row's newest version.
+    fn charge(&self, newest: &Version) {
+        self.content_bytes.fetch_add(newest.content.heap_bytes(), Ordering::Relaxed);
+    }
+
+    /// Stops counting the memory of a row's newest version, which is replaced or removed.
+    fn refund(&self, chain: &VersionChain) {
+        self.content_bytes.fetch_sub(chain.newest_heap_bytes(), Ordering::Relaxed);
     }
 
     /// Counts a new key.
@@ -362,6 +381,20 @@ impl MvccStore {
     #[must_use]
     pub fn rows(&self, table: Table) -> usize {
         self.counts.get(table as usize).map_or(0, |count| count.load(Ordering::Relaxed))
+    }
+
+    /// Estimates the memory of the current rows, in bytes. Indexes and older versions, which
+    /// readers cause, are not included.
+    #[must_use]
+    pub fn row_bytes(&self) -> usize {
+        let rows: usize = Table::ALL.into_iter().map(|table| self.rows(table)).sum();
+        rows * ENTRY_BYTES + self.content_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Estimates the memory of the smallest possible row of a table, in bytes.
+    #[must_use]
+    pub fn row_bytes_min(table: Table) -> usize {
+        ENTRY_BYTES + Content::heap_bytes_min(table)
     }
 
     /// Returns the height of the newest block that is visible to readers.

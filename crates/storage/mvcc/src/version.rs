@@ -1,11 +1,17 @@
 //! The representation of a row version in the MVCC store.
 
-use kanjo_types::record::{Record, StateExtra, Table};
+use kanjo_types::codec::Sizes;
+use kanjo_types::record::{CoreTable, Record, StateExtra, Table};
 use kanjo_types::relation::RelationRecord;
 use kanjo_types::row::RowRecord;
 use kanjo_types::stored::Location;
 use kanjo_types::{Access, Amount, Hash, UserId};
 use std::sync::Arc;
+
+/// The size of the reference counts of an [`Arc`].
+const ARC_BYTES: usize = 2 * size_of::<usize>();
+const USER_BYTES: usize = ARC_BYTES + size_of::<(Access, UserId)>();
+const RECORD_BYTES: usize = ARC_BYTES + size_of::<Record>();
 
 /// The content of a row. Users, wallets and wallet states can number in the millions, so they are
 /// stored without their key fields and hash links.
@@ -84,6 +90,28 @@ impl Content {
     #[must_use]
     pub fn state(balance: Amount, extra: Option<&StateExtra>) -> Self {
         Self::State(balance.0.to_le_bytes(), extra.map(|extra| Arc::new(*extra)))
+    }
+
+    /// Estimates the memory that the content owns, in bytes.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        match self {
+            Self::User(user) => match &user.0 {
+                Access::Single(_) => USER_BYTES,
+                Access::Shared { keys, .. } => USER_BYTES + size_of_val(keys.as_slice()),
+            },
+            Self::Wallet(_) | Self::State(_, None) => 0,
+            Self::State(_, Some(_)) => ARC_BYTES + size_of::<StateExtra>(),
+            Self::Record(record) => RECORD_BYTES + Sizes::of(record.as_ref()).decoded,
+        }
+    }
+
+    /// Returns the least memory that the content of a row of `table` owns, in bytes.
+    pub(crate) fn heap_bytes_min(table: Table) -> usize {
+        match table.as_core() {
+            Some(CoreTable::Users) => USER_BYTES,
+            Some(CoreTable::Wallets | CoreTable::WalletStates) => 0,
+            Some(CoreTable::Tokens) | None => RECORD_BYTES,
+        }
     }
 
     /// Returns whether this content is valid for a row of `table`.

@@ -30,6 +30,11 @@ impl VersionChain {
         None
     }
 
+    /// Estimates the memory that the newest version owns, in bytes.
+    pub(crate) fn newest_heap_bytes(&self) -> usize {
+        self.newest.content.heap_bytes()
+    }
+
     /// Iterates over the versions, newest first.
     pub(crate) fn versions(&self) -> impl Iterator<Item = &Version> {
         let older = self.older.iter().flat_map(|older| older.0.iter().rev());

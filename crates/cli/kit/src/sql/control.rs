@@ -2,8 +2,8 @@
 //!
 //! The process inherits its listening socket as standard output, and one end of a socket pair as
 //! standard input. On that pair, the supervisor writes a [`WorkerConfig`] and the process responds
-//! with a [`WorkerStatus`], each as one line of JSON. The process exits when the pair is closed,
-//! which the kernel does however the supervisor ends.
+//! with a [`WorkerStatus`] and then any [`WorkerEvent`]s, each as one line of JSON. The process
+//! exits when the pair is closed, which the kernel does however the supervisor ends.
 //!
 //! # Invariants
 //! - Custodial keys and API keys travel only over the socket pair: never in arguments, the
@@ -46,6 +46,9 @@ pub struct WorkerConfig {
     pub roles: Vec<WorkerRole>,
     /// The limits that the operator has set.
     pub limits: LimitArgs,
+    /// The message of an earlier [`WorkerEvent::OutOfMemory`]. If it is set, the process loads no
+    /// rows, and refuses every client with it.
+    pub out_of_memory: Option<String>,
 }
 
 /// A SQL role that acts as a ledger user.
@@ -77,6 +80,25 @@ pub enum WorkerStatus {
     Failed(CliError),
 }
 
+/// What a started SQL process reports. The supervisor reads it once the process has exited.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WorkerEvent {
+    /// It accepts clients.
+    Serving,
+    /// It exits because the rows do not fit into memory, so a restart cannot help. The text is
+    /// from [`out_of_memory_message`].
+    OutOfMemory(String),
+}
+
+/// Returns the message for the log and for clients when the rows do not fit into memory.
+#[must_use]
+pub fn out_of_memory_message(cause: &str, remedy: &str) -> String {
+    format!(
+        "SQL has stopped: {cause}. {remedy}. Payments and the rest of the HTTP API are not affected."
+    )
+}
+
 /// Writes one message.
 ///
 /// # Errors
@@ -87,13 +109,13 @@ pub fn send(mut socket: &UnixStream, message: &impl Serialize) -> io::Result<()>
     socket.write_all(&line)
 }
 
-/// Reads the only message that the peer sends.
+/// Reads one message.
 ///
 /// # Errors
 /// Fails if the peer has exited, does not write in time, or is from another version.
-pub fn receive<T: DeserializeOwned>(socket: &UnixStream) -> io::Result<T> {
+pub fn receive<T: DeserializeOwned>(socket: &mut BufReader<UnixStream>) -> io::Result<T> {
     let mut line = Zeroizing::new(Vec::new());
-    if BufReader::new(socket.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line)? == 0 {
+    if socket.take(MESSAGE_BYTES_MAX).read_until(b'\n', &mut line)? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(serde_json::from_slice(&line)?)
@@ -106,9 +128,8 @@ const MEMORY_MIB_DEFAULT: u32 = 4_096;
 #[derive(Debug, Default, Clone, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[group(id = "sql_limits")]
 pub struct LimitArgs {
-    /// Memory limit of the SQL server, which holds a copy of all current rows. If it is exceeded,
-    /// the server closes all its connections and restarts; the node is not affected.
-    /// At least 64 [default: 4096].
+    /// Memory limit of the SQL server, which holds a copy of all current rows. If they need more
+    /// than three quarters of it, SQL stops; the node is not affected. At least 64 [default: 4096].
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(64..))]
     sql_memory_mib: Option<u32>,
     /// Memory limit for the statements of one SQL session. At most half of --sql-memory-mib

@@ -5,13 +5,15 @@
 //! - The supervisor owns the listening socket, so the address stays bound across restarts and new
 //!   connections wait in its backlog.
 //! - At most one SQL process runs at a time, and none outlives the supervisor.
+//! - Once the rows do not fit into memory, they are never loaded again. Every later process only
+//!   tells its clients the reason, so a service manager sees no failure to restart either.
 
-use super::control::{self, WorkerConfig, WorkerStatus};
+use super::control::{self, WorkerConfig, WorkerEvent, WorkerStatus};
 use crate::error::{CliError, CliResult};
 use crate::output::text::note;
 use kanjo_auth::PlannerAddress;
 use kanjo_backoff::Backoff;
-use std::io;
+use std::io::{self, BufReader};
 use std::net::{Shutdown, TcpListener};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -32,6 +34,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which the process is polled for its exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Number of consecutive processes that may be killed while loading before SQL stays stopped.
+const LOADING_KILLS_MAX: u32 = 3;
+/// The signal with which a process ends when an allocation fails.
+const SIGABRT: i32 = 6;
+/// The signal with which the kernel ends a process when the machine is out of memory.
+const SIGKILL: i32 = 9;
 
 /// Everything needed to start the SQL process, any number of times.
 pub struct Launcher {
@@ -44,16 +52,26 @@ pub struct Launcher {
 /// A running SQL process. Dropping it stops the process.
 struct Worker {
     child: Child,
-    control: UnixStream,
+    control: BufReader<UnixStream>,
+}
+
+/// The way in which a process has ended.
+enum Exit {
+    /// It has found that the rows do not fit, with this message.
+    OutOfMemory(String),
+    /// A signal that a lack of memory causes has ended it before it served.
+    KilledWhileLoading(String),
+    /// Anything else.
+    Failure(String),
 }
 
 impl Launcher {
     fn launch(&self) -> CliResult<Worker> {
         let failed =
             |error| CliError::new("sql", format!("can't start {}: {error}", self.binary.display()));
-        let worker = self.spawn().map_err(failed)?;
-        control::send(&worker.control, &self.config).map_err(failed)?;
-        match control::receive(&worker.control).map_err(failed)? {
+        let mut worker = self.spawn().map_err(failed)?;
+        control::send(worker.control.get_ref(), &self.config).map_err(failed)?;
+        match control::receive(&mut worker.control).map_err(failed)? {
             WorkerStatus::Started { planner, secret } => self.planner.set(Some((planner, secret))),
             WorkerStatus::Failed(error) => return Err(error),
         }
@@ -73,54 +91,96 @@ impl Launcher {
             // Only the supervisor receives Ctrl-C, so it does not mistake it for a crash.
             .process_group(0)
             .spawn()?;
-        Ok(Worker { child, control })
+        Ok(Worker { child, control: BufReader::new(control) })
     }
 
     /// Keeps the process running until `stop` is disconnected.
-    fn supervise(&self, first: Worker, stop: &Receiver<()>) {
+    fn supervise(mut self, first: Worker, stop: &Receiver<()>) {
         let is_stopped_within = |time| stop.recv_timeout(time) != Err(RecvTimeoutError::Timeout);
-        let (mut launched, mut backoff) = (Ok(first), BACKOFF);
+        let (mut launched, mut backoff, mut loading_kills) = (Ok(first), BACKOFF, 0);
         loop {
             let started = Instant::now();
-            let problem = match launched {
+            let exit = match launched {
                 Ok(mut worker) => loop {
                     match worker.child.try_wait() {
-                        Ok(Some(status)) => break self.describe_exit(status),
+                        Ok(Some(status)) => break self.classify_exit(&mut worker, status),
                         Ok(None) if is_stopped_within(POLL_INTERVAL) => return,
                         Ok(None) => {}
-                        Err(error) => break format!("can't be monitored ({error})"),
+                        Err(error) => break Exit::Failure(format!("can't be monitored ({error})")),
                     }
                 },
-                Err(CliError { message, .. }) => format!("did not start ({message})"),
+                Err(CliError { message, .. }) => {
+                    Exit::Failure(format!("did not start ({message})"))
+                }
             };
             self.planner.set(None);
             if started.elapsed() >= STABLE_UPTIME {
                 backoff.reset();
             }
-            let delay = backoff.next_delay();
-            note(&format!("warning: the SQL server {problem}; restarting it in {delay:?}"));
-            if is_stopped_within(delay) {
-                return;
+            loading_kills =
+                if matches!(exit, Exit::KilledWhileLoading(_)) { loading_kills + 1 } else { 0 };
+            match exit {
+                Exit::OutOfMemory(message) => self.refuse_clients(message),
+                Exit::KilledWhileLoading(_) if loading_kills == LOADING_KILLS_MAX => {
+                    self.refuse_clients(self.describe_kills());
+                }
+                Exit::KilledWhileLoading(problem) | Exit::Failure(problem) => {
+                    let delay = backoff.next_delay();
+                    note(&format!("warning: the SQL server {problem}; restarting it in {delay:?}"));
+                    if is_stopped_within(delay) {
+                        return;
+                    }
+                }
             }
             launched = self.launch();
         }
     }
 
-    fn describe_exit(&self, status: ExitStatus) -> String {
-        /// The signal with which a process ends when an allocation fails.
-        const SIGABRT: i32 = 6;
-        if status.signal() != Some(SIGABRT) {
-            return format!("exited ({status})");
+    /// Logs why the rows do not fit, and makes every later process refuse its clients with that.
+    fn refuse_clients(&mut self, message: String) {
+        note(&format!("error: {message}"));
+        self.config.out_of_memory = Some(message);
+    }
+
+    fn describe_kills(&self) -> String {
+        let cause = format!(
+            "it was killed {LOADING_KILLS_MAX} times while loading the ledger's rows, probably for \
+             lack of memory"
+        );
+        let remedy = format!(
+            "Check that its limit (--sql-memory-mib {}) is enough and that the machine has that \
+             much free, and restart",
+            self.config.limits.memory_mib()
+        );
+        control::out_of_memory_message(&cause, &remedy)
+    }
+
+    fn classify_exit(&self, worker: &mut Worker, status: ExitStatus) -> Exit {
+        let mut is_loading = self.config.out_of_memory.is_none();
+        while let Ok(event) = control::receive(&mut worker.control) {
+            match event {
+                WorkerEvent::Serving => is_loading = false,
+                WorkerEvent::OutOfMemory(message) => return Exit::OutOfMemory(message),
+            }
         }
         let limit = self.config.limits.memory_mib();
-        format!("aborted, probably at its memory limit (--sql-memory-mib {limit})")
+        let problem = match status.signal() {
+            Some(SIGABRT) => {
+                format!("aborted, probably at its memory limit (--sql-memory-mib {limit})")
+            }
+            _ => format!("exited ({status})"),
+        };
+        match is_loading && matches!(status.signal(), Some(SIGABRT | SIGKILL)) {
+            true => Exit::KilledWhileLoading(problem),
+            false => Exit::Failure(problem),
+        }
     }
 }
 
 impl Drop for Worker {
     fn drop(&mut self) {
         // Each step fails only if the process has already exited.
-        let _ = self.control.shutdown(Shutdown::Both);
+        let _ = self.control.get_ref().shutdown(Shutdown::Both);
         let deadline = Instant::now() + STOP_TIMEOUT;
         while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
             std::thread::sleep(POLL_INTERVAL);

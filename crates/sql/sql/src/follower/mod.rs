@@ -13,8 +13,12 @@
 //!   another history or timeline, stops the follower for good.
 //! - Read-your-writes: each statement asks the node for its tip and waits until the store has
 //!   reached it. If the node is unreachable the statement fails; stale rows are never served.
+//! - Rows that exceed their [memory limit](RowMemory) stop the follower for good.
 
+mod memory;
 mod remote_log;
+
+pub use memory::RowMemory;
 
 use kanjo_api::feed::{BATCH_BLOCKS_MAX, FeedRow, FeedTip, RowContent};
 use kanjo_client::{Client, ClientAuth, ClientError};
@@ -23,6 +27,7 @@ use kanjo_types::codec::DecodeError;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::{Block, Location, decode_block};
 use kanjo_types::{ChainId, Hash};
+use memory::MemoryMonitor;
 use parking_lot::Mutex;
 use remote_log::RemoteLog;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,6 +64,12 @@ pub enum FollowError {
         /// The cause.
         source: Arc<DecodeError>,
     },
+    /// The rows exceed their memory limit.
+    #[error("the ledger's rows need at least {bytes} bytes of memory, which exceeds their limit")]
+    OutOfMemory {
+        /// The least memory that they need.
+        bytes: usize,
+    },
     /// The follower's thread could not be started.
     #[error("cannot start the follower's thread: {0}")]
     Thread(Arc<std::io::Error>),
@@ -79,8 +90,14 @@ impl Follower {
     /// node is unreachable. The credential in `auth` needs the scope `replicate`.
     ///
     /// # Errors
-    /// Returns [`FollowError`] if the node serves another ledger or refuses the feed.
-    pub fn start(url: &str, auth: &ClientAuth, chain: ChainId) -> Result<Self, FollowError> {
+    /// Returns [`FollowError`] if the node serves another ledger or refuses the feed, or if the
+    /// rows do not fit into `memory`.
+    pub fn start(
+        url: &str,
+        auth: &ClientAuth,
+        chain: ChainId,
+        memory: RowMemory,
+    ) -> Result<Self, FollowError> {
         let limits = kanjo_client::Limits {
             // Enough to replace a stale pooled connection. A statement should fail soon.
             attempts: 3,
@@ -95,12 +112,13 @@ impl Follower {
             is_unreachable: AtomicBool::new(false),
         });
         let store = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
-        feed.bootstrap(&store)?;
+        feed.bootstrap(&store, memory)?;
+        let monitor = MemoryMonitor::new(memory, &store);
         let follower = Self { feed, store };
         // The thread owns a second handle, so that a panic there also marks the feed as stopped.
         let own = Self { feed: Arc::clone(&follower.feed), store: follower.store() };
         let work = move || {
-            let Err(error) = own.feed.follow(&own.store);
+            let Err(error) = own.feed.follow(&own.store, monitor);
             own.feed.fail(error);
             drop(own);
         };
@@ -201,9 +219,11 @@ impl Feed {
     }
 
     /// Fills an empty store from a fuzzy snapshot.
-    fn bootstrap(&self, store: &MvccStore) -> Result<(), FollowError> {
+    fn bootstrap(&self, store: &MvccStore, memory: RowMemory) -> Result<(), FollowError> {
         let tip = self.retry(|| self.tip())?;
         *self.applied.lock() = (tip.height, tip.header_hash);
+        let counts = self.retry(|| Ok(self.client.status()?))?.rows;
+        memory.check_loading(store, &counts)?;
         let (mut cursor, mut newest) = (Some(0), tip.height);
         while let Some(at) = cursor {
             let page = self.retry(|| Ok(self.client.feed_rows(at)?))?;
@@ -212,6 +232,7 @@ impl Feed {
                 newest = newest.max(row.height);
                 store.load(row.table, row.key, version_of(row));
             }
+            memory.check_loading(store, &counts)?;
             cursor = page.next;
         }
         // Redo may overwrite a row with an older version, but a later block restores it.
@@ -220,12 +241,17 @@ impl Feed {
                 retired_by(block).for_each(|(table, key)| store.unload(table, key));
                 rows_of(block).for_each(|(table, key, version)| store.load(table, key, version));
             })?;
+            memory.check_loading(store, &counts)?;
         }
         store.start(self.applied.lock().0);
         Ok(())
     }
 
-    fn follow(&self, store: &MvccStore) -> Result<std::convert::Infallible, FollowError> {
+    fn follow(
+        &self,
+        store: &MvccStore,
+        mut monitor: MemoryMonitor,
+    ) -> Result<std::convert::Infallible, FollowError> {
         let apply = |block: &Block| {
             let height = block.header.height;
             retired_by(block).for_each(|(table, key)| store.retire(height, table, key));
@@ -235,6 +261,7 @@ impl Feed {
             if self.apply_next(apply)? == 0 {
                 store.collect_garbage();
             }
+            monitor.check(store)?;
         }
     }
 

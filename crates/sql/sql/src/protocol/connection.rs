@@ -14,7 +14,6 @@ use crate::query::StatementContext;
 use crate::query::command::Command;
 use crate::session::backend::{Backend, Outcome};
 use crate::session::cursor::Cursor;
-use crate::session::interrupt::terminated;
 use crate::session::notice::Severity;
 use crate::session::settings::Settings;
 use kanjo_access::handshake::Stream;
@@ -164,7 +163,7 @@ impl Connection {
             let time = idle.map_or(Duration::MAX, |(time, ..)| time);
             tokio::select! {
                 biased;
-                () = session.interrupt.termination() => Err(terminated()),
+                reason = session.interrupt.termination() => Err(reason),
                 read = reader.next() => Ok(read),
                 () = tokio::time::sleep(time), if idle.is_some() => {
                     let (_, code, name) = idle.unwrap_or_default();

@@ -5,5 +5,6 @@ pub(crate) mod copy;
 mod extended;
 mod output;
 mod plan_relay;
+pub(crate) mod refusal;
 pub(crate) mod server;
 mod startup;

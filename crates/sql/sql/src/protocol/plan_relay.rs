@@ -27,7 +27,12 @@ const MESSAGE_CHARS_MAX: usize = 4_096;
 /// Delay after a failed `accept`, for example because of too many open files.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-pub(crate) async fn accept(listener: TcpListener, planner: Planner, secret: Fingerprint) {
+/// Serves requests with `planner`, or refuses each with its error.
+pub(crate) async fn accept(
+    listener: TcpListener,
+    planner: Result<Planner, SqlError>,
+    secret: Fingerprint,
+) {
     let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(permit) = Arc::clone(&connections).acquire_owned().await {
         let socket = match listener.accept().await {
@@ -40,7 +45,7 @@ pub(crate) async fn accept(listener: TcpListener, planner: Planner, secret: Fing
         };
         let planner = planner.clone();
         tokio::spawn(tokio::time::timeout(TIMEOUT, async move {
-            if let Err(error) = respond(socket, &planner, secret).await {
+            if let Err(error) = respond(socket, planner, secret).await {
                 tracing::debug!(%error, "cannot respond to a planning request");
             }
             drop(permit);
@@ -48,21 +53,26 @@ pub(crate) async fn accept(listener: TcpListener, planner: Planner, secret: Fing
     }
 }
 
-async fn respond(mut socket: TcpStream, planner: &Planner, secret: Fingerprint) -> io::Result<()> {
+async fn respond(
+    mut socket: TcpStream,
+    planner: Result<Planner, SqlError>,
+    secret: Fingerprint,
+) -> io::Result<()> {
     let mut request = Vec::new();
     (&mut socket).take(REQUEST_BYTES_MAX).read_to_end(&mut request).await?;
     let request: RelayedRequest = serde_json::from_slice(&request)?;
     if !request.secret.parse::<ApiKey>().is_ok_and(|key| key.fingerprint() == secret) {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
-    let response = match request.task {
-        RelayedTask::Plan { user, reads_ledger, sql } => {
+    let response = match (planner, request.task) {
+        (Err(error), _) => serde_json::to_vec(&Err::<(), _>(problem(error))),
+        (Ok(planner), RelayedTask::Plan { user, reads_ledger, sql }) => {
             let reach = if reads_ledger { Reach::Ledger } else { Reach::Own };
             serde_json::to_vec(
                 &planner.plan(user, reach, sql).await.and_then(describe).map_err(problem),
             )
         }
-        RelayedTask::Query(query) => {
+        (Ok(planner), RelayedTask::Query(query)) => {
             serde_json::to_vec(&planner.query(query).await.map_err(problem))
         }
     };

@@ -1,9 +1,11 @@
 //! The SQL server: its accept loop, and the runtime on which logins and the sockets' events are
 //! handled. No statement runs on that runtime.
 
+use crate::error::SqlError;
 use crate::limits::Limits;
 use crate::protocol::{plan_relay, startup};
 use crate::query::engine::Engine;
+use crate::session::interrupt::terminated;
 use crate::session::planner::Planner;
 use crate::session::roles::Roles;
 use kanjo_access::handshake::Authenticator;
@@ -17,6 +19,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
 /// The idle time after which TCP keepalive probes start.
@@ -69,13 +72,18 @@ impl SqlServer {
         listener.set_nonblocking(true)?;
         let _inside = self.runtime.enter();
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        self.runtime.spawn(plan_relay::accept(listener, self.planner(), secret.fingerprint()));
+        self.runtime.spawn(plan_relay::accept(listener, Ok(self.planner()), secret.fingerprint()));
         Ok(())
     }
 
     /// Stops the server and closes all connections.
     pub fn stop(self) {
-        self.engine.sessions.terminate_all(SHUTDOWN_TIMEOUT);
+        self.stop_with(&terminated());
+    }
+
+    /// Stops the server, and closes all connections with `reason`.
+    pub fn stop_with(self, reason: &SqlError) {
+        self.engine.sessions.terminate_all(reason, SHUTDOWN_TIMEOUT);
         // Use a separate thread, because the caller may be inside an async runtime, which must not
         // block.
         let _ = std::thread::spawn(move || self.runtime.shutdown_timeout(SHUTDOWN_TIMEOUT)).join();
@@ -139,7 +147,9 @@ pub fn serve_with_auth(
         tokio::net::TcpListener::from_std(listener)?
     };
     let planner = Planner::new(Arc::clone(&engine));
-    runtime.spawn(accept(listener, Arc::clone(&engine), sessions));
+    let shared = Arc::clone(&engine);
+    let admit = move |socket| startup::admit(socket, Arc::clone(&shared), sessions.clone());
+    runtime.spawn(accept(listener, admit));
     match with_passwords {
         true => tracing::info!(%address, "serving SQL with password authentication"),
         false => {
@@ -149,7 +159,11 @@ pub fn serve_with_auth(
     Ok(SqlServer { address, runtime, engine, planner })
 }
 
-async fn accept(listener: tokio::net::TcpListener, engine: Arc<Engine>, sessions: Quota) {
+/// Accepts connections, and runs `admit` for each in a task of its own.
+pub(super) async fn accept<F>(listener: tokio::net::TcpListener, admit: impl Fn(TcpStream) -> F)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
     loop {
         let socket = match listener.accept().await {
             Ok((socket, _)) => socket,
@@ -163,7 +177,7 @@ async fn accept(listener: tokio::net::TcpListener, engine: Arc<Engine>, sessions
         // Keepalive frees the connection slot of a client that vanished without closing.
         let _ = SockRef::from(&socket)
             .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE));
-        tokio::spawn(startup::admit(socket, Arc::clone(&engine), sessions.clone()));
+        tokio::spawn(admit(socket));
         // Let the connection take its slot, and an evicted one close, before accepting more.
         tokio::task::yield_now().await;
     }

@@ -23,7 +23,8 @@ const CHECKS_PER_READING: u32 = 16;
 #[derive(Default)]
 pub(crate) struct Interrupt {
     is_canceled: AtomicBool,
-    is_terminated: AtomicBool,
+    /// The error with which the session ends, once it is terminated.
+    termination: OnceLock<SqlError>,
     /// Wakes an idle session that was terminated.
     terminated: Notify,
     /// The deadline of the running statement, and the time of the next probe.
@@ -34,7 +35,7 @@ pub(crate) struct Interrupt {
     probe: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
-/// Returns the error with which a terminated session ends.
+/// Returns the error with which a terminated session ends, unless another is given.
 pub(crate) fn terminated() -> SqlError {
     SqlError::new("57P01", "terminating connection due to administrator command")
 }
@@ -63,17 +64,23 @@ impl Interrupt {
 
     /// Ends the session.
     pub(crate) fn terminate(&self) {
-        self.is_terminated.store(true, Relaxed);
+        self.terminate_with(terminated());
+    }
+
+    /// Ends the session with `reason`. The first reason is kept.
+    pub(crate) fn terminate_with(&self, reason: SqlError) {
+        self.termination.get_or_init(|| reason);
         self.terminated.notify_one();
     }
 
     pub(crate) fn is_terminated(&self) -> bool {
-        self.is_terminated.load(Relaxed)
+        self.termination.get().is_some()
     }
 
-    /// Completes when the session is terminated.
-    pub(crate) async fn termination(&self) {
+    /// Waits until the session is terminated, and returns the reason.
+    pub(crate) async fn termination(&self) -> SqlError {
         self.terminated.notified().await;
+        self.termination.get().cloned().unwrap_or_else(terminated)
     }
 
     /// Like [`Self::check_now`], but cheap, because most calls do nothing.
@@ -99,8 +106,8 @@ impl Interrupt {
                 }
             }
         }
-        if self.is_terminated() {
-            return Err(terminated());
+        if let Some(reason) = self.termination.get() {
+            return Err(reason.clone());
         } else if self.is_canceled.load(Relaxed) {
             return Err(SqlError::canceled("user request"));
         } else if left.is_zero() {

@@ -1,6 +1,7 @@
 //! The list of open sessions, through which they are cancelled and terminated.
 
 use super::Session;
+use crate::error::SqlError;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -39,10 +40,12 @@ impl SessionRegistry {
         self.sessions.lock().get(&id)?.upgrade()
     }
 
-    /// Terminates all sessions, and waits up to `timeout` for them to end.
-    pub(crate) fn terminate_all(&self, timeout: Duration) {
+    /// Terminates all sessions with `reason`, and waits up to `timeout` for them to end.
+    pub(crate) fn terminate_all(&self, reason: &SqlError, timeout: Duration) {
         let open: Vec<_> = self.sessions.lock().values().cloned().collect();
-        open.iter().filter_map(Weak::upgrade).for_each(|session| session.interrupt.terminate());
+        open.iter()
+            .filter_map(Weak::upgrade)
+            .for_each(|session| session.interrupt.terminate_with(reason.clone()));
         self.closed.wait_while_for(&mut self.sessions.lock(), |open| !open.is_empty(), timeout);
     }
 }

@@ -5,8 +5,8 @@ use crate::common::text;
 use kanjo_api::SubmitOutcome;
 use kanjo_api::feed::{BATCH_BLOCKS_MAX, PAGE_ROWS_MAX};
 use kanjo_client::{Client, TransactionBuilder};
-use kanjo_mvcc::Version;
-use kanjo_sql::{FollowError, Follower};
+use kanjo_mvcc::{MvccStore, Version};
+use kanjo_sql::{FollowError, Follower, RowMemory};
 use kanjo_types::genesis::GenesisWallet;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
@@ -14,7 +14,7 @@ use kanjo_types::transaction::Operation;
 use kanjo_types::{Amount, Genesis, TokenId, WalletId};
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 type Rows = BTreeMap<(u8, RowKey), Version>;
@@ -124,7 +124,9 @@ fn a_snapshot_taken_under_load_equals_the_ledger() {
         let (mut copies, mut last) = (Vec::new(), None);
         for _ in 0..100 {
             let before = node.height();
-            let Ok(follower) = Follower::start(&url, &auth, chain) else { break };
+            let Ok(follower) = Follower::start(&url, &auth, chain, RowMemory::UNLIMITED) else {
+                break;
+            };
             let copy = rows_of(&follower);
             copies.extend((copy.0 > before + 1).then_some(copy));
             last = Some(follower);
@@ -196,7 +198,8 @@ async fn a_node_of_another_ledger_stops_the_follower() {
     assert_eq!(text::code(&session, "SELECT count(*) FROM users").await, "57P03");
     assert!(matches!(wait_for_failure(&node.follower), FollowError::OtherChain { .. }));
     let auth = replica_auth(&node.data());
-    let refused = Follower::start(&format!("http://{listen}"), &auth, node.genesis().chain_id());
+    let (url, chain) = (format!("http://{listen}"), node.genesis().chain_id());
+    let refused = Follower::start(&url, &auth, chain, RowMemory::UNLIMITED);
     assert!(matches!(refused, Err(FollowError::OtherChain { .. })));
     impostor.stop().unwrap();
 }
@@ -230,4 +233,34 @@ async fn a_node_with_another_history_stops_the_follower() {
     assert!(matches!(wait_for_failure(&node.follower), FollowError::Diverged(at) if at == height));
     assert_eq!(text::code(&session, "SELECT count(*) FROM users").await, "57P03");
     restored.stop().unwrap();
+}
+
+#[test]
+fn row_counts_refuse_a_ledger_before_it_is_loaded() {
+    let node = Node::start();
+    let (auth, store) = (replica_auth(&node.data()), node.follower.store());
+    let least = |table| store.rows(table) * MvccStore::row_bytes_min(table);
+    let needed: usize = Table::ALL.into_iter().map(least).sum();
+    // The heap stays empty, so only the estimate can refuse.
+    let follow = |bytes_max| {
+        let memory = RowMemory { bytes_max, heap_bytes: || 0 };
+        Follower::start(&node.url(), &auth, node.genesis().chain_id(), memory)
+    };
+    let refused = follow(needed - 1).err();
+    assert!(matches!(refused, Some(FollowError::OutOfMemory { bytes }) if bytes == needed));
+    follow(needed).unwrap();
+}
+
+#[test]
+fn the_memory_of_statements_does_not_stop_the_follower() {
+    static HEAP_BYTES: AtomicUsize = AtomicUsize::new(0);
+    let node = Node::start();
+    let memory = RowMemory { bytes_max: 1 << 20, heap_bytes: || HEAP_BYTES.load(Ordering::SeqCst) };
+    let auth = replica_auth(&node.data());
+    let follower = Follower::start(&node.url(), &auth, node.genesis().chain_id(), memory).unwrap();
+    HEAP_BYTES.store(1 << 30, Ordering::SeqCst);
+    // The memory is checked between the two blocks.
+    for _ in 0..2 {
+        assert!(follower.store().wait_for_height(pay_bob(&node), Duration::from_mins(1)));
+    }
 }

@@ -3,10 +3,9 @@
 #![allow(clippy::unwrap_used)] // Allowed in tests.
 
 use kanjo_mvcc::{Content, Limits, MvccStore, Snapshot, SnapshotError, Version};
-use kanjo_types::Hash;
-use kanjo_types::UserId;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
+use kanjo_types::{Access, Hash, PublicKey, UserId};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -162,6 +161,28 @@ fn an_old_snapshot_expires_and_releases_its_versions() {
     assert_eq!(snapshot.get(Table::Wallets, &key(1)), Err(SnapshotError::Expired(0)));
     let scanned = snapshot.scan(Table::Wallets, Bound::Unbounded, RowKey::MAX, 9);
     assert_eq!(scanned.unwrap_err(), SnapshotError::Expired(0));
+}
+
+#[test]
+fn the_memory_of_rows_counts_only_their_newest_versions() {
+    let user = |height| {
+        let access = Access::Single(PublicKey::Ed25519([1; 32]));
+        let mut version = version(height, 1);
+        version.content = Content::User(Arc::new((access, UserId([1; 16]))));
+        version
+    };
+    let (store, one) = (MvccStore::new(Limits::default()), MvccStore::row_bytes_min(Table::Users));
+    for number in [1, 2, 2, 3] {
+        store.load(Table::Users, key(number), user(0));
+    }
+    store.unload(Table::Users, key(3));
+    store.start(0);
+    assert_eq!(store.row_bytes(), 2 * one);
+    store.apply(1, [2, 3, 3].map(|number| (Table::Users, key(number), user(1))));
+    assert_eq!(store.row_bytes(), 3 * one);
+    store.retire(2, Table::Users, key(2));
+    store.apply(2, [(Table::Users, key(2 + TWIN), user(2))]);
+    assert_eq!(store.row_bytes(), 3 * one);
 }
 
 #[test]

@@ -140,7 +140,8 @@ impl Node {
         let url = format!("http://{}", node.address());
         let auth = replica_auth(&dir.path().join("data"));
         let client = Client::with_auth(&url, kanjo_client::Limits::default(), &auth).unwrap();
-        let follower = Follower::start(&url, &auth, node.chain()).unwrap();
+        let follower =
+            Follower::start(&url, &auth, node.chain(), kanjo_sql::RowMemory::UNLIMITED).unwrap();
         let mut roles = Roles::default();
         for (seed, name) in (1u8..).zip(USERS) {
             let role = |user| Role { user, key: Some(Arc::new(key(seed).into())) };

@@ -1,0 +1,60 @@
+//! A server without rows, which tells every client why SQL is unavailable.
+//!
+//! # Invariants
+//! - A client learns the reason only after it has logged in, because it reveals the ledger's size.
+
+use crate::error::SqlError;
+use crate::limits::Limits;
+use crate::protocol::plan_relay;
+use crate::protocol::server::{ServeError, accept};
+use kanjo_access::handshake::{self, Authenticator, StartupOutcome};
+use kanjo_auth::ApiKey;
+use std::net::TcpListener;
+use std::sync::Arc;
+use tokio::runtime::Runtime;
+
+/// A running server that refuses every client. Dropping it stops it.
+#[derive(Debug)]
+pub struct RefusalServer {
+    _runtime: Runtime,
+}
+
+impl RefusalServer {
+    /// Responds with `error` to each login on `listener`, and to each request that a node relays to
+    /// `planner` with `secret`.
+    ///
+    /// # Errors
+    /// Returns [`ServeError`] if the server cannot start.
+    pub fn start(
+        listener: TcpListener,
+        (planner, secret): (TcpListener, &ApiKey),
+        authenticator: Authenticator,
+        limits: &Limits,
+        error: SqlError,
+    ) -> Result<Self, ServeError> {
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let register = |listener: TcpListener| {
+            listener.set_nonblocking(true)?;
+            let _inside = runtime.enter();
+            tokio::net::TcpListener::from_std(listener)
+        };
+        let (listener, planner) = (register(listener)?, register(planner)?);
+        runtime.spawn(plan_relay::accept(planner, Err(error.clone()), secret.fingerprint()));
+        let limits = limits.client_limits(Arc::clone(&authenticator.alerts));
+        let shared = Arc::new((authenticator, limits, error));
+        runtime.spawn(accept(listener, move |socket| {
+            let shared = Arc::clone(&shared);
+            async move {
+                let (authenticator, limits, error) = &*shared;
+                let outcome = authenticator.admit(socket, limits, |_| false).await;
+                if let Some(StartupOutcome::Connection(mut client)) = outcome {
+                    let refusal = handshake::fatal(&error.code, &error.message);
+                    // Sending fails only if the client has gone.
+                    let _ = handshake::send_message(&mut client.outgoing, refusal).await;
+                }
+            }
+        }));
+        Ok(Self { _runtime: runtime })
+    }
+}
