@@ -84,19 +84,19 @@ const BUGS: [Bug; 18] = [
     Bug {
         name: "redo-off-by-one",
         file: "crates/cluster/replica/src/storage/restore.rs",
-        original: "*from <= height",
-        wrong: "*from < height",
+        original: "tip.height + 1..self.blocks.next_height()",
+        wrong: "tip.height + 2..self.blocks.next_height()",
     },
     Bug {
-        name: "stale-checkpoint-base",
-        file: "crates/cluster/replica/src/storage/checkpoint.rs",
-        original: "*base_changes == changes",
-        wrong: "true",
+        name: "unwritten-flush",
+        file: "crates/core/cache/src/cache.rs",
+        original: "flush.is_durable.clone()",
+        wrong: "Arc::new(AtomicBool::new(true))",
     },
     Bug {
         name: "incomplete-rollback",
-        file: "crates/core/ledger/src/state/undo.rs",
-        original: "changes.ids.iter().for_each(|key| self.dedup_window.remove(*key))",
+        file: "crates/core/ledger/src/state/windows.rs",
+        original: "ids.iter().for_each(|id| self.ids.set(id, None))",
         wrong: "",
     },
     Bug {

@@ -7,7 +7,8 @@
 //! - No certificate is below the quorum floor of the genesis, unless governors lowered it.
 //! - Every acknowledged transaction is, and stays, in a certified block at the reported position
 //!   and with the reported result.
-//! - Replicas are identical: each member's own state root equals that of the certified header.
+//! - Replicas are identical: each member's own state root equals that of the certified header,
+//!   whatever the size of its cache.
 //! - Balances add up to the supply, and payments among the accounts preserve their total.
 //! - A wallet proof verifies from the genesis alone.
 //! - The invariants about [time](crate::clocks).
@@ -263,7 +264,13 @@ impl InvariantChecker {
         if member.byzantine.is_some() || member.is_witness || next == 0 || !member.is_alive() {
             return;
         }
-        let height = next - 1;
+        // The member itself is to find the damage.
+        if !member.store.is_damaged() {
+            member.guard(|| self.audit_state(member, next - 1, account, accounts));
+        }
+    }
+
+    fn audit_state(&self, member: &Member, height: u64, account: u64, accounts: u64) {
         let (ledger, sealer) = (member.ledger.read(), member.sealer.lock());
         if *member.executed_height.lock() != Some(height) || sealer.last.header.height != height {
             return;

@@ -6,8 +6,9 @@ mod minority;
 use crate::clients::Clients;
 use crate::clocks;
 use crate::context::{NodeSettings, SimContext, Writer};
+use crate::error::StartError;
 use crate::fixtures;
-use crate::member::{self, ExitReason, Member};
+use crate::member::{self, ExitReason, Member, RetainedState};
 use crate::net::Cut;
 use crate::plan::{Fault, Plan};
 use crate::rng::SimRng;
@@ -15,7 +16,6 @@ use crate::time::{clock_ms, ms, since_start, sleep, spawn, timeout};
 use kanjo_replica::control::LeaveError;
 use kanjo_replica::control::manager::ToManager;
 use kanjo_replica::departure::Departure;
-use kanjo_replica::storage::restore::RetainedState;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{MemberKind, MemberStatus, MembershipChange};
@@ -228,6 +228,7 @@ impl Cluster {
             }
             Fault::HungDisk => self.hang_disk(index),
             Fault::FullDisk => self.fill_disk(index),
+            Fault::DamagedStore => self.damage_store(),
             Fault::Leave => self.leave(index),
             Fault::SentinelOutage => self.suspend_sentinel(index),
             Fault::TransferLeadership => self.transfer_leadership(),
@@ -344,6 +345,23 @@ impl Cluster {
         let Some(node) = self.nodes.get(index) else { return };
         self.sim.trace.record(format!("disk of n{}: full = {is_filled}", node.number));
         node.disk.set_space(is_filled.then_some(4_096));
+    }
+
+    fn damage_store(&self) {
+        let members = self.up().into_iter().filter_map(|it| self.nodes.get(it)?.member.as_ref());
+        let members: Vec<_> = members.filter(|it| it.store.has_reproducible_reads()).collect();
+        // A small cache reads most, so that a look-up finds the damage before the scrub.
+        let smallest = members.iter().copied().min_by_key(|member| member.store.cache_bytes);
+        let Some(member) = smallest.filter(|_| self.rng.below(4) > 0).or(self.rng.pick(&members))
+        else {
+            return;
+        };
+        // Most reads are prefetches, and some of the later ones interrupt a block.
+        let intact_reads = self.rng.below(64);
+        member.log(format!("has a state store that fails after {intact_reads} reads"));
+        if let Err(error) = member.store.damage(intact_reads) {
+            self.sim.checker.report_violation(format!("cannot damage a state store: {error}"));
+        }
     }
 
     fn leave(&mut self, index: usize) {
@@ -474,6 +492,9 @@ impl Cluster {
             if member.is_recovering() {
                 return Some(format!("n{number} is recovering"));
             }
+            if member.store.is_damaged() {
+                return Some(format!("n{number} has a damaged state store"));
+            }
             let next = member.next_final();
             if next + 4 < top {
                 return Some(format!("n{number} is final up to {next} of {top}"));
@@ -558,7 +579,8 @@ impl Node {
             }
             Err(error) => {
                 sim.trace.record(format!("n{} failed to start: {error}", self.number));
-                self.failed_starts += 1;
+                // A rebuild needs disk space, which is freed when the faults end.
+                self.failed_starts += u32::from(!matches!(error, StartError::Rebuild(_)));
                 if self.failed_starts >= STARTS_MAX && self.settings.byzantine.is_none() {
                     let text = format!("n{} failed to start: {error}", self.number);
                     sim.checker.report_violation(text);

@@ -11,7 +11,7 @@ use crate::clients::Clients;
 use crate::cluster::Cluster;
 use crate::context::SimContext;
 use crate::net::NetworkConditions;
-use crate::plan::{Fault, Plan};
+use crate::plan::{Fault, Plan, UNLIMITED_CACHE};
 use crate::rng::SimRng;
 use crate::time::{Rt, ms, since_start, sleep};
 use crate::trace::Trace;
@@ -83,6 +83,7 @@ impl Collusion {
             network: NetworkConditions::default(),
             // This fault prefers the Byzantine node.
             faults: vec![Fault::TransferLeadership],
+            cache_sizes: UNLIMITED_CACHE,
             ..Plan::generate(rng, None, None)
         }
     }

@@ -37,8 +37,8 @@ pub enum InjectedBug {
     TrustWallClock,
     /// A leader never steps down by itself.
     NoStepDown,
-    /// A checkpoint is written before the certificate of its height.
-    CheckpointEarly,
+    /// A flush is written before the certificate of its height.
+    FlushEarly,
 }
 
 impl InjectedBug {
@@ -51,7 +51,7 @@ impl InjectedBug {
         (Self::NoRecovery, "no-recovery"),
         (Self::TrustWallClock, "trust-wall-clock"),
         (Self::NoStepDown, "no-step-down"),
-        (Self::CheckpointEarly, "checkpoint-early"),
+        (Self::FlushEarly, "flush-early"),
     ];
 }
 
@@ -103,12 +103,15 @@ pub enum Writer {
     Certificates,
     /// The sentinel's double-sign guard.
     Sentinel,
+    /// The state store.
+    State,
 }
 
 impl Writer {
     /// Picks a writer, most often the log.
     pub(crate) fn pick(rng: &SimRng) -> Self {
-        rng.pick(&[Self::Log, Self::Log, Self::Certificates, Self::Sentinel]).unwrap_or(Self::Log)
+        let writers = [Self::Log, Self::Log, Self::Certificates, Self::Sentinel, Self::State];
+        rng.pick(&writers).unwrap_or(Self::Log)
     }
 }
 
@@ -125,6 +128,8 @@ pub struct NodeSettings {
     pub has_stolen_key: bool,
     /// Its timeouts.
     pub timing: Timing,
+    /// The sizes of the cache that each start picks from, in bytes.
+    pub cache_sizes: &'static [usize],
 }
 
 /// The shared state of a run.
@@ -147,7 +152,7 @@ pub struct SimContext {
     pub adversary: Adversary,
     /// The machines' clocks.
     pub clocks: Clocks,
-    /// The use of checkpoints and rollbacks so far.
+    /// The flushes, rollbacks and recoveries so far.
     pub storage: Mutex<StorageCounts>,
     /// Maximum write latency of each slow disk, in microseconds.
     slow_disks: Mutex<BTreeMap<u16, u64>>,

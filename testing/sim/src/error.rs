@@ -9,9 +9,12 @@ pub type Cause = Box<dyn std::error::Error + Send + Sync>;
 /// The reason a member cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The member's logs or checkpoints cannot be read, or do not lead to its last header.
+    /// The member's logs or state store cannot be read, or do not lead to its last header.
     #[error("cannot recover from the disk: {0}")]
     Log(Cause),
+    /// The state store must be rebuilt, and the disk does not take it.
+    #[error("cannot rebuild: {0}")]
+    Rebuild(kanjo_cache::StoreError),
     /// The block at this height is not the one that was certified.
     #[error("the log holds a different block at height {0}")]
     DifferentBlock(u64),

@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::collusion::run_for;
 use crate::context::{SimContext, Timing, Writer};
 use crate::net::Cut;
-use crate::plan::Plan;
+use crate::plan::{Plan, UNLIMITED_CACHE};
 use crate::rng::SimRng;
 use crate::time::{Rt, ms, since_start};
 use crate::trace::Trace;
@@ -30,6 +30,8 @@ pub enum Isolation {
     Mute,
     /// The network works, but the writes to its log hang.
     HungLog,
+    /// The writes of its state store hang, and its cache has no room for changes.
+    HungStateStore,
 }
 
 /// A run violated an invariant, or did not reach what it measures.
@@ -45,19 +47,24 @@ pub struct MeasurementError {
 /// # Errors
 /// Fails if that does not happen, or if an invariant is violated.
 pub fn measure(seed: u64, isolation: Isolation) -> Result<Duration, MeasurementError> {
-    on_healthy_cluster(seed, async |sim, cluster, _| cut_off_leader(sim, cluster, isolation).await)
+    let cache_sizes =
+        if matches!(isolation, Isolation::HungStateStore) { &[0] } else { UNLIMITED_CACHE };
+    on_healthy_cluster(seed, cache_sizes, async |sim, cluster, _| {
+        cut_off_leader(sim, cluster, isolation).await
+    })
 }
 
 /// Starts an honest cluster with the timeouts of a real node, and runs `experiment` once its
 /// clients are being served.
 pub(crate) fn on_healthy_cluster<T: Send>(
     seed: u64,
+    cache_sizes: &'static [usize],
     experiment: impl AsyncFnOnce(&Arc<SimContext>, &mut Cluster, &Clients) -> Option<T>,
 ) -> Result<T, MeasurementError> {
     Rt::with_seed(seed).block_on(async move {
         let rng = SimRng::new(seed);
         let plan = Plan::generate(&rng, None, None);
-        let plan = Plan { byzantine_node: None, timing: Timing::Production, ..plan };
+        let plan = Plan { byzantine_node: None, timing: Timing::Production, cache_sizes, ..plan };
         let trace = Arc::new(Trace::new(LINES_RETAINED, false));
         let checker = InvariantChecker::new(plan.genesis(), trace);
         let sim = Arc::new(SimContext::new(plan.genesis(), checker, &rng, None));
@@ -88,6 +95,7 @@ async fn cut_off_leader(
         Isolation::Deaf => others.for_each(|other| sim.net.block(other, leader, Cut::Silent)),
         Isolation::Mute => others.for_each(|other| sim.net.block(leader, other, Cut::Silent)),
         Isolation::HungLog => sim.hang_writes(leader, Writer::Log, Duration::MAX),
+        Isolation::HungStateStore => sim.hang_writes(leader, Writer::State, Duration::MAX),
     }
     wait(cluster, |cluster| {
         cluster.running().any(|member| {

@@ -6,6 +6,7 @@ use crate::failover::{MeasurementError, on_healthy_cluster, wait};
 use crate::fixtures;
 use crate::member::Outcome;
 use crate::net::{NetworkConditions, WindowCounts};
+use crate::plan::UNLIMITED_CACHE;
 use crate::time::{clock_ms, ms, since_start, sleep, spawn};
 use bytes::Bytes;
 use kanjo_types::codec;
@@ -35,7 +36,7 @@ pub fn measure(
     count: u32,
     interval: Duration,
 ) -> Result<Latencies, MeasurementError> {
-    on_healthy_cluster(seed, async |sim, cluster, clients| {
+    on_healthy_cluster(seed, UNLIMITED_CACHE, async |sim, cluster, clients| {
         clients.stop();
         let latency = conditions.latency;
         let leader = sim.net.member(cluster.running().find(|member| member.is_leader())?.me)?;

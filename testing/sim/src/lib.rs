@@ -5,7 +5,7 @@
 //!             ┌─────────────── SimRuntime: one thread, virtual time, seeded ───────────────┐
 //!  clients,   │ member 0      member 1      member 2      … (byzantine.rs: one of them)    │
 //!  gateways ─▶│  Raft, finality, sequencer, sealer, signer, manager, … (member/)           │
-//!             │  FaultyDisk: log, certificates, the sentinel's double-sign guard           │
+//!             │  FaultyDisk: log, certificates, state store, the sentinel's guard          │
 //!             │      └────────────┴── net.rs ───┴── loss, delay, partitions                │
 //!             │ plan.rs, cluster.rs: crashes, torn writes, full disks, membership changes  │
 //!             └──────────────┬─────────────────────────────────────────────────────────────┘

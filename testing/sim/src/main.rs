@@ -28,7 +28,7 @@ struct Arguments {
     #[arg(long)]
     fail_fast: bool,
     /// Inject a deliberate bug: guard-off, quorum-of-one, acknowledge-early, no-rollback,
-    /// no-recovery, checkpoint-early, trust-wall-clock or no-step-down.
+    /// no-recovery, flush-early, trust-wall-clock or no-step-down.
     #[arg(long)]
     inject_bug: Option<String>,
     /// Run the scenario for --inject-bug without the bug, as a control.
@@ -81,8 +81,11 @@ fn show(report: &Report, arguments: &Arguments, millis: u128) {
             "acknowledged": report.acknowledged,
             "operations": report.operations,
             "proofs": report.proofs,
-            "checkpoints": report.storage.checkpoints,
-            "checkpoint_recoveries": report.storage.checkpoint_recoveries,
+            "flushes": report.storage.flushes,
+            "waits": report.storage.waits,
+            "recoveries": report.storage.recoveries,
+            "failed_reads": report.storage.failed_reads,
+            "rebuilds": report.storage.rebuilds,
             "rollbacks": report.storage.rollbacks,
             "epoch": report.epoch,
             "simulated_ms": report.simulated.as_millis(),

@@ -9,6 +9,12 @@ use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MemberKind;
 use kanjo_types::quorum::{FinalityMode, Quorum};
 
+/// The sizes of cache that members pick from, in bytes: one that keeps nothing, one that keeps a
+/// few dozen rows, and one that keeps everything.
+const CACHE_SIZES: &[usize] = &[0, 48 << 10, usize::MAX, usize::MAX];
+/// For scenarios that the cache would only slow down.
+pub(crate) const UNLIMITED_CACHE: &[usize] = &[usize::MAX];
+
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
@@ -30,6 +36,8 @@ pub enum Fault {
     HungDisk,
     /// A disk becomes full.
     FullDisk,
+    /// The state store of a running node is damaged, so that reads fail.
+    DamagedStore,
     /// A node leaves the quorum, stops and rejoins.
     Leave,
     /// A sentinel is temporarily unavailable.
@@ -70,7 +78,7 @@ impl Fault {
         )
     }
 
-    const ALL: [Self; 18] = [
+    const ALL: [Self; 19] = [
         Self::Crash,
         Self::TornCrash,
         Self::LongCrash,
@@ -80,6 +88,7 @@ impl Fault {
         Self::SlowDisk,
         Self::HungDisk,
         Self::FullDisk,
+        Self::DamagedStore,
         Self::Leave,
         Self::SentinelOutage,
         Self::TransferLeadership,
@@ -136,6 +145,8 @@ pub struct Plan {
     pub wrong_clock: Option<u16>,
     /// The timeouts of all nodes.
     pub timing: Timing,
+    /// The sizes of the cache that each start of a node picks from, in bytes.
+    pub cache_sizes: &'static [usize],
 }
 
 impl Plan {
@@ -156,20 +167,7 @@ impl Plan {
             // Long enough for several appends to be in flight.
             latency: crate::time::ms(if bug.is_none() { 4 * severity } else { 0 }),
         };
-        let mut faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| rng.below(2) == 0).collect();
-        if faults.is_empty() || bug == Some(InjectedBug::NoRollback) {
-            faults.extend([Fault::Crash, Fault::Partition]);
-        }
-        match bug {
-            Some(InjectedBug::TrustWallClock) => {
-                // Jumps are frequent, so that a wrong clock soon leads.
-                faults = vec![Fault::ClockJump, Fault::ClockJump, Fault::TransferLeadership];
-                faults.extend((rng.below(2) == 0).then_some(Fault::ClockReboot));
-            }
-            Some(InjectedBug::NoStepDown) => faults = vec![Fault::IsolateLeader],
-            Some(InjectedBug::CheckpointEarly) => faults = vec![Fault::Crash, Fault::TornCrash],
-            _ => {}
-        }
+        let mut faults = Self::faults(rng, bug);
         let reboots = faults.iter().any(|fault| !fault.spares_clocks());
         // Members leave or are ejected only under a low floor, so half of the runs have one.
         let (mut finality, mut floor) = (FinalityMode::Majority, None);
@@ -205,6 +203,10 @@ impl Plan {
             outage: rng.pick(&[Outage::Down, Outage::CutOff, hung, hung]).filter(|_| bug.is_none()),
             skew_ms: rng.pick(&[0, 5, 200]).unwrap_or(0),
             timing: Timing::Short,
+            cache_sizes: match bug {
+                None | Some(InjectedBug::FlushEarly) => CACHE_SIZES,
+                Some(_) => UNLIMITED_CACHE,
+            },
         };
         if bug == Some(InjectedBug::NoRecovery) {
             // A stale and a damaged node are a majority only of three voters.
@@ -219,6 +221,27 @@ impl Plan {
         // which needs exactly three voters.
         let (faults, network) = (vec![Fault::TransferLeadership], NetworkConditions::default());
         Self { executors: 3, witnesses: 0, faults, network, pause_ms: 300, ..plan }
+    }
+
+    fn faults(rng: &SimRng, bug: Option<InjectedBug>) -> Vec<Fault> {
+        use Fault::{Crash, DamagedStore, FullDisk, HungDisk, TornCrash};
+        let mut faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| rng.below(2) == 0).collect();
+        if faults.is_empty() || bug == Some(InjectedBug::NoRollback) {
+            faults.extend([Crash, Fault::Partition]);
+        }
+        match bug {
+            Some(InjectedBug::TrustWallClock) => {
+                // Jumps are frequent, so that a wrong clock soon leads.
+                faults = vec![Fault::ClockJump, Fault::ClockJump, Fault::TransferLeadership];
+                faults.extend((rng.below(2) == 0).then_some(Fault::ClockReboot));
+            }
+            Some(InjectedBug::NoStepDown) => faults = vec![Fault::IsolateLeader],
+            Some(InjectedBug::FlushEarly) => {
+                faults = vec![Crash, TornCrash, DamagedStore, DamagedStore, FullDisk, HungDisk];
+            }
+            _ => {}
+        }
+        faults
     }
 
     fn byzantine_behaviour(rng: &SimRng, bug: Option<InjectedBug>) -> Option<ByzantineBehaviour> {
@@ -251,6 +274,7 @@ impl Plan {
             .map(|(_, byzantine)| byzantine);
         let ahead: i64 = rng.below_as(self.skew_ms * 2 + 1);
         let skew_ms = ahead - narrow::<i64, _>(self.skew_ms, "the skew is small");
-        NodeSettings { kind, skew_ms, byzantine, has_stolen_key, timing: self.timing }
+        let Self { timing, cache_sizes, .. } = *self;
+        NodeSettings { kind, skew_ms, byzantine, has_stolen_key, timing, cache_sizes }
     }
 }

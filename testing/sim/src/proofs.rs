@@ -3,13 +3,13 @@
 use crate::error::WalletProofError::{self, Missing};
 use crate::fixtures;
 use kanjo_ledger::Ledger;
-use kanjo_ledger::state::table::{Row, Slot, Table};
+use kanjo_ledger::state::table::PlacedLeaf;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::proof::{MembershipProof, Proof, ProvenLeaf, ProvenRow, WalletProof};
 use kanjo_proof::state::StateTree;
 use kanjo_proof::{ProofFile, TrustPolicy};
 use kanjo_types::record::RowKey;
-use kanjo_types::{Genesis, Hash, Record, TokenId, record};
+use kanjo_types::{Genesis, Hash, Record, Table, TokenId};
 use std::collections::BTreeMap;
 
 struct ProofBuilder<'a> {
@@ -18,29 +18,16 @@ struct ProofBuilder<'a> {
 }
 
 impl ProofBuilder<'_> {
-    fn leaf<R: Row>(
-        &self,
-        kind: record::Table,
-        table: &Table<R>,
-        slot: Slot,
-    ) -> Result<ProvenLeaf, WalletProofError> {
-        let leaf = table.leaf(slot).ok_or(Missing("the leaf of a slot"))?;
-        let path = self.trees.path(kind, slot.partition, slot.slot, &table.leaf_group(slot));
+    fn leaf(&self, table: Table, placed: &PlacedLeaf) -> Result<ProvenLeaf, WalletProofError> {
+        let path = self.trees.path(table, placed.slot.partition, placed.slot.slot);
         let path = path.ok_or(Missing("the path of a leaf"))?;
-        Ok(ProvenLeaf { leaf: leaf.blind(), path })
+        Ok(ProvenLeaf { leaf: placed.leaf.blind(), path })
     }
 
-    fn row<R: Row>(
-        &self,
-        kind: record::Table,
-        table: &Table<R>,
-        slot: Slot,
-    ) -> Result<ProvenRow, WalletProofError> {
-        let ProvenLeaf { leaf, path } = self.leaf(kind, table, slot)?;
-        let record = table
-            .leaf(slot)
-            .and_then(|leaf| self.records.get(&leaf.row))
-            .ok_or(Missing("a final block that created a row version"))?;
+    fn row(&self, table: Table, placed: &PlacedLeaf) -> Result<ProvenRow, WalletProofError> {
+        let ProvenLeaf { leaf, path } = self.leaf(table, placed)?;
+        let record = self.records.get(&placed.leaf.row);
+        let record = record.ok_or(Missing("a final block that created a row version"))?;
         Ok(ProvenRow { record: record.clone(), next: leaf.next, path })
     }
 }
@@ -57,23 +44,21 @@ pub fn check_wallet(
     records: &BTreeMap<Hash, Record>,
     account: u64,
 ) -> Result<(), WalletProofError> {
-    use record::Table::{WalletStates, Wallets};
+    use Table::{WalletStates, Wallets};
     let builder = ProofBuilder { trees, records };
     let id = fixtures::wallet(genesis, account).ok_or(Missing("the account"))?;
-    let slot = ledger.wallets().find(&id).ok_or(Missing("the wallet"))?;
-    let table = ledger.states();
-    let low = table.floor(RowKey::wallet_state(id, TokenId(0)).partition(), &(id, TokenId(0)));
-    let mut states = Vec::new();
-    let mut next = table.successor(low);
-    while let Some(slot) = next.filter(|slot| table.at(*slot).is_some_and(|row| row.wallet == id)) {
-        states.push(builder.row(WalletStates, table, slot)?);
-        next = table.successor(slot);
-    }
+    let wallet = ledger.leaves_of(Wallets).find(RowKey::wallet(id)).ok_or(Missing("the wallet"))?;
+    let (table, first) = (ledger.leaves_of(WalletStates), RowKey::wallet_state(id, TokenId(0)));
+    let low = table.floor(first.partition(), first);
+    let states = std::iter::successors(table.successor(&low), |leaf| table.successor(leaf))
+        .take_while(|leaf| ledger.states().at(leaf.slot).is_some_and(|row| row.wallet == id))
+        .map(|leaf| builder.row(WalletStates, &leaf))
+        .collect::<Result<_, _>>()?;
     let proof = WalletProof {
         at: at.clone(),
-        wallet: builder.row(Wallets, ledger.wallets(), slot)?,
+        wallet: builder.row(Wallets, &wallet)?,
         tokens: kanjo_proof::proof::TokenRange::ALL,
-        low: builder.leaf(WalletStates, table, low)?,
+        low: builder.leaf(WalletStates, &low)?,
         states,
     };
     let file = ProofFile::new(genesis.chain_id(), Proof::Wallet(proof));

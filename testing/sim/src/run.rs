@@ -80,7 +80,7 @@ pub struct Report {
     pub proofs: u64,
     /// Number of disks that were wiped or restored.
     pub disks_lost: u64,
-    /// The use of checkpoints and rollbacks.
+    /// The flushes, rollbacks and recoveries.
     pub storage: StorageCounts,
     /// The final membership epoch.
     pub epoch: u64,
@@ -154,7 +154,9 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
     let clients = Clients::start(&sim, plan.accounts, plan.accounts);
     cluster.set_clients(clients.clone());
     // The workload follows the final blocks, of which an injected bug may break any promise.
-    if options.injected_bug.is_none() {
+    // Of the controls, only that of the state store gains from it.
+    if injected_bug.is_none() && options.injected_bug.is_none_or(|it| it == InjectedBug::FlushEarly)
+    {
         workload::start(&sim, &clients);
     }
     run_fault_phase(&sim, &plan, &mut cluster).await;

@@ -20,7 +20,9 @@ pub(super) async fn run(member: Arc<Member>, mut inputs: UnboundedReceiver<Verif
             return;
         }
         let group = group(first, false, || inputs.try_recv().ok());
-        for action in verifier.verify(group, &|tasks| tasks.into_iter().map(Task::run).collect()) {
+        let verify = || verifier.verify(group, &|tasks| tasks.into_iter().map(Task::run).collect());
+        let Some(actions) = member.guard(verify) else { return };
+        for action in actions {
             match action {
                 Action::Send(message) => drop(member.inboxes.sequencer.send(message)),
                 Action::Rollback(why) => return member.roll_back(&why.reason, why.void),

@@ -16,8 +16,7 @@ use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::control::signing::ToSign;
 use kanjo_replica::finality::{Action, Failure, Finality, Input, StepContext, VOTES_AHEAD};
 use kanjo_replica::pipeline::submission::Reply;
-use kanjo_replica::storage::checkpoint::PartitionCheckpoint;
-use kanjo_replica::storage::witness;
+use kanjo_replica::storage::flush::FlushJob;
 use kanjo_types::{Certificate, Hash};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,7 +74,7 @@ struct CheckerData {
 pub(crate) struct FinalityTask {
     member: Arc<Member>,
     proposals: UnboundedSender<Proposal>,
-    checkpoints: UnboundedSender<PartitionCheckpoint>,
+    flushes: UnboundedSender<FlushJob>,
     rules: Finality<SealedBatch, OwnedSemaphorePermit>,
     /// Checker data for the heights that are not final yet.
     checker_data: BTreeMap<u64, CheckerData>,
@@ -85,10 +84,10 @@ impl FinalityTask {
     pub(crate) fn new(
         member: Arc<Member>,
         proposals: UnboundedSender<Proposal>,
-        checkpoints: UnboundedSender<PartitionCheckpoint>,
+        flushes: UnboundedSender<FlushJob>,
         rules: Finality<SealedBatch, OwnedSemaphorePermit>,
     ) -> Self {
-        Self { member, proposals, checkpoints, rules, checker_data: BTreeMap::new() }
+        Self { member, proposals, flushes, rules, checker_data: BTreeMap::new() }
     }
 
     pub(crate) async fn run(mut self, mut events: UnboundedReceiver<Event>) {
@@ -203,11 +202,9 @@ impl FinalityTask {
             }
             Action::Final { signed } => self.on_final(signed),
             Action::Release { batch, .. } => self.release(*batch),
-            Action::AdvanceTip { checkpoint: None } => {}
-            Action::AdvanceTip { checkpoint: Some(membership) } => {
-                let tip = self.member.tip();
-                let checkpoint = witness::new_checkpoint(tip.height, tip.transactions, membership);
-                let _ = self.checkpoints.send(checkpoint);
+            Action::AdvanceTip { flush: None } => {}
+            Action::AdvanceTip { flush: Some(membership) } => {
+                let _ = self.flushes.send(FlushJob::Witness(self.member.tip(), membership));
             }
             Action::UpdateCertificate { height, certificate } => {
                 self.member.strengthen(height, certificate);
@@ -248,7 +245,7 @@ impl FinalityTask {
             self.member.in_flight.add_permits(1);
         }
         sealed.replies.into_iter().for_each(Reply::send);
-        sealed.checkpoints.into_iter().for_each(|it| drop(self.checkpoints.send(it)));
+        sealed.flush.into_iter().for_each(|it| drop(self.flushes.send(FlushJob::State(it))));
     }
 
     fn fail(&self, failure: &Failure) {

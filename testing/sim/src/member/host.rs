@@ -56,6 +56,10 @@ impl Host for Member {
         (tip.height, tip.time_ms)
     }
 
+    fn waits_for_flush(&self) -> bool {
+        self.storage.is_saturated()
+    }
+
     fn with_clock<T>(&self, work: impl FnOnce(&mut LedgerClock) -> T) -> T {
         Self::with_clock(self, work)
     }

@@ -6,7 +6,7 @@
 //!                └─ verifier ─ finality ─▶ proposer ─▶ Raft
 //!                                │  ▲ ▲
 //!                      signer ◀──┘  │ └── votes of other members
-//!                                └──┘ certified: responses, certificate writer
+//!                                └──┘ certified: responses, certificate writer, flusher
 //! ```
 //! Each task drives the state machine of `kanjo-replica` that a thread of `kanjo-node` drives, and
 //! adds the simulated latency. See `docs/internals/simulation.md` for what is shared.
@@ -20,13 +20,14 @@ mod sealer;
 mod sequencer;
 mod signer;
 mod start;
+mod state_store;
 mod storage;
 
 pub(crate) use finality::Event;
 pub(crate) use recovery::COPY_MARK;
 pub(crate) use sequencer::{Outcome, SequencerMessage};
 pub use start::start;
-pub use storage::StorageCounts;
+pub use storage::{RetainedState, StorageCounts};
 
 use crate::byzantine::ByzantineBehaviour;
 use crate::context::{SimContext, Timing};
@@ -35,6 +36,7 @@ use crate::rng::SimRng;
 use crate::time::Rt;
 use block_verifier::VerifierMessage;
 use bytes::Bytes;
+use kanjo_cache::Storage;
 use kanjo_consensus::raft::{RaftNode, Role};
 use kanjo_consensus::vote::decode_votes;
 use kanjo_ledger::Ledger;
@@ -49,6 +51,7 @@ use kanjo_transport::bus::{BoxFuture, Topic};
 use kanjo_types::membership::Membership;
 use kanjo_types::{Certificate, Hash, codec};
 use parking_lot::{Mutex, RwLock};
+use state_store::FaultyStore;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -60,7 +63,7 @@ use tokio::sync::oneshot;
 /// The reason a member's process ended on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExitReason {
-    /// The in-memory ledger diverged from the cluster's and must be reloaded.
+    /// The in-memory ledger diverged from the cluster's, or its store failed. It must be reloaded.
     Rollback {
         /// Human-readable reason.
         reason: String,
@@ -96,6 +99,8 @@ pub struct Member {
     pub skew_ms: i64,
     /// The member's disk.
     pub disk: FaultyDisk,
+    pub(crate) store: Arc<FaultyStore>,
+    storage: Arc<Storage>,
     pub(crate) inboxes: Inboxes,
     pub(crate) ledger: Arc<RwLock<Ledger>>,
     /// The height that the ledger is at; `None` while it holds part of a block.

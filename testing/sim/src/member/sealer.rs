@@ -48,7 +48,8 @@ pub(super) async fn run(member: Arc<Member>, mut batches: Receiver<Batch<Infalli
         if !member.is_alive() {
             return;
         }
-        let sealed = member.sealer.lock().seal(batch, &mut SealerTask(&member));
+        let seal = || member.sealer.lock().seal(batch, &mut SealerTask(&member));
+        let Some(sealed) = member.guard(seal) else { return };
         if sealed.block.as_ref().is_some_and(|block| block.is_local) {
             // The permit is returned when the block is final. The semaphore is closed when the node
             // stops.

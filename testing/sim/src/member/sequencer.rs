@@ -6,14 +6,13 @@ use bytes::Bytes;
 use kanjo_api::SubmitOutcome;
 use kanjo_ledger::admission::AuthorKeys;
 use kanjo_ledger::{Ledger, SubChainTask, SubChainThreads, prepare, verify};
-use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
+use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck, prefetch};
 use kanjo_replica::pipeline::run_queue::estimate_us;
 use kanjo_replica::pipeline::sequencer::{
     Action, Batch, BlockLimits, Environment, Message, Sequencer,
 };
 use kanjo_replica::pipeline::splitter::SplitPolicy;
 use kanjo_replica::pipeline::submission::Submission;
-use kanjo_replica::storage::checkpoint::CheckpointBases;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, ResultCode, TransactionId};
@@ -24,6 +23,10 @@ use tokio::sync::mpsc::{Sender, UnboundedReceiver};
 
 /// The share of header reads that fail, in parts per million. Only refunds and reversals read one.
 const HEADER_READ_ERROR_PPM: u32 = 50_000;
+/// Admission prefetches no rows for a transaction with more operations, so execution reads them.
+const UNVERIFIED_OPERATIONS_MAX: usize = 4;
+/// The flush intervals that a starting member picks from, in milliseconds.
+const FLUSH_INTERVALS_MS: [u64; 3] = [200, 1_000, 60_000];
 
 /// A message to the sequencer. The checker reads the ledger directly, so there are no queries.
 pub(crate) type SequencerMessage = Message<Infallible>;
@@ -42,7 +45,8 @@ impl Member {
     pub(crate) async fn submit(&self, raw: Bytes) -> Option<Outcome> {
         let raws = std::slice::from_ref(&raw);
         let (submission, response) = Submission::new(self.caller.clone(), raws, Vec::new());
-        let (item, estimate_us) = self.admit(raw).unwrap_or_else(|why| (Item::Refused(why), 0));
+        let admitted = self.guard(|| self.admit(raw))?;
+        let (item, estimate_us) = admitted.unwrap_or_else(|why| (Item::Refused(why), 0));
         let items = vec![item].into_iter();
         let job = CheckedJob { submission, first: 0, end: 1, items, estimate_us, memory: None };
         self.inboxes.sequencer.send(Message::Checked(vec![job])).ok()?;
@@ -58,7 +62,8 @@ impl Member {
     fn admit(&self, raw: Bytes) -> Result<(Item, u64), RefusalError> {
         let prepared = prepare(raw, self.sim.chain)?;
         let now_ms = self.block_time_ms(self.tip().time_ms);
-        let ledger = self.ledger.read();
+        let limits = (now_ms.unwrap_or(u64::MAX), UNVERIFIED_OPERATIONS_MAX);
+        let ledger = prefetch(&self.ledger, std::iter::once(&prepared), limits);
         precheck(&ledger, now_ms, &prepared)?;
         let keys = ledger.author_keys(prepared.transaction());
         let (record, cost) =
@@ -155,7 +160,6 @@ pub(super) async fn run(
     member: Arc<Member>,
     messages: UnboundedReceiver<SequencerMessage>,
     sealer: Sender<Batch<Infallible>>,
-    bases: Arc<CheckpointBases>,
 ) {
     let limits = BlockLimits {
         interval: ms(4),
@@ -165,12 +169,13 @@ pub(super) async fn run(
         bytes_max: 8 << 20,
         // Members differ, and the rate is low enough for the simulated load.
         split: SplitPolicy { sub_chains_max: 4 - usize::from(member.me % 4), split_rate: 2 },
+        flush_interval: member.rng.pick(&FLUSH_INTERVALS_MS).filter(|_| !member.is_witness).map(ms),
     };
     let task = SequencerTask { member: member.clone(), messages, sealer, cpu_time: Duration::ZERO };
-    let mut sequencer =
-        Sequencer::new(task, member.ledger.clone(), member.tip(), limits, Some(bases));
+    let start = || Sequencer::new(task, member.ledger.clone(), member.tip(), limits, false);
+    let Some(mut sequencer) = member.guard(start) else { return };
     while member.is_alive() {
-        let action = sequencer.next_action();
+        let Some(action) = member.guard(|| sequencer.next_action()) else { return };
         *member.executed_height.lock() = sequencer.executed_height();
         match action {
             Action::Seal(batch) => {
@@ -187,10 +192,16 @@ pub(super) async fn run(
                     None => Some(messages.recv().await),
                 };
                 match received {
-                    Some(Some(message)) if member.is_alive() => sequencer.on_message(message),
-                    None if member.is_alive() => sequencer.on_timeout(),
+                    Some(Some(message)) if member.is_alive() => {
+                        member.guard(|| sequencer.on_message(message))
+                    }
+                    None if member.is_alive() => member.guard(|| sequencer.on_timeout()),
                     _ => return,
-                }
+                };
+            }
+            Action::Wait => {
+                member.sim.storage.lock().waits += 1;
+                sleep(ms(1)).await;
             }
             Action::Rollback(why) => member.roll_back(&why.reason, why.void),
             Action::Stop => return,

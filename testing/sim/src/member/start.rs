@@ -3,7 +3,7 @@
 use super::certificate_writer::CertificateWriter;
 use super::finality::{FinalityTask, Proposal};
 use super::signer::Sentinel;
-use super::storage::{self, Storage};
+use super::storage::{self, DataDirectory, RetainedState};
 use super::{Event, Inboxes, Member, block_verifier, sealer, sequencer};
 use crate::byzantine::MemberBus;
 use crate::context::{InjectedBug, NodeSettings, SimContext, Writer};
@@ -24,7 +24,7 @@ use kanjo_replica::control::watchdog::WatchdogTask;
 use kanjo_replica::finality::{Finality, InitialState};
 use kanjo_replica::pipeline::sealer::Sealer;
 use kanjo_replica::pipeline::{IN_FLIGHT_BLOCKS_MAX, STAGE_QUEUE};
-use kanjo_replica::storage::restore::{RecoveredState, RetainedState};
+use kanjo_replica::storage::restore::RecoveredState;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_transport::bus::BoxFuture;
 use kanjo_types::Hash;
@@ -57,10 +57,10 @@ pub async fn start(
     retained: Option<RetainedState>,
 ) -> Result<Arc<Member>, StartError> {
     let is_witness = settings.kind == MemberKind::Witness;
-    let Storage { log, certificates, checkpoints, state, history: (history, frontier) } =
-        storage::open(sim, me, disk, is_witness, retained)?;
-    let (tip, history) = (state.tip(), Arc::new(RwLock::new(history)));
-    let RecoveredState { ledger, trees, membership, last, bases, .. } = state;
+    let DataDirectory { log, certificates, store, state } =
+        storage::open(sim, me, disk, settings, retained)?;
+    let RecoveredState { storage, ledger, trees, history, membership, tip, last, .. } = state;
+    let (frontier, history) = (history.edge().clone(), Arc::new(RwLock::new(history)));
     let mut sentinel = Sentinel::open(sim, me, disk, settings)?;
     let marks = sentinel.stored_status()?.into();
     let (finality_in, finality_out) = unbounded_channel();
@@ -70,7 +70,7 @@ pub async fn start(
     let (manager_in, manager_out) = unbounded_channel();
     let (writer_in, writer_out) = unbounded_channel();
     let (batches_in, batches_out) = channel(STAGE_QUEUE);
-    let (checkpoints_in, checkpoints_out) = unbounded_channel();
+    let (flushes_in, flushes_out) = unbounded_channel();
     let (proposals_in, proposals_out) = unbounded_channel();
     let is_certified = !last.certificate.votes.is_empty();
     let released = is_certified.then(|| last.clone());
@@ -83,6 +83,8 @@ pub async fn start(
         byzantine: settings.byzantine,
         skew_ms: settings.skew_ms,
         disk: disk.clone(),
+        store,
+        storage,
         inboxes: Inboxes {
             finality: finality_in,
             sequencer: sequencer_in,
@@ -98,6 +100,7 @@ pub async fn start(
             trees,
             epoch: membership.epoch,
             last: last.clone(),
+            transactions: tip.transactions,
         }),
         tip: Mutex::new(tip),
         pending_headers: Mutex::default(),
@@ -124,16 +127,13 @@ pub async fn start(
         governors: kanjo_types::governors::Governors::default(),
         void,
     });
-    let finality = FinalityTask::new(member.clone(), proposals_in, checkpoints_in, rules);
-    let bases = Arc::new(bases);
+    let finality = FinalityTask::new(member.clone(), proposals_in, flushes_in, rules);
     spawn(finality.run(finality_out));
-    spawn(sequencer::run(member.clone(), sequencer_out, batches_in, bases.clone()));
+    spawn(sequencer::run(member.clone(), sequencer_out, batches_in));
     spawn(sealer::run(member.clone(), batches_out));
     spawn(block_verifier::run(member.clone(), verifier_out));
-    spawn(storage::write_checkpoints(member.clone(), checkpoints, bases, checkpoints_out));
-    if !is_witness {
-        spawn(storage::schedule_checkpoints(member.clone()));
-    }
+    spawn(storage::write_flushes(member.clone(), flushes_out));
+    spawn(storage::scrub(member.clone()));
     spawn(super::signer::run(member.clone(), sentinel, signer_out));
     spawn(
         CertificateWriter { member: member.clone(), log: certificates, entries: log.reader() }

@@ -1,62 +1,75 @@
-//! A member's data directory: runs the node's [rollback, recovery and
-//! checkpoints](kanjo_replica::storage) on the faulty disk.
+//! A member's data directory: runs the node's [flushes, rollback and
+//! recovery](kanjo_replica::storage) on the faulty disk.
 
+use super::Member;
 use super::start::has_bug;
-use super::{Member, SequencerMessage};
-use crate::context::{InjectedBug, SimContext, Writer};
+use super::state_store::FaultyStore;
+use crate::context::{InjectedBug, NodeSettings, SimContext, Writer};
 use crate::error::StartError;
-use crate::time::{monotonic, ms, sleep};
+use crate::time::{ms, sleep};
+use kanjo_cache::{Budget, StateStore, StoreError};
 use kanjo_consensus::entry::Entry;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::block::genesis_block;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_proof::merkle::{AppendTree, Frontier};
 use kanjo_proof::state::StateTree;
 use kanjo_replica::history::CertifiedEntry;
 use kanjo_replica::storage::blocks::{FinalBlocks, certified_block};
-use kanjo_replica::storage::checkpoint::{
-    CheckpointBases, InFlightToken, Load, PartitionCheckpoint, Scheduler,
+use kanjo_replica::storage::flush::FlushJob;
+use kanjo_replica::storage::restore::{
+    self, RecoveredState, Recovery, RestoreError, Source, Workers,
 };
-use kanjo_replica::storage::restore::{self, RecoveredState, RetainedState, Source, Workers};
 use kanjo_replica::storage::{Tip, layout};
 use kanjo_store::HeaderHash;
-use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::Disk;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_store::log::{BlockLog, LogOptions, LogReader};
+use kanjo_types::membership::MemberKind;
 use kanjo_types::stored::Block;
-use kanjo_types::{Genesis, Hash, codec};
+use kanjo_types::{Genesis, codec};
 use std::mem::replace;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 const SEGMENT_BYTES: u64 = 1 << 18;
-/// The checkpoint intervals that a starting member picks from, in milliseconds. Within a run they
-/// cover all partitions several times, once, or only a few of them.
-const CHECKPOINT_INTERVALS_MS: [u64; 4] = [500, 2_000, 10_000, 30_000];
+/// Delay before a failed flush is repeated.
+const FLUSH_RETRY: Duration = ms(200);
+/// Time in which the scrub reads the whole state store.
+const SCRUB_INTERVAL: Duration = ms(500);
 
 /// How often the members of a run used each way to keep and recover their state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StorageCounts {
-    /// Checkpoints written.
-    pub checkpoints: u64,
+    /// Flushes written.
+    pub flushes: u64,
+    /// Milliseconds for which a sequencer waited for a flush.
+    pub waits: u64,
     /// Rollbacks in memory.
     pub rollbacks: u64,
-    /// Recoveries that skipped the start of the log, because every partition had a checkpoint.
-    pub checkpoint_recoveries: u64,
+    /// Recoveries from the state store.
+    pub recoveries: u64,
+    /// Tasks that a failed read has ended.
+    pub failed_reads: u64,
+    /// Rebuilds of a damaged state store.
+    pub rebuilds: u64,
 }
 
 /// An opened data directory, and the state at its last certificate.
-pub(super) struct Storage {
+pub(super) struct DataDirectory {
     pub log: BlockLog,
     pub certificates: BlockLog,
-    pub checkpoints: CheckpointStore,
+    pub store: Arc<FaultyStore>,
     pub state: RecoveredState,
-    /// The hashes of all headers, as the sealer and the finality state machine need them.
-    pub history: (AppendTree, Frontier),
+}
+
+/// What a member keeps across a rollback.
+pub struct RetainedState {
+    state: restore::RetainedState,
+    store: Arc<FaultyStore>,
 }
 
 /// Recovery on the simulation's only thread.
@@ -105,48 +118,85 @@ impl FinalBlocks for Logs<'_> {
 
 /// Opens member `me`'s data directory, and rolls back `retained` or recovers from the disk.
 pub(super) fn open(
-    sim: &SimContext,
+    sim: &Arc<SimContext>,
     me: u16,
     disk: &FaultyDisk,
-    is_witness: bool,
-    mut retained: Option<RetainedState>,
-) -> Result<Storage, StartError> {
+    settings: NodeSettings,
+    retained: Option<RetainedState>,
+) -> Result<DataDirectory, StartError> {
     let (dir, chain) = (Path::new("/node"), sim.chain.0.0);
-    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let open_log = |path: PathBuf| {
         let options = LogOptions { segment_bytes: SEGMENT_BYTES, first_height: 0 };
-        BlockLog::open(disk.clone(), &path, chain, options).map(|(log, _)| log).map_err(unreadable)
+        let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+        BlockLog::open(disk, &path, chain, options).map(|(log, _)| log).map_err(unreadable)
     };
     let log = open_log(layout::log_path(dir))?;
     let certificates = open_log(layout::certificates_path(dir))?;
-    let checkpoints = CheckpointStore::open(disk.clone(), &layout::checkpoints_path(dir), chain);
-    let checkpoints = checkpoints.map_err(unreadable)?;
+    let retained = retained.filter(|it| it.state.ledger.backing().failure().is_none());
+    let (retained, store) = retained.map(|it| (it.state, it.store)).unzip();
+    let store = match store.inspect(|store| store.reattach(disk)) {
+        Some(store) => store,
+        None => {
+            let cache_bytes = sim.rng.pick(settings.cache_sizes).unwrap_or(usize::MAX);
+            Arc::new(FaultyStore::open(sim, me, disk, cache_bytes).map_err(StartError::Log)?)
+        }
+    };
     let (entries, end) = (log.next_height(), certificates.next_height());
     if entries < end {
         return Err(StartError::LogTooShort { entries, certificates: end });
     }
-    if let Some((evidence, height)) = restore::evidence_of_lost_blocks(end, &checkpoints, None) {
+    if let Some((evidence, height)) = restore::evidence_of_lost_blocks(end, store.height(), None) {
         return Err(StartError::AheadOfCertificates { evidence, height });
     }
     let blocks =
         Logs { genesis: &sim.genesis, log: log.reader(), certificates: certificates.reader() };
+    let state = recover(sim, (me, settings.kind), &blocks, &store, retained)?;
+    Ok(DataDirectory { log, certificates, store, state })
+}
+
+/// Recovers the state, and checks that no slower way was taken than the faults require.
+fn recover(
+    sim: &SimContext,
+    (me, kind): (u16, MemberKind),
+    blocks: &Logs<'_>,
+    store: &Arc<FaultyStore>,
+    mut retained: Option<restore::RetainedState>,
+) -> Result<RecoveredState, StartError> {
+    let (is_damaged, is_empty) = (store.is_damaged(), store.height().is_none());
     let stale = retained.take_if(|_| sim.injected_bug == Some(InjectedBug::NoRollback));
-    let mut state = if is_witness {
-        restore::restore_witness(&sim.genesis, &blocks, &checkpoints)
-    } else {
-        restore::restore_executor(&sim.genesis, &blocks, &checkpoints, retained, &OneThread)
-    }
-    .map_err(unreadable)?;
+    let recovery = Recovery {
+        genesis: &sim.genesis,
+        blocks,
+        first_height: 0,
+        store: store.clone(),
+        budget: Budget::of(store.cache_bytes),
+        base: &|| Ok(None),
+        workers: &OneThread,
+    };
+    let is_witness = kind == MemberKind::Witness;
+    let recovered = if is_witness { recovery.witness() } else { recovery.executor(retained) };
+    let mut state = recovered.map_err(|error| match error {
+        RestoreError::Store(error @ StoreError::Unavailable(_)) if is_damaged || is_empty => {
+            StartError::Rebuild(error)
+        }
+        error => unreadable(error),
+    })?;
     if let Some(stale) = stale {
+        state.storage = stale.ledger.backing().clone();
         (state.ledger, state.trees) = (stale.ledger, stale.trees);
     }
-    let height = state.last.header.height;
-    sim.trace.record(format!("n{me} recovers height {height}: {:?}", state.source));
-    match state.source {
+    let (height, source, bytes) = (state.tip.height, state.source, store.cache_bytes);
+    sim.trace.record(format!("n{me} recovers height {height}: {source:?}, cache of {bytes} bytes"));
+    match source {
         Source::Memory => sim.storage.lock().rollbacks += 1,
-        Source::Disk { redone_from: 0 } => {}
-        Source::Disk { .. } => sim.storage.lock().checkpoint_recoveries += 1,
-        // The node survives this, but no fault of the simulator excuses it.
+        Source::Store => sim.storage.lock().recoveries += 1,
+        Source::Rebuilt if is_damaged => sim.storage.lock().rebuilds += 1,
+        Source::Rebuilt if is_empty => {}
+        // The node survives these, but no fault of the simulator excuses them.
+        Source::Rebuilt => {
+            let text = format!("n{me}: an intact state store was rebuilt at height {height}");
+            sim.checker.report_violation(text);
+        }
         Source::Fallback(what) => {
             let text = format!("n{me}: {what} gave the wrong state root at height {height}");
             sim.checker.report_violation(text);
@@ -155,11 +205,7 @@ pub(super) fn open(
     if !is_witness {
         state.ledger.enable_undo(height);
     }
-    let mut frontier = Frontier::default();
-    let earlier = blocks.header_hashes(0..height)?.into_iter().map(Hash);
-    earlier.chain([state.last.header.hash()]).for_each(|hash| frontier.push(hash));
-    let history = (restore::restore_history(&blocks, &state.last).map_err(unreadable)?, frontier);
-    Ok(Storage { log, certificates, checkpoints, state, history })
+    Ok(state)
 }
 
 impl Member {
@@ -197,43 +243,66 @@ impl Member {
     pub(crate) fn retain_state(&self) -> RetainedState {
         let ledger = replace(&mut *self.ledger.write(), Ledger::new(&self.sim.genesis));
         let trees = replace(&mut self.sealer.lock().trees, StateTree::new());
-        RetainedState { ledger, trees, tip: self.tip() }
+        let state = restore::RetainedState { ledger, trees, tip: self.tip() };
+        RetainedState { state, store: self.store.clone() }
     }
-}
 
-/// Requests checkpoints until the member dies.
-pub(super) async fn schedule_checkpoints(member: Arc<Member>) {
-    let interval_ms = member.rng.pick(&CHECKPOINT_INTERVALS_MS).unwrap_or(500);
-    let mut scheduler = Scheduler::new(ms(interval_ms), monotonic());
-    while member.is_alive() {
-        let load = Load { final_height: member.tip().height, ..Load::default() };
-        if let Some(partition) = scheduler.poll(monotonic(), load) {
-            let request = SequencerMessage::Checkpoint(partition, InFlightToken::default());
-            let _ = member.inboxes.sequencer.send(request);
+    /// Runs `work`, which may read the state store. If that has failed, the member ends for a
+    /// restart, and this returns `None`.
+    pub(crate) fn guard<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+        if self.storage.failure().is_some() {
+            return None;
         }
-        sleep(scheduler.poll_interval()).await;
+        let failed_reads = self.store.failed_reads();
+        let result = self.storage.guard(work);
+        match &result {
+            Ok(_) if self.store.failed_reads() == failed_reads => {}
+            Ok(_) => self.sim.checker.report_violation_by(self, "ignores a failed read".to_owned()),
+            Err(failure) => {
+                self.sim.storage.lock().failed_reads += 1;
+                self.roll_back(&failure.to_string(), None);
+            }
+        }
+        result.ok()
     }
 }
 
-/// Writes checkpoints, each once the certificate of its height is on disk.
-pub(super) async fn write_checkpoints(
-    member: Arc<Member>,
-    store: CheckpointStore,
-    bases: Arc<CheckpointBases>,
-    mut checkpoints: UnboundedReceiver<PartitionCheckpoint>,
-) {
-    while let Some(checkpoint) = checkpoints.recv().await {
-        sleep(member.sim.disk_latency(member.me)).await;
+/// Finds damage that no look-up reads, until the member dies.
+pub(super) async fn scrub(member: Arc<Member>) {
+    while member.is_alive() {
+        if member.store.is_damaged() {
+            let failure = StoreError::damaged("found by the scrub");
+            member.storage.record(&failure);
+            return member.roll_back(&failure.to_string(), None);
+        }
+        sleep(SCRUB_INTERVAL).await;
+    }
+}
+
+/// Writes flushes, each once the certificate of its height is on disk.
+pub(super) async fn write_flushes(member: Arc<Member>, mut jobs: UnboundedReceiver<FlushJob>) {
+    while let Some(job) = jobs.recv().await.filter(|_| member.is_alive()) {
+        let mut flush = job.into_flush(&member.storage);
+        let height = flush.mark().map_or(0, |mark| mark.height);
         while member.is_alive()
-            && member.persisted_to.load(Ordering::Acquire) <= checkpoint.height
-            && !has_bug(&member, InjectedBug::CheckpointEarly)
+            && member.persisted_to.load(Ordering::Acquire) <= height
+            && !has_bug(&member, InjectedBug::FlushEarly)
         {
             sleep(ms(10)).await;
         }
-        if !member.is_alive() {
-            return;
+        // Begin the write, so that backpressure applies for as long as the disk takes.
+        drop(member.store.while_busy(|| flush.write()));
+        member.await_disk(Writer::State).await;
+        while member.is_alive() && member.storage.failure().is_none() {
+            match flush.write() {
+                Ok(()) => {
+                    member.log(format!("flushed {height}"));
+                    member.sim.storage.lock().flushes += 1;
+                    break;
+                }
+                Err(error) => member.log(format!("cannot flush {height}: {error}")),
+            }
+            sleep(FLUSH_RETRY).await;
         }
-        let is_written = checkpoint.write(&store, &bases);
-        member.sim.storage.lock().checkpoints += u64::from(is_written);
     }
 }

@@ -24,3 +24,8 @@ fn a_leader_that_is_not_heard_is_replaced_within_a_second() {
 fn a_leader_whose_log_hangs_is_replaced_within_three_seconds() {
     assert_replaced_within(Isolation::HungLog, 1, 3_000);
 }
+
+#[test]
+fn a_leader_that_waits_for_a_hung_flush_is_replaced_within_four_seconds() {
+    assert_replaced_within(Isolation::HungStateStore, 1, 4_000);
+}

@@ -1,6 +1,7 @@
 //! Simulator tests: correct builds satisfy the invariants, injected bugs are detected, and seeds
 //! replay deterministically.
 
+use kanjo_sim::member::StorageCounts;
 use kanjo_sim::net::WindowCounts;
 use kanjo_sim::{InjectedBug, Options, Report, simulate};
 use std::collections::BTreeMap;
@@ -36,12 +37,27 @@ fn show(report: &Report) -> String {
     format!("seed {}: {:?}\n  {:?}\n  {tail}", report.seed, report.violations, report.plan)
 }
 
+/// Asserts that the runs together took each way to keep and recover a state at least `times` times,
+/// and each of those that need a damaged store `damaged` times.
+fn assert_storage_is_covered(runs: &[StorageCounts], times: u64, damaged: u64) {
+    let sum = |count: fn(&StorageCounts) -> u64| runs.iter().map(count).sum::<u64>();
+    for (what, count, least) in [
+        ("flushes", sum(|it| it.flushes), times),
+        ("waits for a flush", sum(|it| it.waits), times),
+        ("recoveries from the state store", sum(|it| it.recoveries), times),
+        ("failed reads", sum(|it| it.failed_reads), damaged),
+        ("rebuilds of a damaged state store", sum(|it| it.rebuilds), damaged),
+    ] {
+        assert!(count >= least, "only {count} {what}");
+    }
+}
+
 #[test]
 fn invariants_hold_for_all_seeds() {
     // The default seeds run unoptimised, so they are short, and few of them have an outage.
     let is_short = seeds() <= SEEDS;
     let options = Options { faults_ms: is_short.then_some(2_000), ..Options::default() };
-    let (mut acknowledged, mut rollbacks, mut recoveries, mut joins) = (0, 0, 0, 0);
+    let (mut acknowledged, mut rollbacks, mut joins, mut storage) = (0, 0, 0, Vec::new());
     let mut operations = BTreeMap::<String, u64>::new();
     let mut window_faults = [0; 4];
     let seeds = seeds();
@@ -59,7 +75,7 @@ fn invariants_hold_for_all_seeds() {
         let faults = [lost_requests, lost_responses, duplicated, reordered];
         window_faults.iter_mut().zip(faults).for_each(|(sum, count)| *sum += count);
         rollbacks += report.storage.rollbacks;
-        recoveries += report.storage.checkpoint_recoveries;
+        storage.push(report.storage);
     }
     assert!(acknowledged > seeds * 20, "{acknowledged}");
     println!("{operations:?}, {window_faults:?}");
@@ -71,7 +87,7 @@ fn invariants_hold_for_all_seeds() {
     assert!(!window_faults.contains(&0), "{window_faults:?} faults among pipelined appends");
     assert!(joins >= seeds / 18, "only {joins} joins of sub-chains");
     assert!(rollbacks >= seeds / 18, "only {rollbacks} rollbacks in memory");
-    assert!(recoveries >= seeds / 18, "only {recoveries} recoveries from checkpoints");
+    assert_storage_is_covered(&storage, seeds / 18, seeds / 100);
 }
 
 #[test]
@@ -132,12 +148,25 @@ fn acknowledging_before_the_certificate_is_detected() {
 
 #[test]
 fn a_missing_rollback_is_detected() {
-    assert_detected(InjectedBug::NoRollback, 24..44, "state differs from the header it released");
+    assert_detected(InjectedBug::NoRollback, 26..46, "state differs from the header it released");
 }
 
 #[test]
-fn a_checkpoint_ahead_of_the_certificates_is_detected() {
-    assert_detected(InjectedBug::CheckpointEarly, 0..8, "is ahead of the certificates");
+fn a_flush_ahead_of_the_certificates_is_detected() {
+    assert_detected(InjectedBug::FlushEarly, 0..8, "is ahead of the certificates");
+}
+
+#[test]
+fn state_stores_survive_crashes_damage_and_full_disks() {
+    let (bug, faults_ms) = (Some(InjectedBug::FlushEarly), Some(3_000));
+    let options = Options { injected_bug: bug, faults_ms, is_control: true, ..Options::default() };
+    let run = |seed| {
+        let report = simulate(seed, options);
+        assert!(report.violations.is_empty(), "{}", show(&report));
+        report.storage
+    };
+    let runs: Vec<_> = (0..seeds().div_ceil(6)).map(run).collect();
+    assert_storage_is_covered(&runs, seeds() / 18, seeds() / 18);
 }
 
 #[test]
