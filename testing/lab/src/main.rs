@@ -8,6 +8,7 @@
 
 mod bench;
 mod drill;
+mod svg;
 
 use clap::{Parser, Subcommand};
 use kanjo_cli_kit::allocator::{self, Allocator};

@@ -151,9 +151,6 @@ pub struct Workload {
     pub valid_for: Duration,
     /// Workload parameters.
     pub config: WorkloadConfig,
-    /// Number of completed rounds. After the first, accounts already exist and setup refunds them
-    /// from the receivers.
-    pub round: u64,
     operator: SecretKey,
     operator_id: UserId,
 }
@@ -177,7 +174,6 @@ impl Workload {
             chain: genesis.chain_id(),
             valid_for: valid_for(genesis),
             config,
-            round: 0,
             operator,
             operator_id,
         })
@@ -222,11 +218,15 @@ impl Workload {
     /// Generates the chunk at `position`. Account n (counted from 1) is funded with n base units
     /// per payment, and pays n to receiver n mod `receivers`.
     pub fn chunk(&self, position: u64, with_payments: bool) -> CliResult<Chunk> {
+        self.chunk_from(position * self.config.chunk_size() + 1, with_payments)
+    }
+
+    /// Generates the chunk that starts with the account `first`.
+    pub fn chunk_from(&self, first: u64, with_payments: bool) -> CliResult<Chunk> {
         let size = self.config.chunk_size();
-        let first = position * size + 1;
         let last = (first + size - 1).min(self.config.accounts);
         if self.config.batch_size.is_some() {
-            return Ok(self.batch_chunk(position, first, last, with_payments));
+            return Ok(self.batch_chunk(first, last, with_payments));
         }
         let accounts = last + 1 - first;
         let mut operations = Vec::with_capacity(3 * size as usize);
@@ -241,13 +241,9 @@ impl Workload {
             let (key, user, wallet) = self.payer(number)?;
             let access = Access::Single(key.public());
             let amount = self.balance(number);
-            if self.round == 0 {
-                operations.push(Operation::CreateUser { access, number: 0 });
-                operations.push(Operation::CreateWallet { owner: user, number: 0 });
-                operations.push(Operation::Issue { token: TOKEN, to: wallet, amount });
-            } else {
-                operations.push(self.refund(wallet, number));
-            }
+            operations.push(Operation::CreateUser { access, number: 0 });
+            operations.push(Operation::CreateWallet { owner: user, number: 0 });
+            operations.push(Operation::Issue { token: TOKEN, to: wallet, amount });
             if with_payments && number <= self.config.payments {
                 payers.push((number, key, user, wallet));
             }
@@ -258,12 +254,12 @@ impl Workload {
                 let draft = TransactionBuilder::new(self.chain, *user)
                     .operation(operation)
                     .valid_for(self.valid_for);
-                let salt = (self.round << 48) + time * self.config.accounts + number;
+                let salt = time * self.config.accounts + number;
                 let signed = draft.body_with_salt(salt).sign(key);
                 append(&mut payments, &codec::to_bytes(&signed), 1, per_request);
             }
         }
-        let setup = self.setup(&operations, (self.round << 48) + position);
+        let setup = self.setup(&operations, first);
         Ok(Chunk { setup, payments, accounts })
     }
 
@@ -274,6 +270,23 @@ impl Workload {
         Ok((key, user, WalletId::derive(self.chain, user, 0)))
     }
 
+    /// Returns the wallet of account `number`, with or without batching.
+    pub fn wallet(&self, number: u64) -> CliResult<WalletId> {
+        match self.config.batch_size {
+            Some(_) => Ok(self.account(number)),
+            None => self.payer(number).map(|(_, _, wallet)| wallet),
+        }
+    }
+
+    /// Returns the key and user that sign for account `number`, and its wallet, with or without
+    /// batching.
+    pub fn owner(&self, number: u64) -> CliResult<(SecretKey, UserId, WalletId)> {
+        match self.config.batch_size {
+            Some(_) => Ok((operator()?, self.operator_id, self.account(number))),
+            None => self.payer(number),
+        }
+    }
+
     /// Returns the initial balance of an account.
     pub fn balance(&self, number: u64) -> Amount {
         Amount(u128::from(number) * u128::from(self.config.times))
@@ -281,21 +294,11 @@ impl Workload {
 
     /// Returns one payment of an account: its balance divided by `times`.
     fn payment(&self, account: WalletId, number: u64) -> Operation {
-        self.transfer(account, self.receiver(number), Amount(u128::from(number)))
-    }
-
-    /// Returns the transfer that refunds everything an account paid.
-    fn refund(&self, account: WalletId, number: u64) -> Operation {
-        self.transfer(self.receiver(number), account, self.balance(number))
-    }
-
-    fn transfer(&self, from: WalletId, to: WalletId, amount: Amount) -> Operation {
-        let reference = String::new();
-        Operation::Transfer { token: TOKEN, from, to, amount, reference }
+        transfer(account, self.receiver(number), Amount(u128::from(number)))
     }
 
     /// Generates a chunk in batch mode, where accounts are wallets of the operator.
-    fn batch_chunk(&self, position: u64, first: u64, last: u64, with_payments: bool) -> Chunk {
+    fn batch_chunk(&self, first: u64, last: u64, with_payments: bool) -> Chunk {
         let legs = self.config.batch_size.unwrap_or(1).max(1);
         let mut operations = Vec::new();
         let mut batch = Vec::new();
@@ -304,12 +307,8 @@ impl Workload {
             let wallet_number = FIRST_ACCOUNT_NUMBER + number;
             let wallet = self.account(number);
             let (owner, amount) = (self.operator_id, self.balance(number));
-            if self.round == 0 {
-                operations.push(Operation::CreateWallet { owner, number: wallet_number });
-                operations.push(Operation::Issue { token: TOKEN, to: wallet, amount });
-            } else {
-                operations.push(self.refund(wallet, number));
-            }
+            operations.push(Operation::CreateWallet { owner, number: wallet_number });
+            operations.push(Operation::Issue { token: TOKEN, to: wallet, amount });
             let pays = with_payments && number <= self.config.payments;
             if pays {
                 batch.push(self.payment(wallet, number));
@@ -323,15 +322,20 @@ impl Workload {
                 for time in 0..self.config.times {
                     let salt = (1 << 40) + time * self.config.accounts + number;
                     let draft = draft.clone();
-                    let signed = draft.body_with_salt((self.round << 48) + salt);
+                    let signed = draft.body_with_salt(salt);
                     let signed = codec::to_bytes(&signed.sign(&self.operator));
                     append(&mut payments, &signed, count, self.config.payments_per_request);
                 }
             }
         }
-        let setup = self.setup(&operations, (self.round << 48) + position);
+        let setup = self.setup(&operations, first);
         Chunk { setup, payments, accounts: last + 1 - first }
     }
+}
+
+/// Returns a transfer of [`TOKEN`] without a reference.
+pub fn transfer(from: WalletId, to: WalletId, amount: Amount) -> Operation {
+    Operation::Transfer { token: TOKEN, from, to, amount, reference: String::new() }
 }
 
 /// Appends a transaction to the last request, or starts a new request if that would exceed

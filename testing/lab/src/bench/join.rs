@@ -33,7 +33,7 @@ const COMPACTION_QUIET: Duration = Duration::from_secs(2);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The directories that a lost disk takes with it.
 const LOST: [&str; 7] =
-    ["log", "certificates", "snapshots", "checkpoints", "index", "engine", "watermark"];
+    ["log", "certificates", "snapshots", "state", "index", "engine", "watermark"];
 
 /// Options of `kanjo bench join`.
 #[derive(Debug, Args)]

@@ -5,6 +5,7 @@ use kanjo_cli_kit::output::format;
 use kanjo_cli_kit::process::Process;
 use kanjo_client::Client;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 /// A node's metrics at one point in time.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -19,8 +20,14 @@ pub struct MetricsSample {
     pub blocks: f64,
     /// Resident memory in bytes.
     pub rss_bytes: u64,
-    /// Height up to which checkpoints cover all state.
-    pub checkpointed: u64,
+    /// Height that the state store holds.
+    pub flushed: u64,
+    /// Reads that the cache passed to the state store, if the node reports them.
+    pub state_reads: Option<u64>,
+    /// Size of the state store in bytes, if the node reports it.
+    pub state_store_bytes: Option<u64>,
+    /// Number of final blocks that are not indexed yet.
+    pub index_lag: u64,
     /// Whether the node leads a cluster.
     pub is_leader: bool,
 }
@@ -72,7 +79,10 @@ fn parse(text: &str) -> MetricsSample {
             "kanjo_log_bytes_total" => measure.log_bytes = value,
             "kanjo_is_leader" => measure.is_leader = value > 0.0,
             "kanjo_blocks_total" => measure.blocks = value,
-            "kanjo_checkpointed_height" => measure.checkpointed = value as u64,
+            "kanjo_flushed_height" => measure.flushed = value as u64,
+            "kanjo_state_reads_total" => measure.state_reads = Some(value as u64),
+            "kanjo_state_store_bytes" => measure.state_store_bytes = Some(value as u64),
+            "kanjo_index_lag_blocks" => measure.index_lag = value as u64,
             "process_resident_memory_bytes" => measure.rss_bytes = value as u64,
             _ => {
                 let stage = name
@@ -98,6 +108,15 @@ pub fn process_cpu(id: u32) -> f64 {
     let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
     let ticks = after_name.split(' ').skip(11).take(2).filter_map(|text| text.parse::<u64>().ok());
     format::ticks_to_seconds(ticks.sum())
+}
+
+/// Returns the resident memory of process `id` that no file backs, in bytes, read from `/proc`.
+pub fn anonymous_memory(id: u32) -> CliResult<u64> {
+    let path = PathBuf::from(format!("/proc/{id}/status"));
+    let status = std::fs::read_to_string(&path).map_err(|error| CliError::file(&path, error))?;
+    let field = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"));
+    let kib = field.and_then(|text| text.trim().parse::<u64>().ok());
+    kib.map(|kib| kib << 10).ok_or_else(|| CliError::new("bench", format!("process {id} ended")))
 }
 
 #[cfg(test)]

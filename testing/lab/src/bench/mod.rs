@@ -59,12 +59,14 @@ pub enum BenchCommand {
         process and, with gateways, a projection to separate machines. Afterwards the balances\n\
         are checked.")]
     Apps(apps::AppsArgs),
-    /// Measure payment cost and restart time as accounts and history grow.
-    #[command(after_help = "Example:\n  kanjo bench growth\n  \
-        kanjo bench growth --accounts 10000,1000000 --payments 10000000,50000000 --json\n\n\
-        Each account count gets a new ledger in which all accounts pay. The largest ledger\n\
-        continues until it holds the requested numbers of payments. The node is restarted\n\
-        after each measurement.")]
+    /// Measure the rate, memory and start time of one node as its ledger outgrows the cache.
+    #[command(after_help = "Example:\n  kanjo bench growth --plot growth.svg\n  \
+        kanjo bench growth --accounts 1000000,10800000 --cache-mib 1024 --json\n  \
+        kanjo bench growth --accounts 100000,100000,100000 --orders 3000000\n  \
+        kanjo bench growth --accounts 10000,1000000 --batch 8000 --orders 0\n\n\
+        One ledger grows through the sizes. At each, random accounts pay each other, 1,000\n\
+        payments per request: first plain payments, then orders, which have an external id and an\n\
+        idempotency key. Then the node is restarted, and balances are checked.")]
     Growth(growth::GrowthArgs),
     /// Measure how long a wiped member takes to join, as history grows and the accounts do not.
     #[command(after_help = "Example:\n  kanjo bench join\n  \

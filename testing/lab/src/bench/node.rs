@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// Timeout for a start, which loads the whole state, and for a stop, which checkpoints it.
+/// Timeout for a start, which may rebuild the state, and for a stop, which flushes it.
 pub const TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Starts a node on the data directory `data` and a free loopback port, and waits until it listens.

@@ -38,9 +38,7 @@ pub fn run(
     file: Option<&Path>,
     bar: &ProgressBar,
 ) -> CliResult<PreparedPayments> {
-    if bench.round == 0 {
-        submit(client, &bench.receivers())?;
-    }
+    submit(client, &bench.receivers())?;
     let cached = file.map(|path| PaymentFile::open(path, bench)).transpose()?.flatten();
     let writer = match (file, &cached) {
         (Some(path), None) => Some(Writer::create(path, bench)?),
@@ -73,10 +71,22 @@ pub fn run(
 
 /// Creates all accounts without signing any payments.
 pub fn accounts(bench: &Workload, client: &Client, bar: &ProgressBar) -> CliResult {
-    let count =
-        usize::try_from(bench.config.chunk_count()).map_err(|e| CliError::new("bench", e))?;
-    let results = on_all_cores(count, |position| {
-        let Chunk { setup, accounts, .. } = bench.chunk(position as u64, false)?;
+    accounts_after(0, bench, client, bar)
+}
+
+/// Works like [`accounts`] on a ledger that already has the first `existing` accounts.
+pub fn accounts_after(
+    existing: u64,
+    bench: &Workload,
+    client: &Client,
+    bar: &ProgressBar,
+) -> CliResult {
+    let size = bench.config.chunk_size();
+    let count = bench.config.accounts.saturating_sub(existing).div_ceil(size);
+    let count = usize::try_from(count).map_err(|e| CliError::new("bench", e))?;
+    let results = on_threads(IN_FLIGHT_PER_CORE * cores(), count, |position| {
+        let first = existing + position as u64 * size + 1;
+        let Chunk { setup, accounts, .. } = bench.chunk_from(first, false)?;
         submit(client, &setup)?;
         bar.inc(accounts);
         Ok(())

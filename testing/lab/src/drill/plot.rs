@@ -1,72 +1,10 @@
 //! SVG pictures: charts of a run, with events as vertical lines, and maps of partitions.
 
 use super::recorder::{Event, SecondStats};
+use crate::svg::{GAP, LEFT, PANEL_HEIGHT, PANEL_WIDTH, canvas, panel};
 use kanjo_api::cluster::ShardsView;
-use kanjo_cli_kit::output::text::grouped;
 use kanjo_types::record::PARTITIONS;
 use std::fmt::Write as _;
-
-/// Width and height of a panel's plot area, in pixels.
-const PANEL_WIDTH: u64 = 840;
-const PANEL_HEIGHT: u64 = 170;
-/// Left margin for the axis labels.
-const LEFT: u64 = 80;
-/// Margin above the first panel and between the two.
-const GAP: u64 = 46;
-const STYLE: &str = "text{font:12px sans-serif;fill:#444}.t{font-weight:bold;fill:#111}\
-    .g{stroke:#ddd}.e{stroke:#c33;stroke-dasharray:4 3}.e+text{fill:#c33}\
-    polyline{fill:none;stroke:#2266aa;stroke-width:1.5}";
-
-/// Rounds up to 1, 2 or 5 times a power of ten.
-fn round_up(number: u64) -> u64 {
-    let mut power = 1;
-    loop {
-        for factor in [1, 2, 5] {
-            if factor * power >= number {
-                return factor * power;
-            }
-        }
-        power *= 10;
-    }
-}
-
-/// Draws one panel. `last` is the second at its right edge.
-fn panel(out: &mut String, title: &str, top: u64, last: u64, values: &[u64]) {
-    // The label of the middle line must be an integer.
-    let axis_max = round_up(values.iter().copied().max().unwrap_or(1)).next_multiple_of(2);
-    // Writing to a `String` cannot fail.
-    let _ = write!(out, "<text class=\"t\" x=\"{LEFT}\" y=\"{}\">{title}</text>", top - 8);
-    for part in 0..=2 {
-        let y = top + PANEL_HEIGHT - PANEL_HEIGHT * part / 2;
-        let _ = write!(
-            out,
-            "<line class=\"g\" x1=\"{LEFT}\" y1=\"{y}\" x2=\"{}\" y2=\"{y}\"/>\
-             <text x=\"{}\" y=\"{}\" text-anchor=\"end\">{}</text>",
-            LEFT + PANEL_WIDTH,
-            LEFT - 8,
-            y + 4,
-            grouped(axis_max * part / 2)
-        );
-    }
-    let points = (0u64..).zip(values).map(|(at, value)| {
-        format!(
-            "{},{}",
-            LEFT + PANEL_WIDTH * at / last,
-            top + PANEL_HEIGHT - PANEL_HEIGHT * value / axis_max
-        )
-    });
-    let _ = write!(out, "<polyline points=\"{}\"/>", points.collect::<Vec<_>>().join(" "));
-}
-
-/// Opens a picture with a white background.
-fn canvas(title: &str, height: u64) -> String {
-    let width = LEFT + PANEL_WIDTH + 20;
-    format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"img\" \
-         aria-label=\"{title}\"><style>{STYLE}</style>\
-         <rect width=\"{width}\" height=\"{height}\" fill=\"#fff\"/>"
-    )
-}
 
 /// Renders one row of partitions per node, and highlights those that it lacked in `previous`.
 pub fn placement(view: &ShardsView, previous: Option<&ShardsView>) -> String {
@@ -148,7 +86,6 @@ mod tests {
 
     #[test]
     fn a_run_is_drawn_to_the_edges_of_its_panels() {
-        assert_eq!([1, 3, 11, 4_200, 5_000].map(round_up), [1, 5, 20, 5_000, 5_000]);
         let seconds = [0, 20_000, 10_000].map(|payments| SecondStats { payments, p99_us: 3_000 });
         let events =
             [Event { at: Duration::from_secs(1), description: "a node stopped".to_owned() }];

@@ -27,8 +27,8 @@ pub struct PassResult {
     pub planned: bool,
     /// Time taken to create accounts and sign payments.
     pub setup: Duration,
-    /// Whether payments started only after the accounts were checkpointed.
-    pub waited_for_checkpoints: bool,
+    /// Whether payments started only after the accounts were flushed to the state store.
+    pub waited_for_flush: bool,
     /// Counts and latencies from the load generator.
     pub outcome: Outcome,
     /// Timeline of the two-node outage.
@@ -313,7 +313,7 @@ impl PassResult {
     /// Appends the pass's section: its chart, its events and the table of blocks.
     fn section(&self, picture: &str, out: &mut String) {
         let (title, setup) = (self.title(), self.setup.as_secs());
-        let copies = if self.waited_for_checkpoints { " and checkpointed," } else { "" };
+        let copies = if self.waited_for_flush { " and flushed," } else { "" };
         let _ = write!(
             out,
             "\n## {title}\n\n\

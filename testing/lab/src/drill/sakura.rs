@@ -51,12 +51,12 @@ const BLOCKS_SHOWN: usize = 10;
 /// Timeouts for a killed member to be ejected from the quorum, and for it to recover.
 const EJECTION_TIMEOUT: Duration = Duration::from_secs(120);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(1_800);
-/// Timeout for the accounts to be checkpointed.
-const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(1_800);
+/// Timeout for the accounts to be flushed to the state store.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// Request timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Disk bytes per account and its payment, summed over all members: logs, two checkpoints, the
+/// Disk bytes per account and its payment, summed over all members: logs, the state store, the
 /// index and the signed-payment file. Measured and rounded up.
 const DISK_BYTES_PER_ACCOUNT: u64 = 6_600;
 
@@ -200,9 +200,9 @@ impl PassRunner<'_> {
         let prepared = prepare::run(&bench, &first, file.as_deref(), &progress);
         progress.finish_and_clear();
         let requests = prepared?.requests;
-        let waited_for_checkpoints = !planned && file.is_some();
-        if waited_for_checkpoints {
-            wait_for_checkpoints(ctx, &members, &first)?;
+        let waited_for_flush = !planned && file.is_some();
+        if waited_for_flush {
+            wait_for_flush(ctx, &members, &first)?;
         }
         let setup = start.elapsed();
         print_above_bar(
@@ -229,7 +229,7 @@ impl PassRunner<'_> {
         Ok(PassResult {
             planned,
             setup,
-            waited_for_checkpoints,
+            waited_for_flush,
             outcome,
             outage,
             seconds,
@@ -348,24 +348,23 @@ impl PassRunner<'_> {
     }
 }
 
-/// Waits until every executor has checkpointed the accounts, as in a ledger whose accounts are more
+/// Waits until every executor has flushed the accounts, as in a ledger whose accounts are more
 /// than a few minutes old. Otherwise a killed node would have to redo millions of account
 /// creations.
-fn wait_for_checkpoints(ctx: &Context, members: &TestCluster, first: &Client) -> CliResult {
+fn wait_for_flush(ctx: &Context, members: &TestCluster, first: &Client) -> CliResult {
     let height = first.status()?.height;
-    let waited = bar(ctx, "Checkpoints", height);
+    let waited = bar(ctx, "Flush", height);
     let clients = members.executors();
-    let is_checkpointed = wait_until(CHECKPOINT_TIMEOUT, || {
-        let held = clients
-            .iter()
-            .map(|client| MetricsSample::fetch(client).map_or(0, |it| it.checkpointed));
+    let is_flushed = wait_until(FLUSH_TIMEOUT, || {
+        let held =
+            clients.iter().map(|client| MetricsSample::fetch(client).map_or(0, |it| it.flushed));
         let held = held.min().unwrap_or(0);
         waited.set_position(held);
         held >= height
     });
     waited.finish_and_clear();
-    let message = "the accounts were not checkpointed within 30 minutes";
-    if is_checkpointed { Ok(()) } else { Err(CliError::new("checkpoint", message)) }
+    let message = "the accounts were not flushed within 30 minutes";
+    if is_flushed { Ok(()) } else { Err(CliError::new("flush", message)) }
 }
 
 /// Timeline of the outage. Points in time are measured from the first payment.

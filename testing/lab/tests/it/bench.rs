@@ -63,6 +63,26 @@ fn the_cost_of_single_payments_is_compared_with_batches_and_projected() {
     assert_eq!(column(&json["projection"]["rates"], "gateways"), json!([1, 2, 4]));
 }
 
+/// The benchmark fails unless every payment succeeds and the balances are right after each restart.
+#[test]
+fn the_growth_benchmark_grows_one_ledger_and_plots_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let run = |args: &str| bench(dir.path(), &args.split(' ').collect::<Vec<_>>());
+    let json = run("growth --accounts 20,60 --payments 40 --cache-mib 1 --plot growth.svg");
+    assert_eq!(column(&json["sizes"], "payments_total"), json!([90, 180]), "{json:#}");
+    // The node started with an empty cache before the second size.
+    let second = &json["sizes"][1];
+    for pointer in ["/plain/store_reads", "/state_store_bytes", "/peak_memory_bytes"] {
+        assert!(second.pointer(pointer).and_then(Value::as_f64) > Some(0.0), "{json:#}");
+    }
+    let chart = std::fs::read_to_string(dir.path().join("growth.svg")).expect("a chart");
+    assert_eq!(chart.matches("<polyline").count(), 4, "{chart}");
+    assert!(chart.contains(">60 accounts<"), "{chart}");
+
+    let json = run("growth --accounts 30 --payments 40 --orders 3 --batch 7 --cache-mib 0");
+    assert_eq!(column(&json["sizes"], "payments_total"), json!([53]), "{json:#}");
+}
+
 /// The benchmark fails unless the rotation finishes and every payment succeeds.
 #[test]
 fn the_rotation_benchmark_rotates_every_customer() {

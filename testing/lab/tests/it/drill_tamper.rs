@@ -42,7 +42,7 @@ fn no_change_of_files_blocks_or_proofs_goes_unnoticed() {
         "log, sealed segment",
         "log, active segment",
         "log, segment sidecar",
-        "checkpoints",
+        "state store",
         "index",
     ] {
         assert!(files.contains(file), "{file} is not among {files:?}");

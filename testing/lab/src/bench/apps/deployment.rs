@@ -182,7 +182,7 @@ impl Deployment {
 
 impl Drop for Deployment {
     fn drop(&mut self) {
-        // The data is thrown away, so no node needs to hand over or to write a checkpoint.
+        // The data is thrown away, so no node needs to hand over or to flush its state.
         self.gateways.iter_mut().for_each(Process::kill);
         self.nodes.iter_mut().for_each(|node| node.process.kill());
     }

@@ -7,7 +7,7 @@ mod loads;
 pub mod manager;
 pub mod payments;
 mod report;
-mod usage;
+pub mod usage;
 
 use super::count;
 use clap::{Args, ValueEnum as _};

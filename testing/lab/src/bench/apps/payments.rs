@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Account n starts with n times this balance, which no run can spend.
-const BALANCE_UNIT: u64 = 1 << 32;
+pub const BALANCE_UNIT: u64 = 1 << 32;
 /// Number of accounts whose balance is checked.
 const CHECKED_MAX: usize = 1_000;
 
@@ -54,7 +54,7 @@ impl Order {
     }
 
     /// Adds the ids to a transaction whose first operation is the payment.
-    fn identify(&self, builder: TransactionBuilder) -> TransactionBuilder {
+    pub fn identify(&self, builder: TransactionBuilder) -> TransactionBuilder {
         builder.idempotency_key(&self.idempotency_key).operation(Operation::Label {
             target: LabelTarget::Operation(0),
             external_id: Some(self.external_id.clone()),
@@ -126,13 +126,7 @@ impl RandomPayments {
             on_all_cores(count, |index| {
                 let (payer, payee) =
                     (&self.accounts[pairs[index].0], &self.accounts[pairs[index].1]);
-                let transfer = Operation::Transfer {
-                    token: accounts::TOKEN,
-                    from: payer.wallet,
-                    to: payee.wallet,
-                    amount: Amount(1),
-                    reference: String::new(),
-                };
+                let transfer = accounts::transfer(payer.wallet, payee.wallet, Amount(1));
                 let mut builder =
                     TransactionBuilder::new(self.chain, payer.user).operation(transfer);
                 if let Some(order) = orders.get(index) {

@@ -86,7 +86,7 @@ impl ShardsArgs {
         vec![
             "--sub-chains=4".to_owned(),
             "--segment-bytes=1048576".to_owned(),
-            "--checkpoint-interval-s=5".to_owned(),
+            "--flush-interval-s=5".to_owned(),
             format!("--snapshot-interval={}", 5 * self.rate),
             format!("--split-rate={}", self.rate / SPLIT_DIVISOR),
         ]

@@ -3,6 +3,7 @@
 use super::image::Image;
 use super::world::SEGMENT_BYTES;
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_proof::Subtrees as _;
 use kanjo_proof::{AppendTree, merkle};
 use kanjo_store::BlockRef;
 use kanjo_store::disk::RealDisk;

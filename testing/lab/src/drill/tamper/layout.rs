@@ -49,8 +49,8 @@ const SEALED: &str = "log, sealed segment";
 const ACTIVE: &str = "log, active segment";
 const SIDECAR: &str = "log, segment sidecar";
 const PREALLOCATED: &str = "log, preallocated segment";
-const CHECKPOINTS: &str = "checkpoints";
-const INDEX: &str = "index";
+/// The directory and the kind of each embedded store.
+const STORES: [(&str, &str); 2] = [("state", "state store"), ("index", "index")];
 
 /// Returns every kind of field in a node's files.
 pub fn fields(image: &Image, chain: ChainId) -> Vec<Field> {
@@ -78,14 +78,8 @@ pub fn fields(image: &Image, chain: ChainId) -> Vec<Field> {
     for at in select(image, "log", "tmp") {
         fields.add(PREALLOCATED, "blank space", at, 0..length(image, at));
     }
-    let checkpoints = select(image, "checkpoints", "ckpt");
-    for (number, at) in checkpoints.iter().enumerate() {
-        let next = checkpoints.get(number + 1);
-        let is_newest = partition(image, Some(at)) != partition(image, next);
-        checkpoint(&mut fields, *at, image, is_newest);
-    }
     for (at, stored) in image.files.iter().enumerate() {
-        index_file(&mut fields, at, stored);
+        store_file(&mut fields, at, stored);
     }
     fields.0
 }
@@ -100,12 +94,6 @@ fn select(image: &Image, below: &str, extension: &str) -> Vec<usize> {
 
 fn length(image: &Image, at: usize) -> u64 {
     image.files.get(at).map_or(0, |stored| stored.length)
-}
-
-/// Returns the partition prefix of a checkpoint's file name, such as `p00007` for `p00007-….ckpt`.
-fn partition(image: &Image, at: Option<&usize>) -> Option<String> {
-    let name = image.files.get(*at?)?.path.file_name()?.to_str()?;
-    Some(name.split_once('-')?.0.to_owned())
 }
 
 fn segment(fields: &mut Fields, kind: &str, at: usize, image: &Image, chain: ChainId) {
@@ -187,36 +175,16 @@ fn sidecar(fields: &mut Fields, at: usize, image: &Image) {
     }
 }
 
-fn checkpoint(fields: &mut Fields, at: usize, image: &Image, is_newest: bool) {
-    let length = length(image, at);
-    if !is_newest {
-        fields.add(CHECKPOINTS, "any byte of the second-newest checkpoint", at, 0..length);
-        return;
-    }
-    let (payload, sum) = (length.saturating_sub(40), length.saturating_sub(32));
-    for (name, range) in [
-        ("magic, format version, partition", 0..12),
-        ("reserved", 12..16),
-        ("chain id", 16..48),
-        ("height", 48..56),
-        ("balances and other rows", 56..payload),
-        ("length", payload..sum),
-        ("checksum", sum..length),
-    ] {
-        fields.add(CHECKPOINTS, name, at, range);
-    }
-}
-
-/// Adds an index file. The index has its own format, so its files are distinguished only by name.
-/// Unexpected files elsewhere are included as well.
-fn index_file(fields: &mut Fields, at: usize, stored: &ImageFile) {
-    let known = ["genesis.json", "vote.key", "log", "checkpoints"];
+/// Adds a file of the state store or of the index. Those have their library's format, so their
+/// files are distinguished only by name. Unexpected files elsewhere are included as well.
+fn store_file(fields: &mut Fields, at: usize, stored: &ImageFile) {
+    let known = ["genesis.json", "vote.key", "log"];
     if known.iter().any(|known| stored.path.starts_with(known)) {
         return;
     }
-    let is_index = stored.path.starts_with(INDEX);
-    let kind = if is_index { INDEX } else { "other files" };
-    let name = label(stored.path.strip_prefix(INDEX).unwrap_or(&stored.path));
+    let within = |(dir, kind)| Some((stored.path.strip_prefix(dir).ok()?, kind));
+    let (path, kind) = STORES.into_iter().find_map(within).unwrap_or((&stored.path, "other files"));
+    let name = label(path);
     let used = stored.bytes.len() as u64;
     if stored.length.saturating_sub(used) < BLANK_MIN {
         fields.add(kind, &name, at, 0..stored.length);

@@ -6,8 +6,7 @@
 //!             └─ half of the payments, and one that fails ──▶ stop ──▶ `earlier`
 //!  second run ── the other half, proofs ────────────────────▶ stop ──▶ `image`
 //! ```
-//! The two stops leave two checkpoints of each partition, and the small segment size leaves several
-//! sealed segments.
+//! Each stop flushes the state, and the small segment size leaves several sealed segments.
 
 use super::image::Image;
 use super::operator::Query;
