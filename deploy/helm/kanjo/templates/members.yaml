@@ -43,7 +43,7 @@ spec:
       automountServiceAccountToken: false
       # The sentinel hashes /proc/PID/exe of the node.
       shareProcessNamespace: true
-      # A stopping node writes checkpoints and a last backup.
+      # A stopping node flushes its state and writes a last backup.
       terminationGracePeriodSeconds: 300
       nodeSelector: {{ toJson .nodeSelector }}
       tolerations: {{ toJson .tolerations }}
@@ -86,6 +86,7 @@ spec:
         - name: node
           {{- include "kanjo.confinedContainer" (list $ "node") | nindent 10 }}
           args: {{ concat (list "node" "--data=/data/node" "--provisioned=/secrets" "--sentinel-socket=/socket/sentinel/node.sock") .args | toJson }}
+          env: [{ name: KANJO_NODE_CACHE_MIB, value: {{ .cacheMib | int | quote }} }]
           {{- with .envSecret }}
           envFrom: [{ secretRef: { name: {{ quote . }} } }]
           {{- end }}
