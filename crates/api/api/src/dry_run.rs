@@ -2,7 +2,7 @@
 
 use crate::schema;
 use kanjo_types::journal::PostingKind;
-use kanjo_types::{Amount, Operation, ResultCode, TokenId, UserId, WalletId};
+use kanjo_types::{Amount, Hash, Operation, ResultCode, TokenId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -54,6 +54,32 @@ pub struct DryRunMovement {
     pub fee: Amount,
 }
 
+/// The state in which a transaction would leave a wallet, in one token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DryRunBalance {
+    /// Wallet id.
+    #[schema(value_type = schema::WalletId)]
+    pub wallet: WalletId,
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// The balance, excluding held funds.
+    #[schema(value_type = schema::Amount)]
+    pub balance: Amount,
+    /// The amount on hold.
+    #[schema(value_type = schema::Amount)]
+    pub reserved: Amount,
+    /// The amount by which the wallet is overdrawn.
+    #[schema(value_type = schema::Amount)]
+    pub overdraft: Amount,
+    /// The sum of the open claims that the wallet owes.
+    #[schema(value_type = schema::Amount)]
+    pub claims: Amount,
+    /// Hash of the wallet's present state, as the condition `state_is` takes it; zero for none.
+    #[schema(value_type = schema::Hash)]
+    pub previous: Hash,
+}
+
 /// What a transaction would do now. Nothing was recorded or reserved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DryRun {
@@ -67,6 +93,9 @@ pub struct DryRun {
     /// The movements of the wallets that the client may read. If it would fail, none is made, and
     /// the list ends with the one that failed.
     pub movements: Vec<DryRunMovement>,
+    /// The resulting balances of the changed wallets that the client may read. Empty unless the
+    /// result is `ok` and complete.
+    pub balances: Vec<DryRunBalance>,
     /// False if rules about the wallets of others were skipped, because the client may not read
     /// them. The payee may then still be frozen, closed, not approved or at its balance limit.
     /// Between banks, their limit and their settlement are skipped too.

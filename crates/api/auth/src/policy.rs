@@ -271,6 +271,9 @@ impl Viewer<'_> {
                 }
                 Condition::UserIs { user, .. } => !self.reads_ledger() && !users.contains(&user),
                 Condition::RowIs { relation, .. } => is_hidden(relation, &users, true),
+                Condition::Unchanged { table, .. } => {
+                    !self.reads_ledger() && table != Table::Tokens
+                }
                 _ => false,
             }
         };

@@ -760,6 +760,10 @@ pub fn condition_text(condition: &Condition, labels: &Labels<'_>) -> String {
         Condition::UserIs { user, version } => {
             format!("the keys of {} are at version {version}", labels.user(*user))
         }
+        Condition::Unchanged { table, from, to, height } => {
+            let (table, from, to) = (table.name(), short(&from.0), short(&to.0));
+            format!("the {table} from {from} to {to} are unchanged since block {height}")
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 use crate::access::KeySignature;
 use crate::hash::{self, TAG_IDEMPOTENCY};
 use crate::id::{UserId, first_16};
+use crate::outcome::ResultCode;
 
 /// Maximum length of an idempotency key, in bytes.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 128;
@@ -12,6 +13,27 @@ pub const IDEMPOTENCY_WINDOW_DEFAULT_MS: u64 = 86_400_000;
 
 /// A truncated digest. A collision takes 2⁶⁴ work and needs both inputs to be the attacker's own.
 pub type ShortDigest = [u8; 16];
+
+/// Returns whether a transaction with this result uses up its key. One that has lost a race for
+/// rows does not, because it must be planned again, and then has other conditions and changes.
+#[must_use]
+pub fn uses_up_key(result: ResultCode) -> bool {
+    use ResultCode::{
+        DefinitionChanged, ForeignKeyViolation, NoSuchLease, NotUnique, RowChanged, RowExists,
+        StillReferenced, TableLocked,
+    };
+    !matches!(
+        result,
+        RowChanged
+            | DefinitionChanged
+            | TableLocked
+            | NoSuchLease
+            | RowExists
+            | NotUnique
+            | ForeignKeyViolation
+            | StillReferenced
+    )
+}
 
 /// Returns whether `key` has 1 … [`IDEMPOTENCY_KEY_BYTES_MAX`] visible ASCII characters.
 #[must_use]

@@ -14,7 +14,7 @@ use crate::id::{RelationId, TokenId, TransactionId, UserId, WalletId};
 use crate::outcome::Refusal;
 use crate::policy::{CLASSES_MAX, Policy};
 use crate::posting::Posting;
-use crate::record::{Record, TransactionRecord};
+use crate::record::{Record, Table, TransactionRecord};
 use crate::row_key::RowKey;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -135,7 +135,22 @@ pub enum Condition {
         /// Version of the user's record.
         version: u64,
     },
+    /// Before this transaction, no row of a built-in table with a key in this range had been
+    /// written above `height`. It also fails if the range has more than 1,024 rows.
+    Unchanged {
+        /// The table. Those of user-defined tables, `rows` and `relations`, are refused.
+        table: Table,
+        /// The first key.
+        from: RowKey,
+        /// The last key, which must not be below the first.
+        to: RowKey,
+        /// Height of the block whose state was read.
+        height: u64,
+    },
 }
+
+/// Maximum number of rows in the range of a [`Condition::Unchanged`].
+pub const UNCHANGED_ROWS_MAX: usize = 1_024;
 
 /// A payment inside a bundle.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]

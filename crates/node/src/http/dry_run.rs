@@ -14,13 +14,16 @@ use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::dry_run::{DRY_RUN_OPERATIONS_MAX, DryRun, DryRunMovement, DryRunRequest};
+use kanjo_api::dry_run::{
+    DRY_RUN_OPERATIONS_MAX, DryRun, DryRunBalance, DryRunMovement, DryRunRequest,
+};
 use kanjo_auth::policy::Viewer;
 use kanjo_ledger::admission::required_header_heights;
-use kanjo_ledger::{BlockContext, DryRunOutcome, Ledger, PlannedMovement};
+use kanjo_ledger::{BlockContext, DryRunOutcome, Ledger, PlannedMovement, PlannedState};
 use kanjo_limits::FairSemaphore;
 use kanjo_types::journal::{Account, PostingKind};
 use kanjo_types::money::Condition;
+use kanjo_types::record::StateExtra;
 use kanjo_types::transaction::BODY_VERSION;
 use kanjo_types::{Operation, ResultCode, TransactionBody};
 use serde::Deserialize;
@@ -134,7 +137,7 @@ fn run(
     let (time_ms, ledger) = (reader.time_ms(), reader.ledger.read());
     let height = ledger.executed_height().max(reader.tip().height);
     let block = BlockContext { height: height + 1, time_ms };
-    let DryRunOutcome { failure, mut movements, has_skipped_rules } =
+    let DryRunOutcome { failure, mut movements, mut states, has_skipped_rules } =
         ledger.dry_run(block, (body, &headers), is_restricted || !viewer.reads_ledger())?;
     join_legs(&mut movements);
     movements.retain(|PlannedMovement { posting, .. }| {
@@ -153,12 +156,18 @@ fn run(
         amount: posting.amount,
         fee,
     };
+    states.retain(|it| viewer.may_read_wallet(&LedgerRows(&ledger), it.wallet));
+    let balance = |PlannedState { wallet, token, previous, balance, extra }| {
+        let StateExtra { reserved, overdraft, claims, .. } = extra;
+        DryRunBalance { wallet, token, balance, reserved, overdraft, claims, previous }
+    };
     let result = failure.map_or(ResultCode::Ok, |(code, _)| code);
     Ok(DryRun {
         result,
         message: result.message().to_owned(),
         failed_operation: failure.map(|(_, operation)| operation),
         movements: movements.into_iter().map(view).collect(),
+        balances: states.into_iter().map(balance).collect(),
         is_complete: !has_skipped_rules,
         height,
     })

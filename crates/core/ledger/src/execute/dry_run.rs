@@ -3,7 +3,7 @@
 use crate::admission::unknown_author;
 use crate::ops::apply_within_limits;
 use crate::state::{BlockContext, State};
-use crate::transaction::money::dry_run::{DryRunNotes, PlannedMovement};
+use crate::transaction::money::dry_run::{DryRunNotes, PlannedMovement, PlannedState};
 use crate::transaction::write_set::WriteSet;
 use crate::transaction::{Context, Transaction};
 use kanjo_types::label::LabelTarget;
@@ -19,6 +19,8 @@ pub struct DryRunOutcome {
     pub failure: Option<(ResultCode, u32)>,
     /// The movements in order. After a failure, they end with the operation that failed.
     pub movements: Vec<PlannedMovement>,
+    /// The resulting wallet states. Empty after a failure, or if rules were skipped.
+    pub states: Vec<PlannedState>,
     /// Whether rules about the wallets of others were skipped.
     pub has_skipped_rules: bool,
 }
@@ -84,6 +86,8 @@ impl State {
         });
         let failure = tx.disclosed_failure(&body.operations, failure);
         let DryRunNotes { movements, has_skipped_rules, .. } = notes.take();
-        Ok(DryRunOutcome { failure, movements, has_skipped_rules })
+        let is_exact = failure.is_none() && !has_skipped_rules;
+        let states = if is_exact { tx.planned_states() } else { Vec::new() };
+        Ok(DryRunOutcome { failure, movements, states, has_skipped_rules })
     }
 }

@@ -9,7 +9,7 @@ use crate::state::windows::{Fingerprint, FirstOutcome, KEY_BYTES, KeyRecord};
 use crate::state::{BlockContext, State};
 use crate::transaction::commit::result_of;
 use kanjo_types::UserId;
-use kanjo_types::idempotency::key_digest;
+use kanjo_types::idempotency::{key_digest, uses_up_key};
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::stored::Location;
 use kanjo_types::transaction::RefusalError;
@@ -81,7 +81,7 @@ impl State {
         Err(RefusalError::new(Refusal::IdempotencyLimit, FIELD))
     }
 
-    /// Remembers the outcome of a transaction under its idempotency key, if it has one.
+    /// Remembers the outcome of a transaction under its idempotency key, if it uses one up.
     pub(super) fn remember_outcome(
         &mut self,
         block: BlockContext,
@@ -89,8 +89,8 @@ impl State {
         prepared: &PreparedTransaction,
         failure: Option<(ResultCode, u32)>,
     ) {
-        if let Some(fingerprint) = prepared.fingerprint() {
-            let (result, failed_operation) = result_of(failure);
+        let (result, failed_operation) = result_of(failure);
+        if let Some(fingerprint) = prepared.fingerprint().filter(|_| uses_up_key(result)) {
             let at = Location { height: block.height, position };
             let outcome = FirstOutcome { id: prepared.id(), at, result, failed_operation };
             self.remember_key(KeyRecord::new(*fingerprint, outcome), block.time_ms);

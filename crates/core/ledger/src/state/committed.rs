@@ -9,7 +9,7 @@ use crate::state::rows::{AuxiliaryRow, TokenRow, UserRow, WalletRow};
 use crate::state::{BlockContext, State, partitions};
 use kanjo_types::membership::Membership;
 use kanjo_types::quota::QuotaRecord;
-use kanjo_types::record::{AuxiliaryRecord, Record, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord, CoreTable, Record, RowKey, Table};
 use kanjo_types::relation::RelationRecord;
 use kanjo_types::row::relation_bounds;
 use kanjo_types::{Address, Hash, RelationId, TokenId, UserId, WalletId};
@@ -73,6 +73,22 @@ impl<'a> Committed<'a> {
         last: RowKey,
     ) -> impl Iterator<Item = &'a AuxiliaryRow> {
         self.0.auxiliary(table).range(&first, &last)
+    }
+
+    /// Returns the heights at which the rows from `first` to `last` of any table were written.
+    pub(crate) fn heights(
+        self,
+        table: Table,
+        first: RowKey,
+        last: RowKey,
+    ) -> Box<dyn Iterator<Item = u64> + 'a> {
+        match table.as_core() {
+            Some(CoreTable::Users) => Box::new(self.0.users.heights(first, last)),
+            Some(CoreTable::Wallets) => Box::new(self.0.wallets.heights(first, last)),
+            Some(CoreTable::Tokens) => Box::new(self.0.tokens.heights(first, last)),
+            Some(CoreTable::WalletStates) => Box::new(self.0.states.heights(first, last)),
+            None => Box::new(self.0.auxiliary(table).heights(first, last)),
+        }
     }
 
     /// Returns all rows of a table, whose size must be bounded.

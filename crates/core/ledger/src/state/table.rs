@@ -326,6 +326,14 @@ impl<R: Row> Table<R> {
         partition.flat_map(move |it| it.rows.range(&first.0.0, last.0.0)).map(|it| &it.value.row)
     }
 
+    /// Returns the heights at which the rows with keys from `first` to `last` were written, across
+    /// the partitions. The rows stay in memory like [`Table::rows`].
+    pub(crate) fn heights(&self, first: RowKey, last: RowKey) -> impl Iterator<Item = u64> {
+        let partitions = (first.partition()..=last.partition()).filter_map(|it| self.partition(it));
+        let rows = partitions.flat_map(move |it| it.rows.range(&first.0.0, last.0.0));
+        rows.map(|it| it.value.row.location().height)
+    }
+
     /// Returns the rows from `first` on in key order, across the partitions. It reads the store
     /// sequentially and does not fill the cache.
     pub fn scan(&self, first: RowKey) -> impl Iterator<Item = Cow<'_, R>> {

@@ -17,7 +17,7 @@ use crate::state::settings::Settings;
 use crate::state::{State, partitions};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_cache::{Cache, Expiring, Kind, Pool, Prefetch, Space, Value, Visitor};
-use kanjo_types::idempotency::{ShortDigest, key_digest, may_have_key};
+use kanjo_types::idempotency::{ShortDigest, key_digest, may_have_key, uses_up_key};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Entry, Location};
@@ -268,7 +268,8 @@ impl Remembered {
         // Body layout in bytes: version 1, chain 32, author 16, valid_until 8.
         let (author, rest) = raw.get(33..)?.split_first_chunk::<16>()?;
         let valid_until_ms = u64::from_le_bytes(*rest.first_chunk()?);
-        let signed = may_have_key(raw).then(|| codec::from_bytes::<SignedTransaction>(raw).ok());
+        let has_key = may_have_key(raw) && uses_up_key(*result);
+        let signed = has_key.then(|| codec::from_bytes::<SignedTransaction>(raw).ok());
         let key = signed.flatten().and_then(|it| Fingerprint::of(&it.body)).map(|fingerprint| {
             let at = Location { height: record.height, position: record.position };
             let (result, failed_operation) = (*result, *failed_operation);

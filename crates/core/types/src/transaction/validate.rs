@@ -20,6 +20,7 @@ use crate::money::{
 };
 use crate::outcome::Refusal;
 use crate::policy::DURATION_MAX_MS;
+use crate::record::Table;
 use crate::relation::StagingStep;
 use crate::row::RowSelection;
 use crate::signature;
@@ -234,6 +235,11 @@ pub(super) fn check_condition(condition: &Condition) -> FieldResult {
             check_number(*time_ms, "time_ms")
         }
         Condition::UserIs { version, .. } => check_number(*version, "version"),
+        Condition::Unchanged { table: Table::Rows | Table::Relations, .. } => {
+            Err((Refusal::Malformed, "table"))
+        }
+        Condition::Unchanged { from, to, .. } if from > to => Err((Refusal::Malformed, "to")),
+        Condition::Unchanged { height, .. } => check_number(*height, "height"),
         _ => Ok(()),
     }
 }

@@ -8,7 +8,7 @@ use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_types::journal::{Item, PostingKind};
-use kanjo_types::money::{Condition, Leg};
+use kanjo_types::money::{Condition, Leg, UNCHANGED_ROWS_MAX};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{BundleParty, BundleRecord, BundleStatus, Links};
 use kanjo_types::record::{RowKey, Table};
@@ -43,11 +43,32 @@ pub(crate) fn require(tx: &mut Transaction<'_>, condition: &Condition) -> Operat
             let before = tx.committed().user(user).map(|row| row.version);
             (before == Some(version), ResultCode::UserChanged)
         }
+        Condition::Unchanged { table, from, to, height } => {
+            (is_unchanged(tx, table, (from, to), height)?, ResultCode::RowChanged)
+        }
         Condition::RowIs { .. } | Condition::RelationIs { .. } => {
             return require_rows(tx, condition);
         }
     };
     if holds { Ok(()) } else { Err(otherwise) }
+}
+
+/// Returns whether a range has few enough rows to examine, and none of them is above `height`.
+fn is_unchanged(
+    tx: &Transaction<'_>,
+    table: Table,
+    (from, to): (RowKey, RowKey),
+    height: u64,
+) -> Result<bool, ResultCode> {
+    // Each further partition and each row may have to be read from disk.
+    tx.charge_work(OPERATION * usize::from(to.partition().saturating_sub(from.partition())))?;
+    for (count, written) in tx.committed().heights(table, from, to).enumerate() {
+        tx.charge_work(OPERATION)?;
+        if written > height || count >= UNCHANGED_ROWS_MAX {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Checks that the token, wallet or user that a condition refers to exist.
@@ -66,7 +87,8 @@ fn check_condition_references(tx: &Transaction<'_>, condition: &Condition) -> Op
         Condition::NotBefore { .. }
         | Condition::NotAfter { .. }
         | Condition::RowIs { .. }
-        | Condition::RelationIs { .. } => Ok(()),
+        | Condition::RelationIs { .. }
+        | Condition::Unchanged { .. } => Ok(()),
     }
 }
 

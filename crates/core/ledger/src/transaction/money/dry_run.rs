@@ -9,7 +9,8 @@ use crate::transaction::money::Movement;
 use crate::transaction::money::reason::{Rule, Rules};
 use kanjo_types::journal::{Account, Posting};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::{Amount, WalletId};
+use kanjo_types::record::StateExtra;
+use kanjo_types::{Amount, Hash, TokenId, WalletId};
 
 /// A movement that a dry run made or attempted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +19,33 @@ pub struct PlannedMovement {
     pub posting: Posting,
     /// The fee that is paid or set aside with it.
     pub fee: Amount,
+}
+
+/// A wallet state as a dry run leaves it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlannedState {
+    /// The wallet.
+    pub wallet: WalletId,
+    /// The token.
+    pub token: TokenId,
+    /// The hash of the state that it would replace; zero if there is none.
+    pub previous: Hash,
+    /// The balance, excluding held funds.
+    pub balance: Amount,
+    /// Held funds, overdraft and claims.
+    pub extra: StateExtra,
+}
+
+impl Transaction<'_> {
+    /// Returns the wallet states that the operations so far have written.
+    pub(crate) fn planned_states(&self) -> Vec<PlannedState> {
+        let planned = |&((wallet, token), _): &(_, _)| {
+            let previous = self.committed().state_hash(wallet, token).unwrap_or(Hash::ZERO);
+            let (balance, extra) = self.current_state(wallet, token);
+            PlannedState { wallet, token, previous, balance, extra }
+        };
+        self.writes.states.iter().map(planned).collect()
+    }
 }
 
 /// What a dry run has found so far.

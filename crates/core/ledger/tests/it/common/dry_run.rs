@@ -6,7 +6,7 @@ use kanjo_ledger::{BlockContext, DryRunOutcome, PlannedMovement};
 use kanjo_types::journal::{Posting, PostingKind};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Amount, ResultCode, TransactionBody};
+use kanjo_types::{Amount, Record, ResultCode, TransactionBody};
 
 impl Chain {
     pub fn dry_run(
@@ -41,5 +41,15 @@ pub fn check(prediction: &DryRunOutcome, entry: &Entry) {
         let predicted: Vec<_> = prediction.movements.iter().flat_map(postings_of).collect();
         let summary = |it: &Posting| (it.kind, it.amount);
         assert_eq!(predicted, entry.postings().unwrap().iter().map(summary).collect::<Vec<_>>());
+        let written = entry.rows.iter().filter_map(|row| match &row.record {
+            Record::WalletState(it) => Some((it.wallet, it.token, it.balance, it.previous)),
+            _ => None,
+        });
+        let predicted: Vec<_> = prediction
+            .states
+            .iter()
+            .map(|it| (it.wallet, it.token, it.balance, it.previous))
+            .collect();
+        written.for_each(|state| assert!(predicted.contains(&state), "{state:?}: {predicted:?}"));
     }
 }

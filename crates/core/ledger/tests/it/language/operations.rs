@@ -7,7 +7,7 @@ use kanjo_types::money::{
 };
 use kanjo_types::record::RowKey;
 use kanjo_types::{
-    Access, BundleId, ClaimId, Hash, Operation, PendingId, Record, ScheduleId, Table,
+    Access, BundleId, ClaimId, Hash, Operation, PendingId, Record, ScheduleId, Table, TokenId,
 };
 
 const LONG: &str = "this reference is one byte longer than the 64 bytes that it may have";
@@ -276,6 +276,19 @@ impl ScenarioState {
             }
             [user, "at", "version", version] => {
                 Condition::UserIs { user: self.user(user), version: version.parse().unwrap() }
+            }
+            [table, "of", wallet, "unchanged", "since", name] => {
+                let (from, to) = match wallet {
+                    "all" => (RowKey::MIN, RowKey::MAX),
+                    _ => {
+                        let wallet = self.wallet(wallet);
+                        let key = |token| RowKey::wallet_state(wallet, TokenId(token));
+                        (key(0), key(u32::MAX))
+                    }
+                };
+                let (table, height) =
+                    (Table::from_name(table).unwrap(), self.entry(name).record.height);
+                Condition::Unchanged { table, from, to, height }
             }
             ["time", "from", time] => Condition::NotBefore { time_ms: ledger_time(time) },
             ["time", "until", time] => Condition::NotAfter { time_ms: ledger_time(time) },

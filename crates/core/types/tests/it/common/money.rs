@@ -89,6 +89,15 @@ pub fn condition() -> impl Strategy<Value = Condition> {
             Condition::FeeAtMost { wallet, token, amount, max_fee }
         }),
         (user(), any::<u64>()).prop_map(|(user, version)| Condition::UserIs { user, version }),
+        (wallet(), token(), any::<u64>()).prop_map(|(wallet, token, height)| {
+            let key = kanjo_types::record::RowKey::wallet_state(wallet, token);
+            Condition::Unchanged {
+                table: kanjo_types::Table::WalletStates,
+                from: key,
+                to: key,
+                height,
+            }
+        }),
     ]
 }
 

@@ -4,8 +4,9 @@ use super::money::{LATER_MS, reason};
 use super::{alice, filled, ids};
 use kanjo_types::money::Condition;
 use kanjo_types::quota::*;
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{Links, RevocationRecord};
-use kanjo_types::{Amount, Operation, Record, RelationId, TokenId, UserId};
+use kanjo_types::{Amount, Operation, Record, RelationId, Table, TokenId, UserId};
 
 fn user() -> UserId {
     UserId::derive(ids().0, &alice(), 0)
@@ -15,7 +16,10 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     let (user, resource) = (user(), Resource::Schedules);
     let (wallet, token, amount, max_fee) = (ids().2, TokenId(1), Amount(1_250), Amount(4));
     let require = |condition| Operation::Require { condition };
+    let [from, to] = [token, TokenId(9)].map(|token| RowKey::wallet_state(wallet, token));
+    let table = Table::WalletStates;
     vec![
+        ("require: unchanged", require(Condition::Unchanged { table, from, to, height: 12 })),
         ("require: user_is", require(Condition::UserIs { user, version: 3 })),
         ("require: fee_at_most", require(Condition::FeeAtMost { wallet, token, amount, max_fee })),
         ("set quota", Operation::SetQuota { user, resource, limit: Some(5_000) }),
