@@ -11,8 +11,8 @@
 //! `docs/reference/sql.md`.
 //!
 //! # Invariants
-//! - Transactions are serializable: everything that an SQL transaction reads from user tables
-//!   becomes a precondition of its ledger transaction.
+//! - Transactions are serializable: everything that an SQL transaction reads becomes a
+//!   precondition of its ledger transaction, or its commit is refused.
 //! - Writes are atomic.
 //! - Each session has its own thread, so no statement delays a login or another session.
 

@@ -1,4 +1,4 @@
-//! Payments: `SELECT kanjo.pay(from, to, token, amount [, reference]) [FROM …]`. The money moves at
+//! Payments: `SELECT kanjo.pay(from, to, token, amount, …) [FROM …]`. The money moves at
 //! commit, atomically with the transaction's row changes. `kanjo.pay_dated`, `kanjo.pay_interbank`
 //! and the [functions of zones](super::zones) follow the same rules.
 //!
@@ -16,6 +16,7 @@ use crate::values;
 use kanjo_sql_engine::bound::{Action, ColumnId, Expr, ExprKind, Node, Statement, StatementKind};
 use kanjo_sql_types::function::{Body, Call, Function, ScalarFn};
 use kanjo_sql_types::{Datum, Type};
+use kanjo_types::idempotency::{IDEMPOTENCY_KEY_BYTES_MAX, is_valid_key};
 use kanjo_types::record::TokenRecord;
 use kanjo_types::{Amount, Date, Operation, TokenId, UserId};
 use std::fmt::Display;
@@ -26,19 +27,37 @@ const PAY: &str = "kanjo.pay";
 const PAY_DATED: &str = "kanjo.pay_dated";
 const PAY_INTERBANK: &str = "kanjo.pay_interbank";
 
+/// The name of the last parameter of the functions that move an amount.
+pub(super) const KEY: &str = "idempotency_key";
+/// Its default, which is not a valid key. NULL and the empty string are errors, because an
+/// application that passes them believes that it is protected.
+pub(super) const NO_KEY: &str = "no key";
+
 /// The functions that add an operation to the transaction.
 static ADDING: LazyLock<Vec<Function>> = LazyLock::new(|| {
     let overloads = |token| {
         let (text, amount) = (Type::TEXT, Type::NUMERIC);
-        let plain = &["from_wallet", "to_wallet", "token", "amount", "reference"];
-        let dated = &["from_wallet", "to_wallet", "token", "amount", "value_date", "reference"];
-        let other = &["from_wallet", "to_wallet", "token", "amount", "payee_token", "reference"];
+        let plain = &["from_wallet", "to_wallet", "token", "amount", "reference", KEY];
+        let dated =
+            &["from_wallet", "to_wallet", "token", "amount", "value_date", "reference", KEY];
+        let other =
+            &["from_wallet", "to_wallet", "token", "amount", "payee_token", "reference", KEY];
         [
-            define(PAY, plain, &[text, text, token, amount, text], pay),
-            define(PAY_DATED, dated, &[text, text, token, amount, Type::DATE, text], pay_dated),
-            define(PAY_INTERBANK, other, &[text, text, token, amount, token, text], pay_interbank),
+            define(PAY, plain, &[text, text, token, amount, text, text], pay),
+            define(
+                PAY_DATED,
+                dated,
+                &[text, text, token, amount, Type::DATE, text, text],
+                pay_dated,
+            ),
+            define(
+                PAY_INTERBANK,
+                other,
+                &[text, text, token, amount, token, text, text],
+                pay_interbank,
+            ),
         ]
-        .map(|function| function.with_defaults(&[""]))
+        .map(|function| function.with_defaults(&["", NO_KEY]))
     };
     [Type::TEXT, Type::INT8]
         .into_iter()
@@ -217,6 +236,29 @@ impl<'a> Arguments<'a> {
         self.add_dated(operation, None)
     }
 
+    /// Gives the transaction the idempotency key in the last argument, if there is one.
+    pub(super) fn use_key(&self) -> Result<()> {
+        let key = self.call.optional(self.call.args.len() - 1, Call::text)?;
+        let key = key.ok_or_else(|| self.error("22004", format!("{KEY} is null")))?;
+        if key == NO_KEY {
+            return Ok(());
+        } else if !is_valid_key(key) {
+            let rule = format!("1 to {IDEMPOTENCY_KEY_BYTES_MAX} visible ASCII characters");
+            return Err(self.error(code::BAD_VALUE, format!("{KEY} must have {rule}")));
+        }
+        self.store.context.with_writes(|writes| {
+            let first = writes.idempotency_key.get_or_insert_with(|| key.into());
+            if **first == *key {
+                return Ok(());
+            }
+            let message = format!("the transaction already has the idempotency key '{first}'");
+            Err(self.error(code::BAD_VALUE, message).hint(
+                "A key identifies a whole transaction. Give all its payments the same key, or \
+                 make each in a transaction of its own.",
+            ))
+        })
+    }
+
     fn add_dated(&self, operation: Operation, value_date: Option<Date>) -> Result<Datum> {
         self.store.context.with_writes(|writes| {
             writes.pay(operation, value_date)?;
@@ -226,7 +268,7 @@ impl<'a> Arguments<'a> {
 }
 
 /// Adds the payment whose wallets, token and amount are the first four arguments, and whose
-/// reference is the last.
+/// reference and idempotency key are the last two.
 fn add_payment(
     arguments: &Arguments<'_>,
     payee_token: Option<TokenId>,
@@ -235,13 +277,14 @@ fn add_payment(
     let (from, to) = (arguments.id(0, "wallet")?, arguments.id(1, "wallet")?);
     let (call, token) = (arguments.call, arguments.token(2)?);
     let (amount, token) = (arguments.amount(3, &token)?, token.id);
-    let reference = call.optional(call.args.len() - 1, Call::text)?.unwrap_or_default().to_owned();
+    let reference = call.optional(call.args.len() - 2, Call::text)?.unwrap_or_default().to_owned();
     let operation = match payee_token {
         Some(payee_token) => {
             Operation::InterbankTransfer { token, from, payee_token, to, amount, reference }
         }
         None => Operation::Transfer { token, from, to, amount, reference },
     };
+    arguments.use_key()?;
     arguments.add_dated(operation, value_date)
 }
 

@@ -200,10 +200,9 @@ impl Counter<'_> {
             };
             let (engine, role) = (Arc::clone(&context.engine), context.role().to_owned());
             attempts += 1;
-            match context
-                .session
-                .wait_for(move || commit::submit(&engine, &role, vec![write], &scope.snapshot))?
-            {
+            match context.session.wait_for(move || {
+                commit::submit(&engine, &role, (vec![write], None), &scope.snapshot)
+            })? {
                 Ok(_) => return Ok(block.insert(planned).served),
                 Err(failure) if attempts < ATTEMPTS_MAX && failure.is_retryable(true) => {}
                 Err(failure) => return Err(failure.error),

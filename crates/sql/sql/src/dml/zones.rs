@@ -2,7 +2,7 @@
 //! operation per result row to the transaction, which the session's user signs at commit.
 
 use super::Store;
-use super::pay::{Arguments, define};
+use super::pay::{Arguments, KEY, NO_KEY, define};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use kanjo_client::zones::MIRROR_WALLETS_DEFAULT;
 use kanjo_mvcc::{Content, Version};
@@ -37,22 +37,24 @@ pub(super) fn functions() -> Vec<Function> {
     ];
     const _: () = assert!(MIRROR_WALLETS_DEFAULT == 1_000_000);
     for token in [T::TEXT, T::INT8] {
-        let order = [T::TEXT, token, T::NUMERIC, T::TEXT, T::NUMERIC, T::INT8];
+        let order = [T::TEXT, token, T::NUMERIC, T::TEXT, T::NUMERIC, T::INT8, T::TEXT];
+        let (moving, names) =
+            ([T::TEXT, token, T::NUMERIC, T::TEXT], &["zone", "token", "amount", KEY]);
         all.extend([
             define(ALLOW, &["zone", "token", "allowed"], &[T::TEXT, token, T::BOOL], allow)
                 .with_defaults(&["true"]),
             define(BIND, &["zone", "token", "wallet"], &[T::TEXT, token, T::TEXT], bind),
             define(UNBIND, &["zone", "token"], &[T::TEXT, token], unbind),
-            define(CHARGE, &["zone", "token", "amount"], &[T::TEXT, token, T::NUMERIC], charge),
+            define(CHARGE, names, &moving, charge).with_defaults(&[NO_KEY]),
             define(RECALL, &["zone", "token"], &[T::TEXT, token], recall),
-            define(RECALL, &["zone", "token", "amount"], &[T::TEXT, token, T::NUMERIC], recall),
+            define(RECALL, names, &moving, recall).with_defaults(&[NO_KEY]),
             define(
                 ORDER,
-                &["payee", "token", "amount", "reference", "max_fee", "payee_token"],
+                &["payee", "token", "amount", "reference", "max_fee", "payee_token", KEY],
                 &order,
                 pay,
             )
-            .with_defaults(&["", "0", "0"]),
+            .with_defaults(&["", "0", "0", NO_KEY]),
         ]);
     }
     all
@@ -167,6 +169,7 @@ fn charge(call: &Call<'_>) -> Result<Datum> {
     let arguments = Arguments::of(CHARGE, call, 3)?;
     let (client, token, owner) = (arguments.zone()?, arguments.token(1)?, arguments.user);
     let amount = arguments.amount(2, &token)?;
+    arguments.use_key()?;
     arguments.add_zone(ZoneOperation::Charge { client, token: token.id, owner, amount })
 }
 
@@ -175,6 +178,9 @@ fn recall(call: &Call<'_>) -> Result<Datum> {
     let arguments = Arguments::of(RECALL, call, call.args.len())?;
     let (client, token, owner) = (arguments.zone()?, arguments.token(1)?, arguments.user);
     let amount = call.args.get(2).map(|_| arguments.amount(2, &token)).transpose()?;
+    if amount.is_some() {
+        arguments.use_key()?;
+    }
     arguments.add_zone(ZoneOperation::Recall { client, token: token.id, owner, amount })
 }
 
@@ -191,6 +197,7 @@ fn pay(call: &Call<'_>) -> Result<Datum> {
     };
     // No token has the number 0.
     let payee_token = if call.is_null(5) { 0 } else { arguments.number(5)? };
+    arguments.use_key()?;
     arguments.add_zone(ZoneOperation::Order {
         token: token.id,
         payer: arguments.store.mirrored_user(arguments.user)?.ok_or_else(not_mirrored)?,

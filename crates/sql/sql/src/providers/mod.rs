@@ -12,6 +12,7 @@ pub(crate) mod keys;
 mod logs;
 pub(crate) mod names;
 mod orders;
+mod own_payments;
 mod payments;
 pub(crate) mod read_log;
 pub(crate) mod read_rows;
@@ -19,6 +20,7 @@ pub(crate) mod relation;
 pub(crate) mod row_scan;
 pub(crate) mod rows;
 pub(crate) mod scope;
+mod tracked;
 mod trial_balance;
 pub(crate) mod values;
 

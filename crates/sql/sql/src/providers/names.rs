@@ -12,6 +12,7 @@ use super::read_log::LoggedTable;
 use super::read_rows::StateTable;
 use super::relation::UserTable;
 use super::scope::{Scope, scope_of};
+use super::tracked::TrackedTable;
 use super::trial_balance::TrialBalanceTable;
 use crate::error::{Result, SqlError, code};
 use crate::proofs::Verifier;
@@ -169,15 +170,21 @@ impl Catalog for Resolver {
                 }
             }
             Some(Named::Builtin(table)) => {
-                let name = &table.schema().name;
+                let name = &table.schema().name.clone();
                 if name != "tokens" || is_history {
                     scope.check_reads_ledger(name)?;
                 }
-                match is_history {
+                // Neither the past nor this server's audit log can conflict with a transaction.
+                let is_tracked = scope.as_of.is_none() && table.schema().schema == LEDGER_SCHEMA;
+                let table = match is_history {
                     true => StateTable::named(name, None)
                         .map(|table| Arc::new(HistoryTable::of_state(table, scope.as_of)) as _),
                     false => Some(table),
-                }
+                };
+                table.map(|table| match is_tracked {
+                    true => Arc::new(TrackedTable::new(table, name, is_history)) as _,
+                    false => table,
+                })
             }
             Some(Named::System(table)) => (!is_history).then_some(table),
             None => None,

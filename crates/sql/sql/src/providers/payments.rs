@@ -201,6 +201,9 @@ impl RowReader {
         (table, key): (Table, RowKey),
         env: &dyn Environment,
     ) -> Result<Option<(Arc<Record>, Location)>> {
+        if let (Some(reads), None) = (&self.scope.reads, self.as_of) {
+            reads.lock().ledger.add((table, &SCHEMA.name), &[(key, key)]);
+        }
         let mut scan = KeyScan::new(table, vec![(key, key)], false, env);
         let found = scan.next_rows(&self.scope, self.as_of, env)?.and_then(|mut rows| rows.pop());
         Ok(found.and_then(|(_, version)| match &version.content {

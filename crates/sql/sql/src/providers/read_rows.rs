@@ -15,10 +15,10 @@ use kanjo_sql_engine::catalog::{
     self, Cursor, Index, KeyRange, Privilege, Row, ScanRequest, TableSchema,
 };
 use kanjo_sql_types::Environment;
+use kanjo_types::TokenId;
 use kanjo_types::books::BooksRecord;
 use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
 use kanjo_types::stored::{Block, Row as Stored};
-use kanjo_types::{Hash, TokenId, WalletId};
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::{Arc, LazyLock};
 
@@ -93,9 +93,6 @@ impl catalog::Table for StateTable {
         let (scope, table, as_of) = (Arc::clone(scope_of(env)?), self.definition.table, self.as_of);
         let ranges =
             self.definition.key_ranges(request.index.as_ref().map(|scan| scan.ranges.as_slice()));
-        if table == Table::WalletStates && as_of.is_none() {
-            record_states(&scope, &ranges)?;
-        }
         let mut reader =
             StateReader::new(self.definition, request.columns, Arc::clone(&scope), env);
         let mut scan = KeyScan::new(table, ranges, false, env);
@@ -104,22 +101,6 @@ impl catalog::Table for StateTable {
             move |(key, version), env| reader.row(&key, &version, None, env).map(Some),
         ))
     }
-}
-
-/// Adds the wallet states that are read by wallet and token to the read set, so that the commit can
-/// check that they are unchanged.
-fn record_states(scope: &Scope, ranges: &[Range]) -> Result<()> {
-    let Some(reads) = &scope.reads else { return Ok(()) };
-    for (low, _) in
-        ranges.iter().filter(|(low, high)| low.0.0.first_chunk::<20>() == high.0.0.first_chunk())
-    {
-        let (wallet, token) =
-            (WalletId(low.0.0.first_chunk().copied().unwrap_or_default()), token_of(low));
-        let state =
-            scope.snapshot.get(Table::WalletStates, &RowKey::wallet_state(wallet, token)).sql()?;
-        reads.lock().state(wallet, token, state.map_or(Hash::ZERO, |state| state.hash));
-    }
-    Ok(())
 }
 
 /// Computes the columns of a state table's rows.

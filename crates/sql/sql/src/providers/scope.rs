@@ -7,6 +7,7 @@ use crate::query::catalog::Catalog;
 use crate::session::transaction::{ReadSet, WriteSet};
 use crate::temporal::{self, CachedLog};
 use kanjo_access::handshake::Authenticator;
+use kanjo_api::dry_run::DryRun;
 use kanjo_auth::policy::{Reach, Rows, Viewer};
 use kanjo_client::Client;
 use kanjo_mvcc::{Content, LogSource, Snapshot};
@@ -16,7 +17,7 @@ use kanjo_types::{RelationId, UserId, WalletId};
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The number of ranges of one table after which a statement counts as having read all of it.
 const RECORDED_MAX: usize = 1 << 14;
@@ -67,6 +68,8 @@ pub(crate) struct Scope {
     pub includes_retired: bool,
     /// The relations that the statement has used, each with the number of its recorded reads.
     pub used: Arc<Mutex<BTreeMap<RelationId, usize>>>,
+    /// The effect of the payments in `writes`, once a scan has needed it.
+    pub dry_run: Arc<OnceLock<DryRun>>,
 }
 
 /// Returns the scope of the statement that runs in `env`.
@@ -107,6 +110,7 @@ impl Scope {
             as_of: None,
             includes_retired: true,
             used: Arc::default(),
+            dry_run: Arc::default(),
         }
     }
 

@@ -298,6 +298,8 @@ pub(crate) fn functions() -> Vec<Function> {
     fn as_of_date(call: &Call<'_>) -> Result<RowSet> {
         let scope = scope_of(call.env)?;
         scope.check_reads_ledger(NAME)?;
+        super::own_payments::check_unaffected(scope, None, "trial_balance")?;
+        scope.reads.iter().for_each(|reads| reads.lock().ledger.refuse_log("trial_balance"));
         let cutoff = (scope.as_of, Some(ledger_date(call.date(0)?)?));
         Ok(Box::new(rows(call.env, cutoff, &[true; COLUMNS.len()])?.into_iter().map(Ok)))
     }

@@ -15,8 +15,8 @@
 use super::backend::Backend;
 use super::notice::Severity;
 use super::settings::Pending;
-use super::transaction::WriteSet;
 use super::transaction::commit::{self, CommitFailure};
+use super::transaction::{WriteSet, idempotency};
 use crate::dml::{self, Deferred};
 use crate::error::{Result, SqlError, code};
 use crate::query::StatementContext;
@@ -179,8 +179,9 @@ impl Backend {
         let transaction = std::mem::take(&mut *session.transaction.lock());
         drop(transaction.snapshot);
         let (writes, reads) = (&transaction.writes, transaction.reads.lock());
-        let committed =
-            commit::commit(&session.engine, &session.login.role, snapshot, writes, &reads)?;
+        let committed = idempotency::once(session, writes, || {
+            commit::commit(&session.engine, &session.login.role, snapshot, writes, &reads)
+        })?;
         let mut last = session.last_commit.lock();
         *last = committed.or(*last);
         Ok(())

@@ -13,14 +13,19 @@ use kanjo_types::{Refusal, TokenId, UserId};
 use std::time::Duration;
 
 /// Starts a transaction whose validity period fits the ledger's replay window.
-pub(super) fn builder(engine: &Engine, author: UserId) -> Result<TransactionBuilder, SqlError> {
+pub(super) fn builder(
+    engine: &Engine,
+    author: UserId,
+    idempotency_key: Option<&str>,
+) -> Result<TransactionBuilder, SqlError> {
     if let (None, Some(client)) = (engine.valid_for.get(), &engine.client) {
         let unsent = |error| SqlError::new(code::IO, format!("{error}, so nothing was submitted"));
         let window = Duration::from_millis(client.status().map_err(unsent)?.replay_window_ms);
         engine.valid_for.get_or_init(|| VALID_FOR_DEFAULT.min(window / 2));
     }
     let valid_for = engine.valid_for.get().copied().unwrap_or(VALID_FOR_DEFAULT);
-    Ok(TransactionBuilder::new(engine.chain, author).valid_for(valid_for))
+    let builder = TransactionBuilder::new(engine.chain, author).valid_for(valid_for);
+    Ok(idempotency_key.into_iter().fold(builder, TransactionBuilder::idempotency_key))
 }
 
 /// Converts the reason why operations make no valid transaction.
@@ -59,7 +64,7 @@ fn not_permitted(message: impl Into<String>) -> SqlError {
 pub(crate) fn sign(
     engine: &Engine,
     (name, role): (&str, &Role),
-    operations: Vec<Operation>,
+    (operations, idempotency_key): (Vec<Operation>, Option<&str>),
     snapshot: &Snapshot,
 ) -> Result<(SignedTransaction, Charge), SqlError> {
     let key = role.key.as_ref().ok_or_else(|| {
@@ -73,7 +78,7 @@ pub(crate) fn sign(
     })?;
     let role_removed = || not_permitted(format!("role \"{name}\" no longer exists"));
     let limits = limits.ok_or_else(role_removed)?;
-    let body = builder(engine, role.user)?.operations(operations).body();
+    let body = builder(engine, role.user, idempotency_key)?.operations(operations).body();
     let body = body.map_err(build_error)?;
     let role = kanjo_custody::Role { name, limits: &limits, key };
     authenticator.custodian.sign(role, body, &|id| token(snapshot, id)).map_err(|error| {

@@ -145,7 +145,8 @@ fn plan(engine: &Arc<Engine>, user: UserId, reach: Reach, sql: &str) -> Result<P
     }
     let records = referenced_records(&operations, &snapshot)?;
     check_readable(user, &records, &snapshot)?;
-    let builder = super::custody::builder(engine, user)?.operations(operations);
+    let key = transaction.writes.idempotency_key.as_deref();
+    let builder = super::custody::builder(engine, user, key)?.operations(operations);
     let body = builder.body().map_err(super::custody::build_error)?;
     Ok(Plan { body, records, results })
 }

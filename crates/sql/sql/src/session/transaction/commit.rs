@@ -16,7 +16,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::quota::unrecorded_result;
 use kanjo_types::relation::UniqueKey;
 use kanjo_types::transaction::{Operation, SignedTransaction, TRANSACTION_BYTES_MAX};
-use kanjo_types::{TransactionId, UserId, codec};
+use kanjo_types::{Refusal, TransactionId, UserId, codec};
 use std::time::Duration;
 
 /// The number of changed rows, and the sizes of the operations in bytes, above which a transaction
@@ -112,7 +112,10 @@ pub(crate) fn commit(
     let changes = Changes::new(&snapshot, role_of(engine, role)?.user, writes, reads)?;
     let single = match single_transaction(&changes) {
         Some(operations) if operations.is_empty() => return Ok(None),
-        Some(operations) => Some(submit(engine, role, operations, &snapshot)),
+        Some(operations) => {
+            let key = writes.idempotency_key.as_deref();
+            Some(submit(engine, role, (operations, key), &snapshot))
+        }
         None => None,
     };
     // Staging takes long, and an old snapshot would keep the store from freeing old versions.
@@ -147,12 +150,15 @@ fn explained(mut failure: CommitFailure, changes: &Changes<'_>) -> CommitFailure
 /// there is only one candidate, the client is told to retry, and then gets the statement's error.
 fn lost_race(result: ResultCode, changes: &Changes<'_>) -> Option<SqlError> {
     use ResultCode::{
-        CheckFailed, ForeignKeyViolation, NotUnique, NullValue, RowExists, StillReferenced,
+        CheckFailed, FeeTooHigh, ForeignKeyViolation, NotUnique, NullValue, RowExists,
+        StillReferenced,
     };
     let retry = || serialization_failure(result);
     match result {
         RowExists | NotUnique => {}
         ForeignKeyViolation | StillReferenced | CheckFailed | NullValue => return Some(retry()),
+        // Only a condition on a fee that the transaction has seen fails like this.
+        FeeTooHigh => return Some(retry()),
         _ => return None,
     }
     let tables = changes.relations.values().filter_map(|of| Some((&of.new, of.new.kind.rows()?)));
@@ -185,15 +191,16 @@ fn role_of<'a>(engine: &'a Engine, name: &str) -> Result<&'a Role> {
     })
 }
 
-/// Signs operations with the key of `role` and submits them as one ledger transaction.
+/// Signs operations with the key of `role` and submits them as one ledger transaction, which
+/// has the idempotency key if one is given.
 pub(crate) fn submit(
     engine: &Engine,
     role: &str,
-    operations: Vec<Operation>,
+    content: (Vec<Operation>, Option<&str>),
     snapshot: &Snapshot,
 ) -> Result<Committed, CommitFailure> {
     let (transaction, charge) =
-        custody::sign(engine, (role, role_of(engine, role)?), operations, snapshot)?;
+        custody::sign(engine, (role, role_of(engine, role)?), content, snapshot)?;
     let done = send(engine, &transaction);
     if done.as_ref().is_err_and(|failure| failure.error.code != code::OUTCOME_UNKNOWN) {
         engine.authenticator.custodian.release(charge);
@@ -212,7 +219,13 @@ fn send(engine: &Engine, signed: &SignedTransaction) -> Result<Committed, Commit
     };
     let failed =
         |result| Err(CommitFailure { error: result_error(result, ""), result: Some(result) });
+    let key_is_taken = || {
+        let message = "a concurrent transaction has the same idempotency key";
+        Err(SqlError::new("40001", message).hint("run the transaction again").into())
+    };
     match client.submit_for_outcome(signed) {
+        Ok(SubmitOutcome::Recorded { id: first, .. }) if first != id => key_is_taken(),
+        Ok(SubmitOutcome::Refused { refusal: Refusal::IdempotencyConflict, .. }) => key_is_taken(),
         Ok(SubmitOutcome::Recorded { height, result: ResultCode::Ok, .. }) => Ok((height, id)),
         Ok(SubmitOutcome::Recorded { result, .. }) => failed(result),
         // A conflict is reported as one even if the author's log budget cannot record it.
@@ -222,7 +235,10 @@ fn send(engine: &Engine, signed: &SignedTransaction) -> Result<Committed, Commit
         },
         Err(ClientError::OutcomeUnknown { cause, .. }) => {
             let message = format!("the outcome of the transaction is unknown: {cause}");
-            let hint = format!("check with: SELECT * FROM transactions WHERE id = '{id}'");
+            let hint = match signed.body.idempotency_key {
+                Some(_) => "run the transaction again, with the same idempotency key".to_owned(),
+                None => format!("check with: SELECT * FROM transactions WHERE id = '{id}'"),
+            };
             Err(SqlError::new(code::OUTCOME_UNKNOWN, message).hint(hint).into())
         }
         Err(error) => refused(error.to_string()),

@@ -7,10 +7,12 @@
 //! ```
 //! # Invariants
 //! - All statements of a transaction read one snapshot, overlaid with its own pending writes.
-//! - Everything it reads from user tables becomes a precondition, which makes transactions
+//! - Everything it reads becomes a precondition, or its commit is refused. That makes transactions
 //!   serializable: of two that conflict, the later one fails with SQLSTATE 40001.
 
 pub(crate) mod commit;
+pub(crate) mod idempotency;
+mod ledger_reads;
 mod memory;
 mod operations;
 mod read_set;

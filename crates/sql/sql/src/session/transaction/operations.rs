@@ -76,9 +76,7 @@ impl<'a> Changes<'a> {
             };
             changes.conditions.push((Some(number), condition));
         }
-        // The ledger can only check wallet states that exist.
-        for ((wallet, token), state) in reads.states.iter().filter(|(_, state)| !state.is_zero()) {
-            let condition = Condition::StateIs { wallet: *wallet, token: *token, state: *state };
+        for condition in reads.ledger.conditions(snapshot)? {
             changes.conditions.push((None, Operation::Require { condition }));
         }
         Ok(changes)

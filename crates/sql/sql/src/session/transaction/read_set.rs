@@ -1,4 +1,4 @@
-//! The read set of an SQL transaction: the definitions, rows and wallet states that must still be
+//! The read set of an SQL transaction: the definitions and rows that must still be
 //! unchanged when it commits.
 //!
 //! Rows are recorded as ranges of row keys or of column values. The ledger compares those with the
@@ -8,9 +8,10 @@
 //! A range that was recorded stays covered. To bound the size, neighbouring ranges are joined,
 //! which can only add conflicts.
 
+use super::ledger_reads::LedgerReads;
+use kanjo_types::RelationId;
 use kanjo_types::record::RowKey;
 use kanjo_types::row::{ByteRange, RANGE_BYTES_MAX, RowSelection, relation_bounds};
-use kanjo_types::{Hash, RelationId, TokenId, WalletId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The encoded size of all ranges at which they are made coarser, in bytes.
@@ -19,13 +20,13 @@ const RANGES_BYTES_MAX: usize = 256 << 10;
 /// Inclusive ranges, which may overlap.
 type Ranges = BTreeSet<(Vec<u8>, Vec<u8>)>;
 
-/// The relations, rows and wallet states that a transaction has read.
+/// The relations and rows that a transaction has read.
 #[derive(Debug, Default)]
 pub(crate) struct ReadSet {
     /// For each relation, the ranges by their columns. Those of row keys have no columns.
     relations: BTreeMap<RelationId, BTreeMap<Vec<u16>, Ranges>>,
     bytes: usize,
-    pub(super) states: BTreeMap<(WalletId, TokenId), Hash>,
+    pub ledger: LedgerReads,
 }
 
 fn encoded_bytes((from, to): &(Vec<u8>, Vec<u8>)) -> usize {
@@ -61,11 +62,6 @@ impl ReadSet {
         let from = from.iter().copied().take(RANGE_BYTES_MAX).collect();
         let to = to.iter().copied().chain([0xff]).take(RANGE_BYTES_MAX).collect();
         self.add(relation, columns, from, to);
-    }
-
-    /// Records the hash of a wallet's state.
-    pub(crate) fn state(&mut self, wallet: WalletId, token: TokenId, hash: Hash) {
-        self.states.insert((wallet, token), hash);
     }
 
     fn add(&mut self, relation: RelationId, columns: &[u16], from: Vec<u8>, to: Vec<u8>) {

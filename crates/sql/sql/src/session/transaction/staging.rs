@@ -38,7 +38,7 @@ fn stage(step: StagingStep) -> Operation {
 }
 
 fn submit_now(engine: &Engine, role: &str, operations: Vec<Operation>) -> StepResult<Committed> {
-    submit(engine, role, operations, &engine.store.snapshot().sql()?)
+    submit(engine, role, (operations, None), &engine.store.snapshot().sql()?)
 }
 
 /// Commits the changes under a lease.
@@ -54,7 +54,9 @@ pub(super) fn commit(engine: &Engine, role: &str, changes: &Changes<'_>) -> Step
     let staging = Staging { engine, role, lease, relations };
     let done = staging.prepare(changes, relation).map_err(without_effect).and_then(|()| {
         let publish = stage(StagingStep::Publish { lease, relation });
-        submit_now(engine, role, changes.final_transaction(publish, &staging.relations))
+        let operations = changes.final_transaction(publish, &staging.relations);
+        let key = changes.writes.idempotency_key.as_deref();
+        submit(engine, role, (operations, key), &engine.store.snapshot().sql()?)
     });
     let ended = match &done {
         Ok(published) => Some(*published),

@@ -48,6 +48,8 @@ pub(crate) struct WriteSet {
     pub(super) payments: Vector<Operation>,
     /// The last of those value dates, and their number.
     value_dates: (Option<Date>, usize),
+    /// The idempotency key of the ledger transaction.
+    pub idempotency_key: Option<Arc<str>>,
     /// The estimated memory of this version.
     bytes: usize,
     /// The memory of the largest version.
@@ -109,6 +111,11 @@ impl WriteSet {
     /// Returns the number of payments.
     pub(crate) fn payments(&self) -> usize {
         self.payments.len() - self.value_dates.1
+    }
+
+    /// Returns the payments, and the operations that set their value dates.
+    pub(crate) fn operations(&self) -> impl Iterator<Item = &Operation> {
+        self.payments.iter()
     }
 
     /// Returns a table's pending rows, including deletions, in key order.

@@ -1,0 +1,160 @@
+//! Scans of the ledger's tables as a transaction makes them: each is added to the read set, and
+//! shows the transaction's own payments.
+//!
+//! | The scan selects | It is covered by |
+//! |---|---|
+//! | Keys of a state table or of its history | The condition that those keys are unchanged |
+//! | Wallets in `journal` | The same condition on their balances |
+//! | Heights up to the snapshot's, or one recorded transaction | Nothing, because blocks never change |
+//! | Anything else in the log | No condition, so the commit is refused |
+//!
+//! # Invariant
+//! A table or index that this module does not know falls under the last rule.
+
+use super::cursor::batched;
+use super::keys::{self, Range};
+use super::own_payments;
+use super::read_log::heights;
+use super::read_rows::StateTable;
+use super::rows::{RowTable, WALLET_AND_TOKEN};
+use super::scope::{Scope, scope_of};
+use crate::error::{Result, SqlResultExt as _};
+use kanjo_sql_engine::catalog::{self, Cursor, KeyRange, Privilege, ScanRequest, TableSchema};
+use kanjo_sql_types::Environment;
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::{TokenId, TransactionId};
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// The columns of `tokens` that no operation changes.
+const CONSTANT_TOKEN_COLUMNS: [&str; 3] = ["id", "symbol", "decimals"];
+
+/// One of the ledger's tables in the present.
+pub(super) struct TrackedTable {
+    table: Arc<dyn catalog::Table>,
+    /// The state table that it shows, or whose history it shows.
+    state: Option<&'static RowTable>,
+    is_history: bool,
+}
+
+/// What a scan's result depends on.
+enum Dependence {
+    /// Only blocks up to the snapshot's height.
+    Past,
+    /// One transaction, which may not be recorded yet.
+    Transaction,
+    /// The rows in some key ranges.
+    Rows(Table, Vec<Range>),
+    /// Only which tokens exist.
+    NewTokens,
+    Log,
+}
+
+impl TrackedTable {
+    /// Wraps the table `kanjo.name` or, with `is_history`, `kanjo_history.name`.
+    pub(super) fn new(table: Arc<dyn catalog::Table>, name: &str, is_history: bool) -> Self {
+        Self { table, state: StateTable::named(name, None).map(|it| it.definition), is_history }
+    }
+
+    fn dependence(&self, request: &ScanRequest<'_>, scope: &Scope) -> Dependence {
+        let schema = self.table.schema();
+        let searched = request.index.as_ref().and_then(|scan| {
+            let column = schema.columns.get(*schema.indexes.get(scan.index)?.columns.first()?)?;
+            Some((column.name.as_str(), scan.ranges.as_slice()))
+        });
+        let is_past = |ranges| {
+            heights(Some(ranges), u64::MAX).iter().all(|(_, to)| *to <= scope.snapshot.height())
+        };
+        let is_transaction =
+            |range: &KeyRange| range.prefix.first().and_then(keys::id::<TransactionId>).is_some();
+        let is_logged = self.state.is_none() || self.is_history;
+        match (self.state, searched) {
+            (_, Some(("height", ranges))) if is_logged && is_past(ranges) => Dependence::Past,
+            (Some(state), _) => {
+                let is_key = |column| state.key.first().is_some_and(|part| part.column == column);
+                let by_key = searched.filter(|(column, _)| is_key(*column));
+                let mut read =
+                    schema.columns.iter().zip(request.columns).filter(|(_, is_read)| **is_read);
+                let is_constant = state.table == Table::Tokens
+                    && !self.is_history
+                    && read
+                        .all(|(column, _)| CONSTANT_TOKEN_COLUMNS.contains(&column.name.as_str()));
+                match is_constant {
+                    true => Dependence::NewTokens,
+                    false => Dependence::Rows(state.table, state.key_ranges(by_key.map(|it| it.1))),
+                }
+            }
+            (None, Some(("wallet", ranges))) if schema.name == "journal" => {
+                let ranges = ranges.iter().filter_map(|it| keys::range(WALLET_AND_TOKEN, it));
+                Dependence::Rows(Table::WalletStates, ranges.collect())
+            }
+            (None, Some(("id" | "transaction_id", [range]))) if is_transaction(range) => {
+                Dependence::Transaction
+            }
+            (None, _) => Dependence::Log,
+        }
+    }
+}
+
+/// Returns the keys of the tokens that do not exist yet.
+fn future_tokens(scope: &Scope) -> Result<Range> {
+    let all = Bound::Included(RowKey::MAX);
+    let (last, _) = scope.snapshot.scan_back(Table::Tokens, all, RowKey::MIN, 1).sql()?;
+    let last = last.first().and_then(|(key, _)| key.0.0.first_chunk().copied());
+    let next = last.map_or(0, |last| u32::from_be_bytes(last).saturating_add(1));
+    Ok((RowKey::token(TokenId(next)), RowKey::token(TokenId(u32::MAX))))
+}
+
+impl catalog::Table for TrackedTable {
+    fn schema(&self) -> &TableSchema {
+        self.table.schema()
+    }
+
+    fn check_privilege(&self, privilege: Privilege) -> Result<()> {
+        self.table.check_privilege(privilege)
+    }
+
+    fn estimate_rows(&self, env: &dyn Environment) -> u64 {
+        self.table.estimate_rows(env)
+    }
+
+    fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
+        let (scope, name) = (scope_of(env)?, self.table.schema().name.as_str());
+        let Some(reads) = scope.reads.clone() else { return self.table.scan(request, env) };
+        match self.dependence(&request, scope) {
+            Dependence::Past => {}
+            Dependence::Transaction => {
+                let (mut rows, name) = (self.table.scan(request, env)?, name.to_owned());
+                let mut is_recorded = false;
+                let fill = move |env: &dyn Environment| {
+                    let row = rows.next_row(env)?;
+                    is_recorded |= row.is_some();
+                    if !is_recorded {
+                        reads.lock().ledger.refuse_log(&name);
+                    }
+                    Ok(row.map(|row| [row]))
+                };
+                return Ok(batched(fill, |row, _| Ok(Some(row))));
+            }
+            Dependence::NewTokens => {
+                own_payments::check_no_new_tokens(scope)?;
+                let future = future_tokens(scope)?;
+                reads.lock().ledger.add((Table::Tokens, name), &[future]);
+            }
+            Dependence::Rows(table, ranges) => {
+                reads.lock().ledger.add((table, name), &ranges);
+                let balances =
+                    self.state.filter(|_| table == Table::WalletStates && !self.is_history);
+                if let Some(balances) = balances.filter(|_| scope.writes.payments() > 0) {
+                    return own_payments::scan((&*self.table, balances), &ranges, request, env);
+                }
+                own_payments::check_unaffected(scope, Some(table), name)?;
+            }
+            Dependence::Log => {
+                own_payments::check_unaffected(scope, None, name)?;
+                reads.lock().ledger.refuse_log(name);
+            }
+        }
+        self.table.scan(request, env)
+    }
+}

@@ -1,0 +1,95 @@
+//! What an SQL transaction has read of the ledger's own tables, and the conditions that state it.
+//!
+//! # Invariant
+//! Every read is covered by a condition, or makes the commit of a writing transaction fail. So the
+//! plan of a query can decide whether the commit is refused, but never whether it is serializable.
+
+use crate::error::{Result, SqlError, SqlResultExt as _};
+use crate::providers::keys::{self, Range};
+use kanjo_mvcc::Snapshot;
+use kanjo_types::money::{Condition, UNCHANGED_ROWS_MAX};
+use kanjo_types::record::Table;
+use kanjo_types::{Amount, TokenId, WalletId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+/// Maximum number of key ranges. Each is an operation of the ledger transaction.
+const RANGES_MAX: usize = 4_096;
+
+/// The reads of the ledger's tables.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct LedgerReads {
+    /// For each table, its name in SQL and the key ranges.
+    ranges: BTreeMap<Table, (String, BTreeSet<Range>)>,
+    count: usize,
+    /// The largest payment from each wallet that the transaction has seen to cost no fee.
+    free_payments: BTreeMap<(WalletId, TokenId), Amount>,
+    /// The error for the first read that no condition can state.
+    refusal: Option<SqlError>,
+}
+
+/// Returns the error for a read of the table `name` that no condition can state.
+fn refusal(name: &str, why: &str) -> SqlError {
+    let message = format!("a transaction that writes cannot depend on this read of kanjo.{name}");
+    let hint = format!(
+        "Select rows by their key, as in balances WHERE wallet = … or journal WHERE wallet = …. To \
+         pay only once, use kanjo.pay(…, idempotency_key => …). If later changes do not matter, \
+         read a past state: {name} FOR SYSTEM_TIME AS OF now()."
+    );
+    let detail = format!("The ledger cannot check at commit that the result still holds: {why}.");
+    SqlError::not_supported(message).detail(detail).hint(hint)
+}
+
+impl LedgerReads {
+    /// Records that rows of `table`, which SQL calls `name`, were searched in these key ranges.
+    pub(crate) fn add(&mut self, (table, name): (Table, &str), ranges: &[Range]) {
+        let (_, known) = self.ranges.entry(table).or_insert_with(|| (name.to_owned(), [].into()));
+        for range in ranges {
+            if self.count < RANGES_MAX {
+                self.count += usize::from(known.insert(*range));
+            } else if !known.contains(range) {
+                return self.refuse(name, &format!("it searches more than {RANGES_MAX} keys"));
+            }
+        }
+    }
+
+    /// Records that the transaction has seen a payment without a fee.
+    pub(crate) fn add_free_payment(&mut self, wallet: WalletId, token: TokenId, amount: Amount) {
+        let largest = self.free_payments.entry((wallet, token)).or_insert(amount);
+        *largest = amount.max(*largest);
+    }
+
+    /// Records a read of the table `name` that no condition can state.
+    pub(crate) fn refuse(&mut self, name: &str, why: &str) {
+        self.refusal.get_or_insert_with(|| refusal(name, why));
+    }
+
+    /// Records a read of the table `name` that any later block may add rows to.
+    pub(crate) fn refuse_log(&mut self, name: &str) {
+        self.refuse(name, "any later block can add rows to it");
+    }
+
+    /// Returns the conditions under which all reads still have the results that they had in
+    /// `snapshot`. Fails with 0A000 if there are no such conditions.
+    pub(super) fn conditions(&self, snapshot: &Snapshot) -> Result<Vec<Condition>> {
+        if let Some(refusal) = &self.refusal {
+            return Err(refusal.clone());
+        }
+        let (mut conditions, height) = (Vec::new(), snapshot.height());
+        for (&table, (name, ranges)) in &self.ranges {
+            for (from, to) in keys::merged(ranges.iter().copied()) {
+                let limit = UNCHANGED_ROWS_MAX + 1;
+                let (rows, rest) = snapshot.scan(table, Bound::Included(from), to, limit).sql()?;
+                if rows.len() >= limit || rest.is_some() {
+                    let why = format!("it scans more than {UNCHANGED_ROWS_MAX} rows");
+                    return Err(refusal(name, &why));
+                }
+                conditions.push(Condition::Unchanged { table, from, to, height });
+            }
+        }
+        conditions.extend(self.free_payments.iter().map(|(&(wallet, token), &amount)| {
+            Condition::FeeAtMost { wallet, token, amount, max_fee: Amount::ZERO }
+        }));
+        Ok(conditions)
+    }
+}
