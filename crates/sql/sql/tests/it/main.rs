@@ -14,6 +14,7 @@ mod histories;
 mod indexes;
 mod journal;
 mod large_transactions;
+mod money;
 mod privileges;
 mod proofs;
 mod protocol;

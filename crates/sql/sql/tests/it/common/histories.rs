@@ -1,13 +1,15 @@
-//! Serializability checker. It runs random concurrent transactions over registers and a list, and
-//! checks that the outcome matches some serial order. The value that a transaction reads identifies
-//! the transaction that wrote it (after Elle: Kingsbury and Alvaro, VLDB 2020).
+//! Serializability checker. It runs random concurrent transactions over registers, a list and
+//! wallets, and checks that the outcome matches some serial order. The value that a transaction
+//! reads identifies the transactions that wrote it (after Elle: Kingsbury and Alvaro, VLDB 2020).
+//! For that, each payment into a wallet is another power of two.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, dead_code)] // Allowed in tests.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
-use tokio_postgres::{Client, Error};
+use std::sync::{Arc, Mutex};
+use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
 pub const REGISTERS: i64 = 5;
 
@@ -30,6 +32,85 @@ pub struct TransactionLog {
     pub seen_list: Option<BTreeSet<i64>>,
     /// Whether it added a row to the list.
     pub appended: bool,
+    /// For each wallet that it read, the other transactions whose payments it saw there.
+    pub seen_payments: BTreeMap<usize, BTreeSet<i64>>,
+    /// The wallets that it paid.
+    pub paid: BTreeSet<usize>,
+}
+
+/// The wallets that the transactions pay into, in the token `BIT`.
+pub struct Money {
+    /// The wallet from which each client pays.
+    pub payers: Vec<String>,
+    pub payees: Vec<String>,
+    pub token: u32,
+    /// For each payee, the transaction to which each bit of its balance belongs.
+    pub bits: Mutex<Vec<Vec<i64>>>,
+}
+
+impl Money {
+    /// Returns an amount by which the payment of `txn` to a payee is recognised.
+    pub fn amount(&self, txn: &mut TransactionLog, payee: usize) -> u128 {
+        let bits = &mut self.bits.lock().unwrap()[payee];
+        bits.push(txn.id);
+        txn.paid.insert(payee);
+        1 << (bits.len() - 1)
+    }
+
+    /// Returns the transactions that have paid a payee, by a query of the form numbered `form`.
+    pub async fn read(
+        &self,
+        client: &Client,
+        payee: usize,
+        form: u32,
+    ) -> Result<BTreeSet<i64>, Error> {
+        let (wallet, token) = (&self.payees[payee], self.token);
+        let source = match form % 8 {
+            0 => format!("balances WHERE wallet = '{wallet}' AND token = {token}"),
+            1 => format!("balances WHERE wallet = '{wallet}' AND symbol = 'BIT'"),
+            2 => format!("balances WHERE wallet || '' = '{wallet}'"),
+            3 => format!(
+                "(SELECT wallet, balance AS amount FROM wallet_states) s WHERE wallet = '{wallet}'"
+            ),
+            4 => format!(
+                "balances b JOIN tokens t ON t.id = b.token AND t.symbol = 'BIT' WHERE wallet = '{wallet}'"
+            ),
+            5 => format!("journal WHERE wallet = '{wallet}'"),
+            6 => format!(
+                "(SELECT max(balance) AS amount FROM kanjo_history.wallet_states WHERE wallet = '{wallet}') h"
+            ),
+            _ => format!("transfers WHERE to_wallet = '{wallet}' AND result = 'ok'"),
+        };
+        let sql = format!("SELECT coalesce(sum(amount), 0) FROM {source}");
+        let sum = client.simple_query(&sql).await?.into_iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => Some(row.get(0).unwrap().parse::<u128>().unwrap()),
+            _ => None,
+        });
+        let bits = &self.bits.lock().unwrap()[payee];
+        Ok((0..128).filter(|bit| sum.unwrap() >> bit & 1 == 1).map(|bit| bits[bit]).collect())
+    }
+
+    /// Reads or pays a random payee.
+    async fn step(
+        &self,
+        (client, number): (&Client, usize),
+        txn: &mut TransactionLog,
+        rng: &mut ChaCha8Rng,
+    ) -> Result<(), Error> {
+        let payee = rng.next_u32() as usize % self.payees.len();
+        if rng.next_u32().is_multiple_of(2) && !txn.paid.contains(&payee) {
+            let (from, to, amount) =
+                (&self.payers[number], &self.payees[payee], self.amount(txn, payee));
+            return client
+                .batch_execute(&format!("SELECT kanjo.pay('{from}', '{to}', 'BIT', {amount})"))
+                .await;
+        }
+        let mut seen = self.read(client, payee, rng.next_u32()).await?;
+        assert_eq!(seen.remove(&txn.id), txn.paid.contains(&payee), "own payment: {txn:?}");
+        let first = txn.seen_payments.entry(payee).or_insert_with(|| seen.clone());
+        assert_eq!(*first, seen, "a repeated read");
+        Ok(())
+    }
 }
 
 /// All transactions of a run.
@@ -41,12 +122,17 @@ pub struct History {
 }
 
 async fn random_transaction(
-    client: &Client,
+    (client, number): (&Client, usize),
+    money: Option<&Money>,
     txn: &mut TransactionLog,
     rng: &mut ChaCha8Rng,
 ) -> Result<(), Error> {
     client.batch_execute("BEGIN").await?;
-    for _ in 0..=rng.next_u32() % 3 {
+    for _ in 0..=rng.next_u32() % if money.is_some() { 5 } else { 3 } {
+        if let Some(money) = money.filter(|_| !rng.next_u32().is_multiple_of(4)) {
+            money.step((client, number), txn, rng).await?;
+            continue;
+        }
         let register = i64::from(rng.next_u32()) % REGISTERS;
         if txn.writes.contains_key(&register) {
             continue;
@@ -78,22 +164,37 @@ fn is_outcome_unknown(error: &Error) -> bool {
 
 /// Runs `each` transactions on every client, with all clients running concurrently.
 pub async fn run(clients: Vec<Client>, each: u64) -> History {
+    run_with(clients, each, None).await
+}
+
+/// Works like [`run`]. With `money`, the transactions also make payments and read balances.
+pub async fn run_with(clients: Vec<Client>, each: u64, money: Option<&Arc<Money>>) -> History {
     let mut tasks = Vec::new();
     for (number, client) in (0u64..).zip(clients) {
+        let money = money.cloned();
         tasks.push(tokio::spawn(async move {
             let mut rng = ChaCha8Rng::seed_from_u64(number);
             let (mut all, mut unknown) = (Vec::new(), None);
             for round in 0..each {
                 let id = i64::try_from(number * each + round + 1).unwrap();
                 let mut txn = TransactionLog { id, ..TransactionLog::default() };
-                match random_transaction(&client, &mut txn, &mut rng).await {
+                match random_transaction(
+                    (&client, number as usize),
+                    money.as_deref(),
+                    &mut txn,
+                    &mut rng,
+                )
+                .await
+                {
                     Ok(()) => all.push(txn),
                     Err(error) if is_outcome_unknown(&error) => {
                         unknown = Some(txn);
                         break;
                     }
                     Err(error) => {
-                        assert_eq!(error.code().unwrap().code(), "40001", "{error:?}");
+                        // Some reads of the log are refused in a transaction that writes.
+                        let code = error.code().unwrap().code();
+                        assert!(code == "40001" || code == "0A000" && money.is_some(), "{error:?}");
                         client.batch_execute("ROLLBACK").await.unwrap();
                     }
                 }
@@ -110,8 +211,8 @@ pub async fn run(clients: Vec<Client>, each: u64) -> History {
     history
 }
 
-/// Returns the edges of the dependency graph (write-read, write-write and read-write), for both
-/// registers and the list.
+/// Returns the edges of the dependency graph (write-read, write-write and read-write), for the
+/// registers, the list and the wallets.
 pub fn edges(all: &BTreeMap<i64, TransactionLog>) -> Vec<(i64, i64)> {
     let mut edges = Vec::new();
     // The transaction that overwrote each (register, value). Two of them would be a lost update.
@@ -132,12 +233,19 @@ pub fn edges(all: &BTreeMap<i64, TransactionLog>) -> Vec<(i64, i64)> {
                 edges.push((txn.id, *after));
             }
         }
-        let Some(seen_list) = &txn.seen_list else { continue };
-        for other in all.values().filter(|other| other.appended && other.id != txn.id) {
-            match seen_list.contains(&other.id) {
-                true => edges.push((other.id, txn.id)),
-                false => edges.push((txn.id, other.id)),
+        let mut order = |seen: &BTreeSet<i64>, has_added: &dyn Fn(&TransactionLog) -> bool| {
+            assert!(seen.iter().all(|id| all.contains_key(id)), "an uncommitted write: {txn:?}");
+            for other in all.values().filter(|other| has_added(other) && other.id != txn.id) {
+                edges.push(if seen.contains(&other.id) {
+                    (other.id, txn.id)
+                } else {
+                    (txn.id, other.id)
+                });
             }
+        };
+        txn.seen_list.iter().for_each(|seen| order(seen, &|other| other.appended));
+        for (payee, seen) in &txn.seen_payments {
+            order(seen, &|other| other.paid.contains(payee));
         }
     }
     edges
@@ -209,6 +317,9 @@ impl History {
             appended.contains(&txn.id)
                 || last.values().any(|value| *value == txn.id)
                 || all.values().any(read)
+                || all
+                    .values()
+                    .any(|other| other.seen_list.as_ref().is_some_and(|it| it.contains(&txn.id)))
         }) {
             let txn = unknown.remove(at);
             all.insert(txn.id, txn);
