@@ -17,6 +17,7 @@ mod datum;
 mod environment;
 pub mod error;
 pub mod function;
+pub mod in_range;
 pub mod io;
 pub mod json;
 pub mod number;

@@ -1,4 +1,9 @@
 //! `GROUP BY`, grouping sets and `GROUPING` (sections 7.2.3 and 7.2.4).
+//!
+//! As in PostgreSQL, a key is an item of the select list, if there is an equal one. Equal items are
+//! different keys, so a grouping set can have one without the other. Any other expression that
+//! equals several keys stands for the first in the select list, but in `GROUPING` for the first in
+//! `GROUP BY`.
 
 use super::Binder;
 use super::coercion::check_equality;
@@ -7,7 +12,7 @@ use super::scope::Clause;
 use super::select::Target;
 use crate::bound::{Aggregate, ColumnId, Expr, ExprKind, FunctionScan, Grouping, Node};
 use crate::syntax::ast;
-use kanjo_sql_types::function::Body;
+use kanjo_sql_types::function::{Body, Volatility};
 use kanjo_sql_types::{Result, SqlError, Type, code};
 use std::collections::BTreeSet;
 
@@ -23,6 +28,8 @@ type Set = BTreeSet<usize>;
 #[derive(Default)]
 pub(super) struct Groups {
     keys: Vec<(ColumnId, Expr)>,
+    /// For each of the first keys, the target that it is, if any.
+    targets: Vec<Option<usize>>,
     sets: Vec<Set>,
     /// The columns of the set-returning calls that are evaluated before grouping.
     expanded: Vec<ColumnId>,
@@ -39,6 +46,17 @@ fn check_set_count(count: usize) -> Result<()> {
     }
 }
 
+/// Returns whether PostgreSQL folds an expression to a constant, which is never taken for a key.
+fn is_constant(expr: &Expr) -> bool {
+    let is_immutable = match &expr.kind {
+        ExprKind::Column(_) | ExprKind::Subquery(_) => false,
+        ExprKind::Call { function, .. } => function.volatility == Volatility::Immutable,
+        ExprKind::Cast { cast: Some(cast), .. } => cast.volatility == Volatility::Immutable,
+        _ => true,
+    };
+    is_immutable && expr.operands().into_iter().all(is_constant)
+}
+
 impl<'a> Binder<'a> {
     /// Binds `GROUP BY`. A target that it names becomes a reference to its key.
     pub fn group_by(&mut self, select: &'a ast::Select, targets: &mut [Target]) -> Result<Groups> {
@@ -50,6 +68,11 @@ impl<'a> Binder<'a> {
         if select.is_group_distinct {
             let mut seen = BTreeSet::new();
             groups.sets.retain(|set| seen.insert(set.clone()));
+        }
+        for ((id, _), position) in groups.keys.iter().zip(&groups.targets) {
+            if let Some(target) = position.and_then(|position| targets.get_mut(position)) {
+                target.expr = self.reference(*id);
+            }
         }
         Ok(groups)
     }
@@ -64,7 +87,7 @@ impl<'a> Binder<'a> {
     fn group_item(
         &mut self,
         item: &'a ast::GroupItem,
-        targets: &mut [Target],
+        targets: &[Target],
         groups: &mut Groups,
     ) -> Result<Vec<Set>> {
         let mut sets = Vec::new();
@@ -105,7 +128,7 @@ impl<'a> Binder<'a> {
     fn group_keys(
         &mut self,
         keys: &'a [ast::Expr],
-        targets: &mut [Target],
+        targets: &[Target],
         groups: &mut Groups,
     ) -> Result<Set> {
         keys.iter()
@@ -118,7 +141,7 @@ impl<'a> Binder<'a> {
     fn group_key(
         &mut self,
         text: &'a ast::Expr,
-        targets: &mut [Target],
+        targets: &[Target],
         groups: &mut Groups,
     ) -> Result<usize> {
         // Unlike in ORDER BY, an input column takes precedence over an output column.
@@ -129,8 +152,7 @@ impl<'a> Binder<'a> {
             _ => false,
         };
         let position = if is_input { None } else { self.find_target(text, targets, "GROUP BY")? };
-        let target = position.and_then(|position| targets.get_mut(position));
-        let key = match &target {
+        let key = match position.and_then(|position| targets.get(position)) {
             Some(target) => self.copy(&target.expr).and_then(|key| self.known(key))?,
             None => {
                 self.in_clause(Clause::Expanding("GROUP BY"), |binder| binder.known_expr(text))?
@@ -146,17 +168,16 @@ impl<'a> Binder<'a> {
             return Err(SqlError::new("42P20", "window functions are not allowed in GROUP BY"));
         }
         check_equality(key.ty)?;
-        let is_key = |(id, other): &(ColumnId, Expr)| {
-            matches!(key.kind, ExprKind::Column(own) if own == *id) || self.is_same(other, &key)
-        };
-        let (position, id) = match groups.keys.iter().enumerate().find(|(_, other)| is_key(other)) {
-            Some((position, (id, _))) => (position, *id),
-            None => (groups.keys.len(), self.define(key, &mut groups.keys)?),
-        };
-        if let Some(target) = target {
-            target.expr = self.reference(id);
+        let target =
+            position.or_else(|| targets.iter().position(|target| self.is_same(&target.expr, &key)));
+        let earlier = groups.keys.iter().zip(&groups.targets).position(|((_, other), own)| {
+            *own == target && (target.is_some() || self.is_same(other, &key))
+        });
+        if let Some(earlier) = earlier {
+            return Ok(earlier);
         }
-        Ok(position)
+        groups.targets.push(target);
+        self.define(key, &mut groups.keys).map(|_| groups.keys.len() - 1)
     }
 
     /// Registers `GROUPING(…)` with its query, and returns its result.
@@ -264,13 +285,12 @@ impl<'a> Binder<'a> {
         is_in_subquery: bool,
     ) -> Result<()> {
         self.env.check_interrupt()?;
-        let may_be_key = match expr.kind {
-            ExprKind::Constant(_) | ExprKind::Parameter(_) => false,
-            ExprKind::Column(_) => true,
-            _ => !is_in_subquery,
-        };
-        if let Some((id, _)) =
-            groups.keys.iter().find(|(_, key)| may_be_key && self.is_same(key, expr))
+        let may_be_key = !is_in_subquery || matches!(expr.kind, ExprKind::Column(_));
+        let keys = groups.keys.iter().enumerate();
+        let equal = keys.filter(|(_, (_, key))| may_be_key && self.is_same(key, expr));
+        let target = |at: usize| groups.targets.get(at).copied().flatten().unwrap_or(usize::MAX);
+        if let Some((_, (id, _))) =
+            equal.min_by_key(|(at, _)| target(*at)).filter(|_| !is_constant(expr))
         {
             expr.kind = ExprKind::Column(*id);
             return Ok(());
@@ -299,11 +319,10 @@ impl<'a> Binder<'a> {
     /// Adds a column to the keys, if every set has the primary key of its table.
     fn dependent_key(&mut self, id: ColumnId, groups: &mut Groups) -> Result<ColumnId> {
         let is_grouped = |column: &ColumnId| {
-            let position = groups
-                .keys
-                .iter()
-                .position(|(_, key)| matches!(key.kind, ExprKind::Column(own) if own == *column));
-            position.is_some_and(|position| groups.sets.iter().all(|set| set.contains(&position)))
+            groups.keys.iter().enumerate().any(|(position, (_, key))| {
+                matches!(key.kind, ExprKind::Column(own) if own == *column)
+                    && groups.sets.iter().all(|set| set.contains(&position))
+            })
         };
         let mut ranges = self.level.ranges.iter().filter(|range| {
             range.marker == Some(id) || range.all_columns().any(|(_, own)| *own == id)

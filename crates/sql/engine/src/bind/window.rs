@@ -10,6 +10,7 @@ use crate::bound::{
     Window, WindowCall,
 };
 use crate::syntax::ast;
+use kanjo_sql_types::in_range::offset_type;
 use kanjo_sql_types::{Result, SqlError, Type};
 
 /// The windows of one query.
@@ -133,11 +134,11 @@ impl<'a> Binder<'a> {
                 ));
             }
         }
-        let mut definition = match over {
+        let definition = match over {
             ast::Over::Name(name) => self.named_window(name)?,
             ast::Over::Window(window) => self.window_definition(window)?,
         };
-        let frame = self.frame(&mut definition)?;
+        let frame = self.frame(&definition)?;
         let earlier =
             self.level.windows.calls.iter().find(|(window, other)| {
                 *window == definition && self.is_same_call(&other.call, &call)
@@ -150,7 +151,7 @@ impl<'a> Binder<'a> {
         Ok(self.reference(id))
     }
 
-    fn frame(&mut self, definition: &mut Definition<'a>) -> Result<Frame> {
+    fn frame(&mut self, definition: &Definition<'a>) -> Result<Frame> {
         let Some(ast::Frame { unit, start, end, exclusion }) = definition.frame else {
             let (start, end) = (FrameBound::Unbounded, FrameBound::CurrentRow);
             return Ok(Frame {
@@ -163,7 +164,6 @@ impl<'a> Binder<'a> {
         if *unit == FrameUnit::Groups && definition.order.is_empty() {
             return Err(windowing_error("GROUPS mode requires an ORDER BY clause"));
         }
-        let order = definition.order.clone();
         let mut bound = |bound: &'a ast::FrameBound| {
             let (offset, is_preceding) = match bound {
                 ast::FrameBound::Preceding(Some(offset)) => (offset, true),
@@ -172,56 +172,33 @@ impl<'a> Binder<'a> {
                 _ => return Ok(FrameBound::Unbounded),
             };
             let offset = self.row_independent(offset, "a window frame")?;
-            if *unit != FrameUnit::Range {
-                return Ok(FrameBound::Offset {
-                    offset: self.require(offset, Type::INT8, "ROWS or GROUPS")?,
-                    is_preceding,
-                    limit: None,
-                });
-            }
-            let [(key, is_descending, nulls_first)] = *order.as_slice() else {
-                return Err(windowing_error(
-                    "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column",
-                ));
+            let offset = match (unit, definition.order.as_slice()) {
+                (FrameUnit::Range, [(key, ..)]) => self.range_offset(*key, offset)?,
+                (FrameUnit::Range, _) => {
+                    return Err(windowing_error(
+                        "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column",
+                    ));
+                }
+                _ => self.require(offset, Type::INT8, "ROWS or GROUPS")?,
             };
-            let (key, offset) = self.range_operands(key, offset)?;
-            definition.order = vec![(key, is_descending, nulls_first)];
-            let limit = self.operator(
-                if is_preceding == is_descending { "+" } else { "-" },
-                vec![self.reference(key), offset.clone()],
-            )?;
-            Ok(FrameBound::Offset { offset, is_preceding, limit: Some(limit) })
+            Ok(FrameBound::Offset { offset, is_preceding })
         };
         Ok(Frame { unit: *unit, start: bound(start)?, end: bound(end)?, exclusion: *exclusion })
     }
 
-    /// Widens the key and offset of a `RANGE` frame, so that their sum has the key's type.
-    fn range_operands(&mut self, key: ColumnId, offset: Expr) -> Result<(ColumnId, Expr)> {
+    /// Converts the offset of a `RANGE` frame for its sort key.
+    fn range_offset(&mut self, key: ColumnId, offset: Expr) -> Result<Expr> {
         let ty = self.state.column(key).ty;
-        let types = match ty {
-            Type::INT2 | Type::INT4 | Type::INT8 => Some((Type::NUMERIC, Type::INT8)),
-            Type::NUMERIC => Some((ty, ty)),
-            Type::FLOAT4 | Type::FLOAT8 => Some((Type::FLOAT8, Type::FLOAT8)),
-            Type::DATE => Some((Type::TIMESTAMP, Type::INTERVAL)),
-            Type::TIMESTAMP | Type::TIMESTAMPTZ => Some((ty, Type::INTERVAL)),
-            Type::TIME | Type::INTERVAL => Some((Type::INTERVAL, Type::INTERVAL)),
-            _ => None,
-        };
-        let original =
-            self.level.windows.keys.iter().find(|(id, _)| *id == key).map(|(_, original)| original);
-        let original =
-            original.filter(|original| original.is_repeatable() && offset.is_repeatable()).cloned();
-        let (Some((wide, distance)), Some(original)) =
-            (types.filter(|(_, distance)| is_implicit(offset.ty, *distance)), original)
-        else {
-            let message = format!(
+        let Some(distance) = offset_type(ty).filter(|it| is_implicit(offset.ty, *it)) else {
+            return Err(SqlError::not_supported(format!(
                 "RANGE with offset PRECEDING/FOLLOWING is not supported for this key of type {ty} and offset of type {}",
                 offset.ty
-            );
-            return Err(SqlError::not_supported(message));
+            )));
         };
-        let widened = self.copy(&original).and_then(|original| self.coerce(original, wide))?;
-        Ok((self.window_key(widened)?, self.coerce(offset, distance)?))
+        // Each width of integers has its own test, and a literal or parameter takes the key's.
+        let is_own = offset.ty == Type::UNKNOWN && distance == Type::INT8;
+        let offset = if is_own { self.coerce(offset, ty)? } else { offset };
+        self.coerce(offset, distance)
     }
 
     /// Adds the operators for the windows of the query. Those with more keys come first.

@@ -226,9 +226,6 @@ pub enum FrameBound {
         offset: Expr,
         /// Whether it is `PRECEDING`.
         is_preceding: bool,
-        /// For `RANGE`, the value of the only sort key at this end, computed from the current row:
-        /// `key - offset` or `key + offset`, as the direction demands. It has the key's type.
-        limit: Option<Expr>,
     },
 }
 
@@ -334,8 +331,8 @@ macro_rules! parts {
                 for WindowCall { call, frame: Frame { start, end, .. }, .. } in window.calls.$iter() {
                     calls.push(call);
                     for bound in [start, end] {
-                        if let FrameBound::Offset { offset, limit, .. } = bound {
-                            exprs.extend([offset].into_iter().chain(limit));
+                        if let FrameBound::Offset { offset, .. } = bound {
+                            exprs.push(offset);
                         }
                     }
                 }

@@ -5,7 +5,8 @@ use super::sort::compare_values;
 use super::{Context, malformed};
 use crate::bound::{Expr, Frame, FrameBound, FrameExclusion, FrameUnit};
 use crate::plan::operator::Window;
-use kanjo_sql_types::{Datum, Numeric, Result, SqlError, code};
+use kanjo_sql_types::in_range::RangeOffset;
+use kanjo_sql_types::{Datum, Environment, Result, SqlError};
 use std::ops::Range;
 
 /// The sorted rows of one partition.
@@ -37,20 +38,14 @@ pub(super) fn offsets(frame: &Frame, context: &mut Context<'_>) -> Result<[Datum
     Ok([offset(frame, false, context)?, offset(frame, true, context)?])
 }
 
-fn check_range_offset(offset: &Datum) -> Result<()> {
-    let is_invalid = match offset {
-        Datum::Int(value) => *value < 0,
-        Datum::Float(value) => *value < 0.0 || value.is_nan(),
-        Datum::Numeric(value) => *value < Numeric::ZERO || value.is_nan(),
-        Datum::Interval(value) => value.span() < 0,
-        _ => false,
-    };
-    match is_invalid {
-        true => {
-            Err(SqlError::new("22013", "invalid preceding or following size in window function"))
-        }
-        false => Ok(()),
-    }
+/// An end of a call's frame in one partition.
+pub(super) enum Edge {
+    /// The start or end of the partition.
+    Unbounded,
+    /// A number of rows or groups of peers, and whether they precede the current row.
+    Steps(usize, bool),
+    /// The position for each row, in a `RANGE` frame with an offset.
+    Positions(Vec<usize>),
 }
 
 impl<'a> Partition<'a> {
@@ -105,85 +100,86 @@ impl<'a> Partition<'a> {
 
     /// Returns the rows of a row's frame: those before the excluded ones, the row itself if only
     /// its ties are excluded, and those after.
-    pub(super) fn frame(
-        &self,
-        frame: &Frame,
-        offsets: &[Datum; 2],
-        row: usize,
-        context: &mut Context<'_>,
-    ) -> Result<[Range<usize>; 3]> {
-        let [start_offset, end_offset] = offsets;
-        let start = self.edge(frame, (false, start_offset), row, context)?;
-        let end = self.edge(frame, (true, end_offset), row, context)?.max(start);
+    pub(super) fn frame(&self, frame: &Frame, edges: &[Edge; 2], row: usize) -> [Range<usize>; 3] {
+        let [start, end] = edges;
+        let start = self.position(start, frame.unit, false, row);
+        let end = self.position(end, frame.unit, true, row).max(start);
         let (excluded, kept) = match frame.exclusion {
             FrameExclusion::NoOthers => (end..end, 0..0),
             FrameExclusion::CurrentRow => (row..row + 1, 0..0),
             FrameExclusion::Group => (self.peers(row), 0..0),
             FrameExclusion::Ties => (self.peers(row), row..row + 1),
         };
-        Ok([0..excluded.start, kept, excluded.end..end]
-            .map(|part| part.start.clamp(start, end)..part.end.clamp(start, end)))
+        [0..excluded.start, kept, excluded.end..end]
+            .map(|part| part.start.clamp(start, end)..part.end.clamp(start, end))
     }
 
     /// Returns the first row of a frame, or the one after its last.
-    fn edge(
-        &self,
-        frame: &Frame,
-        (is_end, offset): (bool, &Datum),
-        row: usize,
-        context: &mut Context<'_>,
-    ) -> Result<usize> {
-        let (is_preceding, limit) = match if is_end { &frame.end } else { &frame.start } {
-            FrameBound::Unbounded => return Ok(if is_end { self.len() } else { 0 }),
-            FrameBound::CurrentRow => (false, None),
-            FrameBound::Offset { is_preceding, limit, .. } => (*is_preceding, limit.as_ref()),
-        };
-        if let Some(limit) = limit {
-            return self.range_edge(limit, (is_end, is_preceding, offset), row, context);
-        }
-        let distance = match offset {
-            Datum::Int(distance) => usize::try_from(*distance).unwrap_or(usize::MAX),
-            _ => 0,
+    fn position(&self, edge: &Edge, unit: FrameUnit, is_end: bool, row: usize) -> usize {
+        let (distance, is_preceding) = match edge {
+            Edge::Unbounded => return if is_end { self.len() } else { 0 },
+            Edge::Positions(positions) => return positions.get(row).copied().unwrap_or(self.len()),
+            Edge::Steps(distance, is_preceding) => (*distance, *is_preceding),
         };
         let moved = |from: usize| {
             let from = from + usize::from(is_end);
             if is_preceding { from.saturating_sub(distance) } else { from.saturating_add(distance) }
         };
-        Ok(match frame.unit {
+        match unit {
             FrameUnit::Rows => moved(row).min(self.len()),
             FrameUnit::Range | FrameUnit::Groups => self.group_start(moved(self.group(row))),
-        })
+        }
     }
 
-    /// Finds an edge of a `RANGE` frame with an offset, where the sort key reaches `limit`.
-    fn range_edge(
+    /// Prepares the start and the end of a frame, given the values of its offsets.
+    pub(super) fn edges(
         &self,
-        limit: &Expr,
+        frame: &Frame,
+        [start, end]: &[Datum; 2],
+        env: &dyn Environment,
+    ) -> Result<[Edge; 2]> {
+        let edge = |bound: &FrameBound, is_end, offset: &Datum| match (bound, offset) {
+            (FrameBound::Unbounded, _) => Ok(Edge::Unbounded),
+            (FrameBound::CurrentRow, _) => Ok(Edge::Steps(0, false)),
+            (FrameBound::Offset { is_preceding, .. }, _) if frame.unit == FrameUnit::Range => {
+                self.range_positions((is_end, *is_preceding, offset), env).map(Edge::Positions)
+            }
+            (FrameBound::Offset { is_preceding, .. }, Datum::Int(distance)) => {
+                Ok(Edge::Steps(usize::try_from(*distance).unwrap_or(usize::MAX), *is_preceding))
+            }
+            (FrameBound::Offset { .. }, _) => Err(malformed("an offset is not a number")),
+        };
+        Ok([edge(&frame.start, false, start)?, edge(&frame.end, true, end)?])
+    }
+
+    /// Finds an edge of a `RANGE` frame for each row. As in PostgreSQL, it never moves back, even
+    /// though adding a month or a day to a later timestamp can give an earlier one.
+    fn range_positions(
+        &self,
         (is_end, is_preceding, offset): (bool, bool, &Datum),
-        row: usize,
-        context: &mut Context<'_>,
-    ) -> Result<usize> {
+        env: &dyn Environment,
+    ) -> Result<Vec<usize>> {
         let key = self.window.keys.last().ok_or_else(|| malformed("a RANGE frame has no order"))?;
         let value_at =
             |at: &usize| self.rows.row(*at).get(self.window.keys.len() - 1).unwrap_or(&Datum::Null);
-        let own = self.order.get(row).map_or(&Datum::Null, value_at);
-        let limit = match own.is_null() {
-            true => Ok(Datum::Null),
-            false => check_range_offset(offset).and_then(|()| self.evaluate(limit, row, context)),
-        };
-        Ok(match limit {
-            Ok(limit) => self.order.partition_point(|at| {
-                let order = compare_values(key, value_at(at), &limit);
-                order.is_lt() || is_end && order.is_eq()
-            }),
-            // The limit lies beyond all values of the type, but not beyond the NULLs.
-            Err(error) if error.code == code::OUT_OF_RANGE => {
-                self.order.partition_point(|at| match value_at(at).is_null() {
-                    true => key.nulls_first,
-                    false => !is_preceding,
-                })
+        let is_subtracted = is_preceding != key.is_descending;
+        let offset = RangeOffset { ty: key.expr.ty, offset, is_subtracted };
+        let (mut positions, mut position) = (Vec::with_capacity(self.len()), 0);
+        for own in self.order.iter().map(value_at) {
+            while let Some(value) = self.order.get(position).map(value_at) {
+                env.check_interrupt()?;
+                let order = match value.is_null() || own.is_null() {
+                    true => compare_values(key, value, own),
+                    false if key.is_descending => offset.compare(value, own, env)?.reverse(),
+                    false => offset.compare(value, own, env)?,
+                };
+                if order.is_gt() || order.is_eq() && !is_end {
+                    break;
+                }
+                position += 1;
             }
-            Err(error) => return Err(error),
-        })
+            positions.push(position);
+        }
+        Ok(positions)
     }
 }

@@ -7,7 +7,7 @@
 use super::aggregate::{Accumulated, Aggregator};
 use super::buffer::{Memory, RowBuffer};
 use super::expression::types_of;
-use super::frame::{Partition, offsets};
+use super::frame::{Edge, Partition, offsets};
 use super::sort::sorted;
 use super::{Context, Rows, malformed};
 use crate::bound::{Expr, FrameBound, WindowCall};
@@ -35,8 +35,8 @@ pub(super) fn window(window: Arc<Window>, context: &mut Context<'_>) -> Result<R
             current = next..next + partition.len();
             results.clear();
             for (call, offsets) in window.spec.calls.iter().zip(&offsets) {
-                results
-                    .push(Computation { call, offsets, partition: &partition }.results(context)?);
+                let edges = partition.edges(&call.frame, offsets, context.env)?;
+                results.push(Computation { call, edges, partition: &partition }.results(context)?);
             }
         }
         context.load(&window.saved, rows.row(*at).get(window.keys.len()..).unwrap_or_default());
@@ -62,7 +62,7 @@ fn runs_backwards(WindowCall { call, frame, .. }: &WindowCall) -> bool {
 /// One call on one partition.
 struct Computation<'a> {
     call: &'a WindowCall,
-    offsets: &'a [Datum; 2],
+    edges: [Edge; 2],
     partition: &'a Partition<'a>,
 }
 
@@ -79,8 +79,8 @@ impl Computation<'_> {
         Ok(results)
     }
 
-    fn frame(&self, row: usize, context: &mut Context<'_>) -> Result<[Range<usize>; 3]> {
-        self.partition.frame(&self.call.frame, self.offsets, row, context)
+    fn frame(&self, row: usize) -> [Range<usize>; 3] {
+        self.partition.frame(&self.call.frame, &self.edges, row)
     }
 
     fn arg(&self, at: usize) -> Result<&Expr> {
@@ -148,14 +148,12 @@ impl Computation<'_> {
                 }
                 source
             }
-            WindowFunction::FirstValue => self.frame(row, context)?.into_iter().flatten().next(),
-            WindowFunction::LastValue => {
-                self.frame(row, context)?.into_iter().flatten().next_back()
-            }
+            WindowFunction::FirstValue => self.frame(row).into_iter().flatten().next(),
+            WindowFunction::LastValue => self.frame(row).into_iter().flatten().next_back(),
             WindowFunction::NthValue => {
                 let Some(number) = self.integer(1, row, context)? else { return Ok(Datum::Null) };
                 let number = positive(number, "22016", "nth_value")?;
-                self.frame(row, context)?.into_iter().flatten().nth(number - 1)
+                self.frame(row).into_iter().flatten().nth(number - 1)
             }
         };
         source.map_or(Ok(Datum::Null), |source| partition.evaluate(self.arg(0)?, source, context))
@@ -170,7 +168,7 @@ impl Computation<'_> {
         let is_backwards = runs_backwards(self.call);
         for row in (0..count).map(|row| if is_backwards { count - 1 - row } else { row }) {
             context.env.check_interrupt()?;
-            let frame = self.frame(row, context)?;
+            let frame = self.frame(row);
             let reusable = known.take().and_then(|(state, memory, old)| {
                 Some((state, memory, added(&old, &frame, is_backwards)?))
             });

@@ -188,3 +188,10 @@ BEGIN ;; DELETE FROM qu_v; -- refused
 BEGIN ;; INSERT INTO qu_b VALUES (9, 1, 1, NULL, 'X') ON CONFLICT (lower(tag), a) WHERE qty > 0 AND id > 0 DO UPDATE SET qty = qu_b.qty + 1 RETURNING id, qty;
 BEGIN ;; INSERT INTO qu_b VALUES (9, 1, 1, NULL, 'X') ON CONFLICT (a, lower(tag)) DO NOTHING;
 BEGIN ;; INSERT INTO qu_b VALUES (9, 1, 1, NULL, 'X') ON CONFLICT (a, lower(tag)) WHERE qty > 1 DO NOTHING; -- refused
+-- # grouping sets over equal expressions
+SELECT n AS a, n AS b FROM (VALUES (7)) t(n) GROUP BY a, ROLLUP (b) ORDER BY 2;
+SELECT n AS a, n AS b, n + 1, grouping(n), count(*) FROM generate_series(1, 2) n GROUP BY GROUPING SETS (b, a);
+SELECT n, n, n + 1 AS c, n + 1 AS d FROM generate_series(1, 2) n GROUP BY CUBE (2, 1, d);
+SELECT n AS a, n AS b FROM generate_series(1, 2) n GROUP BY DISTINCT ROLLUP (a), ROLLUP (b), ROLLUP (n) HAVING n IS NULL;
+SELECT n AS a, n AS b, (SELECT n), sum(n) OVER (PARTITION BY n) FROM generate_series(1, 2) n GROUP BY GROUPING SETS (a, b);
+SELECT 'x'::text AS a, 'x'::text AS b, 1 + 1 AS c, (1 + 1) * 2 FROM generate_series(1, 2) n GROUP BY ROLLUP ('x'::text, 1 + 1);

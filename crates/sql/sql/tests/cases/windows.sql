@@ -27,3 +27,14 @@ SELECT sum(id) OVER (ORDER BY id RANGE -1 PRECEDING) FROM wi_t;
 SELECT * FROM (SELECT id, p, sum(x) OVER (PARTITION BY p) AS total FROM wi_t) s WHERE p = 'a' AND id > 2 ORDER BY id;
 SELECT p, sum(x), sum(sum(x)) OVER (ORDER BY p) FROM wi_t GROUP BY p ORDER BY p;
 SELECT max(running), max(remaining) FROM (SELECT sum(g) OVER (ORDER BY g) AS running, sum(g) OVER (ORDER BY g ROWS BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING) AS remaining FROM generate_series(1, 20000) g) s;
+-- # RANGE frames at the ends of a type
+SELECT x, count(*) OVER (ORDER BY x RANGE BETWEEN 'inf' PRECEDING AND 'inf' FOLLOWING) FROM unnest('{-inf,5,inf,NaN}'::numeric[]) x ORDER BY x;
+SELECT x, count(*) OVER (ORDER BY x DESC RANGE BETWEEN 'inf' FOLLOWING AND 'inf' FOLLOWING), count(*) OVER (ORDER BY x RANGE BETWEEN 'inf' PRECEDING AND 'inf' PRECEDING) FROM unnest('{-inf,5,inf,NaN,NULL}'::float4[]) x;
+SELECT x, count(*) OVER (ORDER BY x RANGE BETWEEN 1e308 PRECEDING AND 1e308 FOLLOWING) FROM unnest('{-inf,-1e308,0,1e308,inf,NaN}'::float8[]) x;
+SELECT x, count(*) OVER (ORDER BY x DESC RANGE BETWEEN 9223372036854775807 PRECEDING AND 1 FOLLOWING) FROM unnest('{-9223372036854775808,0,9223372036854775807,NULL}'::int8[]) x;
+SELECT x, count(*) OVER (ORDER BY x RANGE BETWEEN '1 day' PRECEDING AND '-1 day 13 hours' FOLLOWING) FROM unnest('{00:00,12:00,24:00}'::time[]) x;
+SELECT x, count(*) OVER (ORDER BY x RANGE BETWEEN '1 month' FOLLOWING AND UNBOUNDED FOLLOWING) FROM unnest('{2026-01-30 23:00,2026-01-31 01:00,2026-02-28 12:00,infinity}'::timestamp[]) x;
+SELECT x, count(*) OVER (ORDER BY x RANGE BETWEEN '1 day' PRECEDING AND '1 day' FOLLOWING) FROM unnest('{-infinity,2026-01-01,2026-01-02,infinity}'::date[]) x;
+SELECT count(*) OVER (ORDER BY x RANGE 'NaN' PRECEDING) FROM unnest('{1}'::numeric[]) x;
+SELECT count(*) OVER (ORDER BY x RANGE '40000' PRECEDING) FROM unnest('{1}'::int2[]) x;
+SELECT row_number() OVER (ORDER BY x RANGE -1 PRECEDING) FROM unnest('{1}'::int[]) x;

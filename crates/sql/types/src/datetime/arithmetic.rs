@@ -8,7 +8,7 @@ use super::zone::Rules;
 use super::{FIELD_OVERFLOW, out_of_range};
 use crate::function::{Accumulator, Body, Call, Function, ScalarFn};
 use crate::number::{division_by_zero, mismatch, percentiles};
-use crate::{Datum, Result, SqlError, Type};
+use crate::{Datum, Environment, Result, SqlError, Type};
 use std::cmp::Ordering;
 
 impl Timestamp {
@@ -80,6 +80,28 @@ pub(super) fn add(left: &Datum, right: &Datum, ty: Type, call: &Call<'_>) -> Res
         (Datum::Interval(left), Datum::Interval(right)) => left.add(*right, 1)?.into(),
         _ => return Err(mismatch(ty)),
     })
+}
+
+/// Compares a date, timestamp or interval with `base + sign * offset`.
+pub(crate) fn compare_shifted(
+    value: &Datum,
+    base: &Datum,
+    (offset, sign): (Interval, i128),
+    ty: Type,
+    env: &dyn Environment,
+) -> Result<Ordering> {
+    let edge: Datum = match base {
+        Datum::Date(_) => {
+            let [value, base] = [value, base].map(|date| convert(date, ty, Type::TIMESTAMP, env));
+            return compare_shifted(&value?, &base?, (offset, sign), Type::TIMESTAMP, env);
+        }
+        Datum::Timestamp(base) => {
+            base.add(Interval::default().add(offset, sign)?, &rules_of(ty, env))?.into()
+        }
+        Datum::Interval(base) => base.add(offset, sign)?.into(),
+        _ => return Err(mismatch(ty)),
+    };
+    Ok(value.cmp(&edge))
 }
 
 fn subtract(call: &Call<'_>) -> Result<Datum> {

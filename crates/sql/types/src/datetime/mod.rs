@@ -23,6 +23,7 @@ mod token;
 mod value;
 mod zone;
 
+pub(crate) use arithmetic::compare_shifted;
 pub use conversion::{apply_modifier, cast, parse_binary, parse_text, write_binary};
 pub use interval_input::IntervalField;
 pub use output::{write_json, write_text};

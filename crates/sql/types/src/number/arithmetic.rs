@@ -56,7 +56,7 @@ impl Numeric {
     }
 
     /// Adds without checking the limits.
-    pub(super) fn plus(&self, other: &Self) -> Self {
+    pub(crate) fn plus(&self, other: &Self) -> Self {
         let scale = self.scale().max(other.scale());
         if let (Some(left), Some(right)) = (self.small_at(scale), other.small_at(scale))
             && let Some(sum) = left.checked_add(right)
@@ -73,7 +73,7 @@ impl Numeric {
     }
 
     /// Subtracts without checking the limits.
-    pub(super) fn minus(&self, other: &Self) -> Self {
+    pub(crate) fn minus(&self, other: &Self) -> Self {
         self.plus(&other.negate())
     }
 
