@@ -30,7 +30,7 @@ pub enum Datum {
     Float(f64),
     /// A `numeric`.
     Numeric(Numeric),
-    /// A `text`, `varchar`, `name`, `"char"`, `json`, `aclitem`, `pg_node_tree`, `unknown`, or the
+    /// A `text`, `varchar`, `name`, `"char"`, `json`, `jsonpath`, `aclitem`, `pg_node_tree`, `unknown`, or the
     /// empty string for `void`.
     Text(Arc<str>),
     /// A `char(n)`, with its padding.

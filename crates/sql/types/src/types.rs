@@ -33,6 +33,7 @@ pub enum BaseType {
     Interval,
     Json,
     Jsonb,
+    Jsonpath,
     Record,
     Oid,
     Regclass,
@@ -72,7 +73,8 @@ type_constants! {
     FLOAT4 = Float4, FLOAT8 = Float8, NUMERIC = Numeric, TEXT = Text, VARCHAR = Varchar,
     BPCHAR = Bpchar, NAME = Name, CHAR = Char, BYTEA = Bytea, UUID = Uuid, DATE = Date, TIME = Time,
     TIMESTAMP = Timestamp, TIMESTAMPTZ = Timestamptz, INTERVAL = Interval, JSON = Json,
-    JSONB = Jsonb, RECORD = Record, OID = Oid, REGCLASS = Regclass, REGTYPE = Regtype,
+    JSONB = Jsonb, JSONPATH = Jsonpath,
+    RECORD = Record, OID = Oid, REGCLASS = Regclass, REGTYPE = Regtype,
     REGPROC = Regproc, REGNAMESPACE = Regnamespace, REGROLE = Regrole, XID = Xid,
     INT2VECTOR = Int2Vector, OIDVECTOR = OidVector, ACLITEM = AclItem, PG_NODE_TREE = PgNodeTree,
 }
@@ -160,6 +162,7 @@ impl BaseType {
             Self::Interval => ("_interval", "interval", 1186, 1187, 16, Category::Timespan),
             Self::Json => ("_json", "json", 114, 199, -1, Category::User),
             Self::Jsonb => ("_jsonb", "jsonb", 3802, 3807, -1, Category::User),
+            Self::Jsonpath => ("_jsonpath", "jsonpath", 4072, 4073, -1, Category::User),
             Self::Record => ("_record", "record", 2249, 2287, -1, Category::Pseudo),
             Self::Oid => ("_oid", "oid", 26, 1028, 4, Category::Numeric),
             Self::Regclass => ("_regclass", "regclass", 2205, 2210, 4, Category::Numeric),
@@ -259,7 +262,7 @@ impl Type {
     /// Returns whether values can be grouped.
     #[must_use]
     pub fn has_equality(self) -> bool {
-        !matches!(self.base, BaseType::Json | BaseType::Void)
+        !matches!(self.base, BaseType::Json | BaseType::Jsonpath | BaseType::Void)
     }
 
     /// Returns whether values can be sorted.

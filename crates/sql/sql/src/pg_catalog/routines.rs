@@ -61,7 +61,7 @@ pub(super) fn io_function(ty: Type, suffix: &str) -> u32 {
 fn io_name(ty: Type, suffix: &str) -> String {
     match ty.base {
         _ if ty.is_array => format!("array_{suffix}"),
-        B::Json | B::Jsonb | B::Numeric | B::Uuid | B::Record | B::Void | B::PgNodeTree => {
+        B::Json | B::Jsonb | B::Jsonpath | B::Numeric | B::Uuid | B::Record | B::Void | B::PgNodeTree => {
             format!("{}_{suffix}", ty.name())
         }
         B::Date | B::Time | B::Timestamp | B::Timestamptz | B::Interval => {

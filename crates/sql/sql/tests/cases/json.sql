@@ -68,7 +68,6 @@ SELECT json_object('{a}');
 SELECT json_agg(id ORDER BY id), json_agg(raw ORDER BY id), jsonb_agg(raw ORDER BY id), json_agg(d ORDER BY id), json_agg(ARRAY[id] ORDER BY id) FROM js_doc d;
 SELECT json_object_agg(id, doc ORDER BY id), jsonb_object_agg(id % 2, id ORDER BY id), json_agg(id) FILTER (WHERE false) FROM js_doc;
 SELECT json_object_agg(doc ->> 'x', id) FROM js_doc;
-SELECT jsonb_path_query('{}', '$'); -- refused
 -- # rows
 SELECT * FROM jsonb_to_recordset('[{"a":1,"b":1.005,"c":"x","d":[1,null]},{"a":"2","c":{"k":1},"d":"{3}"},{}]') AS x(a int, b numeric(5,2), c text, d int[]);
 SELECT * FROM json_to_record('{"a":"\u00e9","b":"x","c":[1, 2],"d":null,"e":"2026-01-02"}') AS x(a json, b jsonb, c json, d jsonb, e date);

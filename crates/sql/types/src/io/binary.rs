@@ -4,7 +4,7 @@ use super::{anonymous_record, one_byte_char, parse_text, utf8, write_text};
 use crate::array::{Builder, multidimensional};
 use crate::{Array, BaseType, Datum, Environment, Result, SqlError, Type, code, datetime, number};
 
-/// The byte that precedes the text of a `jsonb`.
+/// The byte that precedes the text of a `jsonb` or `jsonpath`.
 const JSONB_VERSION: u8 = 1;
 
 /// Parses the binary form of a value.
@@ -35,7 +35,7 @@ pub fn parse_binary(bytes: &[u8], ty: Type, env: &dyn Environment) -> Result<Dat
         }
         B::Bytea => Ok(bytes.into()),
         B::Uuid => exactly(bytes).map(Datum::Uuid),
-        B::Jsonb => {
+        B::Jsonb | B::Jsonpath => {
             parse_text(utf8(bytes.strip_prefix(&[JSONB_VERSION]).ok_or_else(malformed)?)?, ty, env)
         }
         B::Record => Err(anonymous_record()),
@@ -63,6 +63,9 @@ pub fn write_binary(
         }
         Datum::Int(_) | Datum::Float(_) | Datum::Numeric(_) => {
             number::write_binary(value, ty, env, out)?
+        }
+        Datum::Text(text) if ty == Type::JSONPATH => {
+            out.extend([JSONB_VERSION].into_iter().chain(text.bytes()))
         }
         Datum::Text(text) if ty == Type::CHAR => out.push(text.bytes().next().unwrap_or(0)),
         Datum::Text(text) | Datum::Bpchar(text) => out.extend_from_slice(text.as_bytes()),

@@ -44,6 +44,7 @@ pub fn parse_text(text: &str, ty: Type, env: &dyn Environment) -> Result<Datum> 
         B::Uuid => parse_uuid(text).map(Datum::Uuid).ok_or_else(|| invalid_input(ty, text)),
         B::Json => json::validate(text, env).map(|()| text.into()),
         B::Jsonb => Json::parse_within(text, env).map(Datum::from),
+        B::Jsonpath => json::normalize_path(text, env).map(Datum::from),
         B::Record => Err(anonymous_record()),
         B::Oid => parse_oid(text),
         B::Xid => parse_oid(text).map_err(|_| unsupported_input(ty, text)),

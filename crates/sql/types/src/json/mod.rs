@@ -12,10 +12,12 @@ mod construction;
 mod modification;
 mod node;
 mod output;
+mod path;
 mod reader;
 mod record;
 
 pub(crate) use access::cast;
+pub(crate) use path::normalize as normalize_path;
 pub(crate) use reader::validate;
 pub use record::column_definitions;
 
@@ -72,8 +74,8 @@ impl Kind {
 }
 
 pub(crate) fn functions() -> Vec<Function> {
-    [access::functions(), construction::functions(), modification::functions(), record::functions()]
-        .concat()
+    let (read, built) = (access::functions(), construction::functions());
+    [read, built, modification::functions(), path::functions(), record::functions()].concat()
 }
 
 impl Json {

@@ -119,6 +119,9 @@ fn values(ty: BaseType) -> Option<&'static str> {
             "1 day¦1 mon¦24 hours¦30 days¦0¦-1 year 2 mons -3 days 04:05:06.5¦90 minutes¦1.5 months¦-00:00:00.000001¦1000 years"
         }
         BaseType::Json | BaseType::Jsonb => JSONS,
+        BaseType::Jsonpath => {
+            "$.a¦$[*]¦$.b[1 to last]¦$.a == 1¦strict $.b.a¦$.* ? (@ > 1 || @ == \"x\")¦$.size()¦exists($[2].b)"
+        }
         BaseType::Oid => "1¦2¦0¦4294967295",
         BaseType::Xid => "3¦4",
         BaseType::AclItem => "operator=r/operator¦=r/operator",
@@ -151,6 +154,7 @@ pub fn domain(function: &str, position: usize, ty: Type) -> Option<&'static str>
         ("encode" | "decode", 1) => "hex¦base64¦escape",
         ("decode", 0) => "6162¦YWJj¦a\\000",
         ("convert_to" | "convert_from", 1) => "UTF8",
+        (_, 2) if function.starts_with("jsonb_path_") => "{}¦{\"x\": 1}",
         ("format", 0) => "%s and %s¦%I.%L¦%2$s %1$5s%%¦%-4s|¦100%%",
         ("like_escape" | "similar_to_escape", 1) => "!¦¦\\",
         ("~~" | "!~~" | "~~*" | "!~~*", 1) if is_text => "a%¦%b%¦_b_¦%¦%\\_c¦é%¦",
