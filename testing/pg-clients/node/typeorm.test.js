@@ -10,6 +10,7 @@ const user = (columns) =>
       id: { type: Number, primary: true, generated: true },
       firstName: { type: String },
       email: { type: String, length: 100, unique: true },
+      role: { type: 'enum', enum: ['reader', 'admin'], default: 'reader' },
       active: { type: Boolean, default: true },
       created: { type: 'timestamp', createDate: true },
       ...columns,
@@ -23,6 +24,7 @@ const photo = new EntitySchema({
     title: { type: 'text', default: 'untitled', comment: 'Shown below the photo' },
     price: { type: 'decimal', precision: 10, scale: 2, default: 0 },
     details: { type: 'jsonb', nullable: true },
+    sizes: { type: 'enum', enum: ['small', 'large'], array: true, default: ['small'] },
   },
   indices: [{ columns: ['title'] }],
   checks: [{ expression: '"price" >= 0' }],
@@ -53,7 +55,8 @@ test('synchronize, and repositories', async (t) => {
 });
 
 test('a generated migration is run and reverted', async (t) => {
-  const entities = [user({ age: { type: Number, nullable: true }, city: { type: String, default: 'Kyoto' } }), photo];
+  const role = { type: 'enum', enum: ['editor', 'reader'], default: 'editor' };
+  const entities = [user({ age: { type: Number, nullable: true }, city: { type: String, default: 'Kyoto' }, role }), photo];
   const { upQueries, downQueries } = await pending(await connect(t, { entities }));
   class AddCity1767225600000 {
     async up(runner) {

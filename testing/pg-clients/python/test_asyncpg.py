@@ -14,6 +14,11 @@ class Asyncpg(unittest.IsolatedAsyncioTestCase):
         self.pool = await asyncpg.create_pool(min_size=2, max_size=4)
         self.addAsyncCleanup(self.pool.close)
 
+    async def test_enums(self):
+        await self.pool.execute("CREATE TYPE size AS ENUM ('small', 'large')")
+        row = await self.pool.fetchrow("SELECT max(size), $1::size[] FROM unnest($1::size[]) size", ["large", "small"])
+        self.assertEqual(tuple(row), ("large", ["large", "small"]))
+
     async def test_quick_start(self):
         await self.pool.execute("CREATE TABLE users (id serial PRIMARY KEY, name text UNIQUE, dob date)")
         insert = "INSERT INTO users (name, dob) VALUES ($1, $2)"

@@ -34,6 +34,7 @@ class Order(Base):
     user_id: Mapped[int] = mapped_column(sa.ForeignKey("users.id", ondelete="CASCADE", onupdate="CASCADE"), index=True)
     total: Mapped[decimal.Decimal] = mapped_column(sa.Numeric(12, 2))
     status: Mapped[str] = mapped_column(sa.String(10), server_default="open")
+    speed: Mapped[str] = mapped_column(sa.Enum("slow", "fast", name="speed"), server_default="slow")
     weight: Mapped[float | None]
     code: Mapped[uuid.UUID] = mapped_column(default=uuid.uuid4)
     details: Mapped[dict | None] = mapped_column(JSONB)
@@ -62,7 +63,7 @@ class Models(ProjectTest):
 
     def use(self, engine, User, Order):
         with orm.Session(engine) as session:
-            orders = [Order(total=decimal.Decimal(total), weight=0.5, details={"gift": True}) for total in ["10.25", "4.75"]]
+            orders = [Order(total=decimal.Decimal(total), speed="fast", weight=0.5, details={"gift": True}) for total in ["10.25", "4.75"]]
             session.add_all([User(name="sandy", orders=orders), User(name="patrick")])
             session.commit()
             totals = sa.select(User.name, sa.func.sum(Order.total)).outerjoin(Order).group_by(User.name).order_by(User.name)
@@ -90,6 +91,7 @@ class Models(ProjectTest):
         ]
         self.assertEqual(columns, expected)
         self.assertEqual(inspector.get_columns("orders")[0]["identity"]["start"], 1)
+        self.assertEqual([(enum["name"], enum["labels"]) for enum in inspector.get_enums()], [("speed", ["slow", "fast"])])
         [key] = inspector.get_foreign_keys("orders")
         self.assertEqual((key["referred_table"], key["options"]), ("users", {"onupdate": "CASCADE", "ondelete": "CASCADE"}))
         self.assertEqual([index["column_names"] for index in inspector.get_indexes("orders")], [["user_id"]])
@@ -123,4 +125,6 @@ class Models(ProjectTest):
         engine = sa.create_engine("postgresql+psycopg://")
         self.assertEqual(sa.inspect(engine).get_table_names(), ["alembic_version"])
         sa.Table("alembic_version", sa.MetaData(), autoload_with=engine).drop(engine)
+        # As with PostgreSQL, a generated downgrade leaves the type.
+        postgresql.ENUM(name="speed").drop(engine, checkfirst=False)
         engine.dispose()

@@ -2,10 +2,15 @@
 CREATE SCHEMA sales;
 COMMENT ON SCHEMA sales IS 'Orders';
 CREATE SEQUENCE ticket START 100 INCREMENT 10;
+CREATE TYPE sales."Tier" AS ENUM ('silver', 'gold');
+ALTER TYPE sales."Tier" ADD VALUE 'won''t buy' BEFORE 'silver';
+COMMENT ON TYPE sales."Tier" IS 'Loyalty';
 CREATE TABLE users (
   id serial PRIMARY KEY,
   email varchar(80) NOT NULL UNIQUE,
   obsolete int,
+  tier sales."Tier" DEFAULT 'silver' CHECK (tier > 'won''t buy'),
+  tiers sales."Tier"[] DEFAULT '{gold,won''t buy}',
   country char(2) DEFAULT 'JP',
   joined timestamptz NOT NULL DEFAULT now(),
   settings jsonb DEFAULT '{}');
@@ -24,6 +29,7 @@ CREATE UNIQUE INDEX users_email_lower ON users (lower(email));
 CREATE INDEX users_email_like ON users (email varchar_pattern_ops);
 CREATE VIEW sales.totals AS SELECT u.id, u.email, sum(o.net) AS net FROM users u JOIN sales."Orders" o ON o.buyer = u.id GROUP BY u.id, u.email;
 CREATE VIEW big_buyers AS SELECT * FROM sales.totals WHERE net > 100;
+CREATE VIEW best AS SELECT id, tier FROM users WHERE tier = 'gold'::sales."Tier";
 CREATE VIEW tickets AS SELECT nextval('ticket');
 COMMENT ON TABLE users IS 'Buyers'' accounts';
 COMMENT ON COLUMN users.country IS 'ISO 3166';

@@ -132,6 +132,7 @@ fn describe_with_psql(ledger: &Ledger) {
     ask("CREATE INDEX orders_amount ON orders (amount)");
     ask("CREATE VIEW paid AS SELECT id, amount FROM orders WHERE paid");
     ask("GRANT SELECT ON orders TO PUBLIC");
+    ask("CREATE TYPE size AS ENUM ('small', 'large')");
     assert_eq!(ask("\\d orders").trim_end(), ORDERS.trim_end());
     for (command, shown) in [
         ("\\d", "public | paid "),
@@ -152,7 +153,7 @@ fn describe_with_psql(ledger: &Ledger) {
         ("\\l+", "| UTF8     |"),
         ("\\df kanjo.*", "from_wallet text, to_wallet text"),
         ("\\dp orders", "operator=arwdDxt/operator"),
-        ("\\dT", "List of data types"),
+        ("\\dT+", "public | size | size          | 4    | small   +| operator"),
         ("\\dx", "kanjo | 1 "),
         ("\\do +", "| timestamp with time zone "),
         ("\\dC", "List of casts"),

@@ -33,6 +33,14 @@ pub trait Catalog: Send + Sync {
         env: &dyn Environment,
     ) -> Result<Relation>;
 
+    /// Returns a user-defined type, if there is one of this name.
+    ///
+    /// # Errors
+    /// Fails if the catalog cannot be read.
+    fn user_type(&self, _name: &QualifiedName, _env: &dyn Environment) -> Result<Option<Type>> {
+        Ok(None)
+    }
+
     /// Returns the overloads that the server adds to the built-in functions.
     fn functions(&self, name: &QualifiedName) -> &'static [Function];
 }

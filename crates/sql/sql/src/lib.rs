@@ -18,6 +18,7 @@
 
 mod ddl;
 mod dml;
+mod enums;
 mod error;
 mod follower;
 mod limits;

@@ -4,11 +4,13 @@
 //! - A column has the same position in the engine's row as in the ledger's.
 //! - Storing a value and reading it back gives an identical value. What the ledger cannot hold
 //!   exactly is refused.
+//! - An enum column is `text` here. [`EnumColumns`] converts it, and passes the others on.
 
+use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError};
 use crate::pg_catalog::oid;
 use crate::query::catalog::{Catalog, Relation};
-use kanjo_sql_engine::catalog::{self as engine, Row, TableSchema};
+use kanjo_sql_engine::catalog::{self as engine, TableSchema};
 use kanjo_sql_types::{
     Array, Date, Datum, FixedEnvironment, Interval, Json, Modifier, Numeric, Time, Timestamp, Type,
     io,
@@ -70,6 +72,7 @@ pub(crate) fn new_column(name: &str, (ty, modifier): (Type, Modifier)) -> Result
         }
         Modifier::Precision(digits) => (None, None, Some(digits)),
     };
+    let ty = if ty.enum_oid().is_some() { Type::TEXT } else { ty };
     let kind = match (Type { is_array: false, ..ty }) {
         Type::BOOL => ColumnType::Boolean,
         Type::INT2 => ColumnType::Smallint,
@@ -204,6 +207,7 @@ pub(crate) fn scalar_value(datum: &Datum, is_json: bool) -> Result<Value> {
         Datum::Numeric(number) => Value::Numeric(number.to_string()),
         Datum::Text(text) if is_json => Value::Json(String::from(&**text)),
         Datum::Text(text) => Value::Text(String::from(&**text)),
+        Datum::Enum(label) => Value::Text(label.text.clone()),
         Datum::Bpchar(text) => Value::Text(text.trim_end_matches(' ').to_owned()),
         Datum::Bytes(bytes) => Value::Bytes(bytes.to_vec()),
         Datum::Uuid(bytes) => Value::Uuid(*bytes),
@@ -228,15 +232,6 @@ pub(crate) fn scalar_value(datum: &Datum, is_json: bool) -> Result<Value> {
 pub(crate) fn exact_value(datum: &Datum, column: &Column) -> Option<Value> {
     let unpadded = Column { is_array: column.is_array, ..Column::new("", ColumnType::Text) };
     to_value(datum, if column.kind == BPCHAR { &unpadded } else { column }).ok()
-}
-
-/// Converts a stored row. Dropped columns are NULL.
-pub(crate) fn to_row(definition: &Definition, values: &[Value]) -> Result<Row> {
-    let datum = |(position, column): (u16, &Column)| match column.is_dropped() {
-        true => Ok(Datum::Null),
-        false => to_datum(definition.value(values, position), column),
-    };
-    (0..).zip(&definition.columns).map(datum).collect()
 }
 
 /// Formats a stored value for a message, with times in UTC.
@@ -267,8 +262,9 @@ pub(crate) fn table_schema(relation: &Relation, catalog: &Catalog) -> TableSchem
     let record = &relation.record;
     let empty = Definition::default();
     let definition = record.kind.rows().unwrap_or(&empty);
+    let enums = EnumColumns::of(definition, catalog);
     let column = |(position, column): (u16, &Column)| {
-        let (ty, modifier) = sql_type(column);
+        let (ty, modifier) = enums.sql_type(position, column);
         let default = match &column.default {
             ColumnDefault::None => engine::ColumnDefault::Null,
             ColumnDefault::Expression(text) => engine::ColumnDefault::Expression(text.clone()),

@@ -168,7 +168,7 @@ fn text_form_cast(from: Type, to: Type) -> Option<Cast> {
         ty.is_array
             || ty.is_oid_alias()
             || ty == Type::RECORD
-            || matches!(ty.category(), Category::DateTime | Category::Timespan)
+            || matches!(ty.category(), Category::DateTime | Category::Timespan | Category::Enum)
     };
     let cast = Cast::new(context, through_text);
     Some(if is_stable(from) && from != Type::TIME || is_stable(to) { cast.stable() } else { cast })

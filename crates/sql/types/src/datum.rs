@@ -5,6 +5,7 @@
 //! PostgreSQL's btree operators: `1.5` equals `1.50`, NaN equals NaN and is greatest, and `char(n)`
 //! ignores trailing blanks. NULL equals NULL and sorts last, as grouping and sorting need.
 
+use crate::enums::Label;
 use crate::{
     Array, Date, Environment, Interval, Json, Numeric, Result, SqlError, Time, Timestamp, Type,
     code,
@@ -30,8 +31,8 @@ pub enum Datum {
     Float(f64),
     /// A `numeric`.
     Numeric(Numeric),
-    /// A `text`, `varchar`, `name`, `"char"`, `json`, `jsonpath`, `aclitem`, `pg_node_tree`, `unknown`, or the
-    /// empty string for `void`.
+    /// A `text`, `varchar`, `name`, `"char"`, `json`, `jsonpath`, `aclitem`, `pg_node_tree`,
+    /// `unknown`, or the empty string for `void`.
     Text(Arc<str>),
     /// A `char(n)`, with its padding.
     Bpchar(Arc<str>),
@@ -49,6 +50,8 @@ pub enum Datum {
     Interval(Interval),
     /// A `jsonb`.
     Jsonb(Arc<Json>),
+    /// A value of an enum.
+    Enum(Arc<Label>),
     /// An array, `int2vector` or `oidvector`.
     Array(Arc<Array>),
     /// A row value.
@@ -189,7 +192,8 @@ impl Datum {
             Self::Jsonb(_) => 12,
             Self::Array(_) => 13,
             Self::Record(_) => 14,
-            Self::Null => 15,
+            Self::Enum(_) => 15,
+            Self::Null => 16,
         }
     }
 }
@@ -214,6 +218,7 @@ impl Ord for Datum {
             (Self::Timestamp(a), Self::Timestamp(b)) => a.cmp(b),
             (Self::Interval(a), Self::Interval(b)) => a.cmp(b),
             (Self::Jsonb(a), Self::Jsonb(b)) => a.cmp(b),
+            (Self::Enum(a), Self::Enum(b)) => a.rank.cmp(&b.rank),
             (Self::Array(a), Self::Array(b)) => {
                 a.elements.cmp(&b.elements).then(a.lower.cmp(&b.lower))
             }
@@ -256,6 +261,7 @@ impl Hash for Datum {
             Self::Timestamp(value) => value.hash(state),
             Self::Interval(value) => value.hash(state),
             Self::Jsonb(value) => value.hash(state),
+            Self::Enum(label) => label.rank.hash(state),
             Self::Array(_) | Self::Record(_) => self.parts().hash(state),
         }
     }

@@ -1,7 +1,9 @@
 //! The statement's context, through which functions reach everything that is not an argument.
 
+use crate::enums::Labels;
 use crate::{Result, SqlError, TimeZone, Timestamp, Type};
 use std::any::Any;
+use std::sync::Arc;
 
 /// The context of one statement.
 pub trait Environment: Any + Send + Sync {
@@ -51,6 +53,14 @@ pub trait Environment: Any + Send + Sync {
     /// Fails if the catalog cannot be read.
     fn object_name(&self, _ty: Type, _oid: u32) -> Result<Option<String>> {
         Ok(None)
+    }
+
+    /// Returns the labels of an enum.
+    ///
+    /// # Errors
+    /// 42704 if there is no such type.
+    fn enum_labels(&self, _oid: u32) -> Result<Arc<Labels>> {
+        Err(SqlError::not_supported("an enum cannot be resolved here"))
     }
 }
 

@@ -117,6 +117,15 @@ impl SqlError {
         self
     }
 
+    /// Adds the hint for a feature that will not be added, if `applies` is set.
+    #[must_use]
+    pub fn frozen_if(self, applies: bool) -> Self {
+        let hint = "The dialect is frozen: it has no procedural language, triggers or full-text \
+            search. Keep such logic in the application, and run analysis in a real PostgreSQL, which \
+            `kanjo mirror` fills.";
+        if applies { self.hint(hint) } else { self }
+    }
+
     /// Says where the error occurred.
     #[must_use]
     pub fn context(mut self, context: impl Into<String>) -> Self {

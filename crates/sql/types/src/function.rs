@@ -16,6 +16,8 @@ pub enum Param {
     Element,
     /// `anynonarray`.
     NonArray,
+    /// `anyenum`.
+    Enum,
     /// `anyarray`.
     Array,
     /// `anycompatible`.

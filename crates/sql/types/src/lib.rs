@@ -14,6 +14,7 @@ pub mod builtins;
 pub mod cast;
 pub mod datetime;
 mod datum;
+pub mod enums;
 mod environment;
 pub mod error;
 pub mod function;

@@ -46,6 +46,8 @@ pub enum BaseType {
     OidVector,
     AclItem,
     PgNodeTree,
+    /// The [enum](crate::enums) with this OID.
+    Enum(u32),
 }
 
 /// An SQL type: a base type, or a one-dimensional array of one.
@@ -86,6 +88,7 @@ pub enum Category {
     Array,
     Boolean,
     DateTime,
+    Enum,
     Numeric,
     Pseudo,
     String,
@@ -177,13 +180,14 @@ impl BaseType {
             Self::OidVector => ("_oidvector", "oidvector", 30, 1013, -1, Category::Array),
             Self::AclItem => ("_aclitem", "aclitem", 1033, 1034, 12, Category::User),
             Self::PgNodeTree => ("_pg_node_tree", "pg_node_tree", 194, 0, -1, Category::Internal),
+            Self::Enum(oid) => ("_enum", "enum", oid, oid.saturating_add(1), 4, Category::Enum),
         };
         Description { array_name, sql_name, oid, array_oid, length, category }
     }
 }
 
 impl Type {
-    /// Returns every type, including the array types that exist.
+    /// Returns every built-in type, including the array types that exist.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::SCALARS.iter().flat_map(|ty| [*ty, ty.array()]).filter(|ty| ty.oid() != 0)
     }
@@ -212,7 +216,7 @@ impl Type {
         if self.is_array { description.array_oid } else { description.oid }
     }
 
-    /// Returns the type that has this OID.
+    /// Returns the built-in type that has this OID.
     #[must_use]
     pub fn from_oid(oid: u32) -> Option<Self> {
         Self::all().find(|ty| ty.oid() == oid)
@@ -224,7 +228,7 @@ impl Type {
         Self::all().find(|ty| ty.name() == name)
     }
 
-    /// Returns the `typname`.
+    /// Returns the `typname` of a built-in type.
     #[must_use]
     pub fn name(self) -> &'static str {
         let name = self.base.description().array_name;
@@ -281,7 +285,7 @@ impl Type {
         )
     }
 
-    /// Returns the SQL name, as `format_type` prints it.
+    /// Returns the SQL name, as `format_type` prints it, or the pinned name of an enum.
     #[must_use]
     pub fn format(self, modifier: Modifier) -> String {
         let modifier = match modifier {
@@ -296,7 +300,12 @@ impl Type {
             _ => "",
         };
         let brackets = if self.is_array { "[]" } else { "" };
-        format!("{}{modifier}{zone}{brackets}", self.base.description().sql_name)
+        let schema = self.enum_oid().map(|oid| crate::enums::pinned_schema(oid) + ".");
+        format!(
+            "{}{}{modifier}{zone}{brackets}",
+            schema.unwrap_or_default(),
+            self.base.description().sql_name
+        )
     }
 }
 

@@ -150,7 +150,9 @@ impl Binder<'_> {
                 let position = self.literals.get(&text.as_ptr()).map(|(_, position)| *position);
                 let value = io::parse_text(&text, ty, self.env)
                     .map_err(|error| error.at(position.map(|position| position.0)))?;
-                if is_transient(&text, ty) || ty.base == BaseType::Regclass {
+                if is_transient(&text, ty)
+                    || matches!(ty.base, BaseType::Regclass | BaseType::Enum(_))
+                {
                     self.state.dependencies.literals.extend(
                         position
                             .filter(|_| self.is_statement)

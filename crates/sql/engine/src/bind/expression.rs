@@ -8,7 +8,6 @@ use super::{Binder, mismatch, syntax_error};
 use crate::bound::{ColumnId, Expr, ExprKind, Query, Subquery, SubqueryKind};
 use crate::catalog::QualifiedName;
 use crate::syntax::ast::{self, ExprKind as Syntax, Special};
-use crate::syntax::resolve_type;
 use kanjo_sql_types::cast::Context;
 use kanjo_sql_types::datetime::IntervalField;
 use kanjo_sql_types::{Datum, Interval, Modifier, Numeric, Result, SqlError, Type};
@@ -203,6 +202,17 @@ impl<'a> Binder<'a> {
         }))
     }
 
+    /// Resolves a type name.
+    pub fn data_type(&mut self, name: &ast::TypeName) -> Result<(Type, Modifier)> {
+        let (ty, modifier) = name.resolve(&*self.catalog, self.env)?;
+        if self.is_statement && ty.enum_oid().is_some() {
+            // The brackets of an array are not part of the name.
+            let named = Type { is_array: ty.is_array && !name.is_array, ..ty };
+            self.state.dependencies.types.push((name.position, named));
+        }
+        Ok((ty, modifier))
+    }
+
     fn cast(&mut self, operand: &'a ast::Expr, name: &ast::TypeName) -> Result<Expr> {
         if let (Syntax::String(text), Some(fields), false) =
             (&operand.kind, name.fields, name.is_array)
@@ -219,7 +229,7 @@ impl<'a> Binder<'a> {
                 Context::Explicit,
             );
         }
-        let (ty, modifier) = resolve_type(name)?;
+        let (ty, modifier) = self.data_type(name)?;
         let value = match &operand.kind {
             Syntax::Array(elements) if ty.is_array => self.array_as(elements, ty, modifier)?,
             // PostgreSQL leaves such a field without a type, so that most uses of the record fail.

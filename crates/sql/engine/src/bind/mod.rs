@@ -33,6 +33,7 @@ use crate::catalog::{Catalog, TableSchema};
 use crate::syntax::ast;
 use column::ColumnInfo;
 use kanjo_sql_types::cast::Context;
+use kanjo_sql_types::enums::with_type_names;
 use kanjo_sql_types::function::Volatility;
 use kanjo_sql_types::{Datum, Environment, Modifier, Result, SqlError, Type, code};
 use query::Unknowns;
@@ -80,7 +81,7 @@ pub fn statement_with_values(
     binder.is_statement = true;
     let bound = binder.query(statement, Unknowns::AsText);
     env.release_memory(state.reserved_bytes);
-    let query::Relation { query, names } = bound?;
+    let query::Relation { query, names } = bound.map_err(|error| with_type_names(error, env))?;
     if let Some(index) = state.parameters.iter().position(|ty| *ty == Type::UNKNOWN) {
         return Err(SqlError::new(
             "42P18",
@@ -139,7 +140,7 @@ pub fn expression(
             }
         });
     env.release_memory(state.reserved_bytes);
-    bound
+    bound.map_err(|error| with_type_names(error, env))
 }
 
 /// What is gathered about a whole statement, including its views and defaults.

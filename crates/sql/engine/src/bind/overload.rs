@@ -45,7 +45,7 @@ impl Polymorphism {
             match param {
                 Param::Of(ty) => is_implicit(input, *ty).then_some(())?,
                 Param::Any => {}
-                Param::Element | Param::NonArray => {
+                Param::Element | Param::NonArray | Param::Enum => {
                     agree(&mut found.element, input).then_some(())?
                 }
                 Param::Array => (agree(&mut found.element, input.element()?)
@@ -58,7 +58,9 @@ impl Polymorphism {
         let common = common_type("", compatibles.iter().copied()).ok()?;
         found.compatible = Some(common);
         let is_array = found.element.is_some_and(|element| element.element().is_some());
+        let is_enum = found.element.is_some_and(|element| element.category() == Category::Enum);
         (compatibles.iter().all(|ty| is_implicit(*ty, common))
+            && (is_enum || !params.contains(&Param::Enum))
             && !(is_array && params.contains(&Param::NonArray)))
         .then_some(found)
     }
@@ -72,7 +74,7 @@ impl Polymorphism {
         match param {
             Param::Of(ty) => Ok(ty),
             Param::Any => Ok(Type::TEXT),
-            Param::Element | Param::NonArray => known(self.element),
+            Param::Element | Param::NonArray | Param::Enum => known(self.element),
             Param::Array => self.array.map_or_else(|| array_of(known(self.element)?), Ok),
             Param::Compatible => known(self.compatible),
             Param::CompatibleArray => array_of(known(self.compatible)?),
@@ -206,7 +208,8 @@ fn choose(
         Body::Unsupported => Err(SqlError::not_supported(format!(
             "{} is not supported",
             describe().replace(':', "")
-        ))),
+        ))
+        .frozen_if(chosen.function.name == "@@")),
         _ => Ok(chosen),
     }
 }
@@ -255,10 +258,10 @@ impl Binder<'_> {
         let written =
             || name.schema.iter().chain([&name.name]).cloned().collect::<Vec<_>>().join(".");
         if overloads.is_empty() {
-            return Err(SqlError::not_supported(format!(
-                "function {} is not supported",
-                written()
-            )));
+            let searches = name.name.starts_with("ts_")
+                || ["tsvector", "tsquery"].iter().any(|ty| name.name.contains(ty));
+            let message = format!("function {} is not supported", written());
+            return Err(SqlError::not_supported(message).frozen_if(searches));
         }
         let inputs: Vec<_> = args.iter().map(Expr::ty).collect();
         let mut candidates: Vec<_> = overloads

@@ -291,7 +291,7 @@ impl<'a> Binder<'a> {
                     format!("column name \"{name}\" specified more than once"),
                 ));
             }
-            let (ty, modifier) = syntax::resolve_type(written)?;
+            let (ty, modifier) = self.data_type(written)?;
             range.columns.push((name.clone(), self.new_column(ColumnInfo::new(ty, modifier))?));
             definitions.push((name.clone(), ty, modifier));
         }

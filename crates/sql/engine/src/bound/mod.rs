@@ -89,9 +89,11 @@ pub struct Dependencies {
     pub views: BTreeSet<u32>,
     /// The names of those tables and views, each at the place where its `[ONLY] name` starts.
     pub names: Vec<(Position, QualifiedName)>,
+    /// The user-defined types that its own text names, each at the place of its name.
+    pub types: Vec<(Position, Type)>,
     /// The string literals of its own text whose values depend on the session, such as `'now'` or
-    /// a `timestamptz`, and those of type `regclass`, with their values. As in PostgreSQL, a cached
-    /// plan keeps them.
+    /// a `timestamptz`, and those of `regclass` and of enums, with their values. As in PostgreSQL,
+    /// a cached plan keeps them.
     pub literals: Vec<(Position, Datum, Type)>,
     /// The functions and operators that it calls, also through views.
     pub functions: Vec<&'static Function>,

@@ -4,7 +4,7 @@ use super::{CallForm, ColumnId, Expr, ExprKind};
 use crate::catalog::TableSchema;
 use crate::syntax::quote_identifier;
 use kanjo_sql_types::cast::Context;
-use kanjo_sql_types::{BaseType, Datum, Environment, Modifier, Result, SqlError, Type, io};
+use kanjo_sql_types::{BaseType, Datum, Environment, Modifier, Result, SqlError, Type, enums};
 
 impl Expr {
     /// Prints a result of [`bind::expression`](crate::bind::expression) over the same `row`. An
@@ -50,17 +50,17 @@ struct Printer<'a> {
     shared: Vec<(ColumnId, &'a Expr)>,
 }
 
-fn type_text(ty: Type, modifier: Modifier) -> String {
-    match (ty.base, modifier) {
-        // `character` alone would mean a length of 1.
-        (BaseType::Bpchar, Modifier::None) => {
-            format!("bpchar{}", if ty.is_array { "[]" } else { "" })
-        }
-        _ => ty.format(modifier),
-    }
-}
-
 impl<'a> Printer<'a> {
+    fn type_text(&self, ty: Type, modifier: Modifier) -> Result<String> {
+        Ok(match (ty.base, modifier) {
+            // `character` alone would mean a length of 1.
+            (BaseType::Bpchar, Modifier::None) => {
+                format!("bpchar{}", if ty.is_array { "[]" } else { "" })
+            }
+            _ => enums::type_name(ty, self.env)?.unwrap_or_else(|| ty.format(modifier)),
+        })
+    }
+
     /// Looks through `Let` and its columns.
     fn resolve(&mut self, expr: &'a Expr) -> &'a Expr {
         match &expr.kind {
@@ -173,7 +173,7 @@ impl<'a> Printer<'a> {
                 format!("{}({})", if *is_greatest { "GREATEST" } else { "LEAST" }, self.list(args)?)
             }
             ExprKind::Array(elements) if elements.is_empty() => {
-                format!("ARRAY[]::{}", type_text(expr.ty, expr.modifier))
+                format!("ARRAY[]::{}", self.type_text(expr.ty, expr.modifier)?)
             }
             ExprKind::Array(elements) => format!("ARRAY[{}]", self.list(elements)?),
             ExprKind::Element { array, index } => {
@@ -266,9 +266,9 @@ impl<'a> Printer<'a> {
             _ if self.is_pretty => Ok(format!(
                 "{}::{}",
                 self.operand(operand, Binding::Cast)?,
-                type_text(ty, modifier)
+                self.type_text(ty, modifier)?
             )),
-            _ => Ok(format!("({})::{}", self.print(operand)?, type_text(ty, modifier))),
+            _ => Ok(format!("({})::{}", self.print(operand)?, self.type_text(ty, modifier)?)),
         }
     }
 
@@ -276,12 +276,12 @@ impl<'a> Printer<'a> {
         let label = if ty == Type::UNKNOWN {
             String::new()
         } else {
-            format!("::{}", type_text(ty, modifier))
+            format!("::{}", self.type_text(ty, modifier)?)
         };
         if value.is_null() {
             return Ok(format!("NULL{label}"));
         }
-        let text = io::to_text(value, ty, self.env)?;
+        let text = enums::literal_text(value, ty, self.env)?;
         let is_unsigned = text.starts_with(|first: char| first.is_ascii_digit());
         Ok(match (value, ty) {
             (Datum::Bool(value), _) => value.to_string(),

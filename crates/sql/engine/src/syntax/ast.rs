@@ -260,6 +260,8 @@ pub struct TypeName {
     pub fields: Option<&'static str>,
     /// Whether it is an array.
     pub is_array: bool,
+    /// The place of the name.
+    pub position: Position,
 }
 
 /// An expression.

@@ -22,7 +22,6 @@ mod type_name;
 pub use keywords::{Reservation, needs_as, quote_identifier, reservation};
 pub use lexer::Token;
 pub use parser::{Mark, Parser};
-pub use type_name::resolve_type;
 
 use kanjo_sql_types::Result;
 use lexer::Lexeme;

@@ -133,7 +133,10 @@ impl Parser {
             parts.push(self.label()?);
         }
         let kind = match self.peek() {
-            Token::String(_) => self.literal(TypeName::new(self.qualify(parts)?, Vec::new()))?,
+            Token::String(_) => self.literal(TypeName {
+                position,
+                ..TypeName::new(self.qualify(parts)?, Vec::new())
+            })?,
             token if token.is("(") => self.call(self.qualify(parts)?)?,
             _ => return self.selectors(Expr { kind: ExprKind::Name(parts), position }),
         };

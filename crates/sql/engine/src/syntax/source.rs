@@ -142,7 +142,7 @@ impl Parser {
         };
         let columns = match source {
             Source::Functions { types, .. }
-                if self.at("(") && matches!(self.peek_at(2), Token::Word(_)) =>
+                if self.at("(") && matches!(self.peek_at(2), Token::Word(_) | Token::Quoted(_)) =>
             {
                 let definitions = self
                     .parenthesized_list(|parser| Ok((parser.identifier()?, parser.type_name()?)))?;

@@ -1,10 +1,10 @@
 //! Type names (chapter 8).
 
-use super::ast::TypeName;
+use super::ast::{Position, TypeName};
 use super::keywords::{self, Reservation};
 use super::{Parser, Token};
-use crate::catalog::QualifiedName;
-use kanjo_sql_types::{Modifier, Result, SqlError, Type, code};
+use crate::catalog::{Catalog, QualifiedName};
+use kanjo_sql_types::{Environment, Modifier, Result, SqlError, Type, code};
 
 /// SQL's spellings of the types that take no modifier.
 const PLAIN_TYPES: &[(&str, &str)] = &[
@@ -43,24 +43,52 @@ const REFUSED_TYPES: &str = "bit box cid cidr circle cstring datemultirange date
 
 impl TypeName {
     /// Names a type of `pg_catalog`.
-    pub(super) fn builtin(name: &str, modifiers: Vec<i64>) -> Self {
+    #[must_use]
+    pub fn builtin(name: &str, modifiers: Vec<i64>) -> Self {
         Self::new(QualifiedName { schema: Some("pg_catalog".into()), name: name.into() }, modifiers)
     }
 
     pub(super) fn new(name: QualifiedName, modifiers: Vec<i64>) -> Self {
-        Self { name, modifiers, fields: None, is_array: false }
+        Self { name, modifiers, fields: None, is_array: false, position: Position::default() }
+    }
+
+    /// Returns whether it names a type of PostgreSQL, which hides a user-defined one.
+    #[must_use]
+    pub fn is_builtin(&self) -> bool {
+        !resolve_builtin(self).is_err_and(|error| error.code == "42704")
+    }
+
+    /// Resolves the name of a built-in or user-defined type, in that order.
+    ///
+    /// # Errors
+    /// 0A000 for a type of PostgreSQL that is not supported, 42704 for an unknown one.
+    pub fn resolve(
+        &self,
+        catalog: &dyn Catalog,
+        env: &dyn Environment,
+    ) -> Result<(Type, Modifier)> {
+        let found = match resolve_builtin(self) {
+            Err(error) if error.code == "42704" => match catalog.user_type(&self.name, env)? {
+                None => Err(error),
+                Some(ty) => Modifier::new(ty, &self.modifiers)
+                    .map(|modifier| (if self.is_array { ty.array() } else { ty }, modifier)),
+            },
+            found => found,
+        };
+        found.map_err(|error| if self.position.0 > 0 { self.position.locate(error) } else { error })
     }
 }
 
 impl Parser {
-    /// Reads and resolves a type name.
+    /// Reads and resolves the name of a built-in type.
     pub fn data_type(&mut self) -> Result<(Type, Modifier)> {
         let position = self.position();
-        resolve_type(&self.type_name()?).map_err(|error| position.locate(error))
+        resolve_builtin(&self.type_name()?).map_err(|error| position.locate(error))
     }
 
     /// Reads a type name. The declared size and dimensions of an array mean nothing.
     pub fn type_name(&mut self) -> Result<TypeName> {
+        let position = self.position();
         let mut name = match self.standard_type(false)? {
             Some(name) => name,
             None => {
@@ -68,7 +96,7 @@ impl Parser {
                 TypeName::new(self.qualified_name_from(first)?, self.modifiers()?)
             }
         };
-        name.is_array = self.eat("array");
+        (name.position, name.is_array) = (position, self.eat("array"));
         while self.eat("[") {
             if !self.eat("]") {
                 self.integer()?;
@@ -164,12 +192,11 @@ impl Parser {
     }
 }
 
-/// Resolves a type name. The domains of `information_schema` stand for their base types.
-///
-/// # Errors
-/// 0A000 for a type of PostgreSQL that is not supported, 42704 for an unknown one.
-pub fn resolve_type(written: &TypeName) -> Result<(Type, Modifier)> {
-    let TypeName { name: QualifiedName { schema, name }, modifiers, fields, is_array } = written;
+/// Resolves the name of a built-in type. The domains of `information_schema` stand for their base
+/// types.
+fn resolve_builtin(written: &TypeName) -> Result<(Type, Modifier)> {
+    let TypeName { name: QualifiedName { schema, name }, modifiers, fields, is_array, .. } =
+        written;
     if let Some(fields) = fields {
         return Err(SqlError::not_supported(format!(
             "the type interval {fields} is supported only for literals"
@@ -188,7 +215,8 @@ pub fn resolve_type(written: &TypeName) -> Result<(Type, Modifier)> {
         let element = name.strip_prefix('_').unwrap_or(name);
         return Err(
             match is_builtin && REFUSED_TYPES.split(' ').any(|refused| refused == element) {
-                true => SqlError::not_supported(format!("the type {name} is not supported")),
+                true => SqlError::not_supported(format!("the type {name} is not supported"))
+                    .frozen_if(["tsvector", "tsquery", "regconfig"].contains(&element)),
                 false => SqlError::new("42704", format!("type \"{name}\" does not exist")),
             },
         );

@@ -6,6 +6,7 @@ use super::editor::Draft;
 use super::statement::{self, Action, ColumnAction, ObjectKind, Part};
 use super::table::{check_distinct, in_creation_order};
 use super::{Editor, names, state};
+use crate::enums;
 use crate::error::{Result, SqlError, code};
 use crate::query::catalog::Relation;
 use kanjo_sql_engine::catalog::QualifiedName;
@@ -39,7 +40,7 @@ const TYPE_PASS: u8 = 1;
 
 /// Checks that a relation is of the kind that a statement names.
 pub(super) fn check_kind(relation: &Relation, kind: ObjectKind) -> Result<()> {
-    if relation.record.kind.label() == kind.label() {
+    if enums::kind_label(&relation.record) == kind.label() {
         Ok(())
     } else {
         Err(names::wrong_kind(&relation.record.name, kind))
@@ -56,6 +57,7 @@ impl Editor {
     ) -> Result<()> {
         let found = match kind {
             ObjectKind::Schema => return self.alter_schema(&name.name, actions),
+            ObjectKind::Type => return self.alter_type(name, actions),
             ObjectKind::Index => self.find_index(name),
             _ => self.find_own(name),
         };
@@ -74,12 +76,13 @@ impl Editor {
             (Ok(relation), ..) => check_kind(&relation, kind).map(|()| relation)?,
         };
         let (number, mut actions) = (relation.record.number, Vec::from_iter(actions));
+        self.update_labels(number)?;
         actions.sort_by_key(|action| pass(action));
         let mut constraints = Vec::new();
         for same_pass in actions.chunk_by(|a, b| pass(a) == pass(b)) {
             let types = same_pass.iter().filter_map(|action| match action {
                 Action::AlterColumn(name, ColumnAction::SetType(ty, using)) => {
-                    Some((name.as_str(), *ty, using.as_ref()))
+                    Some((name.as_str(), ty, using.as_ref()))
                 }
                 _ => None,
             });
@@ -153,7 +156,7 @@ impl Editor {
                 draft.constraint_mut(from)?.name.clone_from(to);
                 self.save(draft).map(drop)
             }
-            Action::AddColumn { .. } => Ok(()),
+            Action::AddColumn { .. } | Action::Label(_) => Ok(()),
         }
     }
 
@@ -220,7 +223,7 @@ impl Editor {
         Ok(sequences.chain([relation]).cloned().collect())
     }
 
-    fn set_schema(&mut self, relation: &Arc<Relation>, schema: &str) -> Result<()> {
+    pub(super) fn set_schema(&mut self, relation: &Arc<Relation>, schema: &str) -> Result<()> {
         self.check_may_create(schema)?;
         if relation.record.schema == schema {
             return Ok(());
@@ -261,6 +264,7 @@ impl Editor {
         let relation = match kind {
             ObjectKind::Schema | ObjectKind::Database => self.declaration(&name.name, "COMMENT")?,
             ObjectKind::Index => self.find_index(name)?,
+            ObjectKind::Type => self.find_own_type(name)?,
             _ => self.find_own(name)?,
         };
         let number = relation.record.number;

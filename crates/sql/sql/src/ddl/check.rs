@@ -3,7 +3,8 @@
 //! # Invariants
 //! - A program gives the result that the engine gives, or fails. Whatever has no such program is
 //!   refused, including everything that depends on a setting or on the time.
-//! - A `char(n)` value is on the stack without its padding.
+//! - A `char(n)` value is on the stack without its padding, and an enum's as its label. A program
+//!   must be compiled again when the labels change.
 
 use super::expression::volatility;
 use crate::error::{Result, SqlError, code};
@@ -52,6 +53,8 @@ enum Family {
     Interval,
     Json,
     Array,
+    /// An enum, whose labels can be compared only for equality.
+    Enum,
     /// Another type whose values can be compared.
     Ordered(BaseType),
     Other,
@@ -59,6 +62,8 @@ enum Family {
 
 fn family(ty: Type) -> Family {
     match ty.base {
+        BaseType::Enum(_) if ty.is_array => Family::Other,
+        BaseType::Enum(_) => Family::Enum,
         _ if ty.is_array => Family::Array,
         BaseType::Int2 | BaseType::Int4 | BaseType::Int8 => Family::Integer,
         BaseType::Numeric => Family::Numeric,
@@ -311,6 +316,9 @@ impl<'a> Compiler<'a> {
             (self.steps.len(), if is_greatest { Step::GreaterEqual } else { Step::LessEqual });
         for next in args {
             check_comparable((family(next.ty), family(next.ty)), (next.ty, next.ty))?;
+            if family(next.ty) == Family::Enum {
+                return Err(refuse("GREATEST or LEAST of an enum"));
+            }
             let best = self.steps.get(start..).unwrap_or_default().to_vec();
             self.value(next)?;
             if !best.is_empty() {
@@ -330,7 +338,7 @@ impl<'a> Compiler<'a> {
         let is_plain = cast.modifier == Modifier::None;
         let step = match (family(operand.ty), family(cast.ty)) {
             _ if operand.ty == cast.ty && is_plain => None,
-            (Family::Text | Family::Padded, Family::Text) if is_plain => None,
+            (Family::Text | Family::Padded | Family::Enum, Family::Text) if is_plain => None,
             (Family::Float, _) if cast.ty == Type::FLOAT8 => None,
             // Other contexts fail on a long text, rather than truncate it.
             (
@@ -356,7 +364,28 @@ impl<'a> Compiler<'a> {
         self.value(expr).map(|()| family(expr.ty))
     }
 
+    /// Compiles the place of an enum's value in the order of its type.
+    fn rank(&mut self, expr: &'a Expr, oid: u32) -> Result<()> {
+        let rank = |rank| Step::Constant(Value::Integer(rank));
+        if let Some(Datum::Enum(label)) = self.constant(expr)? {
+            return self.push([rank(label.rank)]);
+        }
+        // A chain of `coalesce` keeps the stack shallow, unlike one `CASE`.
+        self.push([Step::Constant(Value::Null)])?;
+        self.env.enum_labels(oid)?.all().iter().try_for_each(|label| {
+            let (is_label, null) = ([text(&label.text), Step::Equal], Step::Constant(Value::Null));
+            self.unary(expr, is_label)?;
+            self.push([rank(label.rank), null, Step::Case, Step::Coalesce])
+        })
+    }
+
     fn compare(&mut self, left: &'a Expr, right: &'a Expr, step: Step) -> Result<()> {
+        if let Some(oid) = left.ty.enum_oid().filter(|_| !left.ty.is_array)
+            && !matches!(step, Step::Equal | Step::NotEqual | Step::IsDistinct)
+        {
+            self.rank(left, oid)?;
+            return self.rank(right, oid).and_then(|()| self.push([step]));
+        }
         let families = (self.widened(left, right.ty)?, self.widened(right, left.ty)?);
         check_comparable(families, (left.ty, right.ty)).and_then(|()| self.push([step]))
     }

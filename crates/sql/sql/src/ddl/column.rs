@@ -8,6 +8,7 @@ use super::sequence::second_sequence;
 use super::statement::{ColumnAction, Identity, NewColumn, SequenceOptions, ValueSource};
 use super::table::bare_column;
 use super::{Editor, state};
+use crate::enums;
 use crate::error::{Result, SqlError, code};
 use crate::query::catalog::Relation;
 use crate::values::{self, BPCHAR};
@@ -22,7 +23,7 @@ use kanjo_types::relation::{Column, ColumnDefault, Rule, UniqueKey};
 use std::sync::Arc;
 
 /// A column's name, its new type, and the expression of `USING`.
-pub(super) type TypeChange<'a> = (&'a str, (Type, Modifier), Option<&'a ast::Expr>);
+pub(super) type TypeChange<'a> = (&'a str, &'a ast::TypeName, Option<&'a ast::Expr>);
 
 /// Returns the error `column "c" of relation "t" <problem>`.
 pub(super) fn column_error(
@@ -60,7 +61,7 @@ impl Editor {
         source: &ValueSource,
     ) -> Result<ColumnDefault> {
         match source {
-            ValueSource::Default(syntax) => self.default_of(draft.column(position)?, syntax),
+            ValueSource::Default(syntax) => self.default_of(draft, position, syntax),
             ValueSource::Generated(syntax) => self.generation_of(draft, position, syntax),
             ValueSource::Serial => {
                 let sequence =
@@ -85,8 +86,10 @@ impl Editor {
             let error = column_error(state::DUPLICATE_COLUMN, &draft, &new.name, "already exists");
             return self.fail_unless(if_not_exists, error).map(|()| false);
         }
-        draft.definition.columns.push(bare_column(new)?);
+        let ty = self.data_type(&new.ty)?;
+        draft.definition.columns.push(bare_column(new, ty)?);
         let position = draft.position(&new.name)?;
+        enums::declare(&mut draft.definition, position, ty.0, &self.catalog)?;
         if let Some(source) = &new.source {
             draft.column_mut(position)?.default = self.value_source(&draft, position, source)?;
         }
@@ -97,7 +100,7 @@ impl Editor {
                 catalog::ColumnDefault::Expression(text)
                 | catalog::ColumnDefault::AlwaysIdentity(text)
                 | catalog::ColumnDefault::Generated(text),
-            ) => Some(self.bind_text(text, &schema, Some(new.ty))?),
+            ) => Some(self.bind_text(text, &schema, Some(ty))?),
         };
         let is_generated = matches!(new.source, Some(ValueSource::Generated(_)));
         match value {
@@ -106,11 +109,12 @@ impl Editor {
             }
             // All existing rows have the same value, which the definition holds for them.
             Some(expr) => {
+                let (enums, value) = (
+                    self.enums_of(&draft.definition),
+                    execute::evaluate(&expr, &[], self.context.as_ref())?,
+                );
                 let column = draft.column_mut(position)?;
-                column.added = Some(values::to_value(
-                    &execute::evaluate(&expr, &[], self.context.as_ref())?,
-                    column,
-                )?);
+                column.added = Some(enums.to_value(&value, position, column)?);
             }
             None => {}
         }
@@ -143,7 +147,9 @@ impl Editor {
             (SetDefault(_), ColumnDefault::Generated(_)) => {
                 return Err(problem(code::SYNTAX, "is a generated column"));
             }
-            (SetDefault(Some(syntax)), _) => column.default = self.default_of(&column, syntax)?,
+            (SetDefault(Some(syntax)), _) => {
+                column.default = self.default_of(&draft, position, syntax)?
+            }
             (SetDefault(None), _) | (DropExpression { .. }, ColumnDefault::Generated(_)) => {
                 column.default = ColumnDefault::None
             }
@@ -208,7 +214,7 @@ impl Editor {
         let mut draft = self.draft(table)?;
         let (old, mut changed, mut computed) = (self.schema_of(&draft), Vec::new(), Vec::new());
         for &(name, ty, using) in changes {
-            let position = draft.position(name)?;
+            let (position, ty) = (draft.position(name)?, self.data_type(ty)?);
             if changed.contains(&position) {
                 return Err(SqlError::not_supported(format!(
                     "cannot alter type of column \"{name}\" twice"
@@ -237,7 +243,10 @@ impl Editor {
     ) -> Result<Option<Expr>> {
         let before = draft.column(position)?.clone();
         let Column { kind, is_array, .. } = values::new_column(&before.name, ty)?;
-        let mut column = Column { kind, is_array, ..before.clone() };
+        let has_enum =
+            [self.column_type(draft, position)?.0, ty.0].iter().any(|it| it.enum_oid().is_some());
+        *draft.column_mut(position)? = Column { kind, is_array, ..before.clone() };
+        enums::declare(&mut draft.definition, position, ty.0, &self.catalog)?;
         let uncastable = |what: &str, error: SqlError| match &*error.code {
             code::TYPE_MISMATCH => SqlError::new(
                 code::TYPE_MISMATCH,
@@ -264,8 +273,8 @@ impl Editor {
         }
         match &before.default {
             ColumnDefault::Expression(text) => {
-                let default = self.default_of(&column, &syntax::parse_expression(text)?);
-                column.default =
+                let default = self.default_of(draft, position, &syntax::parse_expression(text)?);
+                draft.column_mut(position)?.default =
                     default.map_err(|error| uncastable("default for column", error))?;
             }
             ColumnDefault::Generated(_) if using.is_some() => {
@@ -281,17 +290,18 @@ impl Editor {
             }
             ColumnDefault::None => {}
         }
-        *draft.column_mut(position)? = column;
-        let keeps_values =
-            is_array == before.is_array && kind != BPCHAR && kind.includes(before.kind);
+        let keeps_values = !has_enum
+            && is_array == before.is_array
+            && kind != BPCHAR
+            && kind.includes(before.kind);
         Ok(Some(conversion).filter(|expr| !(keeps_values && is_column(expr, position))))
     }
 
     /// Compiles the checks and unique indexes again, for new column types.
-    fn recompile(&self, draft: &mut Draft) -> Result<()> {
+    pub(super) fn recompile(&self, draft: &mut Draft) -> Result<()> {
         let (table, mut constraints) =
             (self.schema_of(draft), draft.definition.constraints.clone());
-        for constraint in &mut constraints {
+        for constraint in constraints.iter_mut().filter(|it| !enums::is_hidden(it)) {
             let index = draft.definition.indexes.iter().find(|index| index.name == constraint.name);
             match (&constraint.rule, index) {
                 (Rule::Check { sql, .. }, _) => {
@@ -345,6 +355,7 @@ impl Editor {
                         key,
                         relation.table()?,
                         target.as_deref().map(Relation::table).transpose()?,
+                        &self.catalog,
                     )?;
                     let is_source =
                         relation.record.number == table.record.number && involves(&key.columns);

@@ -5,11 +5,11 @@ use super::expression::{BOOLEAN, columns_of, stored_text};
 use super::statement::{self, NewConstraint, NewForeignKey};
 use super::{Editor, check, names, state};
 use crate::dml;
+use crate::enums::{self, EnumColumns};
 use crate::error::{Result, SqlError, code};
 use crate::providers::Named;
 use crate::query::StatementContext;
-use crate::query::catalog::{Relation, check_privilege};
-use crate::values::sql_type;
+use crate::query::catalog::{Catalog, Relation, check_privilege};
 use kanjo_sql_engine::bound::Expr;
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_types::cast::{self, Context};
@@ -43,6 +43,11 @@ pub(super) fn is_index(constraint: &Constraint) -> bool {
     matches!(&constraint.rule, Rule::Unique(key) if key.kind == UniqueKind::Index)
 }
 
+/// Returns whether a constraint was declared as one, and not as an index or by a column's type.
+pub(super) fn is_declared(constraint: &Constraint) -> bool {
+    !is_index(constraint) && !enums::is_hidden(constraint)
+}
+
 /// Checks that the ledger can compare the values of a column, as a key needs.
 pub(super) fn check_keyable(column: &Column) -> Result<()> {
     match column.kind {
@@ -65,20 +70,24 @@ pub(super) fn check_reference_types(
     key: &ForeignKey,
     table: &Definition,
     target: Option<&Definition>,
+    catalog: &Catalog,
 ) -> Result<()> {
-    let targets =
-        key.rows().into_iter().flat_map(|(_, columns)| columns).map(|at| target?.column(*at));
-    for (column, target) in
-        key.columns.iter().filter_map(|at| table.column(*at)).zip(targets.chain([None]))
-    {
+    let enums = EnumColumns::of(table, catalog);
+    let target_enums = target.map(|target| EnumColumns::of(target, catalog)).unwrap_or_default();
+    let targets = key.rows().into_iter().flat_map(|(_, columns)| columns);
+    let targets = targets.map(|at| Some((*at, target?.column(*at)?)));
+    let columns = key.columns.iter().filter_map(|at| Some((*at, table.column(*at)?)));
+    for ((position, column), target) in columns.zip(targets.chain([None])) {
         let is_token =
             key.target == ForeignKeyTarget::Ledger(LedgerTable::Tokens) && column.kind.is_integer();
         let id = Column::new("id", if is_token { ColumnType::Bigint } else { ColumnType::Text });
-        let target = target.unwrap_or(&id);
-        if column.is_array == target.is_array && column.kind.compares_with(target.kind) {
+        let (at, target) = target.unwrap_or((0, &id));
+        let (from, to) = (enums.sql_type(position, column).0, target_enums.sql_type(at, target).0);
+        if (from.is_array, from.enum_oid()) == (to.is_array, to.enum_oid())
+            && column.kind.compares_with(target.kind)
+        {
             continue;
         }
-        let ((from, _), (to, _)) = (sql_type(column), sql_type(target));
         if cast::find(from, to).is_some_and(|cast| cast.context == Context::Implicit) {
             return Err(SqlError::not_supported(format!(
                 "a foreign key from {from} to {to} is not supported"
@@ -150,7 +159,7 @@ impl Draft {
         let message =
             format!("constraint \"{name}\" of relation \"{}\" does not exist", self.name());
         let found =
-            self.definition.constraints.iter_mut().find(|it| it.name == name && !is_index(it));
+            self.definition.constraints.iter_mut().find(|it| it.name == name && is_declared(it));
         found.ok_or_else(|| SqlError::new(state::NO_OBJECT, message))
     }
 
@@ -322,6 +331,7 @@ impl Editor {
             &key,
             &draft.definition,
             target.as_deref().map(Relation::table).transpose()?,
+            &self.catalog,
         )?;
         Ok(key)
     }

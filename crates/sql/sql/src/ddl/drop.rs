@@ -83,6 +83,7 @@ impl Editor {
             ObjectKind::Schema | ObjectKind::Database => {
                 self.schema_objects(kind, &name.name, cascade)
             }
+            ObjectKind::Type => self.type_objects(name, cascade),
             ObjectKind::Absent(label) => {
                 let state = if label.contains(' ') {
                     crate::error::code::NO_TABLE
@@ -128,6 +129,7 @@ impl Editor {
         let own = self
             .catalog
             .all()
+            .filter(|relation| !self.catalog.is_type(relation))
             .map(|relation| &relation.record)
             .filter(|record| record.owner == self.user);
         let views =
@@ -161,6 +163,7 @@ impl Editor {
             (column, (Object::Relation(it.record.number), Dependence::Automatic))
         });
         Ok(match object {
+            Object::Relation(_) if self.catalog.is_type(&relation) => self.type_dependents(number),
             Object::Relation(_) => {
                 // This is how stored expressions name a relation.
                 let literal = format!("'{}'", oid::relation(number));
@@ -281,7 +284,7 @@ impl Editor {
         let is_visible = self.search_path.contains(&record.schema);
         let table = format!(
             "{} {}{}",
-            record.kind.label(),
+            crate::enums::kind_label(record),
             if is_visible { String::new() } else { format!("{}.", record.schema) },
             record.name
         );

@@ -111,7 +111,7 @@ impl Editor {
         let name = if record.kind == RelationKind::Schema { &record.schema } else { &record.name };
         Err(SqlError::new(
             code::NOT_PERMITTED,
-            format!("must be owner of {} {name}", record.kind.label()),
+            format!("must be owner of {} {name}", crate::enums::kind_label(record)),
         ))
     }
 
@@ -174,9 +174,9 @@ impl Editor {
     }
 }
 
-pub(super) fn check_column_count(columns: &[Column]) -> Result<()> {
+pub(super) fn check_column_count(count: usize) -> Result<()> {
     let message = || format!("tables can have at most {COLUMNS_MAX} columns");
-    if columns.len() > COLUMNS_MAX {
+    if count > COLUMNS_MAX {
         Err(SqlError::new(state::TOO_MANY_COLUMNS, message()))
     } else {
         Ok(())
@@ -187,7 +187,7 @@ pub(super) fn check_column_count(columns: &[Column]) -> Result<()> {
 fn check_limits(kind: &RelationKind) -> Result<()> {
     let RelationKind::Table(Definition { columns, .. }) = kind else { return Ok(()) };
     match columns.iter().all(|column| check_relation_name(&column.name).is_ok()) {
-        true => check_column_count(columns),
+        true => check_column_count(columns.len()),
         false => Err(SqlError::not_supported("a control character in a name is not supported")),
     }
 }

@@ -89,11 +89,11 @@ fn texts_mut(definition: &mut Definition) -> Vec<&mut String> {
         ColumnDefault::Generated(text) => Some(text),
         _ => None,
     });
-    let checks =
-        definition.constraints.iter_mut().filter_map(|constraint| match &mut constraint.rule {
-            Rule::Check { sql, .. } if !sql.is_empty() => Some(sql),
-            _ => None,
-        });
+    let declared = definition.constraints.iter_mut().filter(|it| !crate::enums::is_hidden(it));
+    let checks = declared.filter_map(|constraint| match &mut constraint.rule {
+        Rule::Check { sql, .. } if !sql.is_empty() => Some(sql),
+        _ => None,
+    });
     let indexes = definition.indexes.iter_mut().flat_map(|index| {
         index.keys.iter_mut().filter_map(|key| key.expression.as_mut()).chain(&mut index.predicate)
     });
@@ -132,17 +132,26 @@ impl Editor {
         Ok(columns_of(&self.bind_text(text, table, None)?, table).contains(&column))
     }
 
+    pub(super) fn column_type(&self, draft: &Draft, position: u16) -> Result<(Type, Modifier)> {
+        Ok(self.enums_of(&draft.definition).sql_type(position, draft.column(position)?))
+    }
+
     /// Returns the stored form of a column's `DEFAULT`.
-    pub(super) fn default_of(&self, column: &Column, syntax: &ast::Expr) -> Result<ColumnDefault> {
+    pub(super) fn default_of(
+        &self,
+        draft: &Draft,
+        position: u16,
+        syntax: &ast::Expr,
+    ) -> Result<ColumnDefault> {
         let expr =
-            self.bind(syntax, None, Some(values::sql_type(column))).map_err(
-                |error| match &*error.code {
+            self.bind(syntax, None, Some(self.column_type(draft, position)?)).map_err(|error| {
+                match &*error.code {
                     code::NO_COLUMN => {
                         SqlError::not_supported("cannot use column reference in DEFAULT expression")
                     }
                     _ => error,
-                },
-            )?;
+                }
+            })?;
         Ok(match expr.kind {
             ExprKind::Constant(Datum::Null) => ColumnDefault::None,
             _ => ColumnDefault::Expression(stored_text(&expr, &TableSchema::default())?),
@@ -157,8 +166,7 @@ impl Editor {
         syntax: &ast::Expr,
     ) -> Result<ColumnDefault> {
         let table = self.schema_of(draft);
-        let expr =
-            self.bind(syntax, Some(&table), Some(values::sql_type(draft.column(position)?)))?;
+        let expr = self.bind(syntax, Some(&table), Some(self.column_type(draft, position)?))?;
         for read in columns_of(&expr, &table) {
             let Column { name, default, .. } = draft.column(read)?;
             if read == position || matches!(default, ColumnDefault::Generated(_)) {

@@ -87,6 +87,7 @@ impl Editor {
     fn own_in_schema(&self, schema: &str, kind: ObjectKind) -> Result<Vec<Arc<Relation>>> {
         self.check_schema(schema)?;
         let is_meant = |relation: &&Arc<Relation>| match relation.record.kind {
+            _ if self.catalog.is_type(relation) => false,
             RelationKind::Table(_) | RelationKind::View(_) => kind == ObjectKind::Table,
             RelationKind::Sequence(_) => kind == ObjectKind::Sequence,
             RelationKind::Schema => false,

@@ -19,7 +19,12 @@ use kanjo_types::relation::{
 fn operator_class(method: &str, ty: Type, given: Option<&str>) -> Result<Option<String>> {
     let is_indexable = match method {
         "btree" | "hash" => ty.has_ordering(),
-        "brin" => ty.has_ordering() && !ty.is_array && !matches!(ty, Type::BOOL | Type::JSONB),
+        "brin" => {
+            ty.has_ordering()
+                && !ty.is_array
+                && ty.enum_oid().is_none()
+                && !matches!(ty, Type::BOOL | Type::JSONB)
+        }
         "gin" => ty.is_array || ty == Type::JSONB,
         _ => {
             return Err(SqlError::not_supported(format!(
@@ -64,7 +69,9 @@ fn key_name<'a>(expr: &Expr, table: &'a TableSchema) -> &'a str {
 
 impl Editor {
     pub(super) fn create_index(&mut self, new: &NewIndex) -> Result<()> {
-        let draft = Draft::of(&self.find_own(&new.table)?)?;
+        let number = self.find_own(&new.table)?.record.number;
+        self.update_labels(number)?;
+        let draft = self.draft(number)?;
         let (table, method) = (self.schema_of(&draft), new.method.as_deref().unwrap_or("btree"));
         if new.keys.len() + new.included.len() > KEY_COLUMNS_MAX {
             return Err(SqlError::new(

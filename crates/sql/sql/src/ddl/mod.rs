@@ -17,6 +17,7 @@ mod column;
 mod constraint;
 mod drop;
 mod editor;
+mod enums;
 mod expression;
 mod grant;
 mod index;
@@ -38,6 +39,7 @@ pub(crate) use view::{view_catalog, view_sql};
 use crate::error::Result;
 use crate::query::StatementContext;
 use editor::Editor;
+use kanjo_sql_types::enums::with_type_names;
 use statement::{Command, NewRelation, NewSchema, ObjectKind};
 use std::sync::Arc;
 
@@ -72,6 +74,10 @@ impl Ddl {
 
 /// Executes a statement, and returns its command tag.
 pub(crate) fn execute(ddl: &Ddl, context: &Arc<StatementContext>) -> Result<String> {
+    perform(ddl, context).map_err(|error| with_type_names(error, context.as_ref()))
+}
+
+fn perform(ddl: &Ddl, context: &Arc<StatementContext>) -> Result<String> {
     if let Command::SetConstraints { names, is_deferred } = &ddl.command {
         return constraint::set_modes(context, names, *is_deferred).map(|()| ddl.tag.clone());
     }
@@ -89,6 +95,7 @@ pub(crate) fn execute(ddl: &Ddl, context: &Arc<StatementContext>) -> Result<Stri
                     return editor.create_table_as(place, columns, query, *with_data);
                 }
                 NewRelation::View(view) => editor.create_view(place, view)?,
+                NewRelation::Enum(labels) => editor.create_type(place, labels)?,
                 NewRelation::Sequence(options) => editor.create_sequence(place, options)?,
             }
         }

@@ -116,6 +116,9 @@ impl Editor {
     }
 
     pub(super) fn check_free(&self, place: (&str, &str)) -> Result<()> {
+        if self.catalog.named_type(place.0, place.1).is_some() {
+            return Err(super::enums::type_exists(place.1));
+        }
         if self.is_taken(place) { Err(already_exists(place.1)) } else { Ok(()) }
     }
 

@@ -3,10 +3,10 @@
 use super::Editor;
 use super::editor::Draft;
 use crate::dml::{self, Store, Violations};
+use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError};
 use crate::query::catalog::{Relation, check_privilege};
 use crate::session::transaction::next_row_id;
-use crate::values;
 use kanjo_sql_engine::bound::Expr;
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_engine::execute;
@@ -109,8 +109,8 @@ impl Editor {
         result
     }
 
-    /// Saves a definition and writes every row again. Each of the `computed` columns gets the value
-    /// of an expression over the old row, and a new hidden column gets a row id.
+    /// Saves a definition and writes the rows that change. Each of the `computed` columns gets the
+    /// value of an expression over the old row, and a new hidden column gets a row id.
     pub(super) fn rewrite(
         &mut self,
         draft: Draft,
@@ -131,12 +131,16 @@ impl Editor {
             scan(&mut |row| store.write(&new, row.key, row.before, None))?;
         }
         let violations = Violations { store, relation: &new };
+        let enums = [from, to].map(|table| self.enums_of(table));
         scan(&mut |row| {
-            let values = self.rewritten((from, to), &row.values, computed)?;
+            let values = self.rewritten((from, to), &enums, &row.values, computed)?;
             to.columns
                 .iter()
                 .zip(&values)
                 .try_for_each(|(column, value)| check_not_null(violations, column, value))?;
+            if !moves && values == *row.values {
+                return Ok(());
+            }
             let key = Store::key(&new, &values)?;
             if moves && store.row(new.record.number, key)?.is_some() {
                 let name =
@@ -161,16 +165,18 @@ impl Editor {
     fn rewritten(
         &self,
         (from, to): (&Definition, &Definition),
+        [old_enums, enums]: &[EnumColumns; 2],
         old: &[Value],
         computed: &[(u16, Expr)],
     ) -> Result<Vec<Value>> {
-        let row = if computed.is_empty() { Vec::new() } else { values::to_row(from, old)? };
+        let row = if computed.is_empty() { Vec::new() } else { old_enums.to_row(from, old)? };
         let value = |(position, column): (u16, &Column)| match computed
             .iter()
             .find(|(at, _)| *at == position)
         {
             Some((_, expr)) => {
-                values::to_value(&execute::evaluate(expr, &row, self.context.as_ref())?, column)
+                let datum = execute::evaluate(expr, &row, self.context.as_ref())?;
+                enums.to_value(&datum, position, column)
             }
             None if column.is_dropped() => Ok(Value::Null),
             None if column.state == ColumnState::Hidden && from.column(position).is_none() => {

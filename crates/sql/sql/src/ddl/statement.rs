@@ -1,8 +1,8 @@
-//! The syntax trees of DDL statements. Names are folded; nothing but types is resolved.
+//! The syntax trees of DDL statements. Names are folded, but not resolved.
 
 use kanjo_sql_engine::catalog::QualifiedName;
-use kanjo_sql_engine::syntax::ast::{Expr, Statement};
-use kanjo_sql_types::{Modifier, Type};
+use kanjo_sql_engine::syntax::ast::{Expr, Statement, TypeName};
+use kanjo_sql_types::Type;
 use kanjo_types::relation::{Deferral, ReferentialAction};
 
 /// A DDL statement.
@@ -65,7 +65,8 @@ pub(super) enum ObjectKind {
     Index,
     Schema,
     Database,
-    /// A kind of which no object exists, such as `type`.
+    Type,
+    /// A kind of which no object exists, such as `domain`.
     Absent(&'static str),
 }
 
@@ -79,6 +80,7 @@ impl ObjectKind {
             Self::Index => "index",
             Self::Schema => "schema",
             Self::Database => "database",
+            Self::Type => "type",
             Self::Absent(label) => label,
         }
     }
@@ -95,8 +97,14 @@ pub(super) enum Part {
 #[derive(Clone, Debug)]
 pub(super) enum NewRelation {
     Table(Vec<Element>),
-    TableAs { columns: Vec<String>, query: Box<Statement>, with_data: bool },
+    TableAs {
+        columns: Vec<String>,
+        query: Box<Statement>,
+        with_data: bool,
+    },
     View(NewView),
+    /// An enum type, with its labels.
+    Enum(Vec<String>),
     Sequence(SequenceOptions),
 }
 
@@ -129,7 +137,7 @@ pub(super) enum Element {
 #[derive(Clone, Debug)]
 pub(super) struct NewColumn {
     pub name: String,
-    pub ty: (Type, Modifier),
+    pub ty: TypeName,
     pub not_null: bool,
     pub source: Option<ValueSource>,
     /// Its constraints, in the form of table constraints.
@@ -233,11 +241,27 @@ pub(super) enum Action {
     SetSchema(String),
     SetOwner(RoleName),
     Sequence(SequenceOptions),
+    Label(LabelChange),
+}
+
+/// `ADD VALUE` or `RENAME VALUE`.
+#[derive(Clone, Debug)]
+pub(super) enum LabelChange {
+    /// The neighbour comes with whether the new label is after it.
+    Add {
+        label: String,
+        if_not_exists: bool,
+        neighbour: Option<(String, bool)>,
+    },
+    Rename {
+        from: String,
+        to: String,
+    },
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum ColumnAction {
-    SetType((Type, Modifier), Option<Expr>),
+    SetType(TypeName, Option<Expr>),
     SetDefault(Option<Expr>),
     SetNotNull(bool),
     AddIdentity(Identity, SequenceOptions),

@@ -1,21 +1,23 @@
 //! `CREATE TABLE`. The table is created with its bare columns, and then altered.
 
-use super::constraint::is_index;
+use super::constraint::is_declared;
 use super::editor::{Draft, check_column_count};
 use super::statement::{self, Element, NewColumn, NewConstraint, SequenceOptions, ValueSource};
 use super::{Editor, state};
 use crate::dml::{self, BulkInsert};
 use crate::error::{Result, SqlError, code};
 use crate::query::catalog::{Relation, check_privilege};
-use crate::values;
+use crate::{enums, values};
 use kanjo_sql_engine::bound::{self, OutputColumn, StatementKind};
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_engine::execute::Execution;
 use kanjo_sql_engine::syntax::{self, ast};
 use kanjo_sql_engine::{bind, plan};
+use kanjo_sql_types::{Modifier, Type};
 use kanjo_types::RelationId;
 use kanjo_types::relation::{
-    Column, ColumnDefault, Definition, Index, RIGHT_SELECT, RelationKind, Rule, UniqueKind,
+    CONSTRAINTS_MAX, Column, ColumnDefault, Definition, Index, RIGHT_SELECT, RelationKind, Rule,
+    UniqueKind,
 };
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -54,12 +56,12 @@ pub(super) fn result_columns(
 }
 
 /// Returns a column without its default. A generated one is marked, so that no other can read it.
-pub(super) fn bare_column(new: &NewColumn) -> Result<Column> {
+pub(super) fn bare_column(new: &NewColumn, ty: (Type, Modifier)) -> Result<Column> {
     let default = match new.source {
         Some(ValueSource::Generated(_)) => ColumnDefault::Generated(String::new()),
         _ => ColumnDefault::None,
     };
-    Ok(Column { not_null: new.not_null, default, ..values::new_column(&new.name, new.ty)? })
+    Ok(Column { not_null: new.not_null, default, ..values::new_column(&new.name, ty)? })
 }
 
 /// Orders constraints as PostgreSQL creates them, and merges keys that are the same.
@@ -84,7 +86,7 @@ pub(super) fn in_creation_order<'a>(
     for constraint in sorted {
         let is_unique = matches!(constraint.rule, statement::Rule::Unique { .. });
         // More constraints than this cannot be created anyway.
-        let mut earlier = merged.iter_mut().take(kanjo_types::relation::CONSTRAINTS_MAX);
+        let mut earlier = merged.iter_mut().take(CONSTRAINTS_MAX);
         match earlier.find(|other| is_unique && key(other) == key(constraint)) {
             Some(same) => same.name = same.name.take().or_else(|| constraint.name.clone()),
             None => merged.push(constraint.clone()),
@@ -98,9 +100,10 @@ impl Editor {
     fn create_bare(
         &mut self,
         place: (&str, &str),
-        mut columns: Vec<Column>,
+        columns: Vec<(Column, Type)>,
         primary: &[String],
     ) -> Result<RelationId> {
+        let (mut columns, types): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
         check_distinct(columns.iter().map(|column| &column.name))?;
         let is_key = |column: &Column| primary.contains(&column.name) && column.kind.is_keyable();
         let position = |name: &String| {
@@ -117,23 +120,24 @@ impl Editor {
             columns.push(Column::row_id());
         }
         let key = key.into_iter().filter_map(|at| u16::try_from(at).ok()).collect();
-        Ok(self
-            .create(
-                place,
-                &RelationKind::Table(Definition { columns, key, ..Definition::default() }),
-            )?
-            .record
-            .number)
+        let mut definition = Definition { columns, key, ..Definition::default() };
+        for (position, ty) in
+            (0..).zip(types).filter(|(_, ty)| ty.enum_oid().is_some()).take(CONSTRAINTS_MAX + 1)
+        {
+            enums::declare(&mut definition, position, ty, &self.catalog)?;
+        }
+        Ok(self.create(place, &RelationKind::Table(definition))?.record.number)
     }
 
     pub(super) fn create_table(&mut self, place: (&str, &str), elements: &[Element]) -> Result<()> {
         let (mut columns, mut declared, mut constraints, mut models) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for element in elements {
-            check_column_count(&columns)?;
+            check_column_count(columns.len())?;
             match element {
                 Element::Column(column) => {
-                    columns.push(bare_column(column)?);
+                    let ty = self.data_type(&column.ty)?;
+                    columns.push((bare_column(column, ty)?, ty.0));
                     declared.push(column);
                     constraints.extend(&column.constraints);
                 }
@@ -144,8 +148,10 @@ impl Editor {
                     let table = model.record.table().ok_or_else(|| {
                         SqlError::not_supported("LIKE of anything but a table is not supported")
                     })?;
-                    columns
-                        .extend(table.visible().map(|(_, column)| copied_column(column, included)));
+                    let enums = self.enums_of(table);
+                    columns.extend(table.visible().map(|(at, column)| {
+                        (copied_column(column, included), enums.sql_type(at, column).0)
+                    }));
                     models.push((Arc::clone(&model), included));
                 }
             }
@@ -191,7 +197,7 @@ impl Editor {
             }
         }
         for constraint in
-            source.definition.constraints.iter().filter(|constraint| !is_index(constraint))
+            source.definition.constraints.iter().filter(|constraint| is_declared(constraint))
         {
             let (name, rule) = match &constraint.rule {
                 Rule::Check { sql, .. } if included.contains(&"constraints") => (
@@ -247,7 +253,7 @@ impl Editor {
         let query = bind::statement(query, &[], &context.names(), context.as_ref())?;
         let columns = result_columns(&query, names)?.into_iter();
         let columns =
-            columns.map(|column| values::new_column(&column.name, (column.ty, column.modifier)));
+            columns.map(|it| Ok((values::new_column(&it.name, (it.ty, it.modifier))?, it.ty)));
         self.create_bare(place, columns.collect::<Result<_>>()?, &[])?;
         if !with_data {
             return Ok("CREATE TABLE AS".to_owned());

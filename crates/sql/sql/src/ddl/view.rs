@@ -1,8 +1,9 @@
 //! Views.
 //!
-//! A view is stored as its source text, with three things pinned so that its meaning never changes:
+//! A view is stored as its source text, with four things pinned so that its meaning never changes:
 //! - Every relation is named with its schema, whatever the reader's search path.
 //! - Literals that depend on the session, such as a `timestamptz`, are written in UTC.
+//! - Enums and their labels are [pinned](kanjo_sql_types::enums), so that they can be renamed.
 //! - It is bound in a catalog in which its relations have the names and columns that they had when
 //!   it was created. That also fixes what `*` stands for.
 
@@ -23,7 +24,7 @@ use kanjo_sql_engine::catalog::{
 use kanjo_sql_engine::syntax::ast::Position;
 use kanjo_sql_engine::syntax::{self, Parser, quote_identifier};
 use kanjo_sql_types::function::Function;
-use kanjo_sql_types::{BaseType, Datum, Environment, FixedEnvironment, Type, io};
+use kanjo_sql_types::{BaseType, Datum, Environment, FixedEnvironment, Type, enums};
 use kanjo_types::relation::{Dependency, RelationKind, View, ViewColumn};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,8 +79,12 @@ fn with_literals(
     edit(text, |parser| {
         let Some((value, ty)) = literals.get(&parser.position().0) else { return replace(parser) };
         parser.string()?;
-        Ok(Some(format!("'{}'", io::to_text(value, *ty, env)?.replace('\'', "''"))))
+        Ok(Some(format!("'{}'", enums::literal_text(value, *ty, env)?.replace('\'', "''"))))
     })
+}
+
+fn places_of_types(used: &Dependencies) -> BTreeMap<usize, Type> {
+    used.types.iter().map(|(position, ty)| (position.0, *ty)).collect()
 }
 
 fn qualified(schema: &str, name: &str) -> String {
@@ -175,7 +180,14 @@ impl Editor {
                     .map(|schema| (position.0, qualified(&schema, &name.name))),
             );
         }
+        let types = places_of_types(used);
         let query = with_literals(text, &used.literals, &FixedEnvironment, |parser| {
+            if let Some(ty) = types.get(&parser.position().0) {
+                // The name stays, because a cast gives it to its column.
+                let name = quote_identifier(&parser.qualified_name()?.name);
+                let schema = enums::pinned_schema(ty.element_or_self().oid());
+                return Ok(Some(format!("{schema}.{name}{}", if ty.is_array { "[]" } else { "" })));
+            }
             let Some(name) = names.get(&parser.position().0) else { return Ok(None) };
             parser.relation_name().map(|_| Some(name.clone()))
         })?;
@@ -285,6 +297,10 @@ impl engine::Catalog for PinnedNames {
         Ok(engine::Relation::Table(Arc::new(PinnedTable { table, schema })))
     }
 
+    fn user_type(&self, name: &QualifiedName, env: &dyn Environment) -> Result<Option<Type>> {
+        self.names.user_type(name, env)
+    }
+
     fn functions(&self, name: &QualifiedName) -> &'static [Function] {
         // Reading a view must never pay.
         Some(self.names.functions(name))
@@ -330,9 +346,14 @@ pub(crate) fn view_sql(
         .and_then(|query| bind::statement(&query, &[], &names, context))
         .ok();
     let literals = bound.iter().flat_map(|bound| &bound.dependencies.literals);
-    let relations: Vec<_> =
-        literals.filter(|(.., ty)| ty.base == BaseType::Regclass).cloned().collect();
-    let query = with_literals(&view.query, &relations, context, |_| Ok(None))
+    let is_pinned = |ty: &Type| matches!(ty.base, BaseType::Regclass | BaseType::Enum(_));
+    let pinned: Vec<_> = literals.filter(|(.., ty)| is_pinned(ty)).cloned().collect();
+    let types = bound.as_ref().map(|it| places_of_types(&it.dependencies)).unwrap_or_default();
+    let type_name = |parser: &mut Parser| match types.get(&parser.position().0) {
+        Some(ty) => parser.qualified_name().and_then(|_| enums::type_name(*ty, context)),
+        None => Ok(None),
+    };
+    let query = with_literals(&view.query, &pinned, context, type_name)
         .and_then(|query| current_query(view, &query, catalog));
     context.check_interrupt()?;
     // Anyone can store any text through the ledger's API, which must not break the catalog.

@@ -6,6 +6,7 @@
 use super::checks::Check;
 use super::store::project;
 use super::{Defaults, Store, Violations};
+use crate::enums::EnumColumns;
 use crate::error::Result;
 use crate::providers::LiveRow;
 use crate::query::catalog::{Relation, check_privilege};
@@ -293,19 +294,22 @@ impl Changes {
     ) -> Result<Vec<Value>> {
         let (definition, targets) =
             (child.table()?, key.rows().map_or(&[][..], |(_, columns)| columns));
-        let mut row = values::to_row(definition, &old.values)?;
+        let [enums, parent_enums] =
+            [definition, parent.table()?].map(|table| EnumColumns::of(table, &store.scope.catalog));
+        let mut row = enums.to_row(definition, &old.values)?;
         let mut replacement =
             replacement.into_iter().flatten().filter(|_| action == ReferentialAction::Cascade);
-        for (position, target) in key.columns.iter().zip(targets) {
-            let columns = definition.column(*position).zip(parent.table()?.column(*target));
+        for (position, at) in key.columns.iter().zip(targets) {
+            let columns = definition.column(*position).zip(parent.table()?.column(*at));
             let Some(((column, target), slot)) = columns.zip(row.get_mut(usize::from(*position)))
             else {
                 continue;
             };
-            let ((from, _), (to, modifier)) = (values::sql_type(target), values::sql_type(column));
+            let ((from, _), (to, modifier)) =
+                (parent_enums.sql_type(*at, target), enums.sql_type(*position, column));
             let value = replacement
                 .next()
-                .map_or(Ok(Datum::Null), |value| values::to_datum(value, target))?;
+                .map_or(Ok(Datum::Null), |value| parent_enums.to_datum(value, *at, target))?;
             *slot = cast::apply_modifier(
                 cast::cast(value, from, to, store.context)?,
                 to,
@@ -330,8 +334,8 @@ impl Changes {
             .get(&name)
             .map_or(Ok(()), |defaults| defaults.apply(&mut row, store.context))?;
         row.iter()
-            .zip(&definition.columns)
-            .map(|(datum, column)| values::to_value(datum, column))
+            .zip((0..).zip(&definition.columns))
+            .map(|(datum, (position, column))| enums.to_value(datum, position, column))
             .collect()
     }
 }

@@ -3,6 +3,7 @@
 use super::changes::Changes;
 use super::store::project;
 use super::{Store, Violations};
+use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError};
 use crate::providers::LiveRow;
 use crate::query::catalog::Relation;
@@ -17,18 +18,21 @@ use std::sync::Arc;
 
 struct Writer {
     relation: Arc<Relation>,
+    enums: Arc<EnumColumns>,
     changes: Changes,
 }
 
 /// Starts a statement's changes to a table. The caller has checked the privileges.
 pub(crate) fn writer(
     relation: &Arc<Relation>,
+    enums: &Arc<EnumColumns>,
     env: &dyn Environment,
 ) -> Result<Box<dyn TableWriter>> {
     let store = Store::of(env)?;
     store.context.check_writable("a change")?;
     relation.table()?;
-    Ok(Box::new(Writer { relation: Arc::clone(relation), changes: Changes::default() }))
+    let (relation, enums) = (Arc::clone(relation), Arc::clone(enums));
+    Ok(Box::new(Writer { relation, enums, changes: Changes::default() }))
 }
 
 /// Returns whether the statement has written the row. Each write stores a new `Arc`.
@@ -44,7 +48,7 @@ impl Writer {
         let definition = self.relation.table()?;
         let value =
             |((position, column), datum): ((u16, &Column), &Datum)| match (column.state, old) {
-                (ColumnState::Visible, _) => values::to_value(datum, column),
+                (ColumnState::Visible, _) => self.enums.to_value(datum, position, column),
                 (ColumnState::Hidden, Some(old)) => {
                     Ok(definition.value(&old.values, position).clone())
                 }
@@ -60,7 +64,7 @@ impl Writer {
         let value = |position: &u16| {
             let (datum, column) =
                 row.get(usize::from(*position)).zip(definition.column(*position))?;
-            values::exact_value(datum, column)
+            self.enums.exact_value(datum, *position, column)
         };
         let key = definition
             .key
@@ -128,7 +132,7 @@ impl TableWriter for Writer {
                 self.changes.duplicate(violations, (constraint, key), None, &row)?
             {
                 store.record_row(&self.relation, other.key);
-                let row = values::to_row(definition, &other.values)?;
+                let row = self.enums.to_row(definition, &other.values)?;
                 return Ok(Some(Conflict { row, is_own: is_written(store, other.key) }));
             }
             self.record_absence(store, key, &row)?;

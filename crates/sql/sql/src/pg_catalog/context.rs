@@ -9,8 +9,10 @@ use crate::values;
 use kanjo_auth::policy::Reach;
 use kanjo_sql_engine::bind;
 use kanjo_sql_engine::catalog::{Catalog, QualifiedName};
+use kanjo_sql_engine::syntax::ast::TypeName;
 use kanjo_sql_engine::syntax::{self, quote_identifier};
-use kanjo_sql_types::{Environment, Modifier, Result};
+use kanjo_sql_types::{Environment, Modifier, Result, Type};
+use kanjo_types::relation::{RELATION_NAME_MAX, RelationRecord};
 use std::sync::Arc;
 
 /// The values of `application_name` of interactive clients.
@@ -159,11 +161,13 @@ impl<'a> Context<'a> {
     pub(super) fn schemas(&self) -> impl Iterator<Item = (&'a str, &'a Schema)> {
         let is_seen = |name: &str, schema: &Schema| {
             let mut members = self.model.classes.values().filter(|class| class.schema == name);
+            let mut contents = self.scope.catalog.in_schema(name);
             schema
                 .relation
                 .as_ref()
                 .is_none_or(|relation| privileges::may_see(self.scope, relation))
                 || members.any(|class| self.class(class.oid).is_some())
+                || contents.any(|it| self.scope.visible_type(it.record.number).is_some())
         };
         self.model
             .schemas
@@ -214,6 +218,41 @@ impl<'a> Context<'a> {
         let is_shown = is_searched || class.is_ledger_table() && is_shell();
         let name = || QualifiedName { schema: None, name: class.name.clone() };
         is_shown && self.scope.find(&name()).is_some_and(|named| named_oid(&named) == class.oid)
+    }
+
+    /// Iterates over the enums that the client may see.
+    pub(super) fn enums(&self) -> impl Iterator<Item = (Type, &'a RelationRecord)> {
+        let scope = self.scope;
+        let seen = scope.catalog.types().filter_map(|number| scope.visible_type(number));
+        seen.map(|(it, _)| (Type::enumeration(oid::relation(it.record.number)), &it.record))
+    }
+
+    /// Returns the record of an enum or of its array, if the client may see it.
+    pub(super) fn enum_record(&self, ty: Type) -> Option<&'a RelationRecord> {
+        Some(&self.scope.visible_type(oid::relation_id(ty.enum_oid()?)?)?.0.record)
+    }
+
+    /// Returns the schema and the `typname` of a type.
+    pub(super) fn type_place(&self, ty: Type) -> (&'a str, String) {
+        let Some(record) = self.enum_record(ty) else { return (PG_CATALOG, ty.name().to_owned()) };
+        let mut name = format!("{}{}", if ty.is_array { "_" } else { "" }, record.name);
+        name.truncate(name.floor_char_boundary(RELATION_NAME_MAX));
+        (&record.schema, name)
+    }
+
+    /// Returns whether the name of an enum refers to it without its schema.
+    pub(super) fn is_enum_visible(&self, ty: Type) -> Option<bool> {
+        let name = QualifiedName { schema: None, name: self.enum_record(ty)?.name.clone() };
+        let is_builtin = TypeName::builtin(&name.name, Vec::new()).is_builtin();
+        Some(!is_builtin && self.scope.find_type(&name) == Some(ty.element_or_self()))
+    }
+
+    /// Returns the quoted name of an enum or of its array, with its schema unless it is visible.
+    pub(super) fn enum_name(&self, ty: Type) -> Option<String> {
+        let RelationRecord { schema, name, .. } = self.enum_record(ty)?;
+        let schema =
+            if self.is_enum_visible(ty)? { String::new() } else { quote_identifier(schema) + "." };
+        Some(schema + &quote_identifier(name) + if ty.is_array { "[]" } else { "" })
     }
 
     /// Returns the quoted name of a relation, with its schema unless it is visible.

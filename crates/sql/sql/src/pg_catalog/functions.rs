@@ -6,6 +6,7 @@ use super::context::Context;
 use super::model::Class;
 use super::rows::param_name;
 use super::{names, oid, privileges, routines};
+use crate::enums::type_with_oid;
 use crate::query::StatementContext;
 use kanjo_sql_engine::syntax::{self, Reservation};
 use kanjo_sql_types::function::{Body, Call, Function, Param, RowSet, ScalarFn};
@@ -78,7 +79,11 @@ fn add_properties(list: &mut List) {
         with_class(call, |context, class| Ok(context.is_visible(class)))
     });
     list.add(&["pg_type_is_visible"], &[&[OID]], BOOL, |call| {
-        Ok(Type::from_oid(oid_argument(call, 0)?).map(|_| true).into())
+        let oid = oid_argument(call, 0)?;
+        Ok(match type_with_oid(oid) {
+            Some(ty) => Context::of(call.env)?.is_enum_visible(ty).into(),
+            None => Type::from_oid(oid).map(|_| true).into(),
+        })
     });
     list.add(&["pg_function_is_visible"], &[&[OID]], BOOL, |call| {
         Ok(routines::routine(oid_argument(call, 0)?)
@@ -304,6 +309,9 @@ fn object_description(call: &Call<'_>) -> Result<Datum> {
     let (catalog, comment) = match (context.class(oid), context.constraint(oid)) {
         (Some(class), _) => ("pg_class", class.comment.clone()),
         (_, Some((_, constraint))) => ("pg_constraint", constraint.comment.clone()),
+        _ if let Some(ty) = type_with_oid(oid).filter(|ty| !ty.is_array) => {
+            ("pg_type", context.enum_record(ty).and_then(|record| record.comment.clone()))
+        }
         _ if oid == oid::EXTENSION => {
             ("pg_extension", Some(super::rows::EXTENSION_COMMENT.to_owned()))
         }

@@ -31,6 +31,7 @@ mod table;
 pub(crate) use functions::functions;
 pub(crate) use model::{Model, SchemaCache};
 pub(crate) use names::{object_id, object_name};
+pub(crate) use privileges::may_see;
 pub(crate) use table::table;
 
 const PG_CATALOG: &str = "pg_catalog";

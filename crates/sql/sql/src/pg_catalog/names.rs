@@ -36,7 +36,8 @@ pub(super) fn find_object(
         if let Some((_, oid, _)) = PSEUDO_TYPES.iter().find(|(.., name)| *name == plain) {
             return Ok(Some(*oid));
         }
-        return match syntax::parse_text(text, Parser::data_type) {
+        let name = syntax::parse_text(text, Parser::type_name)?;
+        return match name.resolve(&*statement.names(), statement).map_err(|error| error.at(None)) {
             Err(error) if error.code == "42704" => Ok(None),
             resolved => Ok(Some(resolved?.0.oid())),
         };
@@ -115,6 +116,7 @@ pub(crate) fn object_name(
                 format!("{}.{name}", routine.schema)
             }
         }),
+        _ if let Some(ty) = crate::enums::type_with_oid(oid) => context.enum_name(ty),
         _ => PSEUDO_TYPES
             .iter()
             .find(|(_, known, _)| *known == oid)

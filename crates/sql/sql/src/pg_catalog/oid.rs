@@ -3,7 +3,7 @@
 //! ```text
 //!  below 14,336     catalog tables and types, with PostgreSQL's OIDs where it fixes them
 //!  from 14,336      the ledger's tables: 32 each, by position
-//!  from 2²⁰         user-defined relations: 4,096 each, by relation id
+//!  from 2²⁰         user-defined relations and enums: 4,096 each, by relation id
 //!  from 3 · 2²⁷     functions, then operators, by position
 //!  from 2²⁹         history tables, by the OID of their table
 //!  from 3 · 2²⁹     schemas, by a hash of the name
@@ -22,7 +22,7 @@ const OIDS_PER_BUILTIN: u32 = 32;
 /// The first OID that clients do not treat as built in.
 const FIRST_NORMAL: u32 = 16_384;
 const RELATIONS: u32 = 1 << 20;
-const OIDS_PER_RELATION: u32 = 4_096;
+pub(super) const OIDS_PER_RELATION: u32 = 4_096;
 /// The first function.
 pub(super) const FUNCTIONS: u32 = 3 << 27;
 /// The first operator.
@@ -43,6 +43,7 @@ pub(super) const LEDGER_ROLE: u32 = 10;
 /// The role that owns the schema `public`, as in PostgreSQL.
 pub(super) const DATABASE_OWNER: u32 = 6_171;
 /// The catalog tables by which `pg_depend` and `pg_description` tell the kind of an object.
+pub(super) const PG_TYPE: u32 = 1_247;
 pub(super) const PG_PROC: u32 = 1_255;
 pub(super) const PG_CLASS: u32 = 1_259;
 pub(super) const PG_ATTRDEF: u32 = 2_604;

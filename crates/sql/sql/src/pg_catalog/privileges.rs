@@ -40,7 +40,7 @@ const OTHER: &[Privilege] = &[
 ];
 
 /// Returns whether the client may see the definition of a relation.
-pub(super) fn may_see(scope: &Scope, relation: &Relation) -> bool {
+pub(crate) fn may_see(scope: &Scope, relation: &Relation) -> bool {
     let has =
         |(_, _, rights): &Privilege| has_rights(&relation.record, scope.user.as_slice(), *rights);
     scope.viewer().reads_ledger() || TABLE.iter().any(has)

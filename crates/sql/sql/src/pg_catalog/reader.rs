@@ -4,6 +4,7 @@ use super::builtin::{BUILTIN_TABLES, BuiltinTable};
 use super::model::{Attribute, Class, Constraint, Index, Kind, Model, Role, Rule, Schema};
 use super::oid::{self, Part};
 use super::table::TABLES;
+use crate::enums::{self, EnumColumns};
 use crate::query::catalog::{Catalog, Relation};
 use crate::session::roles::Roles;
 use crate::{dml, providers, values};
@@ -35,7 +36,7 @@ impl Model {
             relation: None,
         };
         model.schemas.insert("public".to_owned(), public);
-        catalog.all().for_each(|relation| model.add_relation(relation));
+        catalog.all().for_each(|relation| model.add_relation(relation, catalog));
         BUILTIN_TABLES.iter().for_each(|keys| model.add_ledger_references(keys));
         catalog.all().for_each(|relation| model.add_foreign_keys(&relation.record));
         model.mark_foreign_keys();
@@ -75,7 +76,8 @@ impl Model {
         }
     }
 
-    fn insert(&mut self, class: Class) {
+    /// Adds the schema of a relation or type, unless it is known.
+    fn add_schema(&mut self, class: &Class) {
         self.schemas.entry(class.schema.clone()).or_insert_with(|| Schema {
             oid: oid::schema(&class.schema),
             owner: class.owner(),
@@ -83,6 +85,10 @@ impl Model {
             is_ledger_schema: class.relation.is_none() && !super::SCHEMAS.contains(&&*class.schema),
             relation: class.relation.clone(),
         });
+    }
+
+    fn insert(&mut self, class: Class) {
+        self.add_schema(&class);
         self.by_name.entry(class.name.clone()).or_default().push(class.oid);
         self.classes.insert(class.oid, class);
     }
@@ -109,7 +115,7 @@ impl Model {
         self.insert(class);
     }
 
-    fn add_relation(&mut self, relation: &Arc<Relation>) {
+    fn add_relation(&mut self, relation: &Arc<Relation>, catalog: &Catalog) {
         let record = &relation.record;
         let mut class = Class {
             oid: oid::relation(record.number),
@@ -120,7 +126,10 @@ impl Model {
             ..Class::default()
         };
         match &record.kind {
-            RelationKind::Table(definition) => self.add_table_parts(&mut class, definition),
+            RelationKind::Table(definition) => {
+                self.add_table_parts(&mut class, definition, &EnumColumns::of(definition, catalog))
+            }
+            RelationKind::View(_) if catalog.is_type(relation) => return self.add_schema(&class),
             RelationKind::View(_) => class.kind = Kind::View,
             RelationKind::Sequence(_) => {
                 class.kind = Kind::Sequence;
@@ -144,10 +153,10 @@ impl Model {
     }
 
     /// Adds a table's columns, indexes and constraints, except for foreign keys.
-    fn add_table_parts(&mut self, class: &mut Class, definition: &Definition) {
+    fn add_table_parts(&mut self, class: &mut Class, definition: &Definition, enums: &EnumColumns) {
         let shown = (0..).zip(&definition.columns).filter(|(_, column)| !values::is_row_id(column));
         let attributes = shown.zip(1..).map(|((position, column), number)| {
-            let (ty, modifier) = values::sql_type(column);
+            let (ty, modifier) = enums.sql_type(position, column);
             let attribute =
                 Attribute { position, ..Attribute::new(&column.name, number, ty, modifier) };
             if column.is_dropped() {
@@ -211,7 +220,7 @@ impl Model {
                 let index = self.add_index(class, position, &declared, index);
                 (key.columns.clone(), Rule::Key { index, is_primary, nulls_equal })
             }
-            relation::Rule::Check { expression, sql } => {
+            relation::Rule::Check { expression, sql } if !enums::is_hidden(constraint) => {
                 let mut columns = Vec::new();
                 for column in expression.columns() {
                     columns.extend((!columns.contains(&column)).then_some(column));

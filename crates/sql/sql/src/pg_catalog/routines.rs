@@ -21,7 +21,8 @@ pub(super) struct Routine {
 const IO_SUFFIXES: [&str; 4] = ["in", "out", "recv", "send"];
 
 static IO_NAMES: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
-    Type::all().flat_map(|ty| IO_SUFFIXES.map(|suffix| io_name(ty, suffix))).collect()
+    let types = Type::all().chain([Type::enumeration(0)]);
+    types.flat_map(|ty| IO_SUFFIXES.map(|suffix| io_name(ty, suffix))).collect()
 });
 
 /// All functions, in the order of their OIDs.
@@ -61,10 +62,17 @@ pub(super) fn io_function(ty: Type, suffix: &str) -> u32 {
 fn io_name(ty: Type, suffix: &str) -> String {
     match ty.base {
         _ if ty.is_array => format!("array_{suffix}"),
-        B::Json | B::Jsonb | B::Jsonpath | B::Numeric | B::Uuid | B::Record | B::Void | B::PgNodeTree => {
+        B::Json
+        | B::Jsonb
+        | B::Jsonpath
+        | B::Numeric
+        | B::Uuid
+        | B::Record
+        | B::Void
+        | B::PgNodeTree => {
             format!("{}_{suffix}", ty.name())
         }
-        B::Date | B::Time | B::Timestamp | B::Timestamptz | B::Interval => {
+        B::Date | B::Time | B::Timestamp | B::Timestamptz | B::Interval | B::Enum(_) => {
             format!("{}_{suffix}", ty.name())
         }
         _ => format!("{}{suffix}", ty.name()),

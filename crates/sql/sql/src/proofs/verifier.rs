@@ -11,6 +11,7 @@ use crate::temporal::HISTORY_SCHEMA;
 use kanjo_mvcc::{LogError, LogSource, MvccStore, RetirementBatch, Version};
 use kanjo_proof::VerifiedRange;
 use kanjo_sql_engine::catalog::QualifiedName;
+use kanjo_sql_types::enums::Labels;
 use kanjo_sql_types::{Environment, TimeZone, Timestamp};
 use kanjo_types::block::{Certificate, Header};
 use kanjo_types::record::{RowKey, Table};
@@ -189,6 +190,10 @@ impl Environment for Verifier {
 
     fn release_memory(&self, bytes: usize) {
         self.memory_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    fn enum_labels(&self, oid: u32) -> Result<Arc<Labels>> {
+        self.scope.enum_labels(oid)
     }
 }
 

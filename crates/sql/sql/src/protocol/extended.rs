@@ -27,7 +27,7 @@ fn name_of(name: Option<&String>) -> &str {
 
 /// Returns the declared type of a parameter, or `None` if the server is to infer it.
 fn declared_type(oid: u32) -> Result<Option<Type>> {
-    match Type::from_oid(oid) {
+    match Type::from_oid(oid).or_else(|| crate::enums::type_with_oid(oid)) {
         None if oid != 0 => Err(SqlError::not_supported(format!(
             "the parameter type with OID {oid} is not supported"
         ))),

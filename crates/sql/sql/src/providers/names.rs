@@ -23,7 +23,7 @@ use crate::temporal::{self, HISTORY_SCHEMA, HistoryTable};
 use crate::{ddl, dml, pg_catalog};
 use kanjo_sql_engine::catalog::{self as engine, Catalog, QualifiedName, Table, View};
 use kanjo_sql_types::function::Function;
-use kanjo_sql_types::{Datum, Environment};
+use kanjo_sql_types::{Datum, Environment, Type};
 use kanjo_types::relation::{RIGHT_SELECT, RelationKind};
 use std::sync::Arc;
 
@@ -192,6 +192,14 @@ impl Catalog for Resolver {
         table
             .map(engine::Relation::Table)
             .ok_or_else(|| no_relation(name, scope.as_of.filter(|_| as_of.is_some())))
+    }
+
+    fn user_type(&self, name: &QualifiedName, env: &dyn Environment) -> Result<Option<Type>> {
+        let scope = self.scope.as_ref().map_or_else(|| scope_of(env), Ok)?;
+        let found = scope.find_type(name);
+        let number = found.and_then(Type::enum_oid).and_then(pg_catalog::oid::relation_id);
+        scope.record_definitions(number.as_slice());
+        Ok(found)
     }
 
     fn functions(&self, name: &QualifiedName) -> &'static [Function] {

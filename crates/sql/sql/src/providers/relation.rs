@@ -5,9 +5,10 @@ use super::keys::{Range, merged};
 use super::row_scan::{RowScan, Search, Source, Stored, ValueRange};
 use super::scope::{Scope, scope_of};
 use crate::dml;
+use crate::enums::EnumColumns;
 use crate::error::Result;
 use crate::query::catalog::{Relation, check_privilege};
-use crate::values::{exact_value, table_schema, to_datum};
+use crate::values::table_schema;
 use kanjo_sql_engine::catalog::{
     Cursor, Index, IndexScan, KeyRange, Privilege, Row, ScanRequest, Table, TableSchema,
     TableWriter,
@@ -17,13 +18,14 @@ use kanjo_types::UserId;
 use kanjo_types::record;
 use kanjo_types::relation::{Definition, RIGHT_DELETE, RIGHT_INSERT, RIGHT_SELECT, RIGHT_UPDATE};
 use kanjo_types::row::{Decimal, Value, relation_bounds};
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds as _};
 use std::sync::Arc;
 
 /// A user table, as one user has resolved it.
 pub(super) struct UserTable {
     relation: Arc<Relation>,
     schema: TableSchema,
+    enums: Arc<EnumColumns>,
     /// The version of the relation whose privileges apply.
     present: Arc<Relation>,
     user: Option<UserId>,
@@ -38,7 +40,16 @@ impl UserTable {
     ) -> Result<Self> {
         let mut schema = table_schema(&relation, &scope.catalog);
         add_indexes(&mut schema, relation.table()?, scope.as_of.is_none());
-        Ok(Self { relation, schema, present, user: scope.user, as_of: scope.as_of })
+        let enums = Arc::new(EnumColumns::of(relation.table()?, &scope.catalog));
+        // Labels are stored as text. Only in the first column are they read one after the other.
+        let is_unordered = |(place, at): (usize, &usize)| {
+            let column = u16::try_from(*at).ok().and_then(|at| enums.get(at));
+            column.is_some_and(|column| place > 0 || column.ty.is_array)
+        };
+        for index in &mut schema.indexes {
+            index.is_ordered &= !index.columns.iter().enumerate().any(is_unordered);
+        }
+        Ok(Self { relation, schema, enums, present, user: scope.user, as_of: scope.as_of })
     }
 }
 
@@ -76,55 +87,74 @@ fn add_indexes(schema: &mut TableSchema, table: &Definition, is_current: bool) {
     }
 }
 
-/// Converts a value by which a column is searched, unless the ledger has no such value.
-fn search_value(datum: &Datum, table: &Definition, column: Option<&u16>) -> Option<Value> {
-    let value = exact_value(datum, table.column(*column?)?)?;
-    let is_too_long = matches!(&value, Value::Numeric(text) if Decimal::parse(text).is_none());
-    (!is_too_long).then_some(value)
-}
-
 /// Converts the ranges of a scan over some columns. A bound that cannot be converted is left out.
-fn value_ranges(ranges: &[KeyRange], table: &Definition, columns: &[u16]) -> Vec<ValueRange> {
-    let convert = |range: &KeyRange| {
-        let prefix = range
-            .prefix
-            .iter()
-            .enumerate()
-            .map(|(at, datum)| search_value(datum, table, columns.get(at)));
-        let bound = |bound: &Bound<Datum>| match bound
-            .as_ref()
-            .map(|it| search_value(it, table, columns.get(range.prefix.len())))
-        {
+fn value_ranges(
+    ranges: &[KeyRange],
+    (table, enums): (&Definition, &EnumColumns),
+    columns: &[u16],
+) -> Vec<ValueRange> {
+    let value = |datum: &Datum, place: usize| {
+        let position = *columns.get(place)?;
+        let value = enums.exact_value(datum, position, table.column(position)?)?;
+        let is_too_long = matches!(&value, Value::Numeric(text) if Decimal::parse(text).is_none());
+        (!is_too_long).then_some(value)
+    };
+    let whole = |prefix| ValueRange { prefix, lower: Bound::Unbounded, upper: Bound::Unbounded };
+    let convert = |KeyRange { prefix, lower, upper }: &KeyRange| {
+        let next = prefix.len();
+        let prefix = prefix.iter().enumerate().map(|(place, datum)| value(datum, place));
+        let prefix: Vec<Value> = prefix.collect::<Option<_>>()?;
+        let bound = |bound: &Bound<Datum>| match bound.as_ref().map(|it| value(it, next)) {
             Bound::Included(Some(value)) => Bound::Included(value),
             Bound::Excluded(Some(value)) => Bound::Excluded(value),
             _ => Bound::Unbounded,
         };
-        Some(ValueRange {
-            prefix: prefix.collect::<Option<_>>()?,
-            lower: bound(&range.lower),
-            upper: bound(&range.upper),
+        let is_open = matches!((lower, upper), (Bound::Unbounded, Bound::Unbounded));
+        Some(match columns.get(next).and_then(|position| enums.get(*position)) {
+            None => vec![ValueRange { prefix, lower: bound(lower), upper: bound(upper) }],
+            // Labels do not sort as text, so each is a range. Many prefixes would multiply them.
+            Some(column) if column.ty.is_array || ranges.len() > 1 || is_open && next > 0 => {
+                vec![whole(prefix)]
+            }
+            Some(column) => {
+                let labels = column.stored.all().iter().cloned().map(Datum::Enum);
+                let wanted =
+                    labels.filter(|label| (lower.as_ref(), upper.as_ref()).contains(label));
+                let values = wanted.chain(is_open.then_some(Datum::Null));
+                let values = values.filter_map(|datum| value(&datum, next));
+                values.map(|value| whole([&prefix[..], &[value]].concat())).collect()
+            }
         })
     };
-    ranges.iter().filter_map(convert).collect()
+    ranges.iter().filter_map(convert).flatten().collect()
 }
 
 /// Returns the row keys that contain the given ranges of a table's key, or all of them.
-pub(crate) fn key_ranges(relation: &Relation, ranges: Option<&[KeyRange]>) -> Result<Vec<Range>> {
+pub(crate) fn key_ranges(
+    relation: &Relation,
+    enums: &EnumColumns,
+    ranges: Option<&[KeyRange]>,
+) -> Result<Vec<Range>> {
     let (table, number) = (relation.table()?, relation.record.number);
     let Some(ranges) = ranges else { return Ok(vec![relation_bounds(number)]) };
     Ok(merged(
-        value_ranges(ranges, table, &table.key)
+        value_ranges(ranges, (table, enums), &table.key)
             .iter()
             .filter_map(|range| range.row_keys(number, table)),
     ))
 }
 
 /// Converts the columns of a stored row that are read.
-pub(crate) fn read_values(table: &Definition, values: &[Value], is_read: &[bool]) -> Result<Row> {
+pub(crate) fn read_values(
+    table: &Definition,
+    enums: &EnumColumns,
+    values: &[Value],
+    is_read: &[bool],
+) -> Result<Row> {
     let mut row = Vec::with_capacity(is_read.len());
     for ((at, column), is_read) in (0..).zip(&table.columns).zip(is_read) {
         row.push(if *is_read && !column.is_dropped() {
-            to_datum(table.value(values, at), column)?
+            enums.to_datum(table.value(values, at), at, column)?
         } else {
             Datum::Null
         });
@@ -163,13 +193,15 @@ impl Table for UserTable {
             .and_then(|scan| Some((scan, self.schema.indexes.get(scan.index)?)));
         let index = index.filter(|(_, index)| index.has_ranges);
         let (own, is_read) = (Arc::clone(&relation), request.columns.to_vec());
+        let enums = Arc::clone(&self.enums);
         let convert = move |row: Stored| {
             row.values(&own.record)
-                .map(|values| read_values(own.table()?, values, &is_read))
+                .map(|values| read_values(own.table()?, &enums, values, &is_read))
                 .transpose()
         };
         if let Some(height) = self.as_of {
-            let ranges = key_ranges(&relation, index.map(|(scan, _)| scan.ranges.as_slice()))?;
+            let ranges =
+                key_ranges(&relation, &self.enums, index.map(|(scan, _)| scan.ranges.as_slice()))?;
             let mut scan = KeyScan::new(record::Table::Rows, ranges, false, env);
             return Ok(batched(
                 move |env| scan.next_rows(&scope, Some(height), env),
@@ -181,7 +213,7 @@ impl Table for UserTable {
             (columns.filter_map(|at| u16::try_from(*at).ok()).collect(), relation.table()?);
         let search = index.map(|(IndexScan { ranges, is_ordered, is_reversed, .. }, _)| Search {
             columns: &columns,
-            ranges: value_ranges(ranges, table, &columns),
+            ranges: value_ranges(ranges, (table, &self.enums), &columns),
             is_ordered: *is_ordered,
             is_reversed: *is_reversed,
         });
@@ -193,7 +225,7 @@ impl Table for UserTable {
     }
 
     fn writer(&self, env: &dyn Environment) -> Result<Box<dyn TableWriter>> {
-        dml::writer(&self.relation, env)
+        dml::writer(&self.relation, &self.enums, env)
     }
 }
 

@@ -4,6 +4,7 @@ use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::session::transaction::WriteSet;
 use imbl::OrdMap;
 use kanjo_mvcc::{Content, Snapshot, Version};
+use kanjo_sql_types::enums::Labels;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{
     Constraint, Definition, ForeignKey, RelationKind, RelationRecord, Sequence,
@@ -17,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 /// The schema that always exists.
 pub(crate) const PUBLIC: &str = "public";
 
-/// A table, view, sequence or schema.
+/// A table, view, sequence, schema or [enum type](crate::enums).
 #[derive(Debug, Clone)]
 pub(crate) struct Relation {
     pub record: RelationRecord,
@@ -47,6 +48,8 @@ pub(crate) struct Catalog {
     /// The declaration of a schema has an empty name.
     by_name: OrdMap<(String, String), Arc<Relation>>,
     by_number: OrdMap<RelationId, Arc<Relation>>,
+    /// The relations that are enum types.
+    types: OrdMap<RelationId, Arc<Labels>>,
     /// The highest number of a relation, including dropped ones.
     last_number: u32,
     /// For each table, the tables that reference it and the sequences that it owns.
@@ -78,11 +81,13 @@ impl Catalog {
             return Arc::clone(self);
         }
         let (mut by_name, mut by_number) = (self.by_name.clone(), self.by_number.clone());
+        let mut types = self.types.clone();
         for old in writes.relations.keys().filter_map(|number| by_number.remove(number)) {
+            types.remove(&old.record.number);
             by_name.remove(&(old.record.schema.clone(), old.record.name.clone()));
         }
         let mut catalog =
-            Self { by_name, by_number, last_number: self.last_number, ..Self::default() };
+            Self { by_name, by_number, types, last_number: self.last_number, ..Self::default() };
         writes.relations.values().for_each(|relation| catalog.add(Arc::clone(relation)));
         Arc::new(catalog)
     }
@@ -92,6 +97,9 @@ impl Catalog {
         self.last_number = self.last_number.max(record.number.0);
         if !record.dropped {
             let name = (record.schema.clone(), record.name.clone());
+            if let Some(labels) = crate::enums::labels_of(&record.kind) {
+                self.types.insert(record.number, Arc::new(labels));
+            }
             self.by_number.insert(record.number, Arc::clone(&relation));
             self.by_name.insert(name, relation);
         }
@@ -103,7 +111,27 @@ impl Catalog {
 
     /// Returns a table, view or sequence.
     pub(crate) fn named(&self, schema: &str, name: &str) -> Option<&Arc<Relation>> {
-        self.by_name.get(&(schema.to_owned(), name.to_owned())).filter(|_| !name.is_empty())
+        let found = self.by_name.get(&(schema.to_owned(), name.to_owned()));
+        found.filter(|relation| !name.is_empty() && !self.is_type(relation))
+    }
+
+    /// Returns an enum type.
+    pub(crate) fn named_type(&self, schema: &str, name: &str) -> Option<&Arc<Relation>> {
+        self.by_name.get(&(schema.to_owned(), name.to_owned())).filter(|it| self.is_type(it))
+    }
+
+    pub(crate) fn is_type(&self, relation: &Relation) -> bool {
+        self.types.contains_key(&relation.record.number)
+    }
+
+    /// Returns the labels of an enum type.
+    pub(crate) fn labels(&self, number: RelationId) -> Option<&Arc<Labels>> {
+        self.types.get(&number)
+    }
+
+    /// Iterates over the numbers of the enum types.
+    pub(crate) fn types(&self) -> impl Iterator<Item = RelationId> {
+        self.types.keys().copied()
     }
 
     /// Iterates over all relations, including declarations of schemas, by number.

@@ -7,7 +7,6 @@ use crate::protocol::copy::Copy;
 use crate::query::prepared::Query;
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_engine::syntax::{Parser, RawStatement, Token, ast, quote_identifier};
-use kanjo_sql_types::Type;
 use kanjo_sql_types::io::parse_bool;
 use std::rc::Rc;
 
@@ -49,7 +48,7 @@ pub(crate) enum Command {
     Show(Option<String>),
     Prepare {
         name: String,
-        types: Vec<Option<Type>>,
+        types: Vec<ast::TypeName>,
         query: Rc<Query>,
     },
     Execute {
@@ -170,7 +169,8 @@ impl Command {
         } else if let Some(ddl) = ddl::parse(statement) {
             return Ok(Self::Ddl(Box::new(ddl?)));
         } else {
-            parser.refuse_any(REFUSED)?;
+            let is_procedural = parser.at("call") || parser.at("do");
+            parser.refuse_any(REFUSED).map_err(|error| error.frozen_if(is_procedural))?;
             parser.choose(RULES).ok_or_else(|| parser.unexpected())?(&mut parser)?
         };
         parser.finish().map(|()| command)
@@ -338,9 +338,8 @@ pub(crate) fn option_bool(parser: &mut Parser) -> Result<bool> {
 
 fn prepare(parser: &mut Parser) -> Result<Command> {
     let name = parser.identifier()?;
-    let declared =
-        |parser: &mut Parser| Ok(Some(parser.data_type()?.0).filter(|ty| *ty != Type::UNKNOWN));
-    let types = if parser.at("(") { parser.parenthesized_list(declared)? } else { Vec::new() };
+    let types = parser.at("(").then(|| parser.parenthesized_list(Parser::type_name));
+    let types = types.transpose()?.unwrap_or_default();
     parser.expect("as")?;
     Ok(Command::Prepare { name, types, query: Query::parse(parser)? })
 }

@@ -18,6 +18,7 @@ use crate::session::settings::{OWN_SCHEMA, SettingRow, Settings};
 use crate::session::transaction::WriteSet;
 use kanjo_auth::policy::Reach;
 use kanjo_sql_engine::catalog::Catalog;
+use kanjo_sql_types::enums::Labels;
 use kanjo_sql_types::{Environment, TimeZone, Timestamp, Type, host};
 use kanjo_types::UserId;
 use std::sync::{Arc, OnceLock};
@@ -254,5 +255,9 @@ impl Environment for StatementContext {
 
     fn object_name(&self, ty: Type, oid: u32) -> Result<Option<String>> {
         crate::pg_catalog::object_name(self, ty, oid)
+    }
+
+    fn enum_labels(&self, oid: u32) -> Result<Arc<Labels>> {
+        self.scope()?.enum_labels(oid)
     }
 }

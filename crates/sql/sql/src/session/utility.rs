@@ -98,7 +98,13 @@ impl Backend {
             Command::Prepare { name, types, query } => {
                 // A copy, because this command may run again after a `DEALLOCATE`.
                 let command = Command::Query(syntax::parse_text(query.text(), Query::parse)?);
-                self.prepare(name, (command, query.text()), types).map(|()| "PREPARE")
+                let context = StatementContext::new(&self.session);
+                let declared = types.iter().map(|written| {
+                    let (ty, _) = written.resolve(&*context.names(), &*context)?;
+                    Ok(Some(ty).filter(|ty| *ty != Type::UNKNOWN))
+                });
+                let types = declared.collect::<Result<Vec<_>>>()?;
+                self.prepare(name, (command, query.text()), &types).map(|()| "PREPARE")
             }
             Command::Deallocate(Some(name)) => {
                 self.statement(name).map(|_| self.close_statement(name)).map(|()| "DEALLOCATE")

@@ -6,6 +6,7 @@
 use super::RetiredScan;
 use super::versions::{Effects, LoggedVersion, META_COLUMNS, MetaColumn, deleted_key};
 use super::walk::{ChainWalker, PendingVersion, rows_of};
+use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError, SqlResultExt as _};
 use crate::pg_catalog::oid;
 use crate::providers::cursor::batched;
@@ -21,7 +22,7 @@ use kanjo_mvcc::Version;
 use kanjo_sql_engine::catalog::{
     self, ColumnDefault, Cursor, Index, Privilege, Row, ScanRequest, TableSchema,
 };
-use kanjo_sql_types::Environment;
+use kanjo_sql_types::{Environment, Type};
 use kanjo_types::record::Table;
 use kanjo_types::stored::{Block, Location};
 use std::ops::Bound;
@@ -65,6 +66,9 @@ impl HistoryTable {
             .columns
             .iter_mut()
             .for_each(|column| (column.not_null, column.default) = (false, ColumnDefault::Null));
+        // Old versions have labels that their enum may no longer have.
+        let enums = schema.columns.iter_mut().filter(|column| column.ty.enum_oid().is_some());
+        enums.for_each(|column| column.ty = Type::TEXT);
         Self::new(Base::User(relation), schema, scope.as_of)
     }
 
@@ -143,8 +147,8 @@ impl catalog::Table for HistoryTable {
                 )
             }
             Base::User(relation) => {
-                let (ranges, number) =
-                    (key_ranges(relation, ranges_of(BY_KEY))?, relation.record.number);
+                let ranges = key_ranges(relation, &EnumColumns::default(), ranges_of(BY_KEY))?;
+                let number = relation.record.number;
                 if self.as_of.is_none() {
                     scope.record(number, ranges.len(), |reads| {
                         ranges.iter().for_each(|(from, to)| reads.range(number, *from, *to))
@@ -286,12 +290,15 @@ impl Reader {
                 else {
                     return Ok(None);
                 };
-                let table = relation.table()?;
+                let (table, enums) = (relation.table()?, &EnumColumns::default());
                 match &record.values {
-                    Some(values) => read_values(table, values, is_read)?,
-                    None => {
-                        read_values(table, &deleted_key(row, table, &self.scope, env)?, is_read)?
-                    }
+                    Some(values) => read_values(table, enums, values, is_read)?,
+                    None => read_values(
+                        table,
+                        enums,
+                        &deleted_key(row, table, &self.scope, env)?,
+                        is_read,
+                    )?,
                 }
             }
         };

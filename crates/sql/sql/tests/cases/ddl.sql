@@ -62,7 +62,7 @@ BEGIN ;; CREATE TABLE dd_t (a int) INHERITS (dd_order); -- refused
 BEGIN ;; CREATE TABLE dd_t (a int) WITH (autovacuum_enabled = false); -- refused
 BEGIN ;; CREATE TABLE dd_t (a int PRIMARY KEY DEFERRABLE); -- refused
 BEGIN ;; CREATE TABLE dd_t (a int, EXCLUDE (a WITH =)); -- refused
-BEGIN ;; CREATE TYPE dd_e AS ENUM ('a'); -- refused
+BEGIN ;; CREATE TYPE dd_e AS (a int); -- refused
 BEGIN ;; CREATE MATERIALIZED VIEW dd_v AS SELECT 1; -- refused
 BEGIN ;; CREATE FUNCTION dd_f() RETURNS int AS 'SELECT 1' LANGUAGE sql; -- refused
 BEGIN ;; CREATE EXTENSION IF NOT EXISTS plpgsql;

@@ -8,6 +8,7 @@ mod common;
 mod dialect;
 mod differential;
 mod edges;
+mod enums;
 mod follower;
 #[path = "common/histories.rs"]
 mod histories;

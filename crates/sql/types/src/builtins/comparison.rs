@@ -70,7 +70,7 @@ pub fn comparison(function: &Function) -> Option<Comparison> {
         [Param::Of(a), Param::Of(b)] => {
             FAMILIES.iter().any(|family| family.contains(a) && family.contains(b))
         }
-        params => params == [Param::Array; 2],
+        params => params == [Param::Array; 2] || params == [Param::Enum; 2],
     };
     is_exact.then_some(*comparison)
 }
@@ -97,7 +97,9 @@ pub(super) fn functions() -> Vec<Function> {
             pairs.push([Type::ACLITEM; 2]);
         }
         functions.extend(pairs.iter().map(|pair| Function::scalar(name, pair, Type::BOOL, body)));
-        functions.push(Function::new(name, &[Param::Array; 2], Type::BOOL, Body::Scalar(body)));
+        for param in [Param::Array, Param::Enum] {
+            functions.push(Function::new(name, &[param; 2], Type::BOOL, Body::Scalar(body)));
+        }
     }
     functions
 }

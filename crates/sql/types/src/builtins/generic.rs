@@ -1,12 +1,12 @@
 //! The aggregates, window functions and functions that apply to many types (sections 9.21 and 9.22
 //! of the PostgreSQL manual).
 
-use crate::function::Param::{Any, Array, Compatible, Element, Of};
+use crate::function::Param::{Any, Array, Compatible, Element, Enum, Of};
 use crate::function::{Accumulator, Body, Call, Function, WindowFunction};
 use crate::{Datum, Result, SqlError, Type, code, io};
 use std::cmp::Ordering;
 
-/// The types that have `min` and `max`, besides arrays.
+/// The types that have `min` and `max`, besides arrays and enums.
 const EXTREME_TYPES: &[Type] = &[
     Type::INT2,
     Type::INT4,
@@ -46,7 +46,7 @@ pub(super) fn functions() -> Vec<Function> {
         of_any("num_nonnulls", Type::INT4, |call| Ok(count_nulls(call, false))).variadic(),
         of_any("pg_typeof", Type::REGTYPE, |call| Ok(call.ty(0)?.oid().into())).stable(),
     ];
-    for param in EXTREME_TYPES.iter().copied().map(Of).chain([Array]) {
+    for param in EXTREME_TYPES.iter().copied().map(Of).chain([Array, Enum]) {
         functions.push(Function::new("min", &[param], param, min));
         functions.push(Function::new("max", &[param], param, max));
     }

@@ -10,7 +10,7 @@ mod generic;
 pub use comparison::{Comparison, comparison};
 
 use crate::function::Function;
-use crate::{array, datetime, json, number, text};
+use crate::{array, datetime, enums, json, number, text};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -23,6 +23,7 @@ static BUILTINS: LazyLock<Registry> = LazyLock::new(|| {
         text::functions(),
         json::functions(),
         array::functions(),
+        enums::functions(),
     ];
     Registry::new(families.into_iter().flatten().collect())
 });

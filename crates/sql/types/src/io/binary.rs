@@ -23,6 +23,7 @@ pub fn parse_binary(bytes: &[u8], ty: Type, env: &dyn Environment) -> Result<Dat
         | B::Bpchar
         | B::Name
         | B::Json
+        | B::Enum(_)
         | B::AclItem
         | B::PgNodeTree => parse_text(utf8(bytes)?, ty, env),
         B::Bool => Ok((exactly(bytes)? != [0]).into()),
@@ -69,6 +70,7 @@ pub fn write_binary(
         }
         Datum::Text(text) if ty == Type::CHAR => out.push(text.bytes().next().unwrap_or(0)),
         Datum::Text(text) | Datum::Bpchar(text) => out.extend_from_slice(text.as_bytes()),
+        Datum::Enum(label) => out.extend_from_slice(label.text.as_bytes()),
         Datum::Bytes(bytes) => out.extend_from_slice(bytes),
         Datum::Uuid(bytes) => out.extend_from_slice(bytes),
         Datum::Date(_) | Datum::Time(_) | Datum::Timestamp(_) | Datum::Interval(_) => {

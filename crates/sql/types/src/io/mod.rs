@@ -10,10 +10,10 @@ pub(crate) mod bytea;
 pub use binary::{parse_binary, write_binary};
 
 use crate::{Array, BaseType, Datum, Environment, Json, Record, Result, SqlError, Type};
-use crate::{code, datetime, json, number};
+use crate::{code, datetime, enums, json, number};
 
 /// The greatest length of a `name`, in bytes.
-const NAME_BYTES_MAX: usize = 63;
+pub(crate) const NAME_BYTES_MAX: usize = 63;
 
 /// Parses the text form of a value.
 ///
@@ -45,6 +45,7 @@ pub fn parse_text(text: &str, ty: Type, env: &dyn Environment) -> Result<Datum> 
         B::Json => json::validate(text, env).map(|()| text.into()),
         B::Jsonb => Json::parse_within(text, env).map(Datum::from),
         B::Jsonpath => json::normalize_path(text, env).map(Datum::from),
+        B::Enum(oid) => enums::parse(text, oid, env),
         B::Record => Err(anonymous_record()),
         B::Oid => parse_oid(text),
         B::Xid => parse_oid(text).map_err(|_| unsupported_input(ty, text)),
@@ -81,6 +82,7 @@ pub fn write_text(value: &Datum, ty: Type, env: &dyn Environment, out: &mut Stri
             number::write_text(value, ty, env, out)?
         }
         Datum::Text(text) | Datum::Bpchar(text) => out.push_str(text),
+        Datum::Enum(label) => out.push_str(&label.text),
         Datum::Bytes(bytes) => out.extend(["\\x", &hex::encode(bytes)]),
         Datum::Uuid(bytes) => {
             for (index, digit) in hex::encode(bytes).chars().enumerate() {

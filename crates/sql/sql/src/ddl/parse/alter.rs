@@ -1,7 +1,7 @@
 //! The grammar of `ALTER`.
 
 use super::{cascade, ddl, object_kind, role, sequence_options, table, table_name};
-use crate::ddl::statement::{Action, ColumnAction, Command, Ddl, ObjectKind};
+use crate::ddl::statement::{Action, ColumnAction, Command, Ddl, LabelChange, ObjectKind};
 use crate::error::Result;
 use kanjo_sql_engine::syntax::Parser;
 
@@ -14,18 +14,34 @@ pub(super) fn alter(parser: &mut Parser) -> Result<Ddl> {
     if kind == ObjectKind::Database {
         return Err(parser.refuse("ALTER DATABASE"));
     }
-    let if_exists = kind != ObjectKind::Schema && parser.eat("if exists");
+    let if_exists =
+        !matches!(kind, ObjectKind::Schema | ObjectKind::Type) && parser.eat("if exists");
     let name = table_name(parser)?;
-    let actions = if let Some(action) = parser.after("rename", rename)? {
-        vec![action]
-    } else if let Some(schema) = parser.after("set schema", Parser::identifier)? {
-        vec![Action::SetSchema(schema)]
-    } else if kind == ObjectKind::Sequence && !parser.at("owner to") && !parser.at("set") {
-        vec![Action::Sequence(sequence_options(parser, "")?)]
-    } else {
-        parser.list(action)?
-    };
+    let actions =
+        if kind == ObjectKind::Type && (parser.at("add value") || parser.at("rename value")) {
+            vec![Action::Label(label_change(parser)?)]
+        } else if let Some(action) = parser.after("rename", rename)? {
+            vec![action]
+        } else if let Some(schema) = parser.after("set schema", Parser::identifier)? {
+            vec![Action::SetSchema(schema)]
+        } else if kind == ObjectKind::Sequence && !parser.at("owner to") && !parser.at("set") {
+            vec![Action::Sequence(sequence_options(parser, "")?)]
+        } else {
+            parser.list(action)?
+        };
     Ok(ddl("alter", kind.label(), Command::Alter { kind, name, if_exists, actions }))
+}
+
+fn label_change(parser: &mut Parser) -> Result<LabelChange> {
+    if let Some(from) = parser.after("rename value", Parser::string)? {
+        parser.expect("to")?;
+        return Ok(LabelChange::Rename { from, to: parser.string()? });
+    }
+    parser.expect("add value")?;
+    let (if_not_exists, label) = (parser.eat("if not exists"), parser.string()?);
+    let is_after = parser.choose(&[("before", false), ("after", true)]);
+    let neighbour = is_after.map(|is_after| parser.string().map(|text| (text, is_after)));
+    Ok(LabelChange::Add { label, if_not_exists, neighbour: neighbour.transpose()? })
 }
 
 fn rename(parser: &mut Parser) -> Result<Action> {

@@ -20,10 +20,11 @@ const KINDS: &[(&str, ObjectKind)] = &[
     ("index", ObjectKind::Index),
     ("schema", ObjectKind::Schema),
     ("database", ObjectKind::Database),
+    ("type", ObjectKind::Type),
 ];
 
 /// The kinds of objects that cannot be created, so that `DROP … IF EXISTS` has nothing to do.
-const ABSENT_KINDS: &[&str] = &["materialized view", "foreign table", "type", "domain"];
+const ABSENT_KINDS: &[&str] = &["materialized view", "foreign table", "domain"];
 
 /// The other words that follow `CREATE`, `ALTER`, `DROP` or `COMMENT ON` in PostgreSQL.
 const REFUSED_KINDS: &str = "access method,aggregate,cast,collation,constraint trigger,conversion,\
@@ -31,6 +32,18 @@ const REFUSED_KINDS: &str = "access method,aggregate,cast,collation,constraint t
     large object,local,operator,owned,policy,procedure,publication,recursive view,role,routine,rule,\
     server,statistics,subscription,system,tablespace,temp,temporary,text search,transform,trigger,\
     unlogged,user";
+
+/// The last words of those that need a procedural language or full-text search.
+const FROZEN_KINDS: &[&str] = &[
+    "aggregate",
+    "function",
+    "language",
+    "procedure",
+    "routine",
+    "rule",
+    "text search",
+    "trigger",
+];
 
 /// The extensions whose functions are built in, as far as they are supported.
 const EXTENSIONS: &[&str] = &["uuid-ossp", "pgcrypto", "plpgsql"];
@@ -65,7 +78,9 @@ fn object_kind(parser: &mut Parser, verb: &str) -> Result<ObjectKind> {
     }
     let mut others = ABSENT_KINDS.iter().copied().chain(REFUSED_KINDS.split(','));
     Err(match others.find(|kind| parser.at(kind)) {
-        Some(kind) => parser.refuse(&format!("{verb} {kind}").to_uppercase()),
+        Some(kind) => parser
+            .refuse(&format!("{verb} {kind}").to_uppercase())
+            .frozen_if(FROZEN_KINDS.iter().any(|frozen| kind.ends_with(frozen))),
         None => parser.unexpected(),
     })
 }
@@ -106,6 +121,7 @@ fn create(parser: &mut Parser) -> Result<Ddl> {
         ObjectKind::Index => Command::CreateIndex(index(parser, is_unique)?),
         ObjectKind::Schema => schema(parser)?,
         ObjectKind::Database => database(parser)?,
+        ObjectKind::Type => enum_type(parser)?,
         _ => {
             let if_not_exists = kind != ObjectKind::View && parser.eat("if not exists");
             let name = parser.qualified_name()?;
@@ -118,6 +134,21 @@ fn create(parser: &mut Parser) -> Result<Ddl> {
         }
     };
     Ok(ddl("create", kind.label(), command))
+}
+
+fn enum_type(parser: &mut Parser) -> Result<Command> {
+    let name = parser.qualified_name()?;
+    if !parser.eat("as enum") {
+        let has_form = parser.is_at_end() || parser.at("as") || parser.at("(");
+        return Err(if has_form {
+            parser.refuse("a type other than an enum")
+        } else {
+            parser.unexpected()
+        });
+    }
+    let labels =
+        if parser.eat("( )") { Vec::new() } else { parser.parenthesized_list(Parser::string)? };
+    Ok(Command::Create { name, if_not_exists: false, relation: NewRelation::Enum(labels) })
 }
 
 fn extension_name(parser: &mut Parser) -> Result<()> {

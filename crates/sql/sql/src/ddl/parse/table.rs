@@ -7,7 +7,8 @@ use crate::ddl::statement::{
 };
 use crate::error::{Result, SqlError, code};
 use kanjo_sql_engine::syntax::Parser;
-use kanjo_sql_types::{Modifier, Type};
+use kanjo_sql_engine::syntax::ast::TypeName;
+use kanjo_sql_types::Type;
 use kanjo_types::relation::{Deferral, ReferentialAction};
 
 const SERIAL_TYPES: &[(&str, Type)] = &[
@@ -112,8 +113,8 @@ pub(super) fn at_constraint(parser: &Parser) -> bool {
 }
 
 /// Reads a type with its collation, which must be one that orders by code point.
-pub(super) fn collated_type(parser: &mut Parser) -> Result<(Type, Modifier)> {
-    let ty = parser.data_type()?;
+pub(super) fn collated_type(parser: &mut Parser) -> Result<TypeName> {
+    let ty = parser.type_name()?;
     collation(parser).map(|_| ty)
 }
 
@@ -130,7 +131,8 @@ fn collation(parser: &mut Parser) -> Result<bool> {
 pub(super) fn column(parser: &mut Parser) -> Result<NewColumn> {
     let name = parser.identifier()?;
     let serial = parser.choose(SERIAL_TYPES);
-    let ty = serial.map_or_else(|| parser.data_type(), |ty| Ok((ty, Modifier::None)))?;
+    let ty = serial
+        .map_or_else(|| parser.type_name(), |ty| Ok(TypeName::builtin(ty.name(), Vec::new())))?;
     let mut sources: Vec<ValueSource> = serial.map(|_| ValueSource::Serial).into_iter().collect();
     let (mut constraints, mut not_null, mut is_nullable) = (Vec::new(), serial.is_some(), false);
     parser.refuse_any(&["compression"])?;

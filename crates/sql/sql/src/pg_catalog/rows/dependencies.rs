@@ -8,6 +8,7 @@ use crate::pg_catalog::context::Context;
 use crate::pg_catalog::model::{Class, Kind, Rule};
 use crate::pg_catalog::oid::{
     self, PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT, PG_EXTENSION, PG_NAMESPACE, PG_PROC, PG_REWRITE,
+    PG_TYPE,
 };
 use crate::pg_catalog::routines::ROUTINES;
 use crate::pg_catalog::table::{Rows, set};
@@ -29,8 +30,8 @@ fn add(rows: &mut Rows, object: Object, kind: &str, referenced: Object, columns:
     }
 }
 
-/// Adds the schemas and functions of the built-in extension.
-pub(super) fn extension(context: &Context<'_>, rows: &mut Rows) -> Result<()> {
+/// Adds the schemas and functions of the built-in extension, and the enums.
+pub(super) fn others(context: &Context<'_>, rows: &mut Rows) -> Result<()> {
     let schemas = context.model.schemas.values().filter(|schema| schema.is_ledger_schema);
     let functions = ROUTINES.iter().filter(|routine| routine.schema == "kanjo");
     for member in schemas
@@ -38,6 +39,11 @@ pub(super) fn extension(context: &Context<'_>, rows: &mut Rows) -> Result<()> {
         .chain(functions.map(|routine| (PG_PROC, routine.oid)))
     {
         add(rows, member, "e", EXTENSION, &[]);
+    }
+    for (ty, record) in context.enums() {
+        let this = (PG_TYPE, ty.oid());
+        add(rows, this, "n", (PG_NAMESPACE, oid::schema(&record.schema)), &[]);
+        add(rows, (PG_TYPE, ty.array().oid()), "i", this, &[]);
     }
     Ok(())
 }
@@ -80,6 +86,10 @@ pub(super) fn relation(context: &Context<'_>, class: &Class, rows: &mut Rows) ->
 fn table_parts(context: &Context<'_>, class: &Class, rows: &mut Rows) {
     let this = (PG_CLASS, class.oid);
     for column in class.attributes.get().into_iter().flatten() {
+        if column.ty.enum_oid().is_some() && matches!(class.kind, Kind::Table) {
+            add(rows, this, "n", (PG_TYPE, column.ty.oid()), &[]);
+            set!(rows; objsubid: column.number);
+        }
         let Some(text) = column.expression() else { continue };
         let default = (PG_ATTRDEF, column.default_oid(class));
         add(

@@ -18,7 +18,11 @@ pub(super) fn yes_or_no(value: bool) -> &'static str {
 }
 
 pub(super) fn data_type(ty: Type) -> String {
-    if ty.element().is_some() { "ARRAY".to_owned() } else { ty.to_string() }
+    match ty {
+        _ if ty.element().is_some() => "ARRAY".to_owned(),
+        _ if ty.enum_oid().is_some() => "USER-DEFINED".to_owned(),
+        _ => ty.to_string(),
+    }
 }
 
 fn is_accessible(context: &Context<'_>, class: &Class) -> bool {
@@ -82,6 +86,7 @@ pub(super) fn columns<'a>(context: &Context<'a>, class: &'a Class, rows: &mut Ro
             is_identity: "NO", identity_cycle: "NO", is_generated: "NEVER",
         );
         set_type(rows, column.ty, column.modifier);
+        set!(rows; udt_schema: context.type_place(column.ty).0, udt_name: context.type_place(column.ty).1);
         match (&column.default, context.owned_sequence(class, column).and_then(Class::sequence)) {
             (ColumnDefault::Generated(_), _) => {
                 set!(rows; is_generated: "ALWAYS", generation_expression: context.default_sql(class, column, false)?);
@@ -99,7 +104,7 @@ pub(super) fn columns<'a>(context: &Context<'a>, class: &'a Class, rows: &mut Ro
 }
 
 fn set_type(rows: &mut Rows, ty: Type, modifier: Modifier) {
-    set!(rows; data_type: data_type(ty), udt_name: ty.name());
+    set!(rows; data_type: data_type(ty));
     match (ty, modifier) {
         (Type::VARCHAR | Type::BPCHAR, Modifier::Length(length)) => {
             set!(rows; character_maximum_length: length, character_octet_length: 4 * length);

@@ -1,6 +1,7 @@
 //! The rows of the catalog's relations.
 
 mod dependencies;
+mod enums;
 mod information_schema;
 mod objects;
 mod registry;
@@ -41,10 +42,9 @@ pub(super) fn source(name: &str) -> Source {
             other: Some(objects::descriptions),
             ..each(relations::descriptions, &["objoid"])
         },
-        "pg_depend" => Source {
-            other: Some(dependencies::extension),
-            ..each(dependencies::relation, &["objid"])
-        },
+        "pg_depend" => {
+            Source { other: Some(dependencies::others), ..each(dependencies::relation, &["objid"]) }
+        }
         "pg_namespace" | "schemata" => other(objects::schemas),
         "pg_roles" => other(objects::roles),
         "pg_user" => other(objects::users),
@@ -59,6 +59,7 @@ pub(super) fn source(name: &str) -> Source {
             other(objects::single)
         }
         "pg_type" => Source { keys: &["oid"], ..other(registry::types) },
+        "pg_enum" => Source { keys: &["enumtypid"], ..other(enums::labels) },
         "pg_proc" | "routines" => other(registry::functions),
         "pg_operator" => other(registry::operators),
         "pg_cast" => other(registry::casts),

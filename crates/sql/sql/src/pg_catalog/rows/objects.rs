@@ -20,6 +20,9 @@ const ACCESS_METHODS: [(u32, &str); 7] = [
     (4000, "spgist"),
 ];
 
+/// Stands for all enums. It has the OID of `anyenum`.
+const ANY_ENUM: Type = Type::enumeration(3_500);
+
 /// The operator classes of `btree`: OID, name and type. The first of a type is its default.
 const OPERATOR_CLASSES: &[(u32, &str, Type)] = &[
     (10_000, "array_ops", Type::TEXT.array()),
@@ -28,6 +31,7 @@ const OPERATOR_CLASSES: &[(u32, &str, Type)] = &[
     (4_219, "bpchar_pattern_ops", Type::BPCHAR),
     (10_006, "bytea_ops", Type::BYTEA),
     (3_122, "date_ops", Type::DATE),
+    (10_069, "enum_ops", ANY_ENUM),
     (10_012, "float4_ops", Type::FLOAT4),
     (3_123, "float8_ops", Type::FLOAT8),
     (1_979, "int2_ops", Type::INT2),
@@ -56,6 +60,7 @@ pub(super) fn operator_class(name: Option<&str>, ty: Type) -> u32 {
     let indexed = match ty {
         Type { is_array: true, .. } => Type::TEXT.array(),
         Type::VARCHAR => Type::TEXT,
+        _ if ty.enum_oid().is_some() => ANY_ENUM,
         _ => ty,
     };
     named
@@ -106,6 +111,9 @@ pub(super) fn descriptions(context: &Context<'_>, rows: &mut Rows) -> Result<()>
     set!(rows.add(); classoid: oid::PG_EXTENSION, objoid: oid::EXTENSION, description: EXTENSION_COMMENT);
     for (_, schema) in context.schemas().filter(|(_, schema)| schema.comment.is_some()) {
         set!(rows.add(); classoid: oid::PG_NAMESPACE, objoid: schema.oid, description: schema.comment.as_deref());
+    }
+    for (ty, record) in context.enums().filter(|(_, record)| record.comment.is_some()) {
+        set!(rows.add(); classoid: oid::PG_TYPE, objoid: ty.oid(), description: record.comment.as_deref());
     }
     Ok(())
 }

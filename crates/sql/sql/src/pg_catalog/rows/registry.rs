@@ -10,11 +10,12 @@ use kanjo_sql_types::function::{Body, Function, Param, Volatility};
 use kanjo_sql_types::{Category, Result, Type, cast};
 
 /// The pseudo-types that no value has: the parameter that each stands for, its OID and its name.
-pub(in crate::pg_catalog) const PSEUDO_TYPES: [(Option<Param>, u32, &str); 8] = [
+pub(in crate::pg_catalog) const PSEUDO_TYPES: [(Option<Param>, u32, &str); 9] = [
     (Some(Param::Any), 2276, "any"),
     (Some(Param::Array), 2277, "anyarray"),
     (Some(Param::Element), 2283, "anyelement"),
     (Some(Param::NonArray), 2776, "anynonarray"),
+    (Some(Param::Enum), 3500, "anyenum"),
     (Some(Param::Compatible), 5077, "anycompatible"),
     (Some(Param::CompatibleArray), 5078, "anycompatiblearray"),
     (None, 2279, "trigger"),
@@ -76,33 +77,39 @@ impl Storage {
     }
 }
 
-pub(super) fn types(_: &Context<'_>, rows: &mut Rows) -> Result<()> {
+/// Adds a row of `pg_type`.
+pub(super) fn add_type(ty: Type, rows: &mut Rows) {
+    let storage = Storage::of(ty);
+    let category = match ty.category() {
+        Category::Array => "A",
+        Category::Boolean => "B",
+        Category::DateTime => "D",
+        Category::Enum => "E",
+        Category::Numeric => "N",
+        Category::Pseudo => "P",
+        Category::String => "S",
+        Category::Timespan => "T",
+        Category::User => "U",
+        Category::Unknown => "X",
+        Category::Internal => "Z",
+    };
+    set!(rows.add();
+        oid: ty.oid(), typname: ty.name(), typlen: ty.length(), typcategory: category, typispreferred: ty.is_preferred(),
+        typtype: match category { "P" | "X" => "p", "E" => "e", _ => "b" },
+        typelem: ty.element().or((ty == Type::NAME).then_some(Type::CHAR)).map_or(0, Type::oid),
+        typarray: if ty.is_array { 0 } else { ty.array().oid() },
+        typinput: io_function(ty, "in"), typoutput: io_function(ty, "out"),
+        typreceive: io_function(ty, "recv"), typsend: io_function(ty, "send"),
+        typbyval: storage.is_by_value, typalign: storage.alignment, typstorage: storage.strategy, typcollation: storage.collation,
+    );
+}
+
+pub(super) fn types(context: &Context<'_>, rows: &mut Rows) -> Result<()> {
+    super::enums::types(context, rows);
     for ty in Type::all() {
-        if !rows.needs(ty.oid()) {
-            continue;
+        if rows.needs(ty.oid()) {
+            add_type(ty, rows);
         }
-        let storage = Storage::of(ty);
-        let category = match ty.category() {
-            Category::Array => "A",
-            Category::Boolean => "B",
-            Category::DateTime => "D",
-            Category::Numeric => "N",
-            Category::Pseudo => "P",
-            Category::String => "S",
-            Category::Timespan => "T",
-            Category::User => "U",
-            Category::Unknown => "X",
-            Category::Internal => "Z",
-        };
-        set!(rows.add();
-            oid: ty.oid(), typname: ty.name(), typlen: ty.length(), typcategory: category, typispreferred: ty.is_preferred(),
-            typtype: if matches!(category, "P" | "X") { "p" } else { "b" },
-            typelem: ty.element().or((ty == Type::NAME).then_some(Type::CHAR)).map_or(0, Type::oid),
-            typarray: if ty.is_array { 0 } else { ty.array().oid() },
-            typinput: io_function(ty, "in"), typoutput: io_function(ty, "out"),
-            typreceive: io_function(ty, "recv"), typsend: io_function(ty, "send"),
-            typbyval: storage.is_by_value, typalign: storage.alignment, typstorage: storage.strategy, typcollation: storage.collation,
-        );
     }
     for (_, oid, name) in PSEUDO_TYPES {
         if rows.needs(oid) {

@@ -41,7 +41,9 @@ pub fn any_type(dice: &mut Dice) -> Type {
 pub fn is_comparable(function: &Function) -> bool {
     let reads_clock = CLOCK_FUNCTIONS.contains(&function.name)
         || (function.name, function.params.len()) == ("age", 1);
-    !reads_clock && !matches!(function.body, Body::Unsupported)
+    // Enums must be declared first, which `cases/enums.sql` does.
+    let takes_enum = function.params.contains(&Param::Enum);
+    !reads_clock && !takes_enum && !matches!(function.body, Body::Unsupported)
 }
 
 /// Returns a call of a function. `value` supplies the arguments that have no special domain, and
@@ -65,6 +67,7 @@ pub fn call(
             Param::Any => any_type(dice),
             Param::Element | Param::NonArray | Param::Compatible => element,
             Param::Array | Param::CompatibleArray => element.array(),
+            Param::Enum => return None,
         };
         args.push(match domain(function.name, position, ty) {
             Some(words) => format!("{}::{}", quote(dice.word(words)), cast_name(ty)),
