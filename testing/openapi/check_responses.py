@@ -81,6 +81,7 @@ terms = {"from": "2024-01-01", "to": "2024-01-31", "rate_ppm": 1, "day_count": "
 get("/v1/accruals", token="GBP", category="liabilities", **terms)
 get("/v1/proofs/extends", **{"from": 0})
 get("/v1/feed/retirements", table="pending_payments", to="ff" * 32, **{"from": "00" * 32})
+get_each("/feed/", terms="1,2", time_ms=1)
 get_each("/tokens/{id}", id="GBP")
 for user in get("/v1/users")["users"]:
     get_each("/users/{id}", id=user["id"])

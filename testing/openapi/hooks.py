@@ -17,6 +17,8 @@ RULES = [
     ("get_token|list_holders|get_payment|prove_token", "id"),
     # The start of a range must precede its end, and a range has either dates or times.
     ("prove_extension|.*_statement", "from|to|from_ms|to_ms"),
+    # A term has 64 bits, a range of heights is not empty, and a list of heights has no start.
+    ("search_feed|list_feed_blocks", "terms|from|heights"),
     # Time zones are named by the IANA database.
     (".*_statement", "time_zone"),
     # A date is in the years 1900 to 9998, and not in the future. Only a token without books takes a zone.

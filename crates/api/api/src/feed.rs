@@ -7,6 +7,10 @@
 //! 3. Redo the blocks after that tip, in [`BlockBatch`]es, at least up to the highest height of any
 //!    row read. The copy now equals the ledger, and applying further blocks keeps it so.
 //!
+//! To answer a question about old blocks without reading all of them, a follower searches the
+//! node's index for [`Term`]s ([`SearchPage`]) or times ([`HeightAtTime`]), and fetches those
+//! blocks.
+//!
 //! # Invariants
 //! - The feed carries only final data.
 //! - Rows keep their position, so a cursor stays valid across restarts and on every node of the
@@ -15,8 +19,10 @@
 
 use crate::schema;
 use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_types::hash::{self, Tag};
+use kanjo_types::journal::Item;
 use kanjo_types::record::{Record, RowKey, StateExtra};
-use kanjo_types::{Access, Amount, ChainId, Hash, Table, UserId};
+use kanjo_types::{Access, Amount, ChainId, Hash, OrderId, Table, TransactionId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -26,6 +32,11 @@ pub const PAGE_ROWS_MAX: usize = 2_048;
 pub const BATCH_BLOCKS_MAX: usize = 256;
 /// Size in bytes at which a page or batch ends. The row or block that crosses it is included.
 pub const RESPONSE_BYTES_TARGET: usize = 1 << 20;
+
+/// Maximum number of terms in one search.
+pub const SEARCH_TERMS_MAX: usize = 512;
+
+const TAG_TERM: Tag = Tag(b"kanjo/term/1\0\0\0\0");
 
 /// The newest final block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -84,7 +95,7 @@ pub enum RowContent {
     Record(Box<Record>),
 }
 
-/// Consecutive final blocks, encoded with Borsh.
+/// Final blocks, encoded with Borsh.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct BlockBatch {
     /// The ledger's chain id.
@@ -117,4 +128,72 @@ pub struct RetirementPage {
     pub next: Option<(RowKey, u64)>,
     /// Retirements below this height may be missing, because the node does not hold their blocks.
     pub complete_from: u64,
+}
+
+/// Something by which the node's index finds transactions, whether they succeeded or failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize)]
+pub enum Term<'a> {
+    /// A posting, made or attempted, debits this wallet.
+    Payer(WalletId),
+    /// A posting, made or attempted, credits this wallet.
+    Payee(WalletId),
+    /// This user is the author.
+    Author(UserId),
+    /// A posting, made or attempted, or an order has this reference. An empty one is not indexed.
+    Reference(&'a str),
+    /// An operation is labelled with this external id.
+    ExternalId(&'a str),
+    /// This order gets a status.
+    Order(OrderId),
+    /// A posting stems from this hold, payment request, bundle or schedule.
+    Item(Item),
+    /// A payment of this transaction is refunded or reversed.
+    Original(TransactionId),
+}
+
+impl Term<'_> {
+    /// Returns the number under which the term is indexed. Two terms can have the same.
+    #[must_use]
+    pub fn digest(self) -> u64 {
+        // Every payment has the first three, whose ids are hashes already.
+        let (kind, id) = match self {
+            Self::Payer(wallet) => (1, wallet.0),
+            Self::Payee(wallet) => (2, wallet.0),
+            Self::Author(user) => (3, user.0),
+            Self::Reference(_)
+            | Self::ExternalId(_)
+            | Self::Order(_)
+            | Self::Item(_)
+            | Self::Original(_) => {
+                (0, hash::digest_of(TAG_TERM, &self).0.first_chunk().copied().unwrap_or_default())
+            }
+        };
+        let id = u128::from_be_bytes(id);
+        (id >> 64) as u64 ^ id as u64 ^ (kind << 62)
+    }
+}
+
+/// A page of the transactions that have one of some [`Term`]s, encoded with Borsh.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct SearchPage {
+    /// The ledger's chain id.
+    pub chain: ChainId,
+    /// The first and the last height that the page covers: the lowest of those requested, or the
+    /// highest if the search is descending.
+    pub heights: (u64, u64),
+    /// The heights and positions of the transactions in ascending order, with a few false
+    /// positives.
+    /// `None` if the index lacks these blocks, so that any of their transactions may match.
+    pub locations: Option<Vec<(u64, u32)>>,
+}
+
+/// The first final block whose time is not before a given one, encoded with Borsh.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct HeightAtTime {
+    /// The ledger's chain id.
+    pub chain: ChainId,
+    /// The block's height, or that of the next block if there is no such block yet.
+    pub height: u64,
+    /// If false, the block before it was pruned, so an earlier block may be the first.
+    pub is_exact: bool,
 }

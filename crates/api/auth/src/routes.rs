@@ -180,6 +180,8 @@ route_table! {
         get "/v1/feed/rows" REPLICATE => feed::rows,
         get "/v1/feed/retirements" REPLICATE => feed::retirements,
         get "/v1/feed/blocks" REPLICATE => feed::blocks,
+        get "/v1/feed/search" REPLICATE => feed::search,
+        get "/v1/feed/height" REPLICATE => feed::height,
         get "/v1/stream/blocks" PUBLIC => stream::blocks,
         get "/v1/events" READ_OWN => events::poll,
         get "/v1/stream/events" READ_OWN => events::stream_all,

@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::ClientError;
-use kanjo_api::feed::{BlockBatch, FeedTip, RetirementPage, RowPage};
+use kanjo_api::feed::{BlockBatch, FeedTip, HeightAtTime, RetirementPage, RowPage, SearchPage};
 use kanjo_types::codec;
 use kanjo_types::record::{RowKey, Table};
 use std::time::Duration;
@@ -79,4 +79,43 @@ impl Client {
         }
         Ok(batch)
     }
+
+    /// Fetches the first of the final blocks at these heights, of which there can be up to
+    /// [`BATCH_BLOCKS_MAX`](kanjo_api::feed::BATCH_BLOCKS_MAX).
+    ///
+    /// # Errors
+    /// Fails like [`Client::feed_blocks`].
+    pub fn feed_blocks_at(&self, heights: &[u64]) -> Result<BlockBatch, ClientError> {
+        let bytes = self.transport.get(&format!("/v1/feed/blocks?heights={}", list(heights)))?;
+        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+    }
+
+    /// Fetches a page of the transactions that have one of the terms with these
+    /// [digests](kanjo_api::feed::Term::digest), within inclusive heights.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn feed_search(
+        &self,
+        terms: &[u64],
+        (from, to): (u64, u64),
+        is_descending: bool,
+    ) -> Result<SearchPage, ClientError> {
+        let query = format!("terms={}&from={from}&to={to}&descending={is_descending}", list(terms));
+        let bytes = self.transport.get(&format!("/v1/feed/search?{query}"))?;
+        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+    }
+
+    /// Fetches the height of the first final block whose time is at least `time_ms`.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn feed_height(&self, time_ms: u64) -> Result<HeightAtTime, ClientError> {
+        let bytes = self.transport.get(&format!("/v1/feed/height?time_ms={time_ms}"))?;
+        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+    }
+}
+
+fn list(numbers: &[u64]) -> String {
+    numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(",")
 }

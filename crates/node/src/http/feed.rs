@@ -9,18 +9,20 @@
 use super::error::ApiError;
 use super::extract::Query;
 use super::limits::{caller, run_blocking};
-use super::lookup::{index_error, parse, wait_final};
+use super::lookup::{index_error, parse, wait_final, wait_indexed_up_to};
 use super::record::parse_table;
 use super::retired::wait_retirements;
 use super::{Api, ApiResult};
+use crate::persist::terms;
+use crate::query::payment_list::first_height_from;
 use crate::query::snapshot;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kanjo_api::feed::{
-    BATCH_BLOCKS_MAX, BlockBatch, FeedTip, PAGE_ROWS_MAX, RESPONSE_BYTES_TARGET, Retirement,
-    RetirementPage,
+    BATCH_BLOCKS_MAX, BlockBatch, FeedTip, HeightAtTime, PAGE_ROWS_MAX, RESPONSE_BYTES_TARGET,
+    Retirement, RetirementPage, SEARCH_TERMS_MAX,
 };
 use kanjo_api::{BINARY_MEDIA_TYPE, schema};
 use kanjo_limits::FairSemaphore;
@@ -133,32 +135,48 @@ pub(super) async fn retirements(
     Ok(binary(bytes.await?))
 }
 
+/// Parses up to `count_max` numbers that are separated by commas.
+fn parse_numbers(list: &str, count_max: usize, field: &str) -> Result<Vec<u64>, ApiError> {
+    if list.split(',').count() > count_max {
+        return Err(ApiError::bad_request(format!("Give at most {count_max} {field}."), field));
+    }
+    list.split(',').map(|number| parse(number, field)).collect()
+}
+
 #[derive(Debug, Deserialize)]
 pub(super) struct BlocksQuery {
-    #[serde(default)]
-    from: u64,
+    from: Option<u64>,
+    heights: Option<String>,
     limit: Option<usize>,
 }
 
-/// Returns consecutive final blocks starting at height `from`, as a Borsh `BlockBatch` of about a
-/// megabyte and at most 256 blocks. If `from` is not final yet, the request waits up to a second
-/// for it and otherwise returns no blocks.
+/// Returns consecutive final blocks starting at height `from`, or else those at the `heights`, as a
+/// Borsh `BlockBatch` of about a megabyte and at most 256 blocks. If the first is not final yet,
+/// the request waits up to a second for it and otherwise returns no blocks.
 #[utoipa::path(get, path = "/v1/feed/blocks", tag = "feed", operation_id = "list_feed_blocks",
     params(
         ("from" = Option<u64>, Query, description = "The first height; by default 0."),
+        ("heights" = Option<String>, Query, pattern = "^[0-9]{1,19}(,[0-9]{1,19}){0,255}$", description = "The heights, in any order. Not with `from`."),
         ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default 256, and in effect at most 256.")),
     responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "The blocks.")))]
 pub(super) async fn blocks(
     State(api): State<Arc<Api>>,
     Query(query): Query<BlocksQuery>,
 ) -> Result<Response, ApiError> {
-    // Whether the wait succeeded does not matter: only heights up to the tip are read below.
-    let _ = timeout(POLL_WAIT, wait_final(&api, query.from)).await;
     let limit = query.limit.unwrap_or(BATCH_BLOCKS_MAX).clamp(1, BATCH_BLOCKS_MAX);
+    let heights = match (query.from, &query.heights) {
+        (from, None) => (from.unwrap_or(0)..=u64::MAX).take(limit).collect(),
+        (None, Some(list)) => parse_numbers(list, BATCH_BLOCKS_MAX, "heights")?,
+        (Some(_), Some(_)) => {
+            return Err(ApiError::bad_request("Give either `from` or `heights`.", "heights"));
+        }
+    };
+    // Whether the wait succeeded does not matter: only heights up to the tip are read below.
+    let _ = timeout(POLL_WAIT, wait_final(&api, heights.first().copied().unwrap_or(0))).await;
     let bytes = run_blocking(&READERS, move || {
-        let reader = &api.reader;
+        let (reader, tip) = (&api.reader, api.reader.tip().height);
         let (mut blocks, mut bytes) = (Vec::new(), 0);
-        for height in (query.from..=reader.tip().height).take(limit) {
+        for height in heights.into_iter().take(limit).take_while(|height| *height <= tip) {
             let block = reader.store.log.read_encoded(height)?;
             bytes += block.len();
             blocks.push(block);
@@ -167,6 +185,65 @@ pub(super) async fn blocks(
             }
         }
         Ok(codec::to_bytes(&BlockBatch { chain: reader.chain(), blocks }))
+    });
+    Ok(binary(bytes.await?))
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct SearchQuery {
+    terms: String,
+    #[serde(default)]
+    from: u64,
+    to: Option<u64>,
+    #[serde(default)]
+    descending: bool,
+}
+
+/// Locates the transactions that have one of some terms, such as a payee or a reference, as a Borsh
+/// `SearchPage`. A page covers the first of the heights; ask again for the others. Blocks that the
+/// index lacks get a page that says so.
+#[utoipa::path(get, path = "/v1/feed/search", tag = "feed", operation_id = "search_feed",
+    params(
+        ("terms" = String, Query, pattern = "^[0-9]{1,20}(,[0-9]{1,20}){0,511}$", description = "The 64-bit digests of the terms."),
+        ("from" = Option<u64>, Query, description = "The lowest height; by default 0."),
+        ("to" = Option<u64>, Query, description = "The highest height; by default that of the newest final block."),
+        ("descending" = Option<bool>, Query, description = "Whether to start at the highest height.")),
+    responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "A page of locations.")))]
+pub(super) async fn search(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<SearchQuery>,
+) -> Result<Response, ApiError> {
+    let digests = parse_numbers(&query.terms, SEARCH_TERMS_MAX, "terms")?;
+    let tip = api.reader.tip().height;
+    let (from, to, is_descending) = (query.from, query.to.unwrap_or(tip), query.descending);
+    if from > to {
+        return Err(ApiError::bad_request("`from` must not be above `to`.", "from"));
+    }
+    // Whether the wait succeeded does not matter: the page says what the index lacks.
+    let _ = wait_indexed_up_to(&api, tip.min(if is_descending { to } else { from })).await;
+    let bytes = run_blocking(&READERS, move || {
+        let page = terms::search(&api.reader.store, &digests, (from, to), is_descending);
+        Ok(codec::to_bytes(&page.map_err(|error| index_error(&error))?))
+    });
+    Ok(binary(bytes.await?))
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct HeightQuery {
+    time_ms: u64,
+}
+
+/// Finds the first final block whose time is at least `time_ms`, as a Borsh `HeightAtTime`.
+#[utoipa::path(get, path = "/v1/feed/height", tag = "feed", operation_id = "get_feed_height",
+    params(("time_ms" = u64, Query, description = "The time, in milliseconds since 1970-01-01 UTC.")),
+    responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "The height.")))]
+pub(super) async fn height(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<HeightQuery>,
+) -> Result<Response, ApiError> {
+    let bytes = run_blocking(&READERS, move || {
+        let (height, is_exact) = first_height_from(&api.reader, query.time_ms)?;
+        Ok(codec::to_bytes(&HeightAtTime { chain: api.reader.chain(), height, is_exact }))
     });
     Ok(binary(bytes.await?))
 }

@@ -12,6 +12,7 @@ use crate::persist::pacing::Pacing;
 use crate::persist::snapshot::SnapshotError;
 use crate::persist::snapshot::load::seed_index;
 use crate::persist::store::BlockStore;
+use crate::persist::terms::TermList;
 use crate::priority::lower_priority;
 use borsh::BorshDeserialize;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
@@ -35,6 +36,9 @@ pub(crate) fn index_entries(entries: &[Entry], genesis_rows: &[Row]) -> Vec<Inde
     let mut index_items = Vec::with_capacity(entries.len());
     add_index_entries(entries, &mut index_items);
     add_row_index_entries(genesis_rows, 0, &mut index_items);
+    let mut terms = TermList::default();
+    genesis_rows.iter().for_each(|row| terms.add_row(row, true));
+    terms.drain_into(0, &mut index_items);
     index_items
 }
 
@@ -59,14 +63,39 @@ pub(super) fn index_block(
     Ok(index.record(height, &entries)?)
 }
 
-/// Appends the index entries of `entries`, and returns the number of their payments.
-pub(crate) fn add_index_entries(entries: &[Entry], index_items: &mut Vec<IndexEntry>) -> u64 {
-    let mut payments = 0;
+/// Returns whether the sealer must leave a transaction to the indexer. Anyone can send a failing
+/// transaction that is slow to decode, and the indexer delays no payment.
+pub(crate) fn is_slow_to_index(entry: &Entry) -> bool {
+    !entry.result.is_ok() && entry.raw.len() > 4 << 10
+}
+
+/// Appends the index entries of `entries`, and returns the number of their payments. Unlike
+/// [`Entry::postings`], it allocates nothing for a transfer but its reference, because the sealer
+/// runs it.
+pub(crate) fn add_index_entries<'a>(
+    entries: impl IntoIterator<Item = &'a Entry>,
+    index_items: &mut Vec<IndexEntry>,
+) -> u64 {
+    let (mut payments, mut terms) = (0, TermList::default());
     for entry @ Entry { record, rows, .. } in entries {
-        for_each_posting(entry, |operation, kind, reference| {
+        let has_failed = !entry.result.is_ok();
+        let mut add_posting = |operation, kind: PostingKind, reference: &str| {
             payments += u64::from(kind.is_payment());
             index_items.extend(index_keys::reference_entry(reference, record.position, operation));
-        });
+        };
+        if has_failed || rows.iter().any(|row| row.state().is_some()) {
+            for (index, operation) in (0..).zip(operations(&entry.raw)) {
+                terms.add_operation(&operation, has_failed);
+                if let (Operation::Transfer { reference, .. }, false) = (&operation, has_failed) {
+                    add_posting(index, PostingKind::Payment, reference);
+                }
+            }
+            // The two legs between banks count once.
+            let stored = entry.stored_postings.iter().filter(|it| it.to.other_token().is_none());
+            stored.for_each(|it| add_posting(it.operation, it.kind, &it.reference));
+        }
+        terms.add_entry(entry);
+        terms.drain_into(record.position, index_items);
         index_items.push(IndexEntry::Transaction { id: record.id.0.0, position: record.position });
         add_row_index_entries(rows, record.position, index_items);
         index_keys::failure_items(entry, index_items);
@@ -76,22 +105,10 @@ pub(crate) fn add_index_entries(entries: &[Entry], index_items: &mut Vec<IndexEn
     payments
 }
 
-/// Calls `visit` with the operation, kind and reference of each transfer and stored posting, and
-/// once for the two legs between banks. Unlike [`Entry::postings`], it allocates nothing but
-/// references, because the sealer runs it.
-fn for_each_posting(entry: &Entry, mut visit: impl FnMut(u32, PostingKind, &str)) {
-    if !entry.rows.iter().any(|row| row.state().is_some()) {
-        return;
-    }
-    let mut input = entry.raw.as_ref();
-    for index in 0..index_keys::BodyHead::deserialize(&mut input).map_or(0, |head| head.5) {
-        if let Ok(Operation::Transfer { reference, .. }) = BorshDeserialize::deserialize(&mut input)
-        {
-            visit(index, PostingKind::Payment, &reference);
-        }
-    }
-    let stored = entry.stored_postings.iter().filter(|it| it.to.other_token().is_none());
-    stored.for_each(|it| visit(it.operation, it.kind, &it.reference));
+/// Decodes the operations of a transaction, one at a time.
+fn operations(mut raw: &[u8]) -> impl Iterator<Item = Operation> {
+    let count = index_keys::BodyHead::deserialize(&mut raw).map_or(0, |head| head.5);
+    (0..count).map_while(move |_| BorshDeserialize::deserialize(&mut raw).ok())
 }
 
 fn add_row_index_entries(rows: &[Row], position: u32, index_items: &mut Vec<IndexEntry>) {

@@ -18,6 +18,7 @@ pub(crate) mod reindex;
 pub(crate) mod repair;
 pub(crate) mod snapshot;
 pub(crate) mod store;
+pub(crate) mod terms;
 pub(crate) mod timelines;
 pub(crate) mod watermark;
 

@@ -115,8 +115,9 @@ impl WriteBehindQueues {
     pub(crate) fn dispatch(&self, job: PersistJob) {
         // If the queue is full, the indexer reads the block from the log, so finality never waits
         // for it.
-        if let Some((height, SealedSummary { index_items: facts, .. })) = job.index {
-            // Index entries are a tenth of the size of their block, so many blocks can be queued.
+        if let Some((height, SealedSummary { index_items: facts, is_incomplete: false, .. })) =
+            job.index
+        {
             let _ = self.index.try_send(IndexJob { height, index_items: facts });
         }
         // The receiver is gone only when the node is stopping.

@@ -3,7 +3,7 @@
 
 use crate::metrics::{Metrics, Stage};
 use crate::persist::data::Voter;
-use crate::persist::indexer::add_index_entries;
+use crate::persist::indexer::{add_index_entries, is_slow_to_index};
 use crate::pipeline::in_flight::InFlightLimiter;
 use crate::pipeline::sequencer::{Batch, StateQuery};
 use crate::query::proofs::{PendingProof, ResolvedQuery};
@@ -29,16 +29,21 @@ pub(crate) type SealedBlock = sealer::SealedBlock<SealedSummary>;
 pub(crate) struct SealedSummary {
     /// The block's index entries.
     pub index_items: Vec<IndexEntry>,
+    /// Whether some of them are missing, so that the indexer must read the block from the log.
+    pub is_incomplete: bool,
     /// The number of payments that the block made.
     pub payments: u64,
 }
 
 impl Summary for SealedSummary {
     fn with_capacity(entries: usize) -> Self {
-        Self { index_items: Vec::with_capacity(entries), payments: 0 }
+        // A simple payment has an id and three terms.
+        Self { index_items: Vec::with_capacity(4 * entries), ..Self::default() }
     }
 
     fn add(&mut self, entries: &[Entry]) {
+        self.is_incomplete |= entries.iter().any(is_slow_to_index);
+        let entries = entries.iter().filter(|entry| !is_slow_to_index(entry));
         self.payments += add_index_entries(entries, &mut self.index_items);
     }
 }

@@ -103,11 +103,14 @@ pub(crate) fn first_height_from(
     reader: &Reader,
     time_ms: u64,
 ) -> Result<(u64, bool), HistoryError> {
-    let (mut low, mut high, mut is_exact) = (0, reader.tip().height + 1, true);
+    let (mut low, mut high, mut is_exact, mut step) = (0, reader.tip().height + 1, true, 1_u64);
     while low < high {
-        let middle = low.midpoint(high);
+        // Galloping back from the newest block reads none that is much older, and may be archived.
+        let middle = low.midpoint(high).max(high.saturating_sub(step));
         match reader.store.log.signed_header(middle) {
-            Ok(signed) if signed.header.time_ms >= time_ms => high = middle,
+            Ok(signed) if signed.header.time_ms >= time_ms => {
+                (high, step) = (middle, step.saturating_mul(4))
+            }
             Ok(_) => (low, is_exact) = (middle + 1, true),
             Err(HistoryError::Read(ReadError::Dropped { .. })) => {
                 (low, is_exact) = (middle + 1, false)

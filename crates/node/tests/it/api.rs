@@ -722,6 +722,8 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
             let terms = "rate_ppm=1&day_count=act_365&rounding=down";
             format!("?wallets={wallet}&from=1960-01-01&to=1960-01-31&{terms}")
         }
+        "/v1/feed/search" => "?terms=1,2".to_owned(),
+        "/v1/feed/height" => "?time_ms=1".to_owned(),
         "/v1/feed/retirements" => {
             format!("?table=bundles&from={}&to={}", "00".repeat(32), "ff".repeat(32))
         }

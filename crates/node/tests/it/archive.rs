@@ -6,6 +6,7 @@
 use crate::common;
 
 use common::{TestLedger, client, files_in, get, load, wait_until, with_timeout};
+use kanjo_api::feed::Term;
 use kanjo_api::{BatchSubmitResponse, SubmitOutcome};
 use kanjo_node::RetentionPolicy;
 use kanjo_node::RunningNode;
@@ -192,6 +193,22 @@ fn without_a_snapshot_blocks_are_moved_but_never_deleted() {
     stop(node);
 }
 
+/// Checks that a search of a pruned ledger covers its last blocks, and says that the
+/// index lacks its first ones.
+fn assert_searches_name_the_gap(ledger: &TestLedger, is_descending: bool) {
+    let client = common::admin(&ledger.data());
+    let (tip, payer) = (client.feed_tip().unwrap().height, Term::Payer(ledger.wallets[0]).digest());
+    let first = client.feed_search(&[payer], (0, tip), is_descending).unwrap();
+    let rest = if is_descending { (0, first.heights.0 - 1) } else { (first.heights.1 + 1, tip) };
+    let mut pages = [first, client.feed_search(&[payer], rest, is_descending).unwrap()];
+    pages.sort_by_key(|page| page.heights);
+    let ([gap, held], end) = (&pages, pages[1].heights.0);
+    assert_eq!((gap.heights, &gap.locations, held.heights), ((0, end - 1), &None, (end, tip)));
+    assert!(held.locations.is_some());
+    let start = client.feed_height(0).unwrap();
+    assert!(!start.is_exact && start.height > 0, "{start:?}");
+}
+
 #[test]
 fn an_index_that_shrinks_or_is_rebuilt_after_pruning_denies_nothing_that_it_lacks() {
     let ledger = TestLedger::new(4);
@@ -217,6 +234,7 @@ fn an_index_that_shrinks_or_is_rebuilt_after_pruning_denies_nothing_that_it_lack
         wait_until("the index has caught up", || get(node.address(), &paths[0]).status != 503);
         assert_eq!(paths.each_ref().map(|path| get(node.address(), path).status), expected);
         assert_serves_old_rows(&ledger, &node);
+        assert_searches_name_the_gap(&ledger, is_rebuilt);
         let outcome = get(node.address(), &kanjo_api::outcomes_path(&[old.body.id()]));
         assert_eq!(outcome.code(), "dropped");
         let resent =

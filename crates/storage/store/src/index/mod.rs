@@ -18,10 +18,14 @@
 //!   so that a recurring subject keeps its first location.
 //! - Retired rows: table ‖ row key ‖ height of the retirement → location of the last version. Read
 //!   by range scan.
+//! - Terms: bucket ‖ height → a chunk of the inverted index ([`Index::search`]).
 //! - Progress: the next height to record, written with or after the entries it covers, and the
 //!   format version.
 
 mod compaction;
+mod terms;
+
+pub use terms::TermMatches;
 
 use compaction::CompactionAbort;
 use fjall::compaction::Leveled;
@@ -35,6 +39,7 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use terms::TermBuffer;
 
 /// The default size of the block cache.
 pub const BLOCK_CACHE_BYTES: usize = 64 << 20;
@@ -51,10 +56,12 @@ const BUFFERED_TRANSACTIONS_MAX: usize = 215_000;
 const BUFFERED_MEMBERS_MAX: usize = 250_000;
 /// Buffered subject rows that trigger a flush.
 const BUFFERED_ROWS_MAX: usize = 250_000;
+/// Buffered terms that trigger a flush, at 16 bytes each. A simple payment has three.
+const BUFFERED_TERMS_MAX: usize = 3 * BUFFERED_TRANSACTIONS_MAX;
 const PROGRESS_KEY: &[u8] = b"next_height";
 const FORMAT_KEY: &[u8] = b"format";
 /// The index's format version.
-const FORMAT: &[u8] = &[8];
+const FORMAT: &[u8] = &[9];
 
 /// An entity that rows are indexed under: a caller-defined kind byte and a 16-byte id.
 pub type Subject = [u8; 17];
@@ -79,6 +86,13 @@ pub enum IndexEntry {
     Transaction {
         /// The transaction's id.
         id: [u8; 32],
+        /// The transaction's position in the block.
+        position: u32,
+    },
+    /// A transaction of the block has this term.
+    Term {
+        /// A uniformly distributed hash of the term.
+        term: u64,
         /// The transaction's position in the block.
         position: u32,
     },
@@ -209,6 +223,7 @@ struct WriteBuffer {
     rows: BTreeMap<LocationKey, RowKey>,
     known: BTreeSet<KnownKey>,
     retired: BTreeMap<RetiredKey, (u64, u32)>,
+    terms: TermBuffer,
 }
 
 impl WriteBuffer {
@@ -216,6 +231,7 @@ impl WriteBuffer {
         self.transactions.len() >= BUFFERED_TRANSACTIONS_MAX
             || self.members.len() >= BUFFERED_MEMBERS_MAX
             || self.rows.len() + self.retired.len() >= BUFFERED_ROWS_MAX
+            || self.terms.len() >= BUFFERED_TERMS_MAX
     }
 
     /// Merges in the entries of a failed flush.
@@ -227,6 +243,7 @@ impl WriteBuffer {
         self.rows.extend(&failed.rows);
         self.known.extend(&failed.known);
         self.retired.extend(&failed.retired);
+        self.terms.prepend(&failed.terms);
     }
 }
 
@@ -237,6 +254,8 @@ struct MemoryLayers {
     /// The buffer that is being flushed.
     flushing: Option<Arc<WriteBuffer>>,
     next_height: Option<u64>,
+    /// The height after the last block whose terms are recorded.
+    terms_end: u64,
 }
 
 impl MemoryLayers {
@@ -255,6 +274,7 @@ pub struct Index {
     rows: Keyspace,
     known: Keyspace,
     retired: Keyspace,
+    terms: Keyspace,
     progress: Keyspace,
     memory: RwLock<MemoryLayers>,
     /// Serialises flushes.
@@ -325,6 +345,7 @@ impl Index {
         let rows = keyspace("rows")?;
         let known = keyspace("known_rows")?;
         let retired = keyspace("retired_rows")?;
+        let terms = keyspace("terms")?;
         let progress = keyspace("progress")?;
         let path = dir.to_owned();
         let next_height = match progress.get(PROGRESS_KEY).map_err(failed)? {
@@ -339,7 +360,11 @@ impl Index {
         if next_height.is_some() && format.as_deref() != Some(FORMAT) {
             return Err(IndexError::OtherFormat { path });
         }
-        let memory = RwLock::new(MemoryLayers { next_height, ..MemoryLayers::default() });
+        let Some(terms_end) = terms::read_end(&terms).map_err(failed)? else {
+            return Err(IndexError::Malformed { path, what: "end of the terms" });
+        };
+        let memory =
+            RwLock::new(MemoryLayers { next_height, terms_end, ..MemoryLayers::default() });
         let flush = Mutex::default();
         Ok(Self {
             path,
@@ -349,6 +374,7 @@ impl Index {
             rows,
             known,
             retired,
+            terms,
             progress,
             memory,
             flush,
@@ -394,6 +420,7 @@ impl Index {
             for entry in entries {
                 self.buffer_entry(&mut memory, height, entry)?;
             }
+            memory.buffer_terms(height, entries);
             memory.next_height = memory.next_height.max(Some(height.saturating_add(1)));
             memory.buffer.is_full()
         };
@@ -410,6 +437,8 @@ impl Index {
             IndexEntry::Transaction { id, position } => {
                 memory.buffer.transactions.insert(id, (height, position));
             }
+            // They are buffered last, so that a failure leaves none of a block's terms behind.
+            IndexEntry::Term { .. } => {}
             IndexEntry::GroupMember { group, member } => {
                 memory.buffer.members.insert((group, member));
             }
@@ -464,7 +493,7 @@ impl Index {
 
     fn write_run(&self, buffer: &WriteBuffer, next_height: Option<u64>) -> Result<(), IndexError> {
         let failed = self.failed("write to");
-        let WriteBuffer { transactions, members, rows, known, retired } = buffer;
+        let WriteBuffer { transactions, members, rows, known, retired, terms } = buffer;
         // Sort copies for cache locality. The first eight bytes almost always decide the order.
         let first = |id: &TransactionId| id.first_chunk().copied().map(u64::from_be_bytes);
         let mut ids: Vec<_> = transactions.iter().map(|(id, at)| (*id, *at)).collect();
@@ -484,6 +513,7 @@ impl Index {
         let retired =
             retired.iter().map(|(key, at)| (key.as_slice(), encode_short_location(at.0, at.1)));
         ingest(&self.retired, retired).map_err(&failed)?;
+        ingest(&self.terms, terms.entries()).map_err(&failed)?;
         let mut batch = self.database.batch();
         if let Some(next) = next_height {
             batch.insert(&self.progress, PROGRESS_KEY, next.to_be_bytes());
@@ -507,7 +537,8 @@ impl Index {
         /// An iterator keeps the files that it reads from being deleted, so none lives for long.
         const BATCH: usize = 4_096;
         let failed = self.failed("read");
-        for keyspace in [&self.transactions, &self.members, &self.rows, &self.known, &self.retired]
+        for keyspace in
+            [&self.transactions, &self.members, &self.rows, &self.known, &self.retired, &self.terms]
         {
             let mut next = Some(Bound::<Slice>::Unbounded);
             while let Some(from) = next.take() {
@@ -523,7 +554,7 @@ impl Index {
         Ok(())
     }
 
-    /// Rewrites the index without the transactions and retirements below height `below`, and
+    /// Rewrites the index without the transactions, terms and retirements below height `below`, and
     /// without the rows located there that `lifetime` does not keep. Lookups and recording go on
     /// meanwhile. It fails once `is_stopping` returns `true`, and can be repeated.
     pub fn prune(
@@ -551,7 +582,8 @@ impl Index {
             }
         };
         // The rows come before the retirements that they look up.
-        let tests: [(&Keyspace, Test); 3] = [
+        let tests: [(&Keyspace, Test); 4] = [
+            (&self.terms, Box::new(move |key, value| terms::is_needed(key, value, below))),
             (
                 &self.transactions,
                 Box::new(move |_, at| Some(decode_short_location(at)?.0 >= below)),

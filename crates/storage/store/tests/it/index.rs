@@ -360,3 +360,83 @@ fn pruning_frees_the_disk_and_keeps_the_rows_that_are_still_needed() {
     assert_eq!([0, 1, 2].map(keys), [vec![4], vec![4, 3, 2], vec![4, 3, 2, 1]]);
     assert_eq!(index.retirements(5, ([0; 32], 0), [9; 32], 9).unwrap().len(), 1);
 }
+
+/// Returns the terms of a block, with their positions. Term 0 is in most transactions, and term 1
+/// shares its bucket.
+fn terms_of(height: u64) -> Vec<(u64, u32)> {
+    let mut rng = SeededRng::new(height);
+    let count = if height.is_multiple_of(50) { 400 } else { rng.next_u64() as u32 % 8 };
+    (0..count)
+        .map(|position| ([0, 0, 0, 1, 7 << 60][rng.next_u64() as usize % 5], position))
+        .collect()
+}
+
+fn record_terms(index: &Index, heights: std::ops::Range<u64>, flush_interval: u64) {
+    for height in heights {
+        let entries = terms_of(height)
+            .into_iter()
+            .map(|(term, position)| IndexEntry::Term { term, position });
+        index.record(height, &entries.collect::<Vec<_>>()).unwrap();
+        if height.is_multiple_of(flush_interval) {
+            index.flush().unwrap();
+        }
+    }
+}
+
+fn assert_searches(index: &Index, (from, to): (u64, u64)) {
+    for (terms, is_descending, examined_max) in [
+        (&[1][..], false, 100),
+        (&[1], true, 100),
+        (&[0, 7 << 60], false, 9),
+        (&[0, 2], true, 99_999),
+    ] {
+        let (mut found, mut rest, mut pages) = (Vec::new(), from..to + 1, 0);
+        while !rest.is_empty() {
+            let page = index
+                .search(terms, (rest.start, rest.end - 1), is_descending, examined_max)
+                .unwrap();
+            rest = if is_descending {
+                rest.start..page.heights.0
+            } else {
+                page.heights.1 + 1..rest.end
+            };
+            found.extend(page.locations);
+            pages += 1;
+        }
+        found.sort_unstable();
+        let all =
+            (from..=to).flat_map(|height| terms_of(height).into_iter().map(move |it| (height, it)));
+        let expected =
+            all.filter(|(_, it)| terms.contains(&it.0)).map(|(height, it)| (height, it.1));
+        assert_eq!(found, expected.collect::<Vec<_>>(), "{terms:?} from {from} to {to}");
+        assert_eq!(pages > 1, examined_max < 1_000);
+    }
+}
+
+#[test]
+fn a_search_finds_each_term_once_across_flushes_repeats_and_pruning() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::open(dir.path()).unwrap();
+    record_terms(&index, 0..500, 170);
+    assert_searches(&index, (0, 499));
+    // A crash loses the last blocks. Earlier ones may be recorded again, with other flushes.
+    drop(index);
+    let index = Index::open(dir.path()).unwrap();
+    record_terms(&index, 200..700, 130);
+    for heights in [(0, 699), (171, 345), (333, 690)] {
+        assert_searches(&index, heights);
+    }
+    index.prune(420, |_, _, _| Lifetime::Block, || false).unwrap();
+    assert_searches(&index, (420, 699));
+    assert_eq!(index.search(&[0], (0, 300), false, 99_999).unwrap().locations, []);
+
+    // A chunk spans at most 65,536 blocks.
+    (700..70_000).for_each(|height| index.record(height, &[]).unwrap());
+    let term = [IndexEntry::Term { term: 3 << 60, position: 5 }];
+    for height in 70_000..=140_000 {
+        index.record(height, if height % 70_000 == 0 { &term } else { &[] }).unwrap();
+    }
+    index.flush().unwrap();
+    let found = index.search(&[3 << 60], (0, u64::MAX), true, 9).unwrap();
+    assert_eq!(found.locations, [(70_000, 5), (140_000, 5)]);
+}
