@@ -93,6 +93,31 @@ pub struct TableSchema {
     pub indexes: Vec<Index>,
     /// The definitions of the partial indexes and of those on expressions, which list no columns.
     pub computed_keys: Vec<ComputedKey>,
+    /// If the table is a *log*, the columns by which its rows are stored in order. A scan of a log
+    /// can keep or reverse that order whichever indexes it uses, and can use several at once. Each
+    /// index has one column. The first is on the first of these, and any other that serves ranges
+    /// is on a column that never decreases with that one.
+    pub log_order: Vec<usize>,
+    /// The columns that are costly to read.
+    pub deferred: Vec<DeferredColumn>,
+}
+
+/// A column that no scan is asked for. It is fetched as late as possible, for the rows that remain
+/// after filters, joins and limits.
+#[derive(Clone, Debug)]
+pub struct DeferredColumn {
+    /// The position of the column.
+    pub column: usize,
+    /// The strict function that fetches it, whose name is [`DeferredColumn::FUNCTION`]. It gets the
+    /// table's OID, the position of the column, and the values of the `locator`.
+    pub function: &'static Function,
+    /// The columns that identify the row's version.
+    pub locator: Vec<usize>,
+}
+
+impl DeferredColumn {
+    /// The name by which the planner recognises such a function.
+    pub const FUNCTION: &str = "deferred column";
 }
 
 /// The definition of an [`Index`] as SQL text, by which `ON CONFLICT` finds it.
@@ -151,7 +176,8 @@ pub struct Index {
     /// Whether it serves ranges, and prefixes of its columns. Otherwise it needs the whole key.
     pub has_ranges: bool,
     /// Whether a scan returns rows in the order of the columns (ascending, NULLs last), or in
-    /// reverse on request.
+    /// reverse on request. In a log, whether it is an inverted index, which one `OR` can combine
+    /// with others of its kind.
     pub is_ordered: bool,
 }
 
@@ -178,6 +204,9 @@ pub struct IndexScan {
     pub is_ordered: bool,
     /// Whether an ordered index is read in descending order.
     pub is_reversed: bool,
+    /// In a log, whose `index` is always the first, the conditions that its other indexes serve. A
+    /// row is needed only if one scan of each condition contains it.
+    pub conditions: Vec<Vec<IndexScan>>,
 }
 
 /// What a scan must return.
@@ -222,6 +251,11 @@ pub trait Table: Send + Sync {
 
     /// Estimates the number of rows, for the join order.
     fn estimate_rows(&self, env: &dyn Environment) -> u64;
+
+    /// Returns whether the statement has spent as much on a log's indexes as one scan would cost.
+    fn is_scan_cheaper(&self, _env: &dyn Environment) -> bool {
+        false
+    }
 
     /// Starts a scan. It sees the rows as of the start of the statement.
     ///

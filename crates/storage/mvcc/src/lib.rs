@@ -21,6 +21,6 @@ mod version_chain;
 
 pub use index::{IndexDefinition, IndexEntry, indexed_columns};
 pub use snapshot::{IndexBatch, ScanBatch, Snapshot};
-pub use source::{LogError, LogSource, RetirementBatch};
+pub use source::{LogError, LogSource, RetirementBatch, SearchBatch};
 pub use store::{Limits, MvccStore, SnapshotError};
 pub use version::{Content, Version};

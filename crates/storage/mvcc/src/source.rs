@@ -27,6 +27,16 @@ pub struct RetirementBatch {
     pub complete_from: u64,
 }
 
+/// The transactions that a search has found in some blocks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SearchBatch {
+    /// The first and the last height that it covers.
+    pub heights: (u64, u64),
+    /// The heights and positions of the transactions, in ascending order. `None` if the index lacks
+    /// these blocks, so that any of their transactions may match.
+    pub locations: Option<Vec<(u64, u32)>>,
+}
+
 /// The log of final blocks, with its indexes.
 pub trait LogSource: Send + Sync {
     /// Returns the height of the newest final block.
@@ -56,12 +66,42 @@ pub trait LogSource: Send + Sync {
         Ok(vec![self.block(from)?])
     }
 
-    /// Returns the ledger time of a final block, in milliseconds since the Unix epoch.
+    /// Returns at least the first of the `wanted` blocks, in that order. Each is given by its
+    /// height and the ascending positions of some transactions. It may lack its other transactions
+    /// and its certificate.
     ///
     /// # Errors
     /// Fails like [`LogSource::block`].
-    fn time_ms(&self, height: u64) -> Result<u64, LogError> {
-        Ok(self.block(height)?.header.time_ms)
+    fn excerpts(&self, wanted: &[(u64, Vec<u32>)]) -> Result<Vec<Arc<Block>>, LogError> {
+        wanted.iter().take(1).map(|(height, _)| self.block(*height)).collect()
+    }
+
+    /// Finds the transactions that may have one of the `terms`, in the first of the inclusive
+    /// `heights`, or in the last of them.
+    ///
+    /// # Errors
+    /// Returns [`LogError`] if the index is unreadable.
+    fn search(
+        &self,
+        _terms: &[u64],
+        heights: (u64, u64),
+        _is_descending: bool,
+    ) -> Result<SearchBatch, LogError> {
+        Ok(SearchBatch { heights, locations: None })
+    }
+
+    /// Returns the height of the first block whose time is at least `time_ms`, or the next height
+    /// if there is none. Also returns whether that is exact, and not just the first block after
+    /// pruned ones.
+    ///
+    /// # Errors
+    /// Fails like [`LogSource::block`].
+    fn first_height_from(&self, time_ms: u64) -> Result<(u64, bool), LogError> {
+        let mut height = self.newest()? + 1;
+        while height > 0 && self.block(height - 1)?.header.time_ms >= time_ms {
+            height -= 1;
+        }
+        Ok((height, true))
     }
 
     /// Returns the location of a transaction, or `None` if no final block contains it.

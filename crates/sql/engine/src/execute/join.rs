@@ -4,8 +4,8 @@ use super::buffer::{KeyTable, RowBuffer};
 use super::stream::{no_rows, retain};
 use super::subplan::Content;
 use super::{Context, Rows, open};
-use crate::plan::operator::{FullJoin, Join, Lookup};
-use kanjo_sql_types::{Datum, Result};
+use crate::plan::operator::{AdaptiveLookup, FullJoin, Join, Lookup};
+use kanjo_sql_types::{Datum, Result, code};
 use std::sync::Arc;
 
 /// Rows by key. Those of one key form a list in their original order.
@@ -90,6 +90,23 @@ pub(super) fn lookup(lookup: Arc<Lookup>, context: &mut Context<'_>) -> Result<R
     let Content::Table(table) = content else { return filtered(lookup, context) };
     let mut position = table.probe(&lookup, context)?;
     Ok(Box::new(move |context| Ok(table.advance(&mut position, &lookup, context)?.is_some())))
+}
+
+pub(super) fn adaptive_lookup(it: &AdaptiveLookup, context: &mut Context<'_>) -> Result<Rows> {
+    let cache = &it.lookup.cache;
+    if context.cached(cache).is_none() && it.table.is_scan_cheaper(context.env) {
+        let content = match JoinTable::build(&it.lookup, context) {
+            Ok(Ok(table)) => Content::Table(Arc::new(table)),
+            Err(error) if error.code != code::IO => return Err(error),
+            // The look-ups need no memory, and may not need the blocks that cannot be read.
+            Ok(Err(_)) | Err(_) => Content::TooLarge,
+        };
+        context.keep(cache, content);
+    }
+    match context.cached(cache) {
+        Some(Content::Table(_)) => open(&it.hashed, context),
+        _ => open(&it.indexed, context),
+    }
 }
 
 /// Answers a look-up by reading its input.

@@ -163,6 +163,7 @@ fn open(operator: &Operator, context: &mut Context<'_>) -> Result<Rows> {
         Operator::Limit(it) => stream::limit(Arc::clone(it), context),
         Operator::Join(it) => join::join(Arc::clone(it), context),
         Operator::Lookup(it) => join::lookup(Arc::clone(it), context),
+        Operator::AdaptiveLookup(it) => join::adaptive_lookup(it, context),
         Operator::FullJoin(it) => join::full_join(Arc::clone(it), context),
         Operator::Aggregate(it) => aggregate::aggregate(Arc::clone(it), context),
         Operator::Window(it) => window::window(Arc::clone(it), context),

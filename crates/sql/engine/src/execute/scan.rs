@@ -1,10 +1,11 @@
 //! The sources of rows: tables, `VALUES` and functions.
 
+use super::buffer::Memory;
 use super::expression::types_of;
 use super::subplan::Content;
 use super::{Context, Rows};
 use crate::bound::{Expr, FunctionScan};
-use crate::catalog::{IndexScan, KeyRange, ScanRequest};
+use crate::catalog::{IndexScan, KeyRange, ScanRequest, TableSchema};
 use crate::plan::operator::{Functions, IndexAccess, KeySource, Scan, Values};
 use kanjo_sql_types::function::{Body, Call, RowSet};
 use kanjo_sql_types::{Datum, Result};
@@ -17,21 +18,10 @@ const COMBINATIONS_MAX: usize = 1 << 16;
 
 pub(super) fn scan(scan: Arc<Scan>, context: &mut Context<'_>) -> Result<Rows> {
     let mut memory = context.memory();
-    let mut index = None;
-    if let Some(access) = &scan.index {
-        let (ranges, is_complete) = ranges(access, context)?;
-        memory.grow(
-            ranges.len() * (size_of::<KeyRange>() + size_of::<Datum>() * access.prefix.len()),
-        )?;
-        let has_ranges =
-            scan.table.schema().indexes.get(access.index).is_some_and(|index| index.has_ranges);
-        index = (is_complete || has_ranges).then_some(IndexScan {
-            index: access.index,
-            ranges,
-            is_ordered: access.is_ordered,
-            is_reversed: access.is_reversed,
-        });
-    }
+    let index = match &scan.index {
+        Some(access) => index_scan(access, scan.table.schema(), &mut memory, context)?,
+        None => None,
+    };
     let mut cursor = scan.table.scan(ScanRequest { columns: &scan.is_read, index }, context.env)?;
     Ok(Box::new(move |context| {
         let _ranges = &memory;
@@ -41,6 +31,26 @@ pub(super) fn scan(scan: Arc<Scan>, context: &mut Context<'_>) -> Result<Rows> {
         read.for_each(|((id, value), _)| context.set(*id, value));
         Ok(true)
     }))
+}
+
+/// Computes the ranges of an index access, unless its index cannot serve them.
+fn index_scan(
+    access: &IndexAccess,
+    schema: &TableSchema,
+    memory: &mut Memory,
+    context: &mut Context<'_>,
+) -> Result<Option<IndexScan>> {
+    let (ranges, is_complete) = ranges(access, context)?;
+    memory
+        .grow(ranges.len() * (size_of::<KeyRange>() + size_of::<Datum>() * access.prefix.len()))?;
+    let mut conditions = Vec::new();
+    for alternatives in &access.conditions {
+        let scans = alternatives.iter().map(|it| index_scan(it, schema, memory, context));
+        conditions.extend(scans.collect::<Result<Option<Vec<_>>>>()?);
+    }
+    let IndexAccess { index, is_ordered, is_reversed, .. } = *access;
+    let is_served = is_complete || schema.indexes.get(index).is_some_and(|it| it.has_ranges);
+    Ok(is_served.then_some(IndexScan { index, ranges, is_ordered, is_reversed, conditions }))
 }
 
 /// Returns the ranges of an index access in ascending order, and whether they use all its columns.

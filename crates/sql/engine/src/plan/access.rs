@@ -1,5 +1,6 @@
 //! Chooses how a table is read. An index only narrows the scan: all predicates are applied again.
 
+use super::log::is_inverted;
 use super::operator::{IndexAccess, KeySource, Scan};
 use super::predicate::{Predicate, column_of, comparison_of, filter};
 use super::{ColumnSet, OrderKey, Planned, Planner, Request};
@@ -19,16 +20,18 @@ pub(super) struct Access {
     /// Whether the prefix, or else a bound, depends on other relations.
     pub has_correlated_prefix: bool,
     pub has_correlated_bound: bool,
+    /// Whether it finds the rows of a log by keys that depend on no other relation.
+    pub has_constant_keys: bool,
     /// How much it narrows the scan: 2 for each equality, 1 for each bound.
-    score: usize,
+    pub score: usize,
 }
 
 /// The conditions on a scan, from which those on single columns are extracted.
-struct Conditions<'a> {
-    planner: &'a Planner<'a>,
-    predicates: &'a [&'a Predicate],
+pub(super) struct Conditions<'a> {
+    pub planner: &'a Planner<'a>,
+    pub predicates: &'a [&'a Predicate],
     /// The scan's columns.
-    own: ColumnSet,
+    pub own: ColumnSet,
 }
 
 /// Recognises a comparison of a date or time column with a value of another such type, and returns
@@ -60,7 +63,7 @@ fn across_types(expr: &Expr, column: ColumnId) -> Option<(Comparison, bool, Expr
 }
 
 impl Conditions<'_> {
-    fn is_value(&self, expr: &Expr) -> bool {
+    pub(super) fn is_value(&self, expr: &Expr) -> bool {
         self.planner.usage(expr).free.is_disjoint(&self.own)
     }
 
@@ -80,7 +83,7 @@ impl Conditions<'_> {
     }
 
     /// Returns the values to one of which a condition restricts a column.
-    fn values(&self, expr: &Expr, column: ColumnId) -> Option<Vec<KeySource>> {
+    pub(super) fn values(&self, expr: &Expr, column: ColumnId) -> Option<Vec<KeySource>> {
         let source = match &expr.kind {
             ExprKind::And(operands) => {
                 return operands.iter().find_map(|operand| self.values(operand, column));
@@ -116,16 +119,8 @@ impl Conditions<'_> {
         self.predicates.iter().copied().filter(move |predicate| predicate.columns.contains(&column))
     }
 
-    fn access(&self, position: usize, index: &Index, columns: &[ColumnId]) -> Access {
-        let (lower, upper) = (Bound::Unbounded, Bound::Unbounded);
-        let mut path = IndexAccess {
-            index: position,
-            prefix: Vec::new(),
-            lower,
-            upper,
-            is_ordered: false,
-            is_reversed: false,
-        };
+    pub(super) fn access(&self, position: usize, index: &Index, columns: &[ColumnId]) -> Access {
+        let mut path = IndexAccess::new(position, Vec::new());
         let (mut has_correlated_prefix, mut has_correlated_bound, mut score) = (false, false, 0);
         let is_correlated = |predicate: &Predicate| !predicate.columns.is_subset(&self.own);
         for &column in index.columns.iter().filter_map(|at| columns.get(*at)) {
@@ -168,6 +163,7 @@ impl Conditions<'_> {
             is_unique: is_complete && index.is_unique,
             has_correlated_prefix,
             has_correlated_bound,
+            has_constant_keys: false,
             score,
         }
     }
@@ -228,6 +224,9 @@ impl Planner<'_> {
         let schema = table.schema();
         let conditions =
             Conditions { planner: self, predicates, own: columns.iter().copied().collect() };
+        if !schema.log_order.is_empty() {
+            return conditions.log_access(schema, columns, order);
+        }
         let candidates = schema.indexes.iter().enumerate().filter_map(|(position, index)| {
             let mut access = conditions.access(position, index, columns);
             if index.is_ordered
@@ -269,7 +268,9 @@ impl Planner<'_> {
 }
 
 /// Returns whether an equality on a column of a tree would reach an index of each table below it.
-pub(super) fn is_indexed(node: &Node, column: ColumnId) -> bool {
+/// The inverted indexes of logs count only if `with_inverted` is set.
+pub(super) fn is_indexed(node: &Node, column: ColumnId, with_inverted: bool) -> bool {
+    let is_indexed = |node: &Node, column| is_indexed(node, column, with_inverted);
     let through = |definitions: &[(ColumnId, Expr)], input: &Node| {
         let mut source = Some(column);
         for (id, expr) in definitions.iter().rev() {
@@ -282,7 +283,9 @@ pub(super) fn is_indexed(node: &Node, column: ColumnId) -> bool {
     match node {
         Node::Scan { table, columns } => table.schema().indexes.iter().any(|index| {
             let first = index.columns.first().and_then(|at| columns.get(*at));
-            first == Some(&column) && (index.has_ranges || index.columns.len() == 1)
+            first == Some(&column)
+                && (index.has_ranges || index.columns.len() == 1)
+                && (with_inverted || !is_inverted(table.schema(), index))
         }),
         Node::Filter { input, .. } | Node::Barrier(input) | Node::Sort { input, .. } => {
             is_indexed(input, column)

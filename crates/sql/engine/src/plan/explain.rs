@@ -1,8 +1,9 @@
 //! The text of `EXPLAIN`, with PostgreSQL's names for the operators.
 
 use super::Plan;
-use super::operator::{Lookup, Operator, Scan, SubplanKind};
+use super::operator::{IndexAccess, Lookup, Operator, Scan, SubplanKind};
 use crate::bound::{Action, SetOperator};
+use std::collections::BTreeSet;
 
 pub(super) fn lines(plan: &Plan) -> Vec<String> {
     let mut lines = Vec::new();
@@ -27,6 +28,7 @@ pub(super) fn lines(plan: &Plan) -> Vec<String> {
 fn write(operator: &Operator, depth: usize, lines: &mut Vec<String>) {
     let (name, inputs) = match operator {
         Operator::Project(project) => return write(&project.input, depth, lines),
+        Operator::AdaptiveLookup(it) => return write(&it.indexed, depth, lines),
         Operator::Filter(filter) | Operator::Gate(filter) => {
             return write(&filter.input, depth, lines);
         }
@@ -75,13 +77,16 @@ fn describe(operator: &Operator) -> (String, Vec<&Operator>) {
         Operator::Lookup(lookup) => {
             (if has_keys(lookup) { "Hash" } else { "Materialize" }, vec![&lookup.input])
         }
+        Operator::AdaptiveLookup(it) => ("Result", vec![&it.indexed]),
         Operator::FullJoin(join) => ("Hash Full Join", vec![&join.left, &join.right.input]),
         Operator::Aggregate(it) => {
             (if it.spec.keys.is_empty() { "Aggregate" } else { "HashAggregate" }, vec![&it.input])
         }
         Operator::Window(window) => ("WindowAgg", vec![&window.input]),
         Operator::Distinct(distinct) => ("Unique", vec![&distinct.input]),
-        Operator::Sort(sort) => ("Sort", vec![&sort.input]),
+        Operator::Sort(sort) => {
+            (if sort.presorted > 0 { "Incremental Sort" } else { "Sort" }, vec![&sort.input])
+        }
         Operator::Limit(limit) => ("Limit", vec![&limit.input]),
         Operator::SetOperation(set) => {
             let name = match set.operator {
@@ -103,13 +108,19 @@ fn describe(operator: &Operator) -> (String, Vec<&Operator>) {
 
 fn scan_name(scan: &Scan) -> String {
     let schema = scan.table.schema();
-    match scan.index.as_ref().and_then(|access| Some((access, schema.indexes.get(access.index)?))) {
-        Some((access, index)) => {
-            let direction = if access.is_reversed { " Backward" } else { "" };
-            format!("Index Scan{direction} using {} on {}", index.name, schema.name)
-        }
-        None => format!("Seq Scan on {}", schema.name),
-    }
+    let Some(access) = &scan.index else { return format!("Seq Scan on {}", schema.name) };
+    let names = |alternatives: &[IndexAccess]| {
+        let used: BTreeSet<_> = alternatives.iter().map(|access| access.index).collect();
+        let used = used.into_iter().filter_map(|at| schema.indexes.get(at));
+        used.map(|index| index.name.as_str()).collect::<Vec<_>>().join(" or ")
+    };
+    let first = (access.is_bounded() || access.conditions.is_empty()).then_some(access);
+    let conditions = access.conditions.iter().map(Vec::as_slice);
+    let mut all: Vec<_> =
+        first.map(std::slice::from_ref).into_iter().chain(conditions).map(names).collect();
+    all.dedup();
+    let direction = if access.is_reversed { " Backward" } else { "" };
+    format!("Index Scan{direction} using {} on {}", all.join(", "), schema.name)
 }
 
 fn has_keys(lookup: &Lookup) -> bool {

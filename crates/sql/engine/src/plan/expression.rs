@@ -266,7 +266,7 @@ impl Planner<'_> {
         })
     }
 
-    fn add_subplan(
+    pub(super) fn add_subplan(
         &mut self,
         kind: SubplanKind,
         args: Vec<Expr>,

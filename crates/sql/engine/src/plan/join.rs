@@ -7,7 +7,7 @@
 
 #![allow(clippy::float_arithmetic, reason = "estimates do not affect results")]
 
-use super::access::is_indexed;
+use super::access::{Access, is_indexed};
 use super::estimate::selectivity;
 use super::operator::{FullJoin, Join, Lookup, Operator};
 use super::predicate::{Predicate, column_of, filter, gate, in_order, is_equality, rejects_nulls};
@@ -18,6 +18,8 @@ use kanjo_sql_types::{Result, SqlError};
 
 /// From this many probes on, a hash table of a small table is faster than its index.
 const MANY_ROWS: f64 = 1_000.0;
+/// Up to this many rows, a relation has been filtered or is a short list.
+const FEW_ROWS: f64 = 50.0;
 /// A table up to this size is small.
 const SMALL_TABLE_ROWS_MAX: f64 = 100_000.0;
 
@@ -239,18 +241,21 @@ impl Planner<'_> {
                 && !std::ptr::eq(other, relation)
                 && !group.conditions(other).is_empty()
         };
+        let is_first = |access: Access| {
+            access.path.is_ordered
+                && (access.has_constant_keys || !group.relations.iter().any(is_filtered))
+        };
         request.limit.is_some()
             && self
                 .access(&relation.node, &group.conditions(relation), &request.order, true)
-                .is_some_and(|it| it.path.is_ordered)
-            && !group.relations.iter().any(is_filtered)
+                .is_some_and(is_first)
     }
 
     /// Estimates how many rows of a relation match one row of those that are joined.
     fn fanout(&self, group: &Group, relation: &Relation, conditions: &[&Predicate]) -> f64 {
         match self.access(&relation.node, conditions, &[], false) {
             Some(access) if access.is_single_row() => return 1.0,
-            Some(access) if access.is_unique => return 10.0,
+            Some(access) if access.is_unique || access.has_constant_keys => return 10.0,
             _ => {}
         }
         // An equality usually joins a foreign key with the primary key of the smaller table.
@@ -284,11 +289,16 @@ impl Planner<'_> {
         }
         let (mut joined, mut saved, mut rows): (Option<Planned>, Vec<_>, f64) =
             (None, Vec::new(), 1.0);
-        let mut request = Some(request);
+        let (mut request, mut is_repeatable) = (Some(request), true);
         for step in steps {
+            let mut predicates = step.conditions.iter().chain(&step.filters);
+            is_repeatable &=
+                !step.relation.usage.is_volatile && !predicates.any(|it| it.is_volatile);
             let (own, fanout) = (self.needed_of(&step.relation.usage.defined), step.fanout);
             joined = Some(match (joined, request.take()) {
-                (Some(left), _) => self.join_step(left, (rows, &saved, &outer), step)?,
+                (Some(left), _) => {
+                    self.join_step(left, (rows, &saved, &outer, is_repeatable), step)?
+                }
                 (None, request) => {
                     let Request { order, limit, .. } = request.unwrap_or_default();
                     self.relation(
@@ -304,14 +314,14 @@ impl Planner<'_> {
     }
 
     /// Joins a relation to the earlier ones, which are described by their estimated size, their
-    /// needed columns and the outer columns on which they depend.
+    /// needed columns, the outer columns on which they depend, and whether they can be run twice.
     fn join_step(
         &mut self,
         left: Planned,
-        earlier: (f64, &[ColumnId], &ColumnSet),
+        earlier: (f64, &[ColumnId], &ColumnSet, bool),
         step: Step,
     ) -> Result<Planned> {
-        let (left_rows, left_saved, outer) = earlier;
+        let (left_rows, left_saved, outer, is_repeatable) = earlier;
         let Step { relation, mut conditions, filters, .. } = step;
         let saved = self.needed_of(&relation.usage.defined);
         let padded = relation.on.is_some().then(|| saved.clone());
@@ -319,16 +329,23 @@ impl Planner<'_> {
         let is_lateral = !relation.usage.free.is_subset(outer);
         // Ordered rows are usually read only up to a limit.
         let probes = if left.is_ordered { 1.0 } else { left_rows };
-        let right = if is_lateral || self.is_worth_rescanning(&relation, &conditions, probes) {
+        let is_pinned = padded.is_some() || left.is_ordered || !relation.after.is_subset(outer);
+        let reduction = (is_repeatable && !is_pinned && relation.rows > 2.0 * left_rows)
+            .then(|| self.reduction(&relation.node, &conditions, (&left.operator, outer)))
+            .flatten();
+        let is_reduced = reduction.is_some();
+        let right = if is_lateral
+            || !is_reduced && self.is_worth_rescanning(&relation, &conditions, probes)
+        {
             self.plan(relation.node, conditions.into())?.operator
         } else {
-            let Split { local, keys, probes, rest } =
+            let Split { mut local, keys, probes, rest } =
                 self.split(conditions, &relation.usage.defined);
+            local.extend(reduction);
             let right_rows =
                 relation.rows * local.iter().map(|it| selectivity(&it.expr)).product::<f64>();
-            let is_pinned = padded.is_some() || left.is_ordered || !relation.after.is_subset(outer);
             let input = self.plan(relation.node, local.into())?.operator;
-            if !is_pinned && right_rows > MANY_ROWS.max(2.0 * left_rows) {
+            if is_reduced || !is_pinned && right_rows > MANY_ROWS.max(2.0 * left_rows) {
                 // The larger side is streamed, and the earlier relations are kept instead.
                 let (saved, cache) = (left_saved.to_vec(), self.new_cache(outer));
                 let kept = Lookup {
@@ -381,7 +398,8 @@ impl Planner<'_> {
             node => {
                 let reaches_index = |(it, key): &(&Predicate, &Expr)| {
                     self.is_leakproof(&it.expr)
-                        && column_of(key).is_some_and(|id| is_indexed(node, id))
+                        && column_of(key)
+                            .is_some_and(|id| is_indexed(node, id, left_rows <= FEW_ROWS))
                 };
                 has_few_probes && relation.rows > left_rows && keys.iter().any(reaches_index)
             }

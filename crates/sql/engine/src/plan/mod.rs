@@ -1,11 +1,12 @@
 //! The planner: turns a bound statement into a tree of operators.
 //!
 //! ```text
-//!  rewrite     inlines single-use CTEs and the select lists of subqueries
+//!  rewrite     inlines single-use CTEs and the select lists of subqueries, defers costly columns
 //!  relation    plans each operator from the top, pushing predicates down and pruning columns
 //!  expression  folds constants and plans subqueries
 //!  join        orders the relations of a FROM clause greedily, and picks hash or index look-ups
 //!  access      chooses the index of a scan
+//!  log         combines the indexes of a log
 //! ```
 //! # Invariants
 //! - Planning takes polynomial time: each operator is planned once, without a search.
@@ -21,6 +22,7 @@ mod estimate;
 mod explain;
 mod expression;
 mod join;
+mod log;
 pub(crate) mod operator;
 mod predicate;
 mod relation;
@@ -83,7 +85,7 @@ pub fn plan(statement: Statement, env: &dyn Environment) -> Result<Plan> {
         writing_ctes: Vec::new(),
         estimates: Estimates::new(),
     };
-    rewrite::rewrite(&planner, &census, &mut query)?;
+    planner.column_count = rewrite::rewrite(&planner, &census, &mut query)?;
     let root = planner.plan(query.root, Request::default())?.operator;
     let Planner { subplans, writing_ctes, column_count, estimates, .. } = planner;
     let output = query.columns;

@@ -21,6 +21,7 @@ pub(crate) enum Operator {
     Project(Arc<Project>),
     Join(Arc<Join>),
     Lookup(Arc<Lookup>),
+    AdaptiveLookup(Arc<AdaptiveLookup>),
     FullJoin(Arc<FullJoin>),
     Aggregate(Arc<Aggregate>),
     Window(Arc<Window>),
@@ -47,7 +48,7 @@ macro_rules! operator_from {
 
 operator_from! {
     Scan, Values, Functions, Filter, Project, Join, Lookup, FullJoin, Aggregate, Window, Distinct,
-    Sort, Limit, SetOperation, With, Recursive, Modify
+    Sort, Limit, SetOperation, With, Recursive, Modify, AdaptiveLookup
 }
 
 /// An operator with its result columns.
@@ -83,6 +84,22 @@ pub(crate) struct IndexAccess {
     /// Whether it yields the order that was requested.
     pub is_ordered: bool,
     pub is_reversed: bool,
+    /// In a log, the alternatives of each condition that its other indexes serve.
+    pub conditions: Vec<Vec<IndexAccess>>,
+}
+
+impl IndexAccess {
+    /// Returns the access to the rows with one of the `prefix` values of each first column.
+    pub(crate) fn new(index: usize, prefix: Vec<Vec<KeySource>>) -> Self {
+        let (lower, upper, conditions) = (Bound::Unbounded, Bound::Unbounded, Vec::new());
+        Self { index, prefix, lower, upper, is_ordered: false, is_reversed: false, conditions }
+    }
+
+    /// Returns whether its own index narrows the scan.
+    pub(crate) fn is_bounded(&self) -> bool {
+        !self.prefix.is_empty()
+            || !matches!((&self.lower, &self.upper), (Bound::Unbounded, Bound::Unbounded))
+    }
 }
 
 /// Values of an index column, which are computed when the scan starts.
@@ -136,6 +153,16 @@ pub(crate) struct Lookup {
     pub is_optional: bool,
 }
 
+/// Looks rows of a log up through its indexes until that has cost as much as a scan, and from then
+/// on in a hash table, if one can be built.
+pub(crate) struct AdaptiveLookup {
+    pub table: Arc<dyn Table>,
+    pub indexed: Operator,
+    /// The same rows from `lookup`.
+    pub hashed: Operator,
+    pub lookup: Arc<Lookup>,
+}
+
 pub(crate) struct FullJoin {
     pub left: Operator,
     /// The columns that are NULL in the right side's unmatched rows.
@@ -171,6 +198,8 @@ pub(crate) struct Sort {
     pub saved: Vec<ColumnId>,
     /// The column in which a [`Limit`] says how many rows it will read.
     pub limit: Option<ColumnId>,
+    /// The number of first keys by which the input is in order already.
+    pub presorted: usize,
 }
 
 pub(crate) struct Limit {

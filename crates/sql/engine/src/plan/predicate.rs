@@ -79,8 +79,8 @@ fn is_null_with(expr: &Expr, columns: &ColumnSet) -> bool {
     }
 }
 
-/// Replaces columns by columns, constants or parameters, except within subplans.
-fn substitute(expr: &mut Expr, substitution: &Substitution) {
+/// Replaces columns by small expressions, except within subplans.
+pub(super) fn substitute(expr: &mut Expr, substitution: &Substitution) {
     match column_of(expr).and_then(|id| substitution.get(&id)) {
         Some(replacement) => expr.kind = replacement.kind.clone(),
         None => {

@@ -1,9 +1,10 @@
 //! Plans each kind of operator, and passes predicates and orders down where that keeps the result.
 
 use super::join::Split;
+use super::log::presorted_keys;
 use super::operator::{
-    Aggregate, Distinct, Functions, Limit, Lookup, Modify, Operator, Project, Query, Recursive,
-    SetOperation, Sort, Values, Window, With,
+    AdaptiveLookup, Aggregate, Distinct, Functions, Limit, Lookup, Modify, Operator, Project,
+    Query, Recursive, SetOperation, Sort, Values, Window, With,
 };
 use super::predicate::{Predicate, Substitution, aliases, column_of, filter};
 use super::rewrite::take;
@@ -11,6 +12,7 @@ use super::usage::SUBQUERY_COST;
 use super::{ColumnSet, Limited, OrderKey, Planned, Planner, Request};
 use crate::bound::{self, ColumnId, Cte, Expr, ExprKind, Node, SetOperator, SortKey};
 use kanjo_sql_types::{Result, SqlError, Type};
+use std::sync::Arc;
 
 impl Request {
     /// Returns the request for an input whose order and number of rows an operator keeps. The
@@ -138,8 +140,18 @@ impl Planner<'_> {
             !it.columns.is_subset(&usage.defined)
                 && self.hash_key(&it.expr, &usage.defined).is_some()
         };
-        let mut lookup = None;
-        if !is_narrow && request.predicates.iter().any(is_key) {
+        let has_key = request.predicates.iter().any(is_key);
+        let (mut lookup, mut indexed) = (None, None);
+        if let Node::Scan { table, columns } = &node
+            && is_narrow
+            && has_key
+            && !table.schema().log_order.is_empty()
+            && let Some(access) = access.take_if(|it| !it.path.is_ordered)
+        {
+            indexed =
+                Some((Arc::clone(table), columns.clone(), access, request.predicates.clone()));
+        }
+        if has_key && (!is_narrow || indexed.is_some()) {
             let Split { mut local, keys, probes, mut rest } =
                 self.split(request.predicates, &usage.defined);
             // A condition that can fail must see only the rows with the right key.
@@ -160,12 +172,19 @@ impl Planner<'_> {
         };
         let Some((keys, probes, saved, rest)) = lookup else { return Ok(planned) };
         let cache = self.new_cache(&usage.free);
-        Ok(filter(
-            Lookup { input: planned.operator, keys, probes, saved, cache, is_optional: true }
-                .into(),
-            rest,
-        )
-        .into())
+        let lookup = Arc::new(Lookup {
+            input: planned.operator,
+            keys,
+            probes,
+            saved,
+            cache,
+            is_optional: true,
+        });
+        let hashed = filter(Operator::Lookup(Arc::clone(&lookup)), rest);
+        let Some((table, columns, access, predicates)) = indexed else { return Ok(hashed.into()) };
+        let indexed =
+            self.scan(Arc::clone(&table), columns, Some(access), predicates.into()).operator;
+        Ok(Operator::from(AdaptiveLookup { table, indexed, hashed, lookup }).into())
     }
 
     fn project(
@@ -241,7 +260,14 @@ impl Planner<'_> {
                 nulls_first: *nulls_first,
             })
         });
-        let order = order.collect::<Option<_>>().unwrap_or_default();
+        let mut order: Vec<_> = order.map_while(|key| key).collect();
+        // Under a limit, the first keys suffice to end the reading of a log early.
+        match presorted_keys(&input, &order) {
+            count @ 1.. if limit.is_some() => order.truncate(count),
+            _ if order.len() < keys.len() => order.clear(),
+            _ => {}
+        }
+        let requested = order.len();
         let below = Request {
             predicates: request.predicates,
             order,
@@ -249,7 +275,11 @@ impl Planner<'_> {
         };
         let Planned { operator: input, is_ordered } = self.plan(input, below)?;
         let limit = limit.and_then(|limit| limit.total);
-        let sorted = if is_ordered { input } else { Sort { input, keys, saved, limit }.into() };
+        let presorted = if is_ordered { requested } else { 0 };
+        let sorted = match is_ordered && presorted == keys.len() {
+            true => input,
+            false => Sort { input, keys, saved, limit, presorted }.into(),
+        };
         Ok(project(sorted, postponed).into())
     }
 

@@ -2,10 +2,13 @@
 //!
 //! A computed column is replaced by its expression in the filters, joins and aggregates above it,
 //! and its definition rises to the next operator that holds or pads rows. As in PostgreSQL, it is
-//! then evaluated only for the rows that need it.
+//! then evaluated only for the rows that need it. A [`DeferredColumn`] is treated as computed, and
+//! rises further: past sorts, limits and outer joins.
 
 use super::Planner;
-use crate::bound::{ColumnId, CteId, Expr, ExprKind, JoinKind, Node, Query};
+use super::usage::is_deferred;
+use crate::bound::{CallForm, ColumnId, CteId, Expr, ExprKind, JoinKind, Node, Query};
+use crate::catalog::{DeferredColumn, TableSchema};
 use kanjo_sql_types::{Result, SqlError, Type, code};
 use std::collections::BTreeMap;
 
@@ -78,9 +81,13 @@ impl Census {
     }
 }
 
-pub(super) fn rewrite(planner: &Planner<'_>, census: &Census, query: &mut Query) -> Result<()> {
-    let (inlined, ctes) = Default::default();
-    Rewriter { planner, census, inlined, ctes, size_left: COPIES_SIZE_MAX }.close(&mut query.root)
+/// Rewrites a statement, and returns the number of column ids that are in use afterwards.
+pub(super) fn rewrite(planner: &Planner<'_>, census: &Census, query: &mut Query) -> Result<usize> {
+    let (inlined, ctes, column_count) = (BTreeMap::new(), BTreeMap::new(), planner.column_count);
+    let mut rewriter =
+        Rewriter { planner, census, inlined, ctes, size_left: COPIES_SIZE_MAX, column_count };
+    rewriter.close(&mut query.root)?;
+    Ok(rewriter.column_count)
 }
 
 struct Rewriter<'a> {
@@ -91,6 +98,7 @@ struct Rewriter<'a> {
     /// The common table expressions that wait for their only reader.
     ctes: BTreeMap<CteId, Query>,
     size_left: usize,
+    column_count: usize,
 }
 
 pub(super) fn take(node: &mut Node) -> Node {
@@ -101,13 +109,56 @@ impl Rewriter<'_> {
     /// Rewrites a tree so that it defines all its columns.
     fn close(&mut self, node: &mut Node) -> Result<()> {
         let pending = self.node(node)?;
+        self.define(node, pending);
+        Ok(())
+    }
+
+    /// Works like [`Self::close`], but returns the deferred columns of the tree's own scans instead
+    /// of defining them. They are NULL if the tree's columns are.
+    fn close_but_deferred(&mut self, node: &mut Node) -> Result<Vec<ColumnId>> {
+        let mut pending = self.node(node)?;
+        let mut own = None;
+        let is_own = |id: &mut ColumnId| {
+            self.inlined.get(id).filter(|expr| is_deferred(expr)).is_some_and(|expr| {
+                let own = own.get_or_insert_with(|| self.planner.usage_of_node(node).defined);
+                self.planner.usage(expr).free.is_subset(own)
+            })
+        };
+        let deferred = pending.extract_if(.., is_own).collect();
+        self.define(node, pending);
+        Ok(deferred)
+    }
+
+    /// Replaces the deferred columns of a scan by their definitions, and returns them.
+    fn defer(&mut self, schema: &TableSchema, columns: &mut [ColumnId]) -> Vec<ColumnId> {
+        let mut pending = Vec::new();
+        for DeferredColumn { column, function, locator } in &schema.deferred {
+            let read =
+                |at: &usize| Some(Expr::column(*columns.get(*at)?, schema.columns.get(*at)?.ty));
+            let names =
+                [i64::from(schema.oid), *column as i64].map(|it| Expr::constant(it, Type::INT8));
+            let args = names.into_iter().chain(locator.iter().filter_map(read)).collect();
+            let (Some(id), Some(described)) =
+                (columns.get_mut(*column), schema.columns.get(*column))
+            else {
+                continue;
+            };
+            let call = ExprKind::Call { function, args, form: CallForm::Function };
+            self.inlined.insert(*id, Expr::new(call, described.ty));
+            pending.push(std::mem::replace(id, ColumnId(self.column_count)));
+            self.column_count += 1;
+        }
+        pending
+    }
+
+    /// Moves the definitions of the `pending` columns from `inlined` to the top of a tree.
+    fn define(&mut self, node: &mut Node, pending: Vec<ColumnId>) {
         let defined = pending.into_iter().filter_map(|id| self.inlined.remove_entry(&id));
         match (node, defined.collect::<Vec<_>>()) {
             (_, defined) if defined.is_empty() => {}
             (Node::Project { columns, .. }, defined) => columns.extend(defined),
             (node, columns) => *node = Node::Project { input: Box::new(take(node)), columns },
         }
-        Ok(())
     }
 
     /// Rewrites a tree, and returns the columns whose definitions it has moved to `inlined`.
@@ -122,11 +173,16 @@ impl Rewriter<'_> {
                 let sides = [(left, JoinKind::Right), (right, JoinKind::Left)];
                 for (side, padding) in sides {
                     match *kind == padding || *kind == JoinKind::Full {
-                        true => self.close(side)?,
+                        true => pending.extend(self.close_but_deferred(side)?),
                         false => pending.extend(self.node(side)?),
                     }
                 }
             }
+            Node::Scan { table, columns } => pending = self.defer(table.schema(), columns),
+            Node::Sort { input, .. } | Node::Limit { input, .. } => {
+                pending = self.close_but_deferred(input)?
+            }
+            Node::Window(window) => pending = self.close_but_deferred(&mut window.input)?,
             Node::Aggregate(aggregate) => _ = self.node(&mut aggregate.input)?,
             Node::With { .. } => return self.with(node),
             Node::CteScan { cte, columns } => {

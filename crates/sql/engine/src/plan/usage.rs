@@ -2,6 +2,7 @@
 
 use super::{ColumnSet, Planner};
 use crate::bound::{Action, Expr, ExprKind, NewRow, Node};
+use crate::catalog::DeferredColumn;
 use kanjo_sql_types::function::{Function, Volatility};
 
 /// A summary of an expression or operator tree.
@@ -31,6 +32,11 @@ pub(super) fn function_of(expr: &Expr) -> Option<&'static Function> {
         | ExprKind::Quantified { operator: function, .. } => Some(function),
         _ => None,
     }
+}
+
+/// Returns whether an expression fetches a [`DeferredColumn`].
+pub(super) fn is_deferred(expr: &Expr) -> bool {
+    function_of(expr).is_some_and(|function| function.name == DeferredColumn::FUNCTION)
 }
 
 /// Returns the volatility of an expression's own function or cast, if it has one.
@@ -64,7 +70,7 @@ impl Planner<'_> {
     fn add_expr(&self, expr: &Expr, usage: &mut Usage) {
         usage.size += 1;
         if let Some(volatility) = own_volatility(expr) {
-            usage.cost += 1;
+            usage.cost += if is_deferred(expr) { SUBQUERY_COST } else { 1 };
             usage.is_volatile |= volatility == Volatility::Volatile;
         }
         match &expr.kind {

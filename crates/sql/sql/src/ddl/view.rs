@@ -328,6 +328,10 @@ impl Table for PinnedTable {
         self.table.estimate_rows(env)
     }
 
+    fn is_scan_cheaper(&self, env: &dyn Environment) -> bool {
+        self.table.is_scan_cheaper(env)
+    }
+
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
         self.table.scan(request, env)
     }

@@ -4,11 +4,12 @@
 use super::{Feed, FollowError};
 use kanjo_api::SubmitOutcome;
 use kanjo_api::feed::{BATCH_BLOCKS_MAX, FeedTip, Retirement};
-use kanjo_client::Page;
-use kanjo_mvcc::{LogError, LogSource, RetirementBatch};
-use kanjo_types::TransactionId;
+use kanjo_mvcc::{LogError, LogSource, RetirementBatch, SearchBatch};
+use kanjo_types::block::Certificate;
+use kanjo_types::codec::DecodeError;
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::stored::{Block, Location, RetiredRow};
+use kanjo_types::stored::{Block, IndexedBlock, Location, RetiredRow, decode_block, decode_head};
+use kanjo_types::{ChainId, TransactionId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,18 @@ impl From<FollowError> for LogError {
 
 fn missing(height: u64) -> LogError {
     LogError::Unavailable(format!("it does not have block {height} yet"))
+}
+
+/// Decodes the transactions at some positions of a block. Skipping the others is much cheaper than
+/// hashing them, unless they are few.
+fn excerpt(bytes: Vec<u8>, positions: &[u32], chain: ChainId) -> Result<Block, DecodeError> {
+    if 2 * positions.len() > decode_head(&bytes)?.0.transactions as usize {
+        return decode_block(&bytes, chain);
+    }
+    let block = IndexedBlock::new(bytes)?;
+    let entries = positions.iter().map(|at| block.entry(*at)).collect::<Result<_, _>>()?;
+    let (header, certificate) = (block.header, Certificate::no_votes());
+    Ok(Block { header, certificate, entries, genesis_rows: Vec::new() })
 }
 
 impl RemoteLog {
@@ -71,11 +84,41 @@ impl LogSource for RemoteLog {
         Ok(blocks.into_iter().map(Arc::new).collect())
     }
 
-    fn time_ms(&self, height: u64) -> Result<u64, LogError> {
-        let page = Page { before: Some(height + 1), limit: Some(1) };
-        let page = self.0.client.blocks(page).map_err(FollowError::Node)?;
-        let block = page.blocks.iter().find(|block| block.height == height);
-        block.map(|block| block.time_ms).ok_or_else(|| missing(height))
+    fn excerpts(&self, wanted: &[(u64, Vec<u32>)]) -> Result<Vec<Arc<Block>>, LogError> {
+        let heights: Vec<u64> = wanted.iter().take(BATCH_BLOCKS_MAX).map(|it| it.0).collect();
+        let batch = self.0.client.feed_blocks_at(&heights).map_err(FollowError::Node)?;
+        self.0.check_chain(batch.chain)?;
+        if let (Some(height), None) = (heights.first(), batch.blocks.first()) {
+            return Err(missing(*height));
+        }
+        let decode = |(bytes, &(height, ref positions)): (Vec<u8>, &(u64, Vec<u32>))| match excerpt(
+            bytes,
+            positions,
+            batch.chain,
+        ) {
+            Ok(block) if block.header.height == height => Ok(Arc::new(block)),
+            Ok(_) => Err(FollowError::Diverged(height)),
+            Err(source) => Err(FollowError::InvalidBlock { height, source: Arc::new(source) }),
+        };
+        Ok(batch.blocks.into_iter().zip(wanted).map(decode).collect::<Result<_, _>>()?)
+    }
+
+    fn search(
+        &self,
+        terms: &[u64],
+        heights: (u64, u64),
+        is_descending: bool,
+    ) -> Result<SearchBatch, LogError> {
+        let page = self.0.client.feed_search(terms, heights, is_descending);
+        let page = page.map_err(FollowError::Node)?;
+        self.0.check_chain(page.chain)?;
+        Ok(SearchBatch { heights: page.heights, locations: page.locations })
+    }
+
+    fn first_height_from(&self, time_ms: u64) -> Result<(u64, bool), LogError> {
+        let found = self.0.client.feed_height(time_ms).map_err(FollowError::Node)?;
+        self.0.check_chain(found.chain)?;
+        Ok((found.height, found.is_exact))
     }
 
     fn find(&self, id: TransactionId) -> Result<Option<Location>, LogError> {

@@ -60,7 +60,7 @@ impl Table for AccessTable {
     }
 
     fn estimate_rows(&self, _: &dyn Environment) -> u64 {
-        super::read_log::LOGGED_ROWS
+        super::log_scan::LOGGED_ROWS
     }
 
     /// Checks the session's own user, so that not even an operator's view shows the log to others.

@@ -28,6 +28,11 @@ impl Default for BatchSize {
 }
 
 impl BatchSize {
+    /// Starts with one item, because a block can hold thousands of rows.
+    pub(crate) fn of_blocks() -> Self {
+        Self(1)
+    }
+
     pub(crate) fn next(&mut self) -> usize {
         let next = (2 * self.0).min(BATCH_ROWS_MAX);
         std::mem::replace(&mut self.0, next)

@@ -37,6 +37,5 @@ pub(super) fn table() -> LogTable {
         optional("topic3", Kind::Text, topic::<3>),
         column("data", Kind::Text, |cell| Ok(prefixed(&log(cell)?.data))),
     ];
-    let (granularity, id) = (Granularity::EvmLog, Some("transaction_id"));
-    LogTable { name: "evm_logs", granularity, id, columns }
+    LogTable { name: "evm_logs", granularity: Granularity::EvmLog, columns }
 }

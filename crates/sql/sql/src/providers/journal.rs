@@ -1,35 +1,24 @@
 //! The table `kanjo.journal`: the debit and the credit of every posting in the block log.
-//!
-//! A scan by height reads those blocks, and one by transaction asks the node's index. A scan by
-//! wallet follows the versions of the wallet's states back, so it reads only blocks that changed
-//! them.
 
-use super::cursor::{KeyScan, batched};
-use super::keys::{self, Range};
+use super::cursor::batched;
+use super::log_index::{PaymentFilter, as_log};
+use super::log_scan::{self, LogScan};
 use super::names::LEDGER_SCHEMA;
 use super::payments::{LogHistory, ScheduleOrigins, stored};
-use super::read_log::{BlockScan, LOGGED_ROWS, find, heights};
 use super::read_rows::{ZoneCache, token_unit};
-use super::rows::{TokenCache, WALLET_AND_TOKEN};
+use super::rows::TokenCache;
 use super::scope::{Scope, scope_of};
-use super::values::{Kind, Value, check_read_only, index, read_columns, table_schema};
+use super::values::{Kind, Value, check_read_only, read_columns, table_schema};
 use crate::error::{Result, SqlError, code};
-use crate::temporal::{ChainWalker, PendingVersion, rows_of};
 use jiff::tz::TimeZone;
 use kanjo_api::journal::{OperationLabel, booked_after, is_booked};
 use kanjo_api::payments::{StoredTransaction, posting_labels};
-use kanjo_sql_engine::catalog::{self, Cursor, Index, Privilege, ScanRequest, TableSchema};
+use kanjo_sql_engine::catalog::{self, Cursor, Privilege, ScanRequest, TableSchema};
 use kanjo_sql_types::Environment;
-use kanjo_types::TransactionId;
 use kanjo_types::journal::{JournalLine, block_lines, entry_lines};
-use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Block;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
-
-/// The positions of the first two indexes. Those on the wallet follow.
-const BY_HEIGHT: usize = 0;
-const BY_TRANSACTION: usize = 1;
 
 /// The data from which the columns of one row are computed.
 struct Cell<'a> {
@@ -114,16 +103,10 @@ const LABEL_COLUMNS: usize = 4;
 
 static SCHEMA: LazyLock<TableSchema> = LazyLock::new(|| {
     let columns = COLUMNS.iter().map(|(name, kind, nullable, _)| kind.column(name, *nullable));
-    let mut schema = table_schema(LEDGER_SCHEMA, "journal", columns.collect());
-    let exact =
-        |suffix, columns: &[&str]| Index { has_ranges: false, ..index(&schema, suffix, columns) };
-    schema.indexes = vec![
-        Index { is_ordered: true, ..index(&schema, "height_idx", &["height"]) },
-        exact("id_idx", &["transaction_id"]),
-        exact("wallet_idx", &["wallet"]),
-        exact("wallet_token_idx", &["wallet", "token"]),
-    ];
-    schema
+    as_log(
+        table_schema(LEDGER_SCHEMA, "journal", columns.collect()),
+        &["height", "position", "posting"],
+    )
 });
 
 /// The journal, up to the snapshot's height or an earlier one.
@@ -131,73 +114,11 @@ pub(super) struct JournalTable {
     pub as_of: Option<u64>,
 }
 
-/// The source of a scan's lines.
-enum Source {
-    Blocks(BlockScan),
-    Transactions(VecDeque<TransactionId>),
-    Wallets(ChainWalker),
-}
-
-/// Lines of one block.
-type Batch = (Arc<Block>, Vec<JournalLine>);
-
 /// Returns the lines of the transaction at `position`, or else those of the whole block.
 fn lines(block: &Block, position: Option<usize>) -> Result<Vec<JournalLine>> {
     let entry = position.and_then(|position| block.entries.get(position));
     let lines = entry.map_or_else(|| block_lines(block), entry_lines);
     lines.map_err(|error| SqlError::new(code::IO, error.to_string()))
-}
-
-impl Source {
-    /// Starts at the current versions of the wallet states in `ranges`.
-    fn wallets(ranges: Vec<Range>, scope: &Scope, env: &dyn Environment) -> Result<Self> {
-        let mut states = KeyScan::new(Table::WalletStates, ranges, false, env);
-        let mut walker = ChainWalker::new(Table::WalletStates);
-        while let Some(rows) = states.next_rows(scope, None, env)? {
-            env.check_interrupt()?;
-            for (key, version) in rows {
-                walker.add(version.at(), PendingVersion { key, hash: version.hash, number: 0 });
-            }
-        }
-        Ok(Self::Wallets(walker))
-    }
-
-    fn next(&mut self, scope: &Scope, newest: u64, env: &dyn Environment) -> Result<Option<Batch>> {
-        match self {
-            Self::Blocks(blocks) => blocks
-                .next(scope, env)?
-                .map(|block| Ok((Arc::clone(&block), lines(&block, None)?)))
-                .transpose(),
-            Self::Transactions(ids) => {
-                while let Some(id) = ids.pop_front() {
-                    env.check_interrupt()?;
-                    if let Some((block, positions)) = find(scope, id, newest, env)? {
-                        return lines(&block, Some(positions.start))
-                            .map(|lines| Some((block, lines)));
-                    }
-                }
-                Ok(None)
-            }
-            Self::Wallets(walker) => {
-                let Some(found) = walker.next(&scope.storage.past, env)? else { return Ok(None) };
-                let (rows, mut keys) = (rows_of(&found.block, found.at.position), BTreeSet::new());
-                for (version, row) in
-                    found.versions.iter().filter_map(|(it, at)| Some((*it, rows.get(*at)?)))
-                {
-                    keys.insert(version.key);
-                    walker.add_previous(version, row);
-                }
-                let mut lines = lines(&found.block, Some(found.at.position as usize))?;
-                let key = |line: &JournalLine| {
-                    Some(RowKey::wallet_state(line.account().wallet()?, line.posting.token))
-                };
-                lines.retain(|line| {
-                    line.height <= newest && key(line).is_some_and(|key| keys.contains(&key))
-                });
-                Ok(Some((found.block, lines)))
-            }
-        }
-    }
 }
 
 /// Converts lines to rows, with the symbols and decimals that it has seen, and the latest
@@ -257,28 +178,18 @@ impl catalog::Table for JournalTable {
         check_read_only(&SCHEMA, privilege)
     }
 
-    fn estimate_rows(&self, _: &dyn Environment) -> u64 {
-        LOGGED_ROWS
+    fn estimate_rows(&self, env: &dyn Environment) -> u64 {
+        log_scan::estimate_rows(env)
+    }
+
+    fn is_scan_cheaper(&self, env: &dyn Environment) -> bool {
+        log_scan::is_scan_cheaper(env)
     }
 
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
         let scope = Arc::clone(scope_of(env)?);
-        let newest = self.as_of.unwrap_or_else(|| scope.snapshot.height());
-        let mut source = match &request.index {
-            None => Source::Blocks(BlockScan::new(heights(None, newest), false)),
-            Some(scan) if scan.index == BY_HEIGHT => Source::Blocks(BlockScan::new(
-                heights(Some(&scan.ranges), newest),
-                scan.is_reversed,
-            )),
-            Some(scan) if scan.index == BY_TRANSACTION => Source::Transactions(
-                scan.ranges.iter().filter_map(|it| keys::id(it.prefix.first()?)).collect(),
-            ),
-            Some(scan) => {
-                let ranges =
-                    scan.ranges.iter().filter_map(|range| keys::range(WALLET_AND_TOKEN, range));
-                Source::wallets(keys::merged(ranges), &scope, env)?
-            }
-        };
+        let mut blocks = LogScan::new((&SCHEMA, request.index.as_ref()), self.as_of, &scope, env)?;
+        let filter = PaymentFilter::new(&SCHEMA, request.index.as_ref());
         let (is_read, tokens) = (request.columns.to_vec(), BTreeMap::new());
         let mut reader = RowReader {
             scope: Arc::clone(&scope),
@@ -288,12 +199,16 @@ impl catalog::Table for JournalTable {
             origins: ScheduleOrigins::new(),
             transaction: None,
         };
-        let with_block = |(block, lines): Batch| lines.into_iter().zip(std::iter::repeat(block));
-        Ok(batched(
-            move |env| Ok(source.next(&scope, newest, env)?.map(with_block)),
-            move |(line, block): (JournalLine, Arc<Block>), env| {
-                reader.row(&block, &line, env).map(Some)
-            },
-        ))
+        let fill = move |env: &dyn Environment| {
+            let Some(block) = blocks.next(&scope, env)? else { return Ok(None) };
+            let mut lines = lines(&block, None)?;
+            lines.retain(|JournalLine { posting: it, .. }| {
+                filter.admits(it.from.party(), it.to.party(), &it.reference)
+            });
+            Ok(Some(blocks.in_order(lines).into_iter().zip(std::iter::repeat(block))))
+        };
+        Ok(batched(fill, move |(line, block): (JournalLine, Arc<Block>), env| {
+            reader.row(&block, &line, env).map(Some)
+        }))
     }
 }

@@ -46,8 +46,6 @@ pub(crate) struct LogColumn {
 pub(crate) struct LogTable {
     pub name: &'static str,
     pub granularity: Granularity,
-    /// The transaction id column, if any. Filters on it use the index.
-    pub id: Option<&'static str>,
     pub columns: Vec<LogColumn>,
 }
 
@@ -99,10 +97,10 @@ impl LogCell<'_> {
 pub(crate) struct Movement<'a> {
     kind: &'static str,
     token: TokenId,
-    from: Option<WalletId>,
-    to: Option<WalletId>,
+    pub from: Option<WalletId>,
+    pub to: Option<WalletId>,
     amount: Amount,
-    reference: &'a str,
+    pub reference: &'a str,
 }
 
 /// Returns the movement of an issue, redeem or transfer operation.
@@ -202,7 +200,7 @@ fn blocks() -> LogTable {
         column("supply", Kind::Text, |cell| Ok(Value::json(&cell.block.header.supply))),
         column("sub_blocks", Kind::Text, |cell| Ok(Value::json(&cell.block.header.sub_blocks))),
     ];
-    LogTable { name: "blocks", granularity: Granularity::Block, id: None, columns }
+    LogTable { name: "blocks", granularity: Granularity::Block, columns }
 }
 
 fn certificates() -> LogTable {
@@ -215,7 +213,7 @@ fn certificates() -> LogTable {
             Ok(Value::Text(hex::encode(cell.vote()?.signature)))
         }),
     ];
-    LogTable { name: "certificates", granularity: Granularity::Vote, id: None, columns }
+    LogTable { name: "certificates", granularity: Granularity::Vote, columns }
 }
 
 fn transactions() -> LogTable {
@@ -244,12 +242,7 @@ fn transactions() -> LogTable {
             Ok(Value::option(cell.signed()?.body.idempotency_key.as_ref(), Value::text))
         }),
     ];
-    LogTable {
-        name: "transactions",
-        granularity: Granularity::Transaction,
-        id: Some("id"),
-        columns,
-    }
+    LogTable { name: "transactions", granularity: Granularity::Transaction, columns }
 }
 
 fn transfers() -> LogTable {
@@ -271,12 +264,7 @@ fn transfers() -> LogTable {
         column("reference", Kind::Text, |cell| Ok(Value::text(cell.movement()?.reference))),
         result(),
     ];
-    LogTable {
-        name: "transfers",
-        granularity: Granularity::Movement,
-        id: Some("transaction_id"),
-        columns,
-    }
+    LogTable { name: "transfers", granularity: Granularity::Movement, columns }
 }
 
 fn receipts() -> LogTable {
@@ -291,10 +279,5 @@ fn receipts() -> LogTable {
         column("rows", Kind::Bigint, |cell| Ok(Value::Bigint(cell.entry()?.rows.len() as u64))),
         column("row_hashes", Kind::Text, |cell| cell.row_hashes()),
     ];
-    LogTable {
-        name: "receipts",
-        granularity: Granularity::Transaction,
-        id: Some("transaction_id"),
-        columns,
-    }
+    LogTable { name: "receipts", granularity: Granularity::Transaction, columns }
 }

@@ -9,6 +9,8 @@ pub(crate) mod cursor;
 mod evm_logs;
 mod journal;
 pub(crate) mod keys;
+mod log_index;
+pub(crate) mod log_scan;
 mod logs;
 pub(crate) mod names;
 mod orders;

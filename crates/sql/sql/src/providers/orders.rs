@@ -47,6 +47,5 @@ pub(super) fn table() -> LogTable {
         column("reference", Kind::Text, |cell| Ok(Value::Text(order(cell)?.reference))),
         column("goods", Kind::Text, |cell| Ok(Value::json(&order(cell)?.goods))),
     ];
-    let (granularity, id) = (Granularity::Order, Some("transaction_id"));
-    LogTable { name: "zone_orders", granularity, id, columns }
+    LogTable { name: "zone_orders", granularity: Granularity::Order, columns }
 }

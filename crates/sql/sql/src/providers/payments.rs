@@ -2,13 +2,13 @@
 //! present status. It is not called `payments`, because many applications have such a table.
 
 use super::cursor::{KeyScan, batched};
-use super::keys;
+use super::log_index::{PaymentFilter, as_log};
+use super::log_scan::{self, LogScan};
 use super::names::LEDGER_SCHEMA;
-use super::read_log::{BlockScan, LOGGED_ROWS, find, heights};
 use super::read_rows::{ZoneCache, token_unit};
 use super::rows::TokenCache;
 use super::scope::{Scope, SnapshotRows, scope_of};
-use super::values::{Kind, Value, check_read_only, index, read_columns, table_schema};
+use super::values::{Kind, Value, check_read_only, read_columns, table_schema};
 use crate::error::{Result, SqlError, code};
 use jiff::tz::TimeZone;
 use kanjo_api::journal::OperationLabel;
@@ -17,25 +17,23 @@ use kanjo_api::payments::{
 };
 use kanjo_auth::policy::Rows as _;
 use kanjo_mvcc::Content;
-use kanjo_sql_engine::catalog::{self, Cursor, Index, Privilege, ScanRequest, TableSchema};
+use kanjo_sql_engine::catalog::{self, Cursor, Privilege, ScanRequest, TableSchema};
 use kanjo_sql_types::Environment;
 use kanjo_types::journal::Posting;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::{Block, Location};
-use kanjo_types::{Date, Operation, PaymentId, ScheduleId, TransactionBody, TransactionId};
-use std::collections::{BTreeMap, VecDeque};
+use kanjo_types::{Date, Operation, PaymentId, ScheduleId, TransactionBody};
+use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-/// The position of the index on `height`. That on the transaction id follows it.
-const BY_HEIGHT: usize = 0;
-
-/// Decodes the transaction at a position of a block.
+/// Decodes the transaction at a position of a block, which may be an excerpt.
 pub(super) fn stored(block: &Block, position: usize) -> Result<Arc<StoredTransaction>> {
     let damaged = || {
         let height = block.header.height;
         SqlError::new(code::IO, format!("cannot decode transaction {position} of block {height}"))
     };
-    let entry = block.entries.get(position).ok_or_else(damaged)?;
+    let at = block.entries.binary_search_by_key(&position, |entry| entry.record.position as usize);
+    let entry = at.ok().and_then(|at| block.entries.get(at)).ok_or_else(damaged)?;
     StoredTransaction::new(entry.clone()).map(Arc::new).map_err(|_| damaged())
 }
 
@@ -172,12 +170,10 @@ const LABEL_COLUMNS: usize = 4;
 
 static SCHEMA: LazyLock<TableSchema> = LazyLock::new(|| {
     let columns = COLUMNS.iter().map(|(name, kind, nullable, _)| kind.column(name, *nullable));
-    let mut schema = table_schema(LEDGER_SCHEMA, "payment_statuses", columns.collect());
-    schema.indexes = vec![
-        Index { is_ordered: true, ..index(&schema, "height_idx", &["height"]) },
-        Index { has_ranges: false, ..index(&schema, "id_idx", &["transaction_id"]) },
-    ];
-    schema
+    as_log(
+        table_schema(LEDGER_SCHEMA, "payment_statuses", columns.collect()),
+        &["height", "position"],
+    )
 });
 
 /// The payments and their statuses, at the snapshot's height or an earlier one.
@@ -255,21 +251,18 @@ impl catalog::Table for PaymentTable {
         check_read_only(&SCHEMA, privilege)
     }
 
-    fn estimate_rows(&self, _: &dyn Environment) -> u64 {
-        LOGGED_ROWS
+    fn estimate_rows(&self, env: &dyn Environment) -> u64 {
+        log_scan::estimate_rows(env)
+    }
+
+    fn is_scan_cheaper(&self, env: &dyn Environment) -> bool {
+        log_scan::is_scan_cheaper(env)
     }
 
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
         let (scope, as_of) = (Arc::clone(scope_of(env)?), self.as_of);
-        let newest = as_of.unwrap_or_else(|| scope.snapshot.height());
-        let by_id = request.index.as_ref().filter(|scan| scan.index != BY_HEIGHT);
-        let mut ids: Option<VecDeque<TransactionId>> = by_id
-            .map(|scan| scan.ranges.iter().filter_map(|it| keys::id(it.prefix.first()?)).collect());
-        let by_height = request.index.as_ref().filter(|scan| scan.index == BY_HEIGHT);
-        let mut blocks = BlockScan::new(
-            heights(by_height.map(|scan| scan.ranges.as_slice()), newest),
-            by_height.is_some_and(|scan| scan.is_reversed),
-        );
+        let mut blocks = LogScan::new((&SCHEMA, request.index.as_ref()), as_of, &scope, env)?;
+        let filter = PaymentFilter::new(&SCHEMA, request.index.as_ref());
         let (is_read, tokens) = (request.columns.to_vec(), TokenCache::new());
         let mut reader = RowReader {
             scope: Arc::clone(&scope),
@@ -280,22 +273,16 @@ impl catalog::Table for PaymentTable {
             origins: ScheduleOrigins::new(),
         };
         let fill = move |env: &dyn Environment| {
-            let selection = match ids.as_mut().map(VecDeque::pop_front) {
-                Some(Some(id)) => find(&scope, id, newest, env)?,
-                Some(None) => return Ok(None),
-                None => match blocks.next(&scope, env)? {
-                    Some(block) => Some((Arc::clone(&block), 0..block.entries.len())),
-                    None => return Ok(None),
-                },
-            };
+            let Some(block) = blocks.next(&scope, env)? else { return Ok(None) };
             let mut payments = Vec::new();
-            if let Some((block, positions)) = selection {
-                for position in positions {
-                    let it = stored(&block, position)?;
-                    payments.extend(it.payments().map(|(number, _)| (Arc::clone(&it), number)));
-                }
+            for entry in &block.entries {
+                let transaction = stored(&block, entry.record.position as usize)?;
+                let all = transaction.payments();
+                let needed = all
+                    .filter(|(_, it)| filter.admits(it.from.party(), it.to.party(), &it.reference));
+                payments.extend(needed.map(|(number, _)| (Arc::clone(&transaction), number)));
             }
-            Ok(Some(payments))
+            Ok(Some(blocks.in_order(payments)))
         };
         Ok(batched(fill, move |(it, number): (Arc<StoredTransaction>, u32), env| {
             reader.row(&it, number, env)

@@ -12,13 +12,15 @@ use crate::temporal::rows_of;
 use jiff::tz::TimeZone;
 use kanjo_mvcc::{Content, Version};
 use kanjo_sql_engine::catalog::{
-    self, Cursor, Index, KeyRange, Privilege, Row, ScanRequest, TableSchema,
+    self, Cursor, DeferredColumn, Index, KeyRange, Privilege, Row, ScanRequest, TableSchema,
 };
-use kanjo_sql_types::Environment;
-use kanjo_types::TokenId;
+use kanjo_sql_types::function::{Call, Function};
+use kanjo_sql_types::{Datum, Environment, Type};
 use kanjo_types::books::BooksRecord;
+use kanjo_types::label::LabelKind;
 use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
-use kanjo_types::stored::{Block, Row as Stored};
+use kanjo_types::stored::{Block, Location, Row as Stored};
+use kanjo_types::{Hash, TokenId, UserId, WalletId};
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::{Arc, LazyLock};
 
@@ -36,7 +38,69 @@ fn describe(table: RowTable) -> (RowTable, TableSchema) {
         let key = index(&schema, if is_unique { "pkey" } else { "key" }, &key);
         schema.indexes.push(Index { is_primary: is_unique, is_unique, ..key });
     }
+    if table.table == Table::ExternalIds {
+        schema.indexes.push(Index { has_ranges: false, ..index(&schema, "key", &["external_id"]) });
+    }
+    let locator = index(&schema, "", &["height", "position", "record_hash"]).columns;
+    let in_log = table.columns.iter().enumerate().filter(|(_, it)| it.needs == Dependency::Log);
+    let defer = |(column, _)| DeferredColumn { column, function: &FETCH, locator: locator.clone() };
+    schema.deferred = in_log.map(defer).collect();
     (table, schema)
+}
+
+/// The function that reads a column from the block log. Its result has the column's type.
+static FETCH: LazyLock<Function> = LazyLock::new(|| {
+    let params = [Type::INT8, Type::INT8, Type::INT8, Type::INT8, Type::TEXT];
+    Function::scalar(DeferredColumn::FUNCTION, &params, Type::UNKNOWN, fetch).stable()
+});
+
+fn fetch(call: &Call<'_>) -> Result<Datum> {
+    let (oid, column) = (call.int(0)?, call.int(1)? as usize);
+    let at = Location { height: call.int(2)? as u64, position: call.int(3)? as u32 };
+    let (block, index) = logged_row(scope_of(call.env)?, at, keys::id(call.arg(4)?), call.env)?;
+    let get = || {
+        let (table, _) = DEFINITIONS.iter().find(|(_, schema)| i64::from(schema.oid) == oid)?;
+        let row = rows_of(&block, at.position).get(index)?;
+        let (key, version) =
+            (row.record.table_and_key()?.1, Version::from_record(&row.record, row.hash, at)?);
+        let cell =
+            Cell { key: &key, version: &version, stored: Some(row), tokens: &TokenCache::new() };
+        Some((table.columns.get(column)?.get)(&cell))
+    };
+    get().ok_or_else(|| SqlError::internal("no such deferred column"))??.into_datum()
+}
+
+/// Returns the block that wrote the version with this hash, and the version's index in its
+/// transaction.
+fn logged_row(
+    scope: &Scope,
+    at: Location,
+    hash: Option<Hash>,
+    env: &dyn Environment,
+) -> Result<(Arc<Block>, usize)> {
+    let last = scope.log_use.last_row.lock().take().filter(|it| it.0.header.height == at.height);
+    let (block, last) = match last {
+        Some(last) => last,
+        None => (scope.storage.past.block(at.height, env)?, 0),
+    };
+    let rows = rows_of(&block, at.position);
+    let is_it = |index: &usize| rows.get(*index).is_some_and(|row| Some(row.hash) == hash);
+    let Some(index) = std::iter::once(last).chain(0..rows.len()).find(is_it) else {
+        let message = format!("block {} is missing a row that it should contain", at.height);
+        return Err(SqlError::new(code::IO, message));
+    };
+    Ok(scope.log_use.last_row.lock().insert((block, index)).clone())
+}
+
+/// Returns the row keys of the external ids in a range: those of one id in all namespaces are
+/// adjacent, for each kind of subject.
+fn external_id_ranges(range: &KeyRange) -> Vec<Range> {
+    let Some(Datum::Text(id)) = range.prefix.first() else {
+        return vec![(RowKey::MIN, RowKey::MAX)];
+    };
+    let key = |kind, byte| RowKey::external_id(kind, id, UserId([byte; 16]));
+    let kinds = [LabelKind::User, LabelKind::Wallet, LabelKind::Payment];
+    kinds.map(|kind| (key(kind, 0), key(kind, u8::MAX))).into()
 }
 
 impl RowTable {
@@ -50,6 +114,9 @@ impl RowTable {
     /// Returns the row keys that contain the given ranges of the key columns, or all of them.
     pub(crate) fn key_ranges(&self, ranges: Option<&[KeyRange]>) -> Vec<Range> {
         match ranges {
+            Some(ranges) if self.table == Table::ExternalIds => {
+                keys::merged(ranges.iter().flat_map(external_id_ranges))
+            }
             Some(ranges) => {
                 keys::merged(ranges.iter().filter_map(|range| keys::range(self.key, range)))
             }
@@ -111,8 +178,6 @@ pub(crate) struct StateReader {
     needs_log: bool,
     /// `None` if no column that is read needs the row's token.
     tokens: Option<TokenCache>,
-    /// The last block read, which often holds the next row too.
-    block: Option<Arc<Block>>,
 }
 
 impl StateReader {
@@ -133,14 +198,7 @@ impl StateReader {
         if let Some(verifier) = Verifier::of(env).filter(|_| tokens.is_some()) {
             verifier.record(Table::Tokens, &[(RowKey::MIN, RowKey::MAX)]);
         }
-        Self {
-            table,
-            is_read: is_read.to_vec(),
-            scope,
-            needs_log: needs(Dependency::Log),
-            tokens,
-            block: None,
-        }
+        Self { table, is_read: is_read.to_vec(), scope, needs_log: needs(Dependency::Log), tokens }
     }
 
     /// Converts a version. `logged` is the same version from the log, if the caller has it.
@@ -151,25 +209,16 @@ impl StateReader {
         logged: Option<&Stored>,
         env: &dyn Environment,
     ) -> Result<Row> {
-        let (at, needs_log) = (version.at(), self.needs_log && logged.is_none());
-        if needs_log && self.block.as_ref().is_none_or(|block| block.header.height != at.height) {
-            self.block = Some(self.scope.storage.past.block(at.height, env)?);
-        }
         if let Some(tokens) = &mut self.tokens {
             token_unit(tokens, &self.scope, token_of(key))?;
         }
-        let mut stored = logged;
-        if let Some(block) = self.block.as_ref().filter(|_| needs_log) {
-            let mut rows = rows_of(block, at.position).iter();
-            let found = rows.find(|row| rows::is_version(row, self.table.table, key, version.hash));
-            let missing = || {
-                SqlError::new(
-                    code::IO,
-                    format!("block {} is missing a row that it should contain", at.height),
-                )
-            };
-            stored = Some(found.ok_or_else(missing)?);
-        }
+        let at = version.at();
+        let fetched = (self.needs_log && logged.is_none())
+            .then(|| logged_row(&self.scope, at, Some(version.hash), env))
+            .transpose()?;
+        let fetched =
+            fetched.as_ref().and_then(|(block, index)| rows_of(block, at.position).get(*index));
+        let stored = logged.or(fetched);
         let no_tokens = TokenCache::new();
         let cell =
             Cell { key, version, stored, tokens: self.tokens.as_ref().unwrap_or(&no_tokens) };

@@ -923,8 +923,3 @@ fn revocations() -> RowTable {
         columns: with_links(columns, false),
     }
 }
-
-/// Returns whether a row from the block log is the given version.
-pub(crate) fn is_version(stored: &Stored, table: Table, key: &RowKey, hash: Hash) -> bool {
-    stored.hash == hash && stored.record.table_and_key() == Some((table, *key))
-}

@@ -1,5 +1,6 @@
 //! The data that a statement reads, and the record of what it has read.
 
+use super::log_scan::LogUse;
 use crate::error::{SqlError, code};
 use crate::proofs::Verifier;
 use crate::query::StatementContext;
@@ -70,6 +71,8 @@ pub(crate) struct Scope {
     pub used: Arc<Mutex<BTreeMap<RelationId, usize>>>,
     /// The effect of the payments in `writes`, once a scan has needed it.
     pub dry_run: Arc<OnceLock<DryRun>>,
+    /// What the statement has read of the block log.
+    pub log_use: Arc<LogUse>,
 }
 
 /// Returns the scope of the statement that runs in `env`.
@@ -111,6 +114,7 @@ impl Scope {
             includes_retired: true,
             used: Arc::default(),
             dry_run: Arc::default(),
+            log_use: Arc::default(),
         }
     }
 

@@ -6,11 +6,11 @@
 //! with later value dates, all of which are in the blocks after that date.
 
 use super::cursor::{KeyScan, batched};
+use super::log_scan::{BlockScan, first_height_from};
 use super::names::LEDGER_SCHEMA;
-use super::read_log::BlockScan;
 use super::read_rows::{ZoneCache, books_of, token_unit};
 use super::rows::{TokenCache, token_of};
-use super::scope::{Scope, SnapshotRows, ask_node, scope_of};
+use super::scope::{Scope, SnapshotRows, scope_of};
 use super::values::{Kind, Value, check_read_only, ledger_date, read_columns, table_schema};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::temporal::rows_of;
@@ -26,7 +26,7 @@ use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, Date, SignedAmount, TokenId, WalletId};
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 /// Number of lines beyond which further categories share one. Users choose categories, so there is
 /// no other bound on them.
@@ -107,20 +107,9 @@ struct TrialScan<'a> {
 impl TrialScan<'_> {
     /// Returns the first height up to `height + 1` whose block has at least this time.
     fn first_height_from(&self, time_ms: u64) -> Result<u64> {
-        // Galloping back from the newest block reads none that is much older, and may be pruned.
-        let (mut low, mut high, mut step) = (0, self.height + 1, 1);
-        while low < high {
-            let (middle, log) = (
-                low.midpoint(high).max(high.saturating_sub(step)),
-                Arc::clone(&self.scope.storage.log),
-            );
-            if ask_node(self.env, move || log.time_ms(middle))?.sql()? >= time_ms {
-                (high, step) = (middle, step.saturating_mul(2));
-            } else {
-                low = middle + 1;
-            }
-        }
-        Ok(low)
+        // If pruned blocks may have it, reading them fails.
+        let (height, is_exact) = first_height_from(self.scope, time_ms, self.env)?;
+        Ok((height - u64::from(!is_exact)).min(self.height + 1))
     }
 
     /// Sums the entries whose value dates are after `date`.

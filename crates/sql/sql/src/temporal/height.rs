@@ -1,11 +1,10 @@
 //! Resolves the argument of AS OF, a block number or a timestamp, to a block height.
 
-use crate::error::{Result, SqlError, SqlResultExt as _, code};
+use crate::error::{Result, SqlError, code};
 use crate::providers::Scope;
-use crate::providers::scope::ask_node;
+use crate::providers::log_scan::first_height_from;
 use crate::query::StatementContext;
 use kanjo_sql_types::{Datum, Environment, Type, io};
-use std::sync::Arc;
 
 /// Resolves the text of the setting `kanjo.as_of`.
 pub(crate) fn resolve_setting(context: &StatementContext, text: &str) -> Result<u64> {
@@ -37,28 +36,20 @@ pub(crate) fn resolve_height(scope: &Scope, point: &Datum, env: &dyn Environment
     }
 }
 
-/// Binary-searches for the newest block that is not later than `time_us`. Block times never
-/// decrease.
+/// Returns the newest block that is not later than `time_us`.
 fn height_at_time(scope: &Scope, time_us: i64, env: &dyn Environment) -> Result<u64> {
-    let is_later = |height| -> Result<bool> {
-        let log = Arc::clone(&scope.storage.log);
-        Ok(i128::from(ask_node(env, move || log.time_ms(height))?.sql()?) * 1_000
-            > i128::from(time_us))
-    };
-    if is_later(0)? {
-        let message = "the timestamp is before the ledger's genesis";
-        return Err(SqlError::new(code::BAD_VALUE, message)
-            .hint("to see the time of the genesis, run SELECT time FROM blocks WHERE height = 0"));
-    }
-    // Invariant: block `low` is not later; block `high` is later or does not exist yet.
-    let (mut low, mut high) = (0, scope.snapshot.height().saturating_add(1));
-    while high - low > 1 {
-        let middle = low + (high - low) / 2;
-        if is_later(middle)? {
-            high = middle;
-        } else {
-            low = middle;
+    let later_ms = u64::try_from(time_us).map_or(0, |time_us| time_us / 1_000 + 1);
+    match first_height_from(scope, later_ms, env)? {
+        (0, _) => {
+            Err(SqlError::new(code::BAD_VALUE, "the timestamp is before the ledger's genesis")
+                .hint(
+                    "to see the time of the genesis, run SELECT time FROM blocks WHERE height = 0",
+                ))
         }
+        (later, true) => Ok(scope.snapshot.height().min(later - 1)),
+        (later, false) => Err(SqlError::new(
+            code::IO,
+            format!("the timestamp is before block {later}, and earlier blocks were pruned"),
+        )),
     }
-    Ok(low)
 }

@@ -11,7 +11,7 @@ use crate::error::{Result, SqlError, SqlResultExt as _};
 use crate::pg_catalog::oid;
 use crate::providers::cursor::batched;
 use crate::providers::keys::Range;
-use crate::providers::read_log::{BlockScan, LOGGED_ROWS, heights};
+use crate::providers::log_scan::{BlockScan, LOGGED_ROWS, heights};
 use crate::providers::read_rows::{StateReader, StateTable};
 use crate::providers::relation::{key_ranges, read_values};
 use crate::providers::scope::{Scope, scope_of};
@@ -55,7 +55,9 @@ impl HistoryTable {
     pub(crate) fn of_state(table: StateTable, as_of: Option<u64>) -> Self {
         let key =
             table.schema.indexes.first().map(|index| index.columns.clone()).unwrap_or_default();
-        Self::new(Base::State(table), TableSchema { row_key: key, ..table.schema.clone() }, as_of)
+        // Its scans read the blocks anyway.
+        let schema = TableSchema { row_key: key, deferred: Vec::new(), ..table.schema.clone() };
+        Self::new(Base::State(table), schema, as_of)
     }
 
     /// Creates the history of a user table. An added column gets the prefix `kanjo_` if the table

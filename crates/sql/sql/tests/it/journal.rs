@@ -21,19 +21,19 @@ use kanjo_types::{
 use serde_json::json;
 use tokio_postgres::Client as Postgres;
 
-const GBP: TokenId = TokenId(3);
-const ALICE: usize = 0;
-const BOB: usize = 1;
-const CAROL: usize = 2;
+pub const GBP: TokenId = TokenId(3);
+pub const ALICE: usize = 0;
+pub const BOB: usize = 1;
+pub const CAROL: usize = 2;
 
-struct History {
-    node: Node,
-    client: Client,
-    users: [UserId; 3],
-    wallets: [WalletId; 3],
+pub struct History {
+    pub node: Node,
+    pub client: Client,
+    pub users: [UserId; 3],
+    pub wallets: [WalletId; 3],
 }
 
-fn label(target: LabelTarget, external_id: &str, category: &str) -> Operation {
+pub fn label(target: LabelTarget, external_id: &str, category: &str) -> Operation {
     let (external_id, category) = (Some(external_id.to_owned()), Some(category.to_owned()));
     Operation::Label {
         target,
@@ -43,18 +43,18 @@ fn label(target: LabelTarget, external_id: &str, category: &str) -> Operation {
     }
 }
 
-fn action(action: AdminAction, evidence: Vec<ReversalEvidence>) -> Operation {
+pub fn action(action: AdminAction, evidence: Vec<ReversalEvidence>) -> Operation {
     let reason = Reason { code: "TEST".to_owned(), reference: String::new() };
     let request = Box::new(ActionRequest { action, reason, expires_ms: now_ms() + 600_000 });
     Operation::Action { request, evidence }
 }
 
 impl History {
-    fn draft(&self, author: usize) -> TransactionBuilder {
+    pub fn draft(&self, author: usize) -> TransactionBuilder {
         TransactionBuilder::new(self.node.genesis().chain_id(), self.users[author])
     }
 
-    fn try_submit(
+    pub fn try_submit(
         &self,
         author: usize,
         draft: TransactionBuilder,
@@ -65,11 +65,15 @@ impl History {
         }
     }
 
-    fn run(&self, author: usize, operations: impl IntoIterator<Item = Operation>) -> TransactionId {
+    pub fn run(
+        &self,
+        author: usize,
+        operations: impl IntoIterator<Item = Operation>,
+    ) -> TransactionId {
         self.try_submit(author, self.draft(author).operations(operations)).unwrap()
     }
 
-    fn pay(&self, from: usize, to: usize, amount: u128) -> Operation {
+    pub fn pay(&self, from: usize, to: usize, amount: u128) -> Operation {
         let (from, to) = (self.wallets[from], self.wallets[to]);
         Operation::Transfer {
             token: GBP,
@@ -81,7 +85,7 @@ impl History {
     }
 
     /// Starts a ledger on which alice issues GBP and collects a fee of 0.01, and bob has 100.00.
-    fn start() -> Self {
+    pub fn start() -> Self {
         let node = Node::start();
         let client = Client::new(&node.url()).unwrap();
         let users = USERS.map(|name| node.genesis().user_id(name).unwrap());
@@ -107,7 +111,7 @@ impl History {
         it
     }
 
-    fn hold_and_schedule(&self) {
+    pub fn hold_and_schedule(&self) {
         let ([_, from, to], token, reference) = (self.wallets, GBP, String::new);
         let (amount, expires_ms) = (Amount(500), now_ms() + 600_000);
         let hold = || Operation::Reserve {
@@ -191,7 +195,7 @@ impl History {
         assert_eq!(found, served.collect::<Vec<_>>(), "{query:?}");
     }
 
-    fn swap_reverse_and_overdraw(&self) {
+    pub fn swap_reverse_and_overdraw(&self) {
         let ([bank, from, to], token, reference) = (self.wallets, GBP, String::new);
         let (amount, expires_ms) = (Amount(500), now_ms() + 600_000);
         let leg = |token, from, to| Leg { token, from, to, amount, reference: reference() };
@@ -267,13 +271,9 @@ async fn the_journal_reconciles_with_every_wallet_by_every_access_path() {
     let [_, bob, carol] = history.wallets;
     for (index, as_of, filter) in [
         ("journal_wallet_idx", "", format!("wallet = '{bob}'")),
-        (
-            "journal_wallet_token_idx",
-            "",
-            format!("wallet IN ('{bob}', '{carol}', 'x') AND token = 3"),
-        ),
+        ("journal_wallet_idx", "", format!("wallet IN ('{bob}', '{carol}', 'x') AND token = 3")),
         ("journal_wallet_idx", "FOR SYSTEM_TIME AS OF 3", format!("wallet = '{carol}'")),
-        ("journal_id_idx", "", format!("transaction_id = '{bundle}'")),
+        ("journal_transaction_id_idx", "", format!("transaction_id = '{bundle}'")),
         ("journal_height_idx", "", "height BETWEEN 2 AND 3".to_owned()),
     ] {
         let query = |filter: &str| {
@@ -371,7 +371,7 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
 }
 
 /// Captures a hold twice, splits a payment and pays a request.
-fn capture_split_and_request(history: &History) {
+pub fn capture_split_and_request(history: &History) {
     let ([bank, from, to], token, expires_ms) = (history.wallets, GBP, now_ms() + 600_000);
     let (amount, reference) = (Amount(500), || "bill".to_owned());
     let hold = Operation::Reserve {
@@ -528,6 +528,8 @@ async fn a_payment_between_banks_is_one_payment_with_an_entry_in_each_token() {
         FROM payment_statuses";
     let expected = [format!("paid|{bob}|{carol}|2|3||1"), format!("failed|{bob}|{carol}|3||2|0")];
     assert_eq!(lines(&sql, payments).await, expected);
+    let by_wallets = format!("{payments} WHERE from_wallet = '{bob}' AND to_wallet = '{carol}'");
+    assert_eq!(lines(&sql, &by_wallets).await, expected);
     let entries = "SELECT symbol, change, counterparty, counterparty_token FROM journal
         WHERE kind = 'payment' AND wallet IS NOT NULL";
     assert_eq!(

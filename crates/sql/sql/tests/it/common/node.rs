@@ -179,10 +179,16 @@ impl Node {
     }
 
     /// Restarts the node on the same data directory.
-    pub fn restart(mut self) -> Self {
+    pub fn restart(self) -> Self {
+        self.restart_with(|_| {})
+    }
+
+    /// Restarts the node, and calls `change` with its data directory while it is stopped.
+    pub fn restart_with(mut self, change: impl FnOnce(&std::path::Path)) -> Self {
         let dir = self._dir.take().unwrap();
         let genesis = self.genesis.clone();
         drop(self);
+        change(&dir.path().join("data"));
         Self::open(dir, genesis, Limits::default())
     }
 
