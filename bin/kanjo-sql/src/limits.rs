@@ -13,6 +13,7 @@ use kanjo_limits::Memory;
 use kanjo_sql::{Limits, RowMemory, SqlError};
 use mimalloc::MiMalloc;
 use rustix::process::{Resource, Rlimit, setrlimit};
+use std::path::Path;
 use std::time::Duration;
 
 #[global_allocator]
@@ -67,7 +68,7 @@ pub fn out_of_memory(message: String) -> SqlError {
 
 /// Limits the heap, and returns SQL limits that fit into it, so that a large statement fails with
 /// an error before it reaches the limit.
-pub fn apply(args: &LimitArgs) -> CliResult<Limits> {
+pub fn apply(args: &LimitArgs, temporary_directory: &Path) -> CliResult<Limits> {
     let to_bytes = |mib: u32| (mib as usize).saturating_mul(1 << 20);
     let mib = heap_mib(args);
     let bytes = mib << 20;
@@ -101,6 +102,10 @@ pub fn apply(args: &LimitArgs) -> CliResult<Limits> {
         ),
         statement_memory_bytes_max: session_bytes,
         memory_bytes_max: session_bytes.saturating_mul(4).min(bytes / 2),
+        temporary_directory: Some(temporary_directory.to_owned()),
+        temporary_bytes_max: args
+            .sql_temp_mib
+            .map_or(defaults.temporary_bytes_max, |mib| u64::from(mib) << 20),
         uncommitted_bytes_max: bytes / 3,
         client_memory_bytes_max: defaults.client_memory_bytes_max.min(bytes / 4),
         ..defaults

@@ -2,7 +2,8 @@
 //! [control socket](kanjo_cli_kit::sql::control).
 //!
 //! # Invariants
-//! - It writes only the audit log. All rows come from the node again after a restart.
+//! - It writes only the audit log and temporary files. All rows come from the node again after a
+//!   restart.
 //! - It accepts no connection before the rows are loaded; clients wait in the listen backlog.
 //! - It exits on any failure that it cannot recover from, and leaves the retry to its supervisor.
 //!   If the rows do not fit into memory it reports that first, so that there is no retry.
@@ -148,7 +149,7 @@ struct Prepared {
 impl Prepared {
     /// Checks the configuration. Also returns the lock of the audit log.
     fn new(config: WorkerConfig) -> CliResult<(Self, File)> {
-        let limits = limits::apply(&config.limits)?;
+        let limits = limits::apply(&config.limits, &config.access)?;
         let tls = config.tls.as_ref().map(|(certificate, key)| Tls::load(certificate, key));
         let tls = tls.transpose().map_err(|error| CliError::new("tls", error))?;
         let lock = lock(&config.access)?;

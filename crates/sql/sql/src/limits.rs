@@ -3,6 +3,7 @@
 use kanjo_access::handshake::ClientLimits;
 use kanjo_access::incoming::MemoryBudget;
 use kanjo_limits::{Alerts, Pool};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,10 @@ pub struct Limits {
     pub statement_memory_bytes_max: usize,
     /// Memory limit for all statements together.
     pub memory_bytes_max: usize,
+    /// The directory in which large sorts keep their rows. Without one, they must fit in memory.
+    pub temporary_directory: Option<PathBuf>,
+    /// Disk limit for the temporary files of all sessions together.
+    pub temporary_bytes_max: u64,
     /// The time after which a statement is cancelled.
     pub statement_timeout: Duration,
     /// Maximum number of prepared statements per connection.
@@ -50,6 +55,8 @@ impl Default for Limits {
             statement_bytes_max: 4 << 20,
             statement_memory_bytes_max: 256 << 20,
             memory_bytes_max: 1 << 30,
+            temporary_directory: None,
+            temporary_bytes_max: 4 << 30,
             statement_timeout: Duration::from_mins(1),
             prepared_max: 1_000,
             login_timeout: Duration::from_secs(20),

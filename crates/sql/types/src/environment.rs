@@ -39,6 +39,16 @@ pub trait Environment: Any + Send + Sync {
     /// Returns memory that [`Environment::reserve_memory`] charged.
     fn release_memory(&self, bytes: usize);
 
+    /// Returns the memory from which a sort or a window moves its rows to a temporary file.
+    fn spill_bytes(&self) -> usize {
+        usize::MAX
+    }
+
+    /// Creates a temporary file, unless there is no space or no directory for one.
+    fn temporary_file(&self) -> Option<Box<dyn TemporaryFile>> {
+        None
+    }
+
     /// Resolves the text of a `regclass`, `regtype`, `regproc`, `regnamespace` or `regrole`.
     ///
     /// # Errors
@@ -62,6 +72,21 @@ pub trait Environment: Any + Send + Sync {
     fn enum_labels(&self, _oid: u32) -> Result<Arc<Labels>> {
         Err(SqlError::not_supported("an enum cannot be resolved here"))
     }
+}
+
+/// A file that is deleted when it is dropped.
+pub trait TemporaryFile: Send {
+    /// Appends bytes, and returns their offset.
+    ///
+    /// # Errors
+    /// Class 53 at a limit of disk space, 58030 if the disk fails.
+    fn append(&mut self, bytes: &[u8]) -> Result<u64>;
+
+    /// Fills a buffer with the bytes at an offset.
+    ///
+    /// # Errors
+    /// 58030.
+    fn read(&self, offset: u64, buffer: &mut [u8]) -> Result<()>;
 }
 
 /// Returns the concrete environment, for the functions and tables that the embedding server adds.

@@ -28,7 +28,7 @@ mod types;
 pub use array::Array;
 pub use datetime::{Date, Interval, Time, TimeZone, Timestamp};
 pub use datum::{Datum, Record, RecordField};
-pub use environment::{Environment, FixedEnvironment, host};
+pub use environment::{Environment, FixedEnvironment, TemporaryFile, host};
 pub use error::{ErrorSubject, Result, SqlError, code};
 pub use json::Json;
 pub use number::Numeric;

@@ -136,6 +136,10 @@ pub struct LimitArgs {
     /// applies [default: 256].
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(1..))]
     pub sql_session_memory_mib: Option<u32>,
+    /// Disk limit for the temporary files of large sorts, which are in the data directory. One
+    /// session may have half of it. With 0, sorts must fit in memory [default: 4096].
+    #[arg(long, value_name = "MIB")]
+    pub sql_temp_mib: Option<u32>,
     /// Maximum number of SQL sessions. With passwords, one role may have half of them
     /// [default: 1000].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]

@@ -22,6 +22,15 @@ impl Memory {
         Self { env, used: 0, reserved: 0 }
     }
 
+    /// Returns a new charge to the same statement.
+    pub(super) fn sibling(&self) -> Self {
+        Self::new(self.env.clone())
+    }
+
+    pub(super) fn used(&self) -> usize {
+        self.used
+    }
+
     /// Charges memory. Fails with 53200.
     pub(super) fn grow(&mut self, bytes: usize) -> Result<()> {
         self.used += bytes;

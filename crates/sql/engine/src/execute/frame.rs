@@ -1,7 +1,8 @@
 //! The rows of a window partition, and their frames (section 4.2.8 of the PostgreSQL manual).
 
-use super::buffer::RowBuffer;
+use super::buffer::Memory;
 use super::sort::compare_values;
+use super::spill::{RowRef, RowStore};
 use super::{Context, malformed};
 use crate::bound::{Expr, Frame, FrameBound, FrameExclusion, FrameUnit};
 use crate::plan::operator::Window;
@@ -12,11 +13,12 @@ use std::ops::Range;
 /// The sorted rows of one partition.
 pub(super) struct Partition<'a> {
     window: &'a Window,
-    rows: &'a RowBuffer,
-    /// The position in `rows` of each row.
-    order: &'a [usize],
+    rows: &'a RowStore,
+    /// Its positions in `rows`.
+    positions: Range<usize>,
     /// The first row of each group of peers.
     peer_starts: Vec<usize>,
+    memory: Memory,
 }
 
 /// Returns the value of a frame's offset, if it has one.
@@ -45,32 +47,48 @@ pub(super) enum Edge {
     /// A number of rows or groups of peers, and whether they precede the current row.
     Steps(usize, bool),
     /// The position for each row, in a `RANGE` frame with an offset.
-    Positions(Vec<usize>),
+    Positions(Vec<usize>, #[allow(dead_code, reason = "it releases memory when dropped")] Memory),
 }
 
 impl<'a> Partition<'a> {
-    /// Takes the first partition of the sorted rows at the positions `order`.
-    pub(super) fn first(window: &'a Window, rows: &'a RowBuffer, order: &'a [usize]) -> Self {
-        let keys = |at: &usize, count| rows.row(*at).get(..count);
-        let count = window.spec.partition.len();
-        let order =
-            order.chunk_by(|a, b| keys(a, count) == keys(b, count)).next().unwrap_or_default();
-        let peers = order.chunk_by(|a, b| keys(a, window.keys.len()) == keys(b, window.keys.len()));
-        let peer_starts = peers
-            .scan(0, |next, peers| Some(std::mem::replace(next, *next + peers.len())))
-            .collect();
-        Self { window, rows, order, peer_starts }
+    /// Takes the partition of the sorted rows that begins at position `start`.
+    pub(super) fn at(
+        window: &'a Window,
+        (rows, start): (&'a RowStore, usize),
+        context: &Context<'_>,
+    ) -> Result<Self> {
+        let (mut peer_starts, mut memory) = (vec![0], context.memory());
+        let (mut previous, mut end) = (rows.row(start)?, start + 1);
+        while end < rows.len() {
+            context.env.check_interrupt()?;
+            let row = rows.row(end)?;
+            let mut keys = previous.iter().zip(row.iter()).take(window.keys.len());
+            match keys.position(|(a, b)| a != b) {
+                Some(key) if key < window.spec.partition.len() => break,
+                Some(_) => {
+                    memory.grow(size_of::<usize>())?;
+                    peer_starts.push(end - start);
+                }
+                None => {}
+            }
+            (previous, end) = (row, end + 1);
+        }
+        Ok(Self { window, rows, positions: start..end, peer_starts, memory })
     }
 
     pub(super) fn len(&self) -> usize {
-        self.order.len()
+        self.positions.len()
+    }
+
+    fn row(&self, row: usize) -> Result<RowRef<'a>> {
+        self.rows.row(self.positions.start + row)
     }
 
     /// Makes a row the current one.
-    pub(super) fn load(&self, row: usize, context: &mut Context<'_>) {
-        let values =
-            self.order.get(row).and_then(|at| self.rows.row(*at).get(self.window.keys.len()..));
-        context.load(&self.window.saved, values.unwrap_or_default());
+    pub(super) fn load(&self, row: usize, context: &mut Context<'_>) -> Result<()> {
+        let row = self.row(row)?;
+        context.load(&self.window.saved, row.get(self.window.keys.len()..).unwrap_or_default());
+        Ok(())
     }
 
     /// Evaluates an expression on a row.
@@ -80,7 +98,7 @@ impl<'a> Partition<'a> {
         row: usize,
         context: &mut Context<'_>,
     ) -> Result<Datum> {
-        self.load(row, context);
+        self.load(row, context)?;
         context.evaluate(expr)
     }
 
@@ -118,7 +136,9 @@ impl<'a> Partition<'a> {
     fn position(&self, edge: &Edge, unit: FrameUnit, is_end: bool, row: usize) -> usize {
         let (distance, is_preceding) = match edge {
             Edge::Unbounded => return if is_end { self.len() } else { 0 },
-            Edge::Positions(positions) => return positions.get(row).copied().unwrap_or(self.len()),
+            Edge::Positions(positions, _) => {
+                return positions.get(row).copied().unwrap_or(self.len());
+            }
             Edge::Steps(distance, is_preceding) => (*distance, *is_preceding),
         };
         let moved = |from: usize| {
@@ -142,7 +162,10 @@ impl<'a> Partition<'a> {
             (FrameBound::Unbounded, _) => Ok(Edge::Unbounded),
             (FrameBound::CurrentRow, _) => Ok(Edge::Steps(0, false)),
             (FrameBound::Offset { is_preceding, .. }, _) if frame.unit == FrameUnit::Range => {
-                self.range_positions((is_end, *is_preceding, offset), env).map(Edge::Positions)
+                let mut memory = self.memory.sibling();
+                memory.grow(self.len() * size_of::<usize>())?;
+                let positions = self.range_positions((is_end, *is_preceding, offset), env)?;
+                Ok(Edge::Positions(positions, memory))
             }
             (FrameBound::Offset { is_preceding, .. }, Datum::Int(distance)) => {
                 Ok(Edge::Steps(usize::try_from(*distance).unwrap_or(usize::MAX), *is_preceding))
@@ -160,13 +183,16 @@ impl<'a> Partition<'a> {
         env: &dyn Environment,
     ) -> Result<Vec<usize>> {
         let key = self.window.keys.last().ok_or_else(|| malformed("a RANGE frame has no order"))?;
-        let value_at =
-            |at: &usize| self.rows.row(*at).get(self.window.keys.len() - 1).unwrap_or(&Datum::Null);
+        let value_at = |row| -> Result<Datum> {
+            Ok(self.row(row)?.get(self.window.keys.len() - 1).cloned().unwrap_or_default())
+        };
         let is_subtracted = is_preceding != key.is_descending;
         let offset = RangeOffset { ty: key.expr.ty, offset, is_subtracted };
         let (mut positions, mut position) = (Vec::with_capacity(self.len()), 0);
-        for own in self.order.iter().map(value_at) {
-            while let Some(value) = self.order.get(position).map(value_at) {
+        for row in 0..self.len() {
+            let own = &value_at(row)?;
+            while position < self.len() {
+                let value = &value_at(position)?;
                 env.check_interrupt()?;
                 let order = match value.is_null() || own.is_null() {
                     true => compare_values(key, value, own),

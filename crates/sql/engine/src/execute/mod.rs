@@ -21,6 +21,7 @@ mod modify;
 mod scan;
 mod set;
 mod sort;
+mod spill;
 mod stream;
 mod subplan;
 mod window;

@@ -2,13 +2,15 @@
 //!
 //! The input is sorted once, and the results are computed one partition at a time. An aggregate
 //! keeps its state while the frame only grows, so running and whole-partition frames take linear
-//! time. A sliding frame is aggregated again for each row.
+//! time. A sliding frame is aggregated again for each row. The rows and the results may be in
+//! temporary files.
 
 use super::aggregate::{Accumulated, Aggregator};
-use super::buffer::{Memory, RowBuffer};
+use super::buffer::Memory;
 use super::expression::types_of;
 use super::frame::{Edge, Partition, offsets};
 use super::sort::sorted;
+use super::spill::RowStore;
 use super::{Context, Rows, malformed};
 use crate::bound::{Expr, FrameBound, WindowCall};
 use crate::plan::operator::Window;
@@ -24,26 +26,31 @@ pub(super) fn window(window: Arc<Window>, context: &mut Context<'_>) -> Result<R
         .iter()
         .map(|call| offsets(&call.frame, context))
         .collect::<Result<Vec<_>>>()?;
-    let (rows, order) = sorted(&window.input, (&window.keys, &window.saved), None, context)?;
+    let rows = sorted(&window.input, (&window.keys, &window.saved), (None, 0), context)?;
+    let result_bytes_max = context.env.spill_bytes() / (2 * window.spec.calls.len().max(1));
     // The results of each call for the rows `current`.
-    let (mut results, mut current, mut next) = (Vec::new(), 0..0, 0);
+    let (mut results, mut current, mut next) = (Vec::<RowStore>::new(), 0..0, 0);
     Ok(Box::new(move |context| {
         context.env.check_interrupt()?;
-        let Some(at) = order.get(next) else { return Ok(false) };
+        if next == rows.len() {
+            return Ok(false);
+        }
         if next == current.end {
-            let partition = Partition::first(&window, &rows, order.get(next..).unwrap_or_default());
+            let partition = Partition::at(&window, (&rows, next), context)?;
             current = next..next + partition.len();
             results.clear();
             for (call, offsets) in window.spec.calls.iter().zip(&offsets) {
                 let edges = partition.edges(&call.frame, offsets, context.env)?;
-                results.push(Computation { call, edges, partition: &partition }.results(context)?);
+                let mut values = RowStore::new(result_bytes_max, context.memory());
+                Computation { call, edges, partition: &partition }.run(&mut values, context)?;
+                results.push(values);
             }
         }
-        context.load(&window.saved, rows.row(*at).get(window.keys.len()..).unwrap_or_default());
+        context.load(&window.saved, rows.row(next)?.get(window.keys.len()..).unwrap_or_default());
         for (call, results) in window.spec.calls.iter().zip(&results) {
             let at =
                 if runs_backwards(call) { current.end - 1 - next } else { next - current.start };
-            context.load(&[call.id], results.row(at));
+            context.load(&[call.id], &results.row(at)?);
         }
         next += 1;
         Ok(true)
@@ -67,16 +74,15 @@ struct Computation<'a> {
 }
 
 impl Computation<'_> {
-    fn results(&self, context: &mut Context<'_>) -> Result<RowBuffer> {
+    fn run(&self, results: &mut RowStore, context: &mut Context<'_>) -> Result<()> {
         let Body::Window(function) = self.call.call.function.body else {
-            return self.aggregates(context);
+            return self.aggregates(results, context);
         };
-        let mut results = RowBuffer::new(context.memory());
         for row in 0..self.partition.len() {
             context.env.check_interrupt()?;
-            results.push([self.value(function, row, context)?])?;
+            results.push([self.value(function, row, context)?], context.env)?;
         }
-        Ok(results)
+        Ok(())
     }
 
     fn frame(&self, row: usize) -> [Range<usize>; 3] {
@@ -89,7 +95,7 @@ impl Computation<'_> {
 
     /// Evaluates an integer argument on a row.
     fn integer(&self, at: usize, row: usize, context: &mut Context<'_>) -> Result<Option<i64>> {
-        self.partition.load(row, context);
+        self.partition.load(row, context)?;
         context.integer(self.arg(at)?)
     }
 
@@ -159,11 +165,10 @@ impl Computation<'_> {
         source.map_or(Ok(Datum::Null), |source| partition.evaluate(self.arg(0)?, source, context))
     }
 
-    fn aggregates(&self, context: &mut Context<'_>) -> Result<RowBuffer> {
+    fn aggregates(&self, results: &mut RowStore, context: &mut Context<'_>) -> Result<()> {
         let (call, count) = (&self.call.call, self.partition.len());
         let aggregator = Aggregator { call, types: &types_of(&call.args) };
-        let (mut results, mut args, mut value) =
-            (RowBuffer::new(context.memory()), Vec::new(), Datum::Null);
+        let (mut args, mut value) = (Vec::new(), Datum::Null);
         let mut known: Option<(Accumulated, Memory, [Range<usize>; 3])> = None;
         let is_backwards = runs_backwards(self.call);
         for row in (0..count).map(|row| if is_backwards { count - 1 - row } else { row }) {
@@ -183,7 +188,7 @@ impl Computation<'_> {
             let has_changed = is_new || added.iter().any(|part| !part.is_empty());
             for source in added.into_iter().flatten() {
                 context.env.check_interrupt()?;
-                self.partition.load(source, context);
+                self.partition.load(source, context)?;
                 if context.all_hold(&call.filter)? {
                     context.evaluate_into(&call.args, &mut args)?;
                     aggregator.add(&mut state, &args, &mut memory, context.env)?;
@@ -192,10 +197,10 @@ impl Computation<'_> {
             if has_changed {
                 value = aggregator.finish(&state, context)?;
             }
-            results.push([value.clone()])?;
+            results.push([value.clone()], context.env)?;
             known = Some((state, memory, frame));
         }
-        Ok(results)
+        Ok(())
     }
 }
 

@@ -19,7 +19,7 @@ use crate::session::transaction::WriteSet;
 use kanjo_auth::policy::Reach;
 use kanjo_sql_engine::catalog::Catalog;
 use kanjo_sql_types::enums::Labels;
-use kanjo_sql_types::{Environment, TimeZone, Timestamp, Type, host};
+use kanjo_sql_types::{Environment, TemporaryFile, TimeZone, Timestamp, Type, host};
 use kanjo_types::UserId;
 use std::sync::{Arc, OnceLock};
 
@@ -247,6 +247,15 @@ impl Environment for StatementContext {
 
     fn release_memory(&self, bytes: usize) {
         self.memory.shrink(bytes);
+    }
+
+    /// Leaves room for the other sorts, joins and groups of the statement.
+    fn spill_bytes(&self) -> usize {
+        self.engine.limits.statement_memory_bytes_max / 8
+    }
+
+    fn temporary_file(&self) -> Option<Box<dyn TemporaryFile>> {
+        self.session.disk.create_file(&self.engine.limits)
     }
 
     fn object_id(&self, ty: Type, name: &str) -> Result<u32> {

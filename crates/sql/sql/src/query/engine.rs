@@ -12,7 +12,7 @@ use kanjo_client::Client;
 use kanjo_mvcc::MvccStore;
 use kanjo_sql_types::Timestamp;
 use kanjo_types::ChainId;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -39,6 +39,8 @@ pub(crate) struct Engine {
     pub client_limits: ClientLimits,
     /// The bytes that statements and cursors have drawn from the shared pool.
     pub memory_used: Arc<AtomicUsize>,
+    /// The bytes that temporary files have reserved.
+    pub disk_used: Arc<AtomicU64>,
     pub uncommitted: Arc<crate::session::transaction::UncommittedMemory>,
     /// The runtime that drives the sockets and timers, and runs requests to the node.
     pub runtime: Handle,
@@ -62,6 +64,7 @@ impl Engine {
             sequences: crate::dml::Sequences::default(),
             client_limits: limits.client_limits(Arc::clone(&authenticator.alerts)),
             memory_used: Arc::default(),
+            disk_used: Arc::default(),
             uncommitted: crate::session::transaction::UncommittedMemory::new(
                 limits.uncommitted_bytes_max,
             ),

@@ -18,6 +18,7 @@ pub(crate) mod registry;
 pub(crate) mod roles;
 pub(crate) mod settings;
 pub(crate) mod summary;
+mod temporary_files;
 pub(crate) mod transaction;
 mod utility;
 
@@ -39,6 +40,7 @@ use settings::{Settings, SettingsState};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use temporary_files::DiskUse;
 use transaction::Transaction;
 
 /// Stack size of a session's thread. Statements recurse as deeply as their syntax may nest.
@@ -72,6 +74,7 @@ pub(crate) struct Session {
     pub cancel_key: [u8; 4],
     pub interrupt: Interrupt,
     pub memory: Arc<SessionMemory>,
+    pub disk: DiskUse,
     /// The current transaction. Between transactions it is empty.
     pub transaction: Mutex<Transaction>,
     pub sequences: Mutex<SessionSequences>,
@@ -111,6 +114,7 @@ impl Session {
             cancel_key,
             interrupt: Interrupt::default(),
             memory: SessionMemory::new(Arc::clone(&engine.memory_used), &engine.limits),
+            disk: DiskUse::new(&engine.disk_used),
             transaction: Mutex::default(),
             sequences: Mutex::default(),
             notices: Mutex::default(),

@@ -23,6 +23,7 @@ mod protocol;
 mod retirement;
 mod serializable;
 mod sessions;
+mod spilling;
 mod temporal;
 mod tpcc;
 mod wire;
