@@ -120,6 +120,15 @@ impl DeferredColumn {
     pub const FUNCTION: &str = "deferred column";
 }
 
+impl TableSchema {
+    /// Returns the columns by which a row is locked: the row key, or else the primary key.
+    #[must_use]
+    pub fn lock_key(&self) -> &[usize] {
+        let primary = self.indexes.iter().find(|index| index.is_primary && self.row_key.is_empty());
+        primary.map_or(&self.row_key, |index| &index.columns)
+    }
+}
+
 /// The definition of an [`Index`] as SQL text, by which `ON CONFLICT` finds it.
 #[derive(Clone, Debug)]
 pub struct ComputedKey {
@@ -238,6 +247,44 @@ pub enum Privilege {
     Delete,
 }
 
+/// The mode of a row lock (section 13.3.2), weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs, reason = "the variants are SQL's keywords")]
+pub enum LockStrength {
+    KeyShare,
+    Share,
+    NoKeyUpdate,
+    Update,
+}
+
+/// What a statement does about a row that another transaction has locked. If several clauses apply,
+/// the greatest value counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs, reason = "the variants are SQL's keywords")]
+pub enum LockWait {
+    Wait,
+    SkipLocked,
+    Nowait,
+}
+
+/// A request for a row lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RowLock {
+    /// The mode.
+    pub strength: LockStrength,
+    /// What happens if the lock is taken.
+    pub wait: LockWait,
+}
+
+/// The reason why a statement searches a table for rows that it will lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowSearch {
+    /// It is the target of `UPDATE`, `DELETE` or `MERGE`.
+    Change,
+    /// A clause such as `FOR UPDATE` applies to it.
+    Lock(LockWait),
+}
+
 /// A table.
 pub trait Table: Send + Sync {
     /// Returns its columns and indexes.
@@ -262,6 +309,32 @@ pub trait Table: Send + Sync {
     /// # Errors
     /// Fails if the rows cannot be read.
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>>;
+
+    /// Returns the table to scan for a search, if that is not this one. The binder calls it.
+    ///
+    /// # Errors
+    /// Fails if the user may not lock the rows.
+    fn for_search(
+        &self,
+        search: RowSearch,
+        _env: &dyn Environment,
+    ) -> Result<Option<Arc<dyn Table>>> {
+        match search {
+            RowSearch::Change => Ok(None),
+            RowSearch::Lock(_) => self.check_privilege(Privilege::Update).map(|()| None),
+        }
+    }
+
+    /// Locks the row with these values of [`TableSchema::lock_key`] until the transaction ends.
+    /// Returns false if the row is to be skipped. If it has changed since the statement's snapshot,
+    /// the server must run the statement again.
+    ///
+    /// # Errors
+    /// Fails if the lock is not granted.
+    fn lock_row(&self, _key: &[Datum], _lock: RowLock, _env: &dyn Environment) -> Result<bool> {
+        let message = format!("the rows of \"{}\" cannot be locked", self.schema().name);
+        Err(kanjo_sql_types::SqlError::not_supported(message))
+    }
 
     /// Starts the changes of one `INSERT`, `UPDATE` or `DELETE`.
     ///

@@ -94,6 +94,26 @@ impl Snapshot {
         partition.and_then(|it| it.read().relation_rows.get(&relation).copied()).unwrap_or(0)
     }
 
+    /// Returns up to `limit` rows of a user table that were written above the snapshot's height, in
+    /// the order of the heights of their newest versions. `after` is the end of the previous batch.
+    ///
+    /// # Errors
+    /// Returns [`SnapshotError::Expired`] if the snapshot has expired.
+    pub fn later_changes(
+        &self,
+        relation: RelationId,
+        after: Option<(u64, RowKey)>,
+        limit: usize,
+    ) -> Result<Vec<(u64, RowKey)>, SnapshotError> {
+        let Some(partition) = self.store.partition_of(relation) else { return Ok(Vec::new()) };
+        let partition = partition.read();
+        self.check()?;
+        let later =
+            (Bound::Excluded(after.unwrap_or((self.height, RowKey::MAX))), Bound::Unbounded);
+        let changes = partition.changes.get(&relation).into_iter();
+        Ok(changes.flat_map(|changes| changes.range(later)).take(limit).copied().collect())
+    }
+
     /// Returns up to `limit` entries of an index, from `from` to before `to`, or the last ones in
     /// descending order if `is_reversed`. If the index is incomplete, this instead takes a short
     /// step to build it and returns `None`; the caller repeats the call.

@@ -78,9 +78,21 @@ pub(crate) struct Partition {
     multi_version_rows: BTreeSet<RowKey>,
     /// The retired rows that a snapshot may still see, with the heights of their retirement.
     retired: BTreeSet<(RowKey, u64)>,
+    /// The rows of each user table that are newer than the oldest snapshot, each once, by the
+    /// height of their newest version.
+    pub changes: BTreeMap<RelationId, BTreeSet<(u64, RowKey)>>,
 }
 
 impl Partition {
+    /// Notes that a row of a user table is about to get a version at `height`.
+    fn note_change(&mut self, key: RowKey, height: u64) {
+        let changes = self.changes.entry(relation_of_key(key)).or_default();
+        if let Some(newest) = self.rows.get(&key).and_then(|chain| chain.versions().next()) {
+            changes.remove(&(newest.at().height, key));
+        }
+        changes.insert((height, key));
+    }
+
     /// Returns the version of a row that a snapshot at `height` sees.
     pub(crate) fn visible<'a>(
         &self,
@@ -205,6 +217,10 @@ impl MvccStore {
             let partition = &mut *partition.write();
             partition.indexes.add(key, &version);
             self.charge(&version);
+            if table == Table::Rows {
+                partition.note_change(key, height);
+                touched.insert(at);
+            }
             if let Some(chain) = partition.rows.get_mut(&key) {
                 self.refund(chain);
                 if let Some(dropped) = chain.push(version) {
@@ -269,7 +285,13 @@ impl MvccStore {
             let found = self.partitions.get(at).zip(Table::ALL.get(at / PARTITIONS));
             let Some((partition, table)) = found else { continue };
             let mut partition = partition.write();
-            let Partition { rows, multi_version_rows, indexes, .. } = &mut *partition;
+            let Partition { rows, multi_version_rows, indexes, changes, .. } = &mut *partition;
+            changes.retain(|_, changes| {
+                while changes.first().is_some_and(|(height, _)| *height <= oldest) {
+                    changes.pop_first();
+                }
+                !changes.is_empty()
+            });
             let mut dropped = Vec::new();
             multi_version_rows.retain(|key| {
                 let Some(chain) = rows.get_mut(key) else { return false };

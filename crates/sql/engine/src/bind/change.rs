@@ -6,7 +6,7 @@ use super::query::{Relation, Unknowns, filter};
 use super::scope::{Clause, Range};
 use super::{Binder, invalid_reference, syntax_error};
 use crate::bound::{Action, ColumnId, Expr, ExprKind, JoinKind, Modify, NewRow, Node, OnConflict};
-use crate::catalog::{self, Privilege, Table, TableSchema};
+use crate::catalog::{self, Privilege, RowSearch, Table, TableSchema};
 use crate::syntax::ast::{self, ChangeKind, ConflictTarget, MergeAction};
 use kanjo_sql_types::{Result, SqlError};
 use std::sync::Arc;
@@ -122,7 +122,9 @@ impl<'a> Binder<'a> {
     /// Scans the target, whose range is the first of the level.
     fn scan_target(&mut self, target: &mut Destination<'_>) -> Result<Node> {
         target.old = self.add_target_range(target)?;
-        Ok(Node::Scan { table: target.table.clone(), columns: target.old.clone() })
+        let searched = target.table.for_search(RowSearch::Change, self.env)?;
+        let table = searched.unwrap_or_else(|| target.table.clone());
+        Ok(Node::Scan { table, columns: target.old.clone() })
     }
 
     /// Binds the `FROM` or `USING` list, which cannot refer to the target, and `WHERE`.

@@ -18,6 +18,7 @@ mod equality;
 mod expression;
 mod grouping;
 mod join;
+mod locking;
 mod overload;
 mod query;
 mod scope;

@@ -5,7 +5,7 @@ use super::composite::record;
 use super::cte::CteEntry;
 use super::window::Windows;
 use super::{Binder, State, invalid_reference, syntax_error};
-use crate::bound::{AggregateCall, ColumnId, Expr, ExprKind, FunctionScan};
+use crate::bound::{AggregateCall, ColumnId, Expr, ExprKind, FunctionScan, LockedTable};
 use crate::catalog::{Table, TableSchema};
 use crate::syntax::ast;
 use kanjo_sql_types::{Datum, Result, SqlError, Type, code};
@@ -52,6 +52,8 @@ pub(super) struct Level<'a> {
     pub ranges: Vec<Range>,
     /// The number of leading ranges that cannot be seen from the part that is being bound.
     pub hidden: usize,
+    /// The scans that its locking clauses apply to.
+    pub locked: Vec<LockedTable>,
     /// The markers of its outer joins.
     pub markers: BTreeSet<ColumnId>,
     pub ctes: Vec<CteEntry>,
@@ -73,6 +75,7 @@ impl Level<'_> {
             clause: Clause::Plain("FROM"),
             ranges: Vec::new(),
             hidden: 0,
+            locked: Vec::new(),
             markers: BTreeSet::new(),
             ctes: Vec::new(),
             is_recursive: false,
@@ -110,6 +113,8 @@ pub(super) struct Range {
     pub table: Option<Arc<dyn Table>>,
     /// The columns of the table's primary key.
     pub key: Vec<ColumnId>,
+    /// For a table, view or subquery, the numbers of all column ids that were created for it.
+    pub ids: Option<std::ops::Range<usize>>,
 }
 
 impl Range {

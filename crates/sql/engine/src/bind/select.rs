@@ -1,15 +1,14 @@
-//! `SELECT`: its list, `DISTINCT`, `ORDER BY`, `LIMIT` and locking clauses.
+//! `SELECT`: its list, `DISTINCT`, `ORDER BY` and `LIMIT`.
 
 use super::call::sort_key;
 use super::coercion::check_equality;
+use super::locking::locked;
 use super::query::{Relation, Unknowns, filter, project};
 use super::scope::Clause;
 use super::{Binder, invalid_reference, syntax_error};
 use crate::bound::{ColumnId, Expr, Node, Query};
-use crate::catalog::Privilege;
 use crate::syntax::ast::{self, ExprKind as Syntax};
 use kanjo_sql_types::{Result, SqlError, Type, code};
-use std::collections::BTreeSet;
 
 /// PostgreSQL's limit on the columns of a result.
 const TARGETS_MAX: usize = 1_664;
@@ -56,7 +55,7 @@ impl<'a> Binder<'a> {
             || !self.level.aggregates.is_empty()
             || !self.level.groupings.is_empty();
         if !query.locks.is_empty() {
-            self.lock(&query.locks, is_grouped || select.distinct.is_some())?;
+            self.lock(&mut node, &query.locks, is_grouped || select.distinct.is_some())?;
         }
         self.drop_unused_markers(&mut node);
         node = filter(node, condition);
@@ -273,6 +272,7 @@ impl<'a> Binder<'a> {
             keys.iter().try_for_each(|key| check_equality(key.ty))?;
             root = Node::Distinct { input: root.into(), keys };
         }
+        root = locked(root, std::mem::take(&mut self.level.locked));
         if query.offset.is_some() || query.limit.is_some() {
             let mut bound = |text: &'a Option<ast::Expr>, clause| {
                 let bound = text.as_ref().map(|text| {
@@ -301,41 +301,5 @@ impl<'a> Binder<'a> {
             )))),
             false => Ok(expr),
         }
-    }
-
-    /// Validates `FOR UPDATE` and `FOR SHARE`. They lock nothing: transactions are serializable.
-    fn lock(&mut self, locks: &[Vec<String>], is_summary: bool) -> Result<()> {
-        if is_summary || !self.level.windows.is_empty() || !self.level.set_calls.is_empty() {
-            return Err(SqlError::not_supported(
-                "FOR UPDATE is not allowed with DISTINCT, grouping, window functions or set-returning functions",
-            ));
-        }
-        let ranges = &self.level.ranges;
-        for names in locks {
-            self.env.check_interrupt()?;
-            let names: BTreeSet<_> = names.iter().collect();
-            if let Some(name) = names
-                .iter()
-                .find(|name| !ranges.iter().any(|range| range.name.as_ref() == Some(**name)))
-            {
-                return Err(SqlError::new(
-                    code::NO_TABLE,
-                    format!("relation \"{name}\" in FOR UPDATE clause not found in FROM clause"),
-                ));
-            }
-            for range in ranges.iter().filter(|range| {
-                names.is_empty() || range.name.as_ref().is_some_and(|name| names.contains(name))
-            }) {
-                let Some(table) = &range.table else { continue };
-                if range.marker.is_some() {
-                    return Err(SqlError::not_supported(
-                        "FOR UPDATE cannot be applied to the nullable side of an outer join",
-                    ));
-                }
-                table.check_privilege(Privilege::Update)?;
-                self.state.locks_rows = true;
-            }
-        }
-        Ok(())
     }
 }

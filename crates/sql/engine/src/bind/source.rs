@@ -46,6 +46,7 @@ impl<'a> Binder<'a> {
     /// Binds an item, and adds its ranges to the level. The last of them has all its columns.
     pub fn source(&mut self, item: &'a ast::FromItem) -> Result<Node> {
         let bind = |binder: &mut Self| {
+            let first_id = binder.state.columns.len();
             let (node, mut range) = match &item.source {
                 ast::Source::Table { name, as_of } => {
                     binder.named_source(name, as_of.as_deref(), item.position)
@@ -70,6 +71,14 @@ impl<'a> Binder<'a> {
                 }
                 ast::Source::Join(join) => binder.join(join, item.alias.is_some()),
             }?;
+            let is_lockable = match &item.source {
+                ast::Source::Table { .. } => {
+                    !matches!(node, Node::CteScan { .. } | Node::WorkTable { .. })
+                }
+                ast::Source::Query { .. } => true,
+                ast::Source::Functions { .. } | ast::Source::Join(_) => false,
+            };
+            range.ids = is_lockable.then_some(first_id..binder.state.columns.len());
             item.alias.iter().try_for_each(|alias| range.rename(alias))?;
             binder.add_range(range).map(|()| node)
         };

@@ -16,8 +16,8 @@ mod text;
 pub use expression::{CallForm, Expr, ExprKind, Subquery, SubqueryKind};
 pub use node::{
     Action, Aggregate, AggregateCall, Cte, CteId, Frame, FrameBound, FrameExclusion, FrameUnit,
-    FunctionScan, Grouping, JoinKind, Modify, NewRow, Node, OnConflict, Query, SetOperator,
-    SortKey, Window, WindowCall,
+    FunctionScan, Grouping, JoinKind, LockedTable, Modify, NewRow, Node, OnConflict, Query,
+    SetOperator, SortKey, Window, WindowCall,
 };
 
 use crate::catalog::QualifiedName;
@@ -46,7 +46,7 @@ pub struct Statement {
     pub column_count: usize,
     /// Whether it contains a [`Node::Modify`].
     pub writes: bool,
-    /// Whether it has `FOR UPDATE` or `FOR SHARE`, which a read-only transaction refuses.
+    /// Whether it contains a [`Node::Lock`].
     pub locks_rows: bool,
     /// The greatest volatility of its functions and casts.
     pub volatility: Volatility,

@@ -1,7 +1,7 @@
 //! Relational operators.
 
 use super::{ColumnId, Expr};
-use crate::catalog::Table;
+use crate::catalog::{RowLock, Table};
 use kanjo_sql_types::Type;
 use kanjo_sql_types::function::Function;
 use std::sync::Arc;
@@ -47,6 +47,8 @@ pub enum Node {
     Distinct { input: Box<Node>, keys: Vec<Expr> },
     /// Sorts, keeping the order of equal rows.
     Sort { input: Box<Node>, keys: Vec<SortKey> },
+    /// Locks the table rows from which each row comes, and drops it if one of them is skipped.
+    Lock { input: Box<Node>, tables: Vec<LockedTable> },
     /// `OFFSET` and `LIMIT`: `bigint`s that do not refer to the input, and have no effect if NULL.
     /// If there are `ties`, further rows follow while these equal those of the last row.
     Limit { input: Box<Node>, offset: Option<Expr>, count: Option<Expr>, ties: Vec<Expr> },
@@ -69,6 +71,17 @@ pub enum Node {
     /// Changes a table. It occurs only below the `With` and `Project` at the top of the statement,
     /// or below those of a common table expression of that `With`.
     Modify(Box<Modify>),
+}
+
+/// A scan whose rows are locked.
+#[derive(Clone)]
+pub struct LockedTable {
+    /// The table.
+    pub table: Arc<dyn Table>,
+    /// The scan's columns that identify a row.
+    pub key: Vec<ColumnId>,
+    /// The lock.
+    pub lock: RowLock,
 }
 
 /// The kind of a join.
@@ -310,7 +323,7 @@ macro_rules! parts {
                 inputs.push(input);
                 exprs.push(condition);
             }
-            Node::Barrier(input) => inputs.push(input),
+            Node::Barrier(input) | Node::Lock { input, .. } => inputs.push(input),
             Node::Project { input, columns } => {
                 inputs.push(input);
                 definitions.extend(columns);

@@ -161,6 +161,7 @@ fn open(operator: &Operator, context: &mut Context<'_>) -> Result<Rows> {
         Operator::Gate(it) => stream::gate(it, context),
         Operator::Project(it) => stream::project(Arc::clone(it), context),
         Operator::Distinct(it) => stream::distinct(Arc::clone(it), context),
+        Operator::Lock(it) => stream::lock(Arc::clone(it), context),
         Operator::Limit(it) => stream::limit(Arc::clone(it), context),
         Operator::Join(it) => join::join(Arc::clone(it), context),
         Operator::Lookup(it) => join::lookup(Arc::clone(it), context),

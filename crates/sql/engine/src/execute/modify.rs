@@ -3,7 +3,7 @@
 
 use super::{Context, Rows, open};
 use crate::bound::{self, Action, NewRow, OnConflict};
-use crate::catalog::{Row, TableWriter};
+use crate::catalog::{LockStrength, LockWait, Row, RowLock, TableWriter};
 use crate::plan::operator::Modify;
 use kanjo_sql_types::{Result, SqlError};
 use std::sync::Arc;
@@ -86,6 +86,10 @@ fn insert(
         let hint = "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.";
         return Err(changed_twice("ON CONFLICT DO UPDATE").hint(hint));
     }
+    // The row is locked even if the condition leaves it as it is.
+    let key = spec.table.schema().lock_key().iter().filter_map(|at| existing.row.get(*at));
+    let lock = RowLock { strength: LockStrength::NoKeyUpdate, wait: LockWait::Wait };
+    spec.table.lock_row(&key.cloned().collect::<Row>(), lock, context.env)?;
     context.load(&spec.old, &existing.row);
     if !context.all_hold(&clause.condition)? {
         return Ok(None);

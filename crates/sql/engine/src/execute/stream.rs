@@ -2,8 +2,8 @@
 
 use super::buffer::{KeyTable, RowBuffer};
 use super::{Context, Rows, open};
-use crate::bound::{ColumnId, Expr};
-use crate::plan::operator::{Distinct, Filter, Limit, Project};
+use crate::bound::{ColumnId, Expr, LockedTable};
+use crate::plan::operator::{Distinct, Filter, Limit, Lock, Project};
 use kanjo_sql_types::{Datum, Result, SqlError};
 use std::sync::Arc;
 
@@ -65,6 +65,18 @@ pub(super) fn distinct(distinct: Arc<Distinct>, context: &mut Context<'_>) -> Re
     Ok(retain(open(&distinct.input, context)?, move |context| {
         context.evaluate_into(&distinct.keys, &mut key)?;
         Ok(seen.insert(&key)?.1)
+    }))
+}
+
+pub(super) fn lock(spec: Arc<Lock>, context: &mut Context<'_>) -> Result<Rows> {
+    Ok(retain(open(&spec.input, context)?, move |context| {
+        for LockedTable { table, key, lock } in &spec.tables {
+            let key: Vec<Datum> = context.values(key).collect();
+            if !table.lock_row(&key, *lock, context.env)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }))
 }
 

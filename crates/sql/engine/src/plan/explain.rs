@@ -87,6 +87,7 @@ fn describe(operator: &Operator) -> (String, Vec<&Operator>) {
         Operator::Sort(sort) => {
             (if sort.presorted > 0 { "Incremental Sort" } else { "Sort" }, vec![&sort.input])
         }
+        Operator::Lock(lock) => ("LockRows", vec![&lock.input]),
         Operator::Limit(limit) => ("Limit", vec![&limit.input]),
         Operator::SetOperation(set) => {
             let name = match set.operator {

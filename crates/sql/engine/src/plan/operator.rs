@@ -27,6 +27,7 @@ pub(crate) enum Operator {
     Window(Arc<Window>),
     Distinct(Arc<Distinct>),
     Sort(Arc<Sort>),
+    Lock(Arc<Lock>),
     Limit(Arc<Limit>),
     SetOperation(Arc<SetOperation>),
     With(Arc<With>),
@@ -48,7 +49,7 @@ macro_rules! operator_from {
 
 operator_from! {
     Scan, Values, Functions, Filter, Project, Join, Lookup, FullJoin, Aggregate, Window, Distinct,
-    Sort, Limit, SetOperation, With, Recursive, Modify, AdaptiveLookup
+    Sort, Lock, Limit, SetOperation, With, Recursive, Modify, AdaptiveLookup
 }
 
 /// An operator with its result columns.
@@ -200,6 +201,11 @@ pub(crate) struct Sort {
     pub limit: Option<ColumnId>,
     /// The number of first keys by which the input is in order already.
     pub presorted: usize,
+}
+
+pub(crate) struct Lock {
+    pub input: Operator,
+    pub tables: Vec<bound::LockedTable>,
 }
 
 pub(crate) struct Limit {

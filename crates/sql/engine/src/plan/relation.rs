@@ -3,7 +3,7 @@
 use super::join::Split;
 use super::log::presorted_keys;
 use super::operator::{
-    AdaptiveLookup, Aggregate, Distinct, Functions, Limit, Lookup, Modify, Operator, Project,
+    AdaptiveLookup, Aggregate, Distinct, Functions, Limit, Lock, Lookup, Modify, Operator, Project,
     Query, Recursive, SetOperation, Sort, Values, Window, With,
 };
 use super::predicate::{Predicate, Substitution, aliases, column_of, filter};
@@ -11,6 +11,7 @@ use super::rewrite::take;
 use super::usage::SUBQUERY_COST;
 use super::{ColumnSet, Limited, OrderKey, Planned, Planner, Request};
 use crate::bound::{self, ColumnId, Cte, Expr, ExprKind, Node, SetOperator, SortKey};
+use crate::catalog::LockWait;
 use kanjo_sql_types::{Result, SqlError, Type};
 use std::sync::Arc;
 
@@ -59,6 +60,7 @@ impl Planner<'_> {
             Node::Filter { .. } => return self.join_group(node, request),
             Node::With { ctes, body } => return self.with(ctes, *body, request),
             Node::Sort { input, keys } => return self.sort(*input, keys, request),
+            Node::Lock { input, tables } => return self.lock(*input, tables, request),
             Node::Barrier(input) => {
                 let safe =
                     request.predicates.extract_if(.., |it| self.is_leakproof(&it.expr)).collect();
@@ -281,6 +283,21 @@ impl Planner<'_> {
             false => Sort { input, keys, saved, limit, presorted }.into(),
         };
         Ok(project(sorted, postponed).into())
+    }
+
+    /// Plans row locks. As in PostgreSQL, the predicates pass them, so that fewer rows are locked.
+    fn lock(
+        &mut self,
+        input: Node,
+        tables: Vec<bound::LockedTable>,
+        mut request: Request,
+    ) -> Result<Planned> {
+        self.needed.extend(tables.iter().flat_map(|table| &table.key));
+        if tables.iter().any(|table| table.lock.wait == LockWait::SkipLocked) {
+            request.limit = request.limit.map(|_| Limited::INDIRECTLY);
+        }
+        let Planned { operator: input, is_ordered } = self.plan(input, request)?;
+        Ok(Planned { operator: Lock { input, tables }.into(), is_ordered })
     }
 
     /// Removes the predicates that read no columns of an input other than the `keys`, and so keep

@@ -135,6 +135,7 @@ impl Planner<'_> {
                 defined.extend(rows.flat_map(|row| &row.steps).map(|(id, _)| id));
                 usage.is_volatile = true;
             }
+            Node::Lock { .. } => usage.is_volatile = true,
             Node::Filter { .. }
             | Node::Barrier(_)
             | Node::Join { .. }

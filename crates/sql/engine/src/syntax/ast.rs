@@ -1,7 +1,7 @@
 //! The syntax tree of queries and data changes. Names are folded; nothing is resolved.
 
 use crate::bound::{FrameExclusion, FrameUnit, JoinKind, SetOperator};
-use crate::catalog::QualifiedName;
+use crate::catalog::{QualifiedName, RowLock};
 use kanjo_sql_types::SqlError;
 
 /// A place in the query string, in characters, starting at 1. All positions are equal, so that
@@ -36,8 +36,8 @@ pub struct Query {
     pub(crate) offset: Option<Expr>,
     pub(crate) limit: Option<Expr>,
     pub(crate) with_ties: bool,
-    /// For each `FOR UPDATE` or `FOR SHARE`, the names after `OF`.
-    pub(crate) locks: Vec<Vec<String>>,
+    /// Each clause such as `FOR UPDATE`, with the names after `OF`.
+    pub(crate) locks: Vec<(RowLock, Vec<String>)>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -7,6 +7,7 @@ use super::ast::{
 use super::keywords;
 use super::{Parser, Token};
 use crate::bound::{FrameExclusion, FrameUnit, SetOperator};
+use crate::catalog::{LockStrength, LockWait, RowLock};
 use kanjo_sql_types::{Result, SqlError};
 
 const CHANGE_KEYWORDS: [&str; 4] = ["insert", "update", "delete", "merge"];
@@ -84,6 +85,10 @@ impl Parser {
         self.locks(&mut query)?;
         while self.limit(&mut query)? {}
         self.locks(&mut query)?;
+        if query.with_ties && query.locks.iter().any(|(lock, _)| lock.wait == LockWait::SkipLocked)
+        {
+            return Err(self.error("SKIP LOCKED and WITH TIES options cannot be used together"));
+        }
         Ok(query)
     }
 
@@ -272,16 +277,19 @@ impl Parser {
     }
 
     fn locks(&mut self, query: &mut Query) -> Result<()> {
+        const STRENGTHS: &[(&str, LockStrength)] = &[
+            ("for update", LockStrength::Update),
+            ("for no key update", LockStrength::NoKeyUpdate),
+            ("for share", LockStrength::Share),
+            ("for key share", LockStrength::KeyShare),
+        ];
+        const WAITS: &[(&str, LockWait)] =
+            &[("nowait", LockWait::Nowait), ("skip locked", LockWait::SkipLocked)];
         self.eat("for read only");
-        while self
-            .eat_any(&["for update", "for no key update", "for share", "for key share"])
-            .is_some()
-        {
-            query.locks.push(
-                self.after("of", |parser| parser.list(Self::identifier))?.unwrap_or_default(),
-            );
-            self.refuse_any(&["skip locked"])?;
-            self.eat("nowait");
+        while let Some(strength) = self.choose(STRENGTHS) {
+            let names = self.after("of", |parser| parser.list(Self::identifier))?;
+            let wait = self.choose(WAITS).unwrap_or(LockWait::Wait);
+            query.locks.push((RowLock { strength, wait }, names.unwrap_or_default()));
         }
         Ok(())
     }

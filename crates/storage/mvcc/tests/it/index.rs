@@ -110,6 +110,27 @@ proptest! {
 }
 
 #[test]
+fn a_snapshot_lists_each_row_that_was_written_after_it_once() {
+    let store = Arc::new(MvccStore::new(Limits::default()));
+    let write = |ids: &[i64]| apply(&store, ids.iter().map(|id| (*id, Some(0), None)));
+    write(&[1, 2]);
+    let old = store.snapshot().unwrap();
+    write(&[2, 3]);
+    let new = store.snapshot().unwrap();
+    write(&[2, 4]);
+    let last = [(3, key(2)), (3, key(4))];
+    assert_eq!(old.later_changes(TABLE, None, 1).unwrap(), [(2, key(3))]);
+    assert_eq!(old.later_changes(TABLE, Some((2, key(3))), 9).unwrap(), last);
+    drop(old);
+    store.collect_garbage();
+    assert_eq!(
+        new.later_changes(TABLE, Some((0, RowKey::MIN)), 9).unwrap(),
+        last,
+        "the others are freed"
+    );
+}
+
+#[test]
 fn blocks_are_applied_while_an_index_is_built() {
     let store = Arc::new(MvccStore::new(Limits::default()));
     let mut rows: BTreeMap<i64, Change> =
