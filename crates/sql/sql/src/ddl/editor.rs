@@ -149,6 +149,7 @@ impl Editor {
             self.check_free((schema, name))?;
         }
         check_limits(kind)?;
+        self.context.session.lock_name(schema, name)?;
         let created = self
             .context
             .with_writes(|writes| writes.create(&self.catalog, self.user, (schema, name), kind))?;
@@ -161,10 +162,12 @@ impl Editor {
         number: RelationId,
         change: impl FnOnce(&mut RelationRecord),
     ) -> Result<Arc<Relation>> {
-        let mut relation = Relation::clone(&*self.relation(number)?);
+        let old = self.relation(number)?;
+        let mut relation = Relation::clone(&old);
         self.check_owner(&relation)?;
         change(&mut relation.record);
         check_limits(&relation.record.kind)?;
+        self.context.session.lock_definition(&old, &relation.record)?;
         let changed = self.context.with_writes(|writes| writes.define(relation))?;
         self.next_step().map(|()| changed)
     }

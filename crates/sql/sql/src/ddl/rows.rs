@@ -6,6 +6,7 @@ use crate::dml::{self, Store, Violations};
 use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError};
 use crate::query::catalog::{Relation, check_privilege};
+use crate::session::locks::Mode;
 use crate::session::transaction::next_row_id;
 use kanjo_sql_engine::bound::Expr;
 use kanjo_sql_engine::catalog::QualifiedName;
@@ -119,6 +120,8 @@ impl Editor {
         // The old rows must be read with the old definition, in the step before the change.
         let (before, old, writes) =
             (Arc::clone(&self.context), Arc::clone(&draft.relation), self.context.writes());
+        self.check_owner(&old)?;
+        self.context.session.lock_table(&old, Mode::Definition, true)?;
         let (new, scope) = (self.save(draft)?, before.scope()?);
         let (store, from, to) = (self.store()?, old.table()?, new.table()?);
         store.record(|reads| reads.all(new.record.number));
@@ -223,6 +226,7 @@ impl Editor {
         }
         let store = self.store()?;
         for table in &tables {
+            self.context.session.lock_table(table, Mode::Definition, true)?;
             store.record(|reads| reads.all(table.record.number));
             store.scan(table, |row| store.write(table, row.key, row.before, None))?;
             for (_, sequence) in self.catalog.owned_sequences(&table.record).filter(|_| restarts) {

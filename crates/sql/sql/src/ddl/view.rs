@@ -19,7 +19,8 @@ use crate::query::catalog::{Catalog, Relation};
 use kanjo_sql_engine::bind;
 use kanjo_sql_engine::bound::{Dependencies, OutputColumn, Statement};
 use kanjo_sql_engine::catalog::{
-    self as engine, Cursor, Privilege, QualifiedName, ScanRequest, Table, TableSchema,
+    self as engine, Cursor, Privilege, QualifiedName, RowLock, RowSearch, ScanRequest, Table,
+    TableSchema,
 };
 use kanjo_sql_engine::syntax::ast::Position;
 use kanjo_sql_engine::syntax::{self, Parser, quote_identifier};
@@ -334,6 +335,19 @@ impl Table for PinnedTable {
 
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
         self.table.scan(request, env)
+    }
+
+    fn for_search(
+        &self,
+        search: RowSearch,
+        env: &dyn Environment,
+    ) -> Result<Option<Arc<dyn Table>>> {
+        let searched = self.table.for_search(search, env)?;
+        Ok(searched.map(|table| Arc::new(Self { table, schema: self.schema.clone() }) as _))
+    }
+
+    fn lock_row(&self, key: &[Datum], lock: RowLock, env: &dyn Environment) -> Result<bool> {
+        self.table.lock_row(key, lock, env)
     }
 }
 

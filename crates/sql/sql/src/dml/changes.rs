@@ -61,6 +61,7 @@ impl Changes {
         let (definition, violations) = (relation.table()?, Violations { store, relation });
         violations.check_row(&new)?;
         let (key, new) = (Store::key(relation, &new)?, Arc::new(new));
+        store.lock_change(relation, old, Some(&new))?;
         let in_place = old.filter(|old| old.key == key);
         if in_place.is_none() && store.row(relation.record.number, key)?.is_some() {
             store.record_row(relation, key);
@@ -120,6 +121,7 @@ impl Changes {
         relation: &Arc<Relation>,
         old: LiveRow,
     ) -> Result<()> {
+        store.lock_change(relation, Some(&old), None)?;
         if store.scope.catalog.references_to(relation.record.number).next().is_some() {
             self.events.push_back(Event::Removal {
                 relation: Arc::clone(relation),
@@ -242,6 +244,7 @@ impl Changes {
         if removed.iter().any(Value::is_null) || replacement.as_ref() == Some(&removed) {
             return Ok(());
         }
+        store.lock_reference(child, constraint, &removed)?;
         let action = if new.is_some() { key.on_update } else { key.on_delete };
         let only_checks =
             matches!(action, ReferentialAction::NoAction | ReferentialAction::Restrict);

@@ -51,6 +51,13 @@ impl Deferred {
         Ok(())
     }
 
+    /// Follows a change of relation numbers.
+    pub(crate) fn renumber(&mut self, new: impl Fn(RelationId) -> RelationId) {
+        let named = std::mem::take(&mut self.named).into_iter();
+        self.named = named.map(|((table, name), mode)| ((new(table), name), mode)).collect();
+        self.checks.iter_mut().for_each(|check| check.relation = new(check.relation));
+    }
+
     fn take(&mut self) -> Vector<Check> {
         self.bytes = 0;
         std::mem::take(&mut self.checks)

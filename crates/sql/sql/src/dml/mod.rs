@@ -16,6 +16,7 @@
 mod bulk;
 mod changes;
 mod checks;
+mod locks;
 mod pay;
 mod sequence;
 mod sequence_functions;

@@ -163,12 +163,14 @@ pub(crate) fn check_statement(statement: &mut Statement) -> Result<bool> {
     Ok(true)
 }
 
-/// Removes the payment that defines a column, if nothing but sorting and limits lie above it.
+/// Removes the payment that defines a column, if nothing but sorting, locks and limits lie above
+/// it.
 fn take_call(node: &mut Node, id: ColumnId) -> Option<Expr> {
     match node {
-        Node::With { body: input, .. } | Node::Sort { input, .. } | Node::Limit { input, .. } => {
-            take_call(input, id)
-        }
+        Node::With { body: input, .. }
+        | Node::Sort { input, .. }
+        | Node::Lock { input, .. }
+        | Node::Limit { input, .. } => take_call(input, id),
         Node::Project { input, columns } => {
             match columns.iter().position(|(column, _)| *column == id) {
                 Some(position) => Some(columns.remove(position).1).filter(is_payment),

@@ -66,6 +66,15 @@ impl SessionSequences {
         self.drawn.get(&sequence).map(|(counter, _)| counter.last_value)
     }
 
+    /// Follows a change of relation numbers.
+    pub(crate) fn renumber(&mut self, new: impl Fn(RelationId) -> RelationId) {
+        let moved: Vec<_> =
+            self.drawn.extract_if(.., |number, _| new(*number) != *number).collect();
+        self.drawn.extend(moved.into_iter().map(|(number, drawn)| (new(number), drawn)));
+        self.held = self.held.iter().copied().map(&new).collect();
+        self.last = self.last.map(new);
+    }
+
     /// Forgets a sequence whose number is used again, after its creation was rolled back.
     pub(crate) fn forget(&mut self, sequence: RelationId) {
         self.drawn.remove(&sequence);

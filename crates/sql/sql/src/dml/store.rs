@@ -1,15 +1,16 @@
 //! The rows as a changing statement sees them: with all of the transaction's writes so far.
 
+use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::providers::{self, LiveRow, Scope};
 use crate::query::StatementContext;
 use crate::query::catalog::{Relation, check_privilege};
-use crate::session::transaction::ReadSet;
+use crate::session::transaction::{Purpose, ReadSet};
 use kanjo_mvcc::Content;
-use kanjo_sql_types::Environment;
+use kanjo_sql_types::{Datum, Environment};
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
 use kanjo_types::relation::{ForeignKey, ForeignKeyTarget, LedgerTable, RIGHT_SELECT};
-use kanjo_types::row::Value;
+use kanjo_types::row::{Value, row_key};
 use kanjo_types::{ActionId, BundleId, ClaimId, Hash, PendingId, RelationId, ScheduleId, TokenId};
 use std::ops::Bound;
 use std::str::FromStr;
@@ -68,6 +69,19 @@ impl<'a> Store<'a> {
         })
     }
 
+    /// Returns the key of a stored row, given the values that a scan has read from its key columns.
+    pub(super) fn key_of<'d>(
+        relation: &Relation,
+        enums: &EnumColumns,
+        key: impl IntoIterator<Item = &'d Datum>,
+    ) -> Result<RowKey> {
+        let definition = relation.table()?;
+        let value = |(at, datum): (&u16, _)| enums.exact_value(datum, *at, definition.column(*at)?);
+        let key = definition.key.iter().zip(key).map(value).collect::<Option<Vec<_>>>();
+        key.and_then(|key| row_key(relation.record.number, &key))
+            .ok_or_else(|| SqlError::internal("a stored row has no key"))
+    }
+
     /// Stores or deletes a row. `before` is as in [`LiveRow`], or zero for a new one.
     pub(crate) fn write(
         self,
@@ -79,30 +93,33 @@ impl<'a> Store<'a> {
         self.context.with_writes(|writes| writes.write(relation, key, before, values))
     }
 
-    /// Adds to the read set.
+    /// Adds to the reads that are conditions at every isolation level.
     pub(crate) fn record(self, read: impl FnOnce(&mut ReadSet)) {
         if let Some(reads) = &self.scope.reads {
             read(&mut reads.lock());
         }
     }
 
+    /// Records a row that a search has found, or has found missing.
     pub(crate) fn record_row(self, relation: &Relation, key: RowKey) {
-        self.record(|reads| reads.range(relation.record.number, key, key));
+        let number = relation.record.number;
+        self.scope.record(Purpose::Search, number, 1, |reads| reads.range(number, key, key));
     }
 
     pub(crate) fn may_read(self, relation: &Relation) -> bool {
         check_privilege(&relation.record, self.context.user(), RIGHT_SELECT).is_ok()
     }
 
-    /// Returns whether a foreign key with these values is satisfied.
+    /// Returns whether a foreign key with these values is satisfied, and locks its target.
     pub(crate) fn has_target(self, key: &ForeignKey, values: &[Value]) -> Result<bool> {
         match (&key.target, values) {
             _ if values.iter().any(Value::is_null) => Ok(true),
             (ForeignKeyTarget::Rows { relation, columns }, _) => {
-                match self.scope.catalog.get(*relation) {
-                    Some(target) => Ok(!self.find(target, columns, values, 1)?.is_empty()),
-                    None => Ok(false),
-                }
+                let Some(target) = self.scope.catalog.get(*relation) else { return Ok(false) };
+                let Some(row) = self.find(target, columns, values, 1)?.pop() else {
+                    return Ok(false);
+                };
+                self.lock_target(target, row.key).map(|()| true)
             }
             (ForeignKeyTarget::Ledger(table), [value]) => self.ledger_has(*table, value),
             (ForeignKeyTarget::Ledger(_), _) => Ok(false),

@@ -7,13 +7,14 @@ use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError};
 use crate::providers::LiveRow;
 use crate::query::catalog::Relation;
-use crate::session::transaction::{WriteSet, next_row_id};
+use crate::session::locks::{Key, Mode};
+use crate::session::transaction::{Purpose, WriteSet, next_row_id};
 use crate::values;
 use kanjo_sql_engine::catalog::{Conflict, Row, TableWriter};
 use kanjo_sql_types::{Datum, Environment};
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::{Column, ColumnState, Deferral, UniqueKey};
-use kanjo_types::row::{Value, row_key, sort_key};
+use kanjo_types::row::{Value, sort_key};
 use std::sync::Arc;
 
 struct Writer {
@@ -31,6 +32,7 @@ pub(crate) fn writer(
     let store = Store::of(env)?;
     store.context.check_writable("a change")?;
     relation.table()?;
+    store.context.session.lock_table(relation, Mode::RowExclusive, true)?;
     let (relation, enums) = (Arc::clone(relation), Arc::clone(enums));
     Ok(Box::new(Writer { relation, enums, changes: Changes::default() }))
 }
@@ -61,18 +63,8 @@ impl Writer {
     /// Returns the stored version of a row that the statement has read, unless it has written it.
     fn unwritten(&self, store: Store<'_>, row: &[Datum]) -> Result<Option<LiveRow>> {
         let (definition, number) = (self.relation.table()?, self.relation.record.number);
-        let value = |position: &u16| {
-            let (datum, column) =
-                row.get(usize::from(*position)).zip(definition.column(*position))?;
-            self.enums.exact_value(datum, *position, column)
-        };
-        let key = definition
-            .key
-            .iter()
-            .map(value)
-            .collect::<Option<Vec<_>>>()
-            .and_then(|key| row_key(number, &key));
-        let key = key.ok_or_else(|| SqlError::internal("a changed row has no key"))?;
+        let key = definition.key.iter().filter_map(|position| row.get(usize::from(*position)));
+        let key = Store::key_of(&self.relation, &self.enums, key)?;
         if is_written(store, key) { Ok(None) } else { store.row(number, key) }
     }
 
@@ -84,7 +76,9 @@ impl Writer {
             store.record_row(&self.relation, Store::key(&self.relation, row)?);
         } else if key.is_plain() && !values.iter().any(Value::is_null) {
             let bytes = sort_key(&values);
-            store.record(|reads| reads.values(number, &key.columns, (&bytes, &bytes)));
+            store.scope.record(Purpose::Search, number, 1, |reads| {
+                reads.values(number, &key.columns, (&bytes, &bytes));
+            });
         }
         Ok(())
     }
@@ -132,6 +126,10 @@ impl TableWriter for Writer {
                 self.changes.duplicate(violations, (constraint, key), None, &row)?
             {
                 store.record_row(&self.relation, other.key);
+                if let Some(value) = violations.unique_key(key, &row)? {
+                    let value = Key::value(self.relation.record.number, constraint, &value);
+                    store.context.session.await_value(value)?;
+                }
                 let row = self.enums.to_row(definition, &other.values)?;
                 return Ok(Some(Conflict { row, is_own: is_written(store, other.key) }));
             }

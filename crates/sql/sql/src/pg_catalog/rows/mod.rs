@@ -3,6 +3,7 @@
 mod dependencies;
 mod enums;
 mod information_schema;
+mod locks;
 mod objects;
 mod registry;
 mod relations;
@@ -49,6 +50,7 @@ pub(super) fn source(name: &str) -> Source {
         "pg_roles" => other(objects::roles),
         "pg_user" => other(objects::users),
         "pg_cursors" => other(objects::cursors),
+        "pg_locks" => other(locks::locks),
         "pg_settings" => other(objects::settings),
         "pg_am" => other(objects::access_methods),
         "pg_collation" => other(objects::collations),
