@@ -11,7 +11,7 @@
 //! `docs/reference/sql.md`.
 //!
 //! # Invariants
-//! - Transactions are serializable: everything that an SQL transaction reads becomes a
+//! - A transaction that pays or asks for it is serializable: everything that it reads becomes a
 //!   precondition of its ledger transaction, or its commit is refused.
 //! - Writes are atomic.
 //! - Each session has its own thread, so no statement delays a login or another session.

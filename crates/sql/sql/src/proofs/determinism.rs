@@ -91,6 +91,7 @@ impl Checker {
                     }
                 }
             }
+            Node::Lock { .. } => return Err("it locks rows".to_owned()),
             Node::Limit { .. } => return Err("LIMIT in a sub-query".to_owned()),
             Node::Window(_) => {
                 return Err("window functions depend on the order of rows".to_owned());

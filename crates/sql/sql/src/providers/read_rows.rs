@@ -8,11 +8,14 @@ use super::scope::{Scope, scope_of};
 use super::values::{check_read_only, index, read_columns, table_schema};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::proofs::Verifier;
+use crate::query::StatementContext;
+use crate::session::locks::Key;
 use crate::temporal::rows_of;
 use jiff::tz::TimeZone;
 use kanjo_mvcc::{Content, Version};
 use kanjo_sql_engine::catalog::{
-    self, Cursor, DeferredColumn, Index, KeyRange, Privilege, Row, ScanRequest, TableSchema,
+    self, Cursor, DeferredColumn, Index, KeyRange, Privilege, Row, RowLock, RowSearch, ScanRequest,
+    TableSchema,
 };
 use kanjo_sql_types::function::{Call, Function};
 use kanjo_sql_types::{Datum, Environment, Type};
@@ -150,6 +153,31 @@ impl catalog::Table for StateTable {
 
     fn check_privilege(&self, privilege: Privilege) -> Result<()> {
         check_read_only(self.schema, privilege)
+    }
+
+    fn for_search(
+        &self,
+        _: RowSearch,
+        _: &dyn Environment,
+    ) -> Result<Option<Arc<dyn catalog::Table>>> {
+        if self.as_of.is_some()
+            || ![Table::Wallets, Table::WalletStates].contains(&self.definition.table)
+        {
+            check_read_only(self.schema, Privilege::Update)?;
+        }
+        Ok(None)
+    }
+
+    fn lock_row(&self, key: &[Datum], lock: RowLock, env: &dyn Environment) -> Result<bool> {
+        let context = StatementContext::of(env)?;
+        let user = context.check_writable("SELECT FOR UPDATE")?;
+        let wallet = key.first().and_then(keys::id);
+        let wallet = wallet.ok_or_else(|| SqlError::internal("a locked row has no wallet"))?;
+        let token = match key.get(1) {
+            Some(&Datum::Int(token)) => u32::try_from(token).ok().map(TokenId),
+            _ => None,
+        };
+        context.session.lock_row(Key::Wallet(user, wallet, token), lock, self.definition.name)
     }
 
     fn estimate_rows(&self, env: &dyn Environment) -> u64 {

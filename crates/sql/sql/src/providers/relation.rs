@@ -6,12 +6,14 @@ use super::row_scan::{RowScan, Search, Source, Stored, ValueRange};
 use super::scope::{Scope, scope_of};
 use crate::dml;
 use crate::enums::EnumColumns;
-use crate::error::Result;
+use crate::error::{Result, SqlError};
 use crate::query::catalog::{Relation, check_privilege};
+use crate::session::locks::Mode;
+use crate::session::transaction::Purpose;
 use crate::values::table_schema;
 use kanjo_sql_engine::catalog::{
-    Cursor, Index, IndexScan, KeyRange, Privilege, Row, ScanRequest, Table, TableSchema,
-    TableWriter,
+    Cursor, Index, IndexScan, KeyRange, LockWait, Privilege, Row, RowLock, RowSearch, ScanRequest,
+    Table, TableSchema, TableWriter,
 };
 use kanjo_sql_types::{Datum, Environment};
 use kanjo_types::UserId;
@@ -22,6 +24,7 @@ use std::ops::{Bound, RangeBounds as _};
 use std::sync::Arc;
 
 /// A user table, as one user has resolved it.
+#[derive(Clone)]
 pub(super) struct UserTable {
     relation: Arc<Relation>,
     schema: TableSchema,
@@ -30,6 +33,8 @@ pub(super) struct UserTable {
     present: Arc<Relation>,
     user: Option<UserId>,
     as_of: Option<u64>,
+    /// Set if the statement locks the rows that it finds.
+    search: Option<RowSearch>,
 }
 
 impl UserTable {
@@ -49,7 +54,15 @@ impl UserTable {
         for index in &mut schema.indexes {
             index.is_ordered &= !index.columns.iter().enumerate().any(is_unordered);
         }
-        Ok(Self { relation, schema, enums, present, user: scope.user, as_of: scope.as_of })
+        Ok(Self {
+            relation,
+            schema,
+            enums,
+            present,
+            user: scope.user,
+            as_of: scope.as_of,
+            search: None,
+        })
     }
 }
 
@@ -217,11 +230,42 @@ impl Table for UserTable {
             is_ordered: *is_ordered,
             is_reversed: *is_reversed,
         });
-        let mut scan = RowScan::new(source(&scope, &relation), search, env)?;
+        if let Some(RowSearch::Lock(_)) = self.search {
+            dml::Store::of(env)?.context.session.lock_table(&relation, Mode::RowShare, true)?;
+        }
+        let purpose = match self.search {
+            None => Some(Purpose::Query),
+            // Any row that it does not return might have been locked, so it learns nothing of
+            // those.
+            Some(RowSearch::Lock(LockWait::SkipLocked)) => None,
+            Some(_) => Some(Purpose::Search),
+        };
+        let mut scan = RowScan::new(source(&scope, &relation, purpose), search, env)?;
         Ok(batched(
-            move |_| scan.next_batch(source(&scope, &relation)),
+            move |_| scan.next_batch(source(&scope, &relation, purpose)),
             move |(_, row), _| convert(row),
         ))
+    }
+
+    fn for_search(
+        &self,
+        search: RowSearch,
+        env: &dyn Environment,
+    ) -> Result<Option<Arc<dyn Table>>> {
+        if search != RowSearch::Change {
+            if self.as_of.is_some() {
+                return Err(SqlError::not_supported("the rows of a past block cannot be locked"));
+            }
+            // The privileges of a view's owner must not let its readers block writers.
+            for user in [self.user, scope_of(env)?.user] {
+                check_privilege(&self.present.record, user, RIGHT_UPDATE)?;
+            }
+        }
+        Ok(Some(Arc::new(Self { search: Some(search), ..self.clone() })))
+    }
+
+    fn lock_row(&self, key: &[Datum], lock: RowLock, env: &dyn Environment) -> Result<bool> {
+        dml::Store::of(env)?.lock_row(&self.relation, key, lock)
     }
 
     fn writer(&self, env: &dyn Environment) -> Result<Box<dyn TableWriter>> {
@@ -229,6 +273,6 @@ impl Table for UserTable {
     }
 }
 
-fn source<'a>(scope: &'a Scope, relation: &'a Relation) -> Source<'a> {
-    Source { scope, writes: &scope.writes, relation, is_recorded: true }
+fn source<'a>(scope: &'a Scope, relation: &'a Relation, purpose: Option<Purpose>) -> Source<'a> {
+    Source { scope, writes: &scope.writes, relation, purpose }
 }

@@ -12,7 +12,7 @@ use super::keys::{Range, merged};
 use super::scope::Scope;
 use crate::error::{Result, SqlError, SqlResultExt as _};
 use crate::query::catalog::Relation;
-use crate::session::transaction::{PendingWrite, WriteSet};
+use crate::session::transaction::{PendingWrite, Purpose, WriteSet};
 use kanjo_mvcc::{IndexDefinition, IndexEntry, Version, indexed_columns};
 use kanjo_sql_types::Environment;
 use kanjo_types::record::{RowKey, Table};
@@ -148,8 +148,8 @@ pub(crate) struct Source<'a> {
     pub scope: &'a Scope,
     pub writes: &'a WriteSet,
     pub relation: &'a Relation,
-    /// Whether the scan adds to the read set.
-    pub is_recorded: bool,
+    /// How the scan adds to the read set, if it does.
+    pub purpose: Option<Purpose>,
 }
 
 impl<'a> Source<'a> {
@@ -249,10 +249,10 @@ fn overlaid(
     is_reversed: bool,
     source: Source<'_>,
 ) -> Vec<(RowKey, Stored)> {
-    if source.is_recorded {
-        source
-            .scope
-            .record(source.number(), 1, |reads| reads.range(source.number(), covered.0, covered.1));
+    if let Some(purpose) = source.purpose {
+        source.scope.record(purpose, source.number(), 1, |reads| {
+            reads.range(source.number(), covered.0, covered.1)
+        });
     }
     let pending =
         source.writes.rows.range(keys).map(|(key, row)| (*key, Stored::Pending(row.clone())));
@@ -314,13 +314,13 @@ impl IndexScan {
                 .then_some((entry, key, row))
         };
         let mut rows: Vec<Entry> = found.into_iter().filter_map(is_current).collect();
-        if source.is_recorded {
+        if let Some(purpose) = source.purpose {
             let covered: (&[u8], &[u8]) = match &reached {
                 Some(reached) if self.is_reversed => (values_of(reached), &last),
                 Some(reached) => (&first, values_of(reached)),
                 None => (&first, &last),
             };
-            source.scope.record(source.number(), 1 + rows.len(), |reads| {
+            source.scope.record(purpose, source.number(), 1 + rows.len(), |reads| {
                 reads.values(source.number(), &self.columns, covered);
                 rows.iter().for_each(|(_, key, _)| reads.range(source.number(), *key, *key));
             });
@@ -379,7 +379,7 @@ pub(crate) fn find_rows(
     limit: usize,
     env: &dyn Environment,
 ) -> Result<Vec<LiveRow>> {
-    let source = Source { scope, writes, relation, is_recorded: false };
+    let source = Source { scope, writes, relation, purpose: None };
     let ranges = vec![ValueRange {
         prefix: wanted.to_vec(),
         lower: Bound::Unbounded,
@@ -413,7 +413,7 @@ pub(crate) fn all_rows(
     env: &dyn Environment,
     mut visit: impl FnMut(LiveRow) -> Result<()>,
 ) -> Result<()> {
-    let source = Source { scope, writes, relation, is_recorded: false };
+    let source = Source { scope, writes, relation, purpose: None };
     let mut scan = RowScan::new(source, None, env)?;
     while let Some(batch) = scan.next_batch(source)? {
         for row in batch.into_iter().filter_map(|(key, row)| row.into_live(key, &relation.record)) {

@@ -5,7 +5,7 @@ use crate::error::{SqlError, code};
 use crate::proofs::Verifier;
 use crate::query::StatementContext;
 use crate::query::catalog::Catalog;
-use crate::session::transaction::{ReadSet, WriteSet};
+use crate::session::transaction::{Purpose, ReadSet, TableReads, WriteSet};
 use crate::temporal::{self, CachedLog};
 use kanjo_access::handshake::Authenticator;
 use kanjo_api::dry_run::DryRun;
@@ -57,6 +57,9 @@ pub(crate) struct Scope {
     pub writes: Arc<WriteSet>,
     /// The read set, if reads become preconditions of a commit.
     pub reads: Option<Arc<Mutex<ReadSet>>>,
+    /// The reads of user tables, if the isolation level decides about them. Otherwise they go to
+    /// `reads`.
+    pub table_reads: Option<Arc<Mutex<TableReads>>>,
     /// The user on whose behalf the statement reads.
     pub user: Option<UserId>,
     /// How much of the built-in tables the client reads. A view does not widen it.
@@ -67,8 +70,9 @@ pub(crate) struct Scope {
     pub as_of: Option<u64>,
     /// Whether the tables of items also have their retired rows, which are read from the log.
     pub includes_retired: bool,
-    /// The relations that the statement has used, each with the number of its recorded reads.
-    pub used: Arc<Mutex<BTreeMap<RelationId, usize>>>,
+    /// The relations that the statement has used, each with the number of its recorded queries and
+    /// searches.
+    pub used: Arc<Mutex<BTreeMap<RelationId, [usize; 2]>>>,
     /// The effect of the payments in `writes`, once a scan has needed it.
     pub dry_run: Arc<OnceLock<DryRun>>,
     /// What the statement has read of the block log.
@@ -107,6 +111,7 @@ impl Scope {
             catalog,
             writes: Arc::default(),
             reads: None,
+            table_reads: None,
             user: None,
             reach: Reach::Ledger,
             search_path: Arc::new(["public".to_owned()]),
@@ -148,7 +153,7 @@ impl Scope {
     /// Adds definitions to the read set.
     pub(crate) fn record_definitions(&self, relations: &[RelationId]) {
         for relation in relations {
-            self.record(*relation, 0, |reads| reads.relation(*relation));
+            self.record(Purpose::Query, *relation, 0, |reads| reads.relation(*relation));
         }
     }
 
@@ -160,17 +165,23 @@ impl Scope {
     /// Adds `count` ranges of a table to the read set, if there is one.
     pub(crate) fn record(
         &self,
+        purpose: Purpose,
         relation: RelationId,
         count: usize,
         add: impl FnOnce(&mut ReadSet),
     ) {
         let Some(reads) = &self.reads else { return };
         let mut used = self.used.lock();
-        let recorded = used.entry(relation).or_default();
-        match (*recorded < RECORDED_MAX, *recorded + count < RECORDED_MAX) {
-            (true, true) => add(&mut reads.lock()),
-            (true, false) => reads.lock().all(relation),
-            (false, _) => return,
+        let ((Purpose::Query, [recorded, _]) | (Purpose::Search, [_, recorded])) =
+            (purpose, used.entry(relation).or_default());
+        if *recorded >= RECORDED_MAX {
+            return;
+        }
+        let fits = *recorded + count < RECORDED_MAX;
+        let add = |reads: &mut ReadSet| if fits { add(reads) } else { reads.all(relation) };
+        match &self.table_reads {
+            Some(tables) => add(tables.lock().of(purpose)),
+            None => add(&mut reads.lock()),
         }
         *recorded += count;
     }

@@ -13,16 +13,19 @@
 
 use super::cursor::batched;
 use super::keys::{self, Range};
+use super::log_index::{self, Key};
+use super::log_scan::heights;
 use super::own_payments;
-use super::read_log::heights;
 use super::read_rows::StateTable;
 use super::rows::{RowTable, WALLET_AND_TOKEN};
 use super::scope::{Scope, scope_of};
 use crate::error::{Result, SqlResultExt as _};
-use kanjo_sql_engine::catalog::{self, Cursor, KeyRange, Privilege, ScanRequest, TableSchema};
-use kanjo_sql_types::Environment;
+use kanjo_sql_engine::catalog::{
+    self, Cursor, IndexScan, Privilege, RowLock, RowSearch, ScanRequest, TableSchema,
+};
+use kanjo_sql_types::{Datum, Environment};
+use kanjo_types::TokenId;
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{TokenId, TransactionId};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -65,13 +68,14 @@ impl TrackedTable {
         let is_past = |ranges| {
             heights(Some(ranges), u64::MAX).iter().all(|(_, to)| *to <= scope.snapshot.height())
         };
-        let is_transaction =
-            |range: &KeyRange| range.prefix.first().and_then(keys::id::<TransactionId>).is_some();
         let is_logged = self.state.is_none() || self.is_history;
         match (self.state, searched) {
             (_, Some(("height", ranges))) if is_logged && is_past(ranges) => Dependence::Past,
             (Some(state), _) => {
-                let is_key = |column| state.key.first().is_some_and(|part| part.column == column);
+                let is_key = |column| match state.key.first() {
+                    Some(part) => part.column == column,
+                    None => state.table == Table::ExternalIds && column == "external_id",
+                };
                 let by_key = searched.filter(|(column, _)| is_key(*column));
                 let mut read =
                     schema.columns.iter().zip(request.columns).filter(|(_, is_read)| **is_read);
@@ -84,16 +88,27 @@ impl TrackedTable {
                     false => Dependence::Rows(state.table, state.key_ranges(by_key.map(|it| it.1))),
                 }
             }
-            (None, Some(("wallet", ranges))) if schema.name == "journal" => {
-                let ranges = ranges.iter().filter_map(|it| keys::range(WALLET_AND_TOKEN, it));
-                Dependence::Rows(Table::WalletStates, ranges.collect())
+            (None, _) => {
+                let conditions = request.index.iter().flat_map(|scan| &scan.conditions);
+                let mut known = conditions.filter_map(|it| log_dependence(schema, it));
+                known.next().unwrap_or(Dependence::Log)
             }
-            (None, Some(("id" | "transaction_id", [range]))) if is_transaction(range) => {
-                Dependence::Transaction
-            }
-            (None, _) => Dependence::Log,
         }
     }
+}
+
+/// Returns what the rows of a log table depend on that meet one of these alternatives, unless that
+/// is the whole log.
+fn log_dependence(schema: &TableSchema, alternatives: &[IndexScan]) -> Option<Dependence> {
+    if log_index::transactions(schema, alternatives).is_some_and(|ids| ids.len() == 1) {
+        return Some(Dependence::Transaction);
+    }
+    let is_wallet = |scan| Key::of(schema, scan) == Some(Key::Wallet);
+    (schema.name == "journal" && alternatives.iter().all(is_wallet)).then(|| {
+        let ranges = alternatives.iter().flat_map(|scan| &scan.ranges);
+        let ranges = ranges.filter_map(|it| keys::range(WALLET_AND_TOKEN, it));
+        Dependence::Rows(Table::WalletStates, ranges.collect())
+    })
 }
 
 /// Returns the keys of the tokens that do not exist yet.
@@ -116,6 +131,23 @@ impl catalog::Table for TrackedTable {
 
     fn estimate_rows(&self, env: &dyn Environment) -> u64 {
         self.table.estimate_rows(env)
+    }
+
+    fn is_scan_cheaper(&self, env: &dyn Environment) -> bool {
+        self.table.is_scan_cheaper(env)
+    }
+
+    fn for_search(
+        &self,
+        search: RowSearch,
+        env: &dyn Environment,
+    ) -> Result<Option<Arc<dyn catalog::Table>>> {
+        let table = self.table.for_search(search, env)?;
+        Ok(table.map(|table| Arc::new(Self { table, ..*self }) as _))
+    }
+
+    fn lock_row(&self, key: &[Datum], lock: RowLock, env: &dyn Environment) -> Result<bool> {
+        self.table.lock_row(key, lock, env)
     }
 
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {

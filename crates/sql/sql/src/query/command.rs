@@ -5,6 +5,7 @@ use crate::ddl::{self, Ddl};
 use crate::error::Result;
 use crate::protocol::copy::Copy;
 use crate::query::prepared::Query;
+use crate::session::locks::Mode;
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_engine::syntax::{Parser, RawStatement, Token, ast, quote_identifier};
 use kanjo_sql_types::io::parse_bool;
@@ -72,7 +73,8 @@ pub(crate) enum Command {
     Discard(&'static str),
     Lock {
         tables: Vec<QualifiedName>,
-        blocks_writers: bool,
+        mode: Mode,
+        waits: bool,
     },
     /// A command that has nothing to do but check these names, such as `VACUUM`.
     Maintain {
@@ -207,12 +209,12 @@ fn begin(parser: &mut Parser, tag: &'static str) -> Result<Command> {
 }
 
 fn modes(parser: &mut Parser) -> Result<Modes> {
-    const SERIALIZABLE: (&str, &str) = ("transaction_isolation", "serializable");
+    const ISOLATION: &str = "transaction_isolation";
     const MODES: &[(&str, (&str, &str))] = &[
-        ("isolation level serializable", SERIALIZABLE),
-        ("isolation level repeatable read", SERIALIZABLE),
-        ("isolation level read committed", SERIALIZABLE),
-        ("isolation level read uncommitted", SERIALIZABLE),
+        ("isolation level serializable", (ISOLATION, "serializable")),
+        ("isolation level repeatable read", (ISOLATION, "repeatable read")),
+        ("isolation level read committed", (ISOLATION, "read committed")),
+        ("isolation level read uncommitted", (ISOLATION, "read uncommitted")),
         ("read only", ("transaction_read_only", "on")),
         ("read write", ("transaction_read_only", "off")),
         ("deferrable", ("transaction_deferrable", "on")),
@@ -403,22 +405,20 @@ fn discard(parser: &mut Parser) -> Result<Command> {
 }
 
 fn lock(parser: &mut Parser) -> Result<Command> {
-    const MODES: &[(&str, bool)] = &[
-        ("in access share mode", false),
-        ("in row share mode", false),
-        ("in row exclusive mode", false),
-        ("in share update exclusive mode", false),
-        ("in share mode", true),
-        ("in share row exclusive mode", true),
-        ("in exclusive mode", true),
-        ("in access exclusive mode", true),
+    const MODES: &[(&str, Mode)] = &[
+        ("in access share mode", Mode::AccessShare),
+        ("in row share mode", Mode::RowShare),
+        ("in row exclusive mode", Mode::RowExclusive),
+        ("in share update exclusive mode", Mode::ShareUpdateExclusive),
+        ("in share mode", Mode::Share),
+        ("in share row exclusive mode", Mode::ShareRowExclusive),
+        ("in exclusive mode", Mode::Exclusive),
+        ("in access exclusive mode", Mode::AccessExclusive),
     ];
     parser.eat("table");
     let tables = parser.list(Parser::relation_name)?;
-    let blocks_writers = parser.choose(MODES).unwrap_or(true);
-    // Nothing ever waits.
-    parser.eat("nowait");
-    Ok(Command::Lock { tables, blocks_writers })
+    let mode = parser.choose(MODES).unwrap_or(Mode::AccessExclusive);
+    Ok(Command::Lock { tables, mode, waits: !parser.eat("nowait") })
 }
 
 fn maintain(parser: &mut Parser, tag: &'static str) -> Result<Command> {

@@ -83,6 +83,8 @@ impl StatementContext {
         let mut scope = Scope {
             writes,
             reads: Some(reads),
+            table_reads: (!self.session.login.is_planner)
+                .then(|| Arc::clone(&self.session.transaction.lock().table_reads)),
             user: self.user(),
             reach: self.reach(),
             includes_retired: self.settings.includes_retired,

@@ -4,7 +4,7 @@ use crate::limits::Limits;
 use crate::protocol::server::Service;
 use crate::providers::scope::Storage;
 use crate::query::catalog::CatalogCache;
-use crate::session::advisory::AdvisoryLocks;
+use crate::session::locks::LockManager;
 use crate::session::registry::SessionRegistry;
 use crate::session::roles::Roles;
 use kanjo_access::handshake::{Authenticator, ClientLimits};
@@ -47,7 +47,8 @@ pub(crate) struct Engine {
     /// The time at which the server started.
     pub start: Timestamp,
     pub sessions: SessionRegistry,
-    pub advisory_locks: AdvisoryLocks,
+    pub locks: LockManager,
+    pub commits: crate::session::transaction::CommitsInFlight,
 }
 
 impl Engine {
@@ -71,7 +72,8 @@ impl Engine {
             runtime,
             start: crate::session::now(),
             sessions: SessionRegistry::default(),
-            advisory_locks: AdvisoryLocks::default(),
+            locks: LockManager::default(),
+            commits: crate::session::transaction::CommitsInFlight::default(),
             store,
             client,
             chain,

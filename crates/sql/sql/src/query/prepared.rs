@@ -3,7 +3,7 @@
 //! # Invariants
 //! - A plan is reused only with the current catalog and the search path for which it was made,
 //!   and its definitions enter the read set each time. A session's user never changes.
-//! - A new plan has the parameters and result columns of the first one.
+//! - A new plan of a prepared statement has the parameters and result columns of the first one.
 
 use crate::dml;
 use crate::error::{Result, SqlError};
@@ -30,6 +30,8 @@ pub(crate) struct Query {
     /// The syntax tree until the first plan. It is large, so a later plan parses the text again.
     syntax: Cell<Option<Box<ast::Statement>>>,
     planned: RefCell<Option<Rc<Planned>>>,
+    /// Whether the client may know its columns before it runs.
+    is_prepared: Cell<bool>,
 }
 
 /// A plan, with what it depends on.
@@ -57,7 +59,12 @@ impl Query {
         let start = parser.mark();
         let syntax = Cell::new(Some(Box::new(parser.statement()?)));
         let text = parser.text_since(start).to_owned();
-        Ok(Rc::new(Self { text, syntax, planned: RefCell::default() }))
+        Ok(Rc::new(Self {
+            text,
+            syntax,
+            planned: RefCell::default(),
+            is_prepared: Cell::new(false),
+        }))
     }
 
     pub(crate) fn text(&self) -> &str {
@@ -75,6 +82,7 @@ impl Query {
         context: &StatementContext,
         declared: &[Option<Type>],
     ) -> Result<Rc<Planned>> {
+        self.is_prepared.set(true);
         Ok(self.keep(self.make_plan(context, declared, &[])?))
     }
 
@@ -86,7 +94,7 @@ impl Query {
             Some(last) => {
                 let types: Vec<_> = last.plan.parameters().iter().copied().map(Some).collect();
                 let planned = self.make_plan(context, &types, values)?;
-                if !planned.shape().eq(last.shape()) {
+                if self.is_prepared.get() && !planned.shape().eq(last.shape()) {
                     let error = SqlError::not_supported(RESULT_TYPE_CHANGED);
                     return Err(error.hint("prepare the statement again"));
                 }
@@ -129,6 +137,11 @@ impl Query {
 }
 
 impl Planned {
+    /// Returns the user-defined relations that it uses.
+    pub(crate) fn relations(&self) -> &[RelationId] {
+        self.names.as_ref().map_or(&[], |names| &names.definitions)
+    }
+
     /// Returns whether the plan is still valid, and if so records that its definitions were read.
     fn reuse(&self, context: &StatementContext) -> Result<bool> {
         let Some(names) = self.names.as_ref().filter(|_| self.is_reusable) else {

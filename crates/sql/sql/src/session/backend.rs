@@ -190,11 +190,14 @@ impl Backend {
         let bytes = name.len() + size_of_val(declared) + derived_bytes(text, PLAN_BYTES_PER_MARK);
         let memory = self.reserve(bytes)?;
         let parameters = match command.query() {
-            Some(query) => query
-                .prepare(&StatementContext::new(&self.session), declared)?
-                .plan
-                .parameters()
-                .to_vec(),
+            Some(query) => {
+                // The definitions are read again when the statement runs, maybe in a newer
+                // snapshot.
+                let reads = self.session.save_reads();
+                let planned = query.prepare(&StatementContext::new(&self.session), declared);
+                self.session.restore_reads(reads);
+                planned?.plan.parameters().to_vec()
+            }
             None => declared.iter().map(|ty| ty.unwrap_or(Type::TEXT)).collect(),
         };
         self.statements
@@ -279,7 +282,13 @@ impl Backend {
         self.start_transaction();
         match command {
             Command::Empty => Ok(Outcome::Empty),
-            Command::Query(query) => self.run_query(query, parameters),
+            Command::Query(query) => self.restartable(|it| it.run_query(query, parameters)),
+            Command::Explain { .. }
+            | Command::Execute { .. }
+            | Command::Declare { .. }
+            | Command::Copy(_)
+            | Command::Ddl(_)
+            | Command::Lock { .. } => self.restartable(|it| it.run_utility(command, parameters)),
             _ => self.run_utility(command, parameters),
         }
     }
@@ -319,9 +328,16 @@ impl Backend {
         };
         if planned.is_write {
             context.check_writable(name)?;
-        } else if planned.locks_rows && self.session.settings().is_read_only {
-            context.check_writable("SELECT FOR UPDATE")?;
         }
+        if planned.locks_rows {
+            context.check_writable("SELECT FOR UPDATE")?;
+            self.session.check_takes_locks()?;
+            self.session.rely_on_locks();
+        }
+        if planned.is_write || planned.locks_rows {
+            self.session.require_fresh_snapshot()?;
+        }
+        planned.relations().iter().try_for_each(|it| self.session.await_readable(*it))?;
         self.session.transaction.lock().has_queried = true;
         let execution = Execution::start(Arc::clone(&planned.plan), parameters.to_vec(), context)?;
         let Some(columns) = planned.columns.clone() else {
@@ -329,8 +345,8 @@ impl Backend {
         };
         let mut cursor =
             Cursor::new(&self.session, tag, columns, Source::Execution(Box::new(execution)));
-        // All payments are made, however few of their rows the client reads.
-        if planned.is_write && !planned.plan.writes() {
+        // All payments are made and all rows locked, however few of them the client reads.
+        if (planned.is_write || planned.locks_rows) && !planned.plan.writes() {
             cursor.store_all()?;
         }
         Ok(Outcome::Rows(Rc::new(RefCell::new(cursor))))

@@ -37,16 +37,22 @@ pub(super) enum Block {
     Failed,
 }
 
-/// The state to which a transaction can return.
-pub(super) struct Savepoint {
-    name: String,
+/// The state to which a savepoint returns, and a statement that restarts.
+#[derive(Clone)]
+pub(super) struct SavedState {
     writes: Arc<WriteSet>,
     deferred: Deferred,
     settings: Pending,
-    /// The number of transaction-level advisory locks.
-    locks: usize,
     /// The serial number of the next portal.
     portal: u64,
+}
+
+/// A named state of a transaction.
+pub(super) struct Savepoint {
+    name: String,
+    state: SavedState,
+    /// The first step of the locks that were taken after it.
+    locks: u64,
 }
 
 impl Backend {
@@ -133,7 +139,8 @@ impl Backend {
             let warning = SqlError::new("25P01", "there is no transaction in progress");
             self.session.notify(Severity::Warning, warning);
         }
-        let read_only = if self.session.settings().is_read_only { "on" } else { "off" };
+        let settings = self.session.settings();
+        let read_only = if settings.is_read_only { "on" } else { "off" };
         if commits {
             self.commit()?
         } else {
@@ -141,7 +148,10 @@ impl Backend {
         }
         if chains {
             self.start_transaction();
-            self.begin(&vec![("transaction_read_only", read_only)])?;
+            self.begin(&vec![
+                ("transaction_read_only", read_only),
+                ("transaction_isolation", settings.isolation),
+            ])?;
         }
         Ok(tag)
     }
@@ -173,15 +183,23 @@ impl Backend {
             return Ok(());
         }
         dml::prepare_commit(&StatementContext::new(session))?;
+        let retry_on_duplicate = session.transaction.lock().retry_on_duplicate;
+        let for_client = |failure: CommitFailure| failure.for_client(retry_on_duplicate);
+        let _ticket = session.validate().map_err(for_client)?;
         // This is the last point at which the transaction can be cancelled.
         session.interrupt.check_now()?;
         let snapshot = session.snapshot()?;
         let transaction = std::mem::take(&mut *session.transaction.lock());
-        drop(transaction.snapshot);
+        drop((transaction.snapshot, transaction.isolation));
         let (writes, reads) = (&transaction.writes, transaction.reads.lock());
-        let committed = idempotency::once(session, writes, || {
-            commit::commit(&session.engine, &session.login.role, snapshot, writes, &reads)
-        })?;
+        let commit =
+            || commit::commit(&session.engine, &session.login.role, snapshot, writes, &reads);
+        let committed = idempotency::once(session, writes, || commit().map_err(for_client))?;
+        // Whoever gets the locks next must find the changes in the store. If that is stuck, the
+        // ledger's own check remains.
+        if let Some((height, _)) = committed {
+            _ = session.engine.store.wait_for_height(height, super::CATCH_UP_MAX);
+        }
         let mut last = session.last_commit.lock();
         *last = committed.or(*last);
         Ok(())
@@ -219,16 +237,19 @@ impl Backend {
                 format!("a transaction may have at most {SAVEPOINTS_MAX} open savepoints");
             return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
         }
+        let locks = self.session.locks.lock().next_step();
+        self.savepoints.push(Savepoint { name: name.to_owned(), state: self.save(), locks });
+        Ok(())
+    }
+
+    pub(super) fn save(&self) -> SavedState {
         let transaction = self.session.transaction.lock();
-        self.savepoints.push(Savepoint {
-            name: name.to_owned(),
+        SavedState {
             writes: Arc::clone(&transaction.writes),
             deferred: transaction.deferred.clone(),
             settings: self.session.settings.lock().pending.clone(),
-            locks: self.session.transaction_locks(),
             portal: self.next_portal,
-        });
-        Ok(())
+        }
     }
 
     fn find_savepoint(&self, name: &str, command: &str) -> Result<usize> {
@@ -255,11 +276,16 @@ impl Backend {
 
     fn restore_last_savepoint(&mut self) {
         let Some(savepoint) = self.savepoints.last() else { return };
-        self.portals.retain(|_, portal| portal.serial < savepoint.portal);
-        self.session.settings.lock().pending = savepoint.settings.clone();
         self.session.release_transaction_locks(savepoint.locks);
+        self.restore(&savepoint.state.clone());
+    }
+
+    pub(super) fn restore(&mut self, state: &SavedState) {
+        self.portals.retain(|_, portal| portal.serial < state.portal);
+        self.session.settings.lock().pending = state.settings.clone();
         let mut transaction = self.session.transaction.lock();
-        transaction.writes = Arc::clone(&savepoint.writes);
-        transaction.deferred = savepoint.deferred.clone();
+        transaction.writes = Arc::clone(&state.writes);
+        transaction.deferred = state.deferred.clone();
+        transaction.renumber_restored();
     }
 }

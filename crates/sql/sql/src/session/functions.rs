@@ -1,6 +1,6 @@
 //! The functions that read or change the session, the clock or the random generator.
 
-use super::advisory::{Key, Lock};
+use super::locks::{Key, Lock, Mode};
 use super::settings::SERVER_VERSION;
 use super::{Session, now};
 use crate::error::{Result, SqlError, code};
@@ -180,8 +180,8 @@ fn named_lock(call: &Call<'_>, is_shared: bool) -> Result<Lock> {
         return Err(SqlError::not_supported("advisory locks need a SQL connection"));
     }
     let second = (call.args.len() > 1).then(|| call.int(1)).transpose()?;
-    let key = Key { database: Arc::clone(&login.database), number: call.int(0)?, second };
-    Ok(Lock { key, is_shared })
+    let key = Key::Advisory(Arc::clone(&login.database), call.int(0)?, second);
+    Ok(key.with(if is_shared { Mode::Share } else { Mode::Exclusive }))
 }
 
 fn lock<const IS_SHARED: bool, const IS_TRANSACTIONAL: bool, const WAITS: bool>(

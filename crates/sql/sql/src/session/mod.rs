@@ -3,18 +3,19 @@
 //! [`Session`] is the state that statements and other threads can reach. [`backend::Backend`] owns
 //! the rest, which is the transaction block, prepared statements and portals, and runs commands.
 
-pub(crate) mod advisory;
 pub(crate) mod backend;
 mod block;
 pub(crate) mod cursor;
 pub(crate) mod custody;
 mod functions;
 pub(crate) mod interrupt;
+pub(crate) mod locks;
 pub(crate) mod memory;
 pub(crate) mod notice;
 pub(crate) mod planner;
 mod read_only;
 pub(crate) mod registry;
+mod restart;
 pub(crate) mod roles;
 pub(crate) mod settings;
 pub(crate) mod summary;
@@ -27,12 +28,12 @@ pub(crate) use functions::functions;
 use crate::dml::SessionSequences;
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::query::engine::Engine;
-use advisory::HeldLocks;
 use interrupt::Interrupt;
 use kanjo_auth::policy::Reach;
 use kanjo_mvcc::Snapshot;
 use kanjo_sql_types::Timestamp;
 use kanjo_types::{TransactionId, UserId};
+use locks::HeldLocks;
 use memory::SessionMemory;
 use notice::Severity;
 use parking_lot::Mutex;

@@ -5,13 +5,14 @@ use super::cursor::{Columns, Cursor, Declaration, SharedCursor, Source};
 use super::notice::Severity;
 use super::settings;
 use crate::ddl;
+use crate::dml::BulkInsert;
 use crate::error::{Result, SqlError, code};
 use crate::protocol::copy::{Copy, Subject};
 use crate::query::StatementContext;
 use crate::query::command::{Command, Direction, Scroll};
 use crate::query::prepared::Query;
 use kanjo_sql_engine::bound::{OutputColumn, StatementKind};
-use kanjo_sql_engine::catalog::{ColumnDefault, Privilege, QualifiedName, Relation, ScanRequest};
+use kanjo_sql_engine::catalog::{ColumnDefault, QualifiedName, Relation};
 use kanjo_sql_engine::syntax::{self, ast, quote_identifier};
 use kanjo_sql_engine::{bind, execute};
 use kanjo_sql_types::{Datum, Modifier, Type};
@@ -64,6 +65,7 @@ impl Backend {
                 if let Some(command) = statement.standalone_command() {
                     self.refuse_in_block(command)?;
                 }
+                self.session.require_fresh_snapshot()?;
                 return ddl::execute(statement, &StatementContext::new(&self.session))
                     .map(Outcome::Done);
             }
@@ -124,8 +126,8 @@ impl Backend {
                 Ok("CLOSE CURSOR ALL")
             }
             Command::Discard(tag) => self.discard(tag).map(|()| *tag),
-            Command::Lock { tables, blocks_writers } => {
-                self.lock_tables(tables, *blocks_writers).map(|()| "LOCK TABLE")
+            Command::Lock { tables, mode, waits } => {
+                self.lock_tables(tables, *mode, *waits).map(|()| "LOCK TABLE")
             }
             Command::Maintain { tables, tag } => {
                 if *tag == "VACUUM" {
@@ -157,34 +159,6 @@ impl Backend {
         }
         if matches!(tag, "DISCARD ALL" | "DISCARD SEQUENCES") {
             std::mem::take(&mut *self.session.sequences.lock());
-        }
-        Ok(())
-    }
-
-    /// Takes no lock. A mode that would block writers makes the commit fail if there was one.
-    fn lock_tables(&self, tables: &[QualifiedName], blocks_writers: bool) -> Result<()> {
-        if !self.is_in_block() {
-            return Err(Self::outside_block("LOCK TABLE"));
-        }
-        let context = StatementContext::new(&self.session);
-        for name in tables {
-            match context.names().relation(name, None, &*context)? {
-                Relation::Table(table) => {
-                    table.check_privilege(Privilege::Select)?;
-                    if blocks_writers {
-                        let columns = &vec![false; table.schema().columns.len()];
-                        let mut rows =
-                            table.scan(ScanRequest { columns, index: None }, &*context)?;
-                        while rows.next_row(&*context)?.is_some() {}
-                    }
-                }
-                Relation::View(_) if blocks_writers => {
-                    return Err(SqlError::not_supported(
-                        "locking a view against writers is not supported",
-                    ));
-                }
-                Relation::View(_) => {}
-            }
         }
         Ok(())
     }
@@ -275,7 +249,12 @@ impl Backend {
 
     fn copy(&self, copy: &Rc<Copy>) -> Result<Outcome> {
         let outcome = match &copy.subject {
-            Subject::Table(..) if !copy.is_to_client => {
+            Subject::Table(table, columns) if !copy.is_to_client => {
+                // The table is locked now, because the statement cannot restart once it has data.
+                let context = StatementContext::new(&self.session);
+                context.check_writable("COPY FROM")?;
+                self.session.require_fresh_snapshot()?;
+                BulkInsert::new(table, columns, &context)?;
                 return Ok(Outcome::CopyIn(Rc::clone(copy)));
             }
             Subject::Table(name, columns) => {

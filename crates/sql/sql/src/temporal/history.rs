@@ -17,6 +17,7 @@ use crate::providers::relation::{key_ranges, read_values};
 use crate::providers::scope::{Scope, scope_of};
 use crate::providers::values::{check_read_only, index, read_columns};
 use crate::query::catalog::Relation;
+use crate::session::transaction::Purpose;
 use crate::values::table_schema;
 use kanjo_mvcc::Version;
 use kanjo_sql_engine::catalog::{
@@ -152,7 +153,7 @@ impl catalog::Table for HistoryTable {
                 let ranges = key_ranges(relation, &EnumColumns::default(), ranges_of(BY_KEY))?;
                 let number = relation.record.number;
                 if self.as_of.is_none() {
-                    scope.record(number, ranges.len(), |reads| {
+                    scope.record(Purpose::Query, number, ranges.len(), |reads| {
                         ranges.iter().for_each(|(from, to)| reads.range(number, *from, *to))
                     });
                 }

@@ -64,7 +64,6 @@ impl Connection {
             return Err(SqlError::internal("COPY FROM has no table"));
         };
         let (options, context) = (&copy.options, StatementContext::new(&self.backend.session));
-        context.check_writable("COPY FROM")?;
         let mut insert = BulkInsert::new(table, columns, &context)?;
         let names: Vec<&str> = insert.columns().iter().map(|column| &*column.name).collect();
         let reader = RowReader {

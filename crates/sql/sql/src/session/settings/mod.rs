@@ -17,7 +17,7 @@ use crate::query::engine::DATABASE;
 use crate::temporal;
 use kanjo_sql_engine::syntax::quote_identifier;
 use kanjo_sql_types::TimeZone;
-use parameters::{Kind, PARAMETERS, Parameter, REPORTED, on_off};
+use parameters::{ISOLATION_LEVELS, Kind, PARAMETERS, Parameter, READ_COMMITTED, REPORTED, on_off};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +42,9 @@ pub(crate) struct Settings {
     pub extra_float_digits: i32,
     pub is_read_only: bool,
     is_read_only_by_default: bool,
+    pub isolation: &'static str,
+    default_isolation: &'static str,
+    pub checks_reads: bool,
     pub statement_timeout: Option<Duration>,
     pub lock_timeout: Option<Duration>,
     pub idle_transaction_timeout: Option<Duration>,
@@ -92,6 +95,9 @@ impl Settings {
             extra_float_digits: 1,
             is_read_only: false,
             is_read_only_by_default: false,
+            isolation: READ_COMMITTED,
+            default_isolation: READ_COMMITTED,
+            checks_reads: true,
             statement_timeout: None,
             lock_timeout: None,
             idle_transaction_timeout: None,
@@ -106,10 +112,16 @@ impl Settings {
         settings
     }
 
+    /// Returns whether the transaction has asked for more than read committed.
+    pub(crate) fn is_serializable(&self) -> bool {
+        !self.isolation.starts_with("read ")
+    }
+
     /// Returns the stored value of a parameter.
     fn value(&self, parameter: &Parameter) -> &str {
         match parameter.name {
             "transaction_read_only" => on_off(self.is_read_only),
+            "transaction_isolation" => self.isolation,
             name => self.values.get(name).map_or(parameter.default, |value| value),
         }
     }
@@ -119,6 +131,7 @@ impl Settings {
         let mut value = parameter.normalize(text)?;
         let time = value.parse().ok().filter(|ms| *ms > 0).map(Duration::from_millis);
         let lower = value.to_ascii_lowercase();
+        let level = ISOLATION_LEVELS.iter().copied().find(|it| *it == value).unwrap_or_default();
         let words = || lower.split(',').map(str::trim);
         match parameter.name {
             "application_name" => {
@@ -143,6 +156,9 @@ impl Settings {
             "DateStyle" => return Err(parameter.refusal(text)),
             "default_transaction_read_only" => self.is_read_only_by_default = value == "on",
             "transaction_read_only" => self.is_read_only = value == "on",
+            "default_transaction_isolation" => self.default_isolation = level,
+            "transaction_isolation" => self.isolation = level,
+            "kanjo.check_reads" => self.checks_reads = value == "on",
             "extra_float_digits" => {
                 let digits = text.trim().parse().ok().filter(|digits| (-15..=3).contains(digits));
                 self.extra_float_digits = digits.ok_or_else(|| parameter.invalid(text))?;
@@ -227,9 +243,10 @@ impl SettingsState {
         if is_committed {
             self.committed = Arc::clone(&self.pending.lasting);
         }
-        let is_read_only = self.committed.is_read_only_by_default;
-        if self.committed.is_read_only != is_read_only {
-            Arc::make_mut(&mut self.committed).is_read_only = is_read_only;
+        let modes = (self.committed.is_read_only_by_default, self.committed.default_isolation);
+        if (self.committed.is_read_only, self.committed.isolation) != modes {
+            let committed = Arc::make_mut(&mut self.committed);
+            (committed.is_read_only, committed.isolation) = modes;
         }
         let settings = &self.committed;
         self.pending = Pending { current: Arc::clone(settings), lasting: Arc::clone(settings) };
@@ -243,8 +260,9 @@ impl SettingsState {
 
     /// Runs `RESET ALL`, which does not affect the mode of the current transaction.
     pub(super) fn reset_all(&mut self) {
-        let is_read_only = self.pending.current.is_read_only;
-        let settings = Arc::new(Settings { is_read_only, ..Settings::clone(&self.initial) });
+        let Settings { is_read_only, isolation, .. } = *self.pending.current;
+        let settings =
+            Arc::new(Settings { is_read_only, isolation, ..Settings::clone(&self.initial) });
         self.pending = Pending { current: Arc::clone(&settings), lasting: settings };
     }
 
@@ -305,6 +323,13 @@ impl StatementContext {
                     && session.transaction.lock().has_queried =>
             {
                 let message = "transaction read-write mode must be set before any query";
+                return Err(SqlError::new("25001", message));
+            }
+            "transaction_isolation"
+                if parameter.normalize(&text)? != session.settings().isolation
+                    && session.transaction.lock().has_queried =>
+            {
+                let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
                 return Err(SqlError::new("25001", message));
             }
             "statement_timeout" | "idle_in_transaction_session_timeout" => {

@@ -50,8 +50,13 @@ pub(super) const REPORTED: &[&str] = &[
     "TimeZone",
 ];
 
-const ISOLATION: Kind =
-    Kind::Choice(&["serializable", "repeatable read", "read committed", "read uncommitted"]);
+/// The default isolation level.
+pub(super) const READ_COMMITTED: &str = "read committed";
+/// The isolation levels, strongest first.
+pub(super) const ISOLATION_LEVELS: &[&str] =
+    &["serializable", "repeatable read", READ_COMMITTED, "read uncommitted"];
+
+const ISOLATION: Kind = Kind::Choice(ISOLATION_LEVELS);
 const LEVELS: Kind = Kind::Choice(&[
     "debug5", "debug4", "debug3", "debug2", "debug1", "debug", "log", "info", "notice", "warning",
     "error",
@@ -60,7 +65,6 @@ const DURABILITY: Kind = Kind::Choice(&["on", "off", "local", "remote_write", "r
 const LOCALE: Kind = Kind::Choice(&["C.utf8", "C.UTF-8", "C", "POSIX"]);
 const PLAN_CACHE: Kind = Kind::Choice(&["auto", "force_generic_plan", "force_custom_plan"]);
 
-const SERIALIZABLE: &str = "Transactions are always serializable.";
 const ADVICE: &str = "Advice for PostgreSQL that cannot change a result.";
 const ABSENT: &str = "Concerns a feature that Kanjo does not have.";
 const BYTEWISE: &str = "Text is compared bytewise and formatted as in the C locale.";
@@ -84,7 +88,7 @@ pub(super) const PARAMETERS: &[Parameter] = parameters! {
     "default_table_access_method" = "heap", Kind::Default, ABSENT;
     "default_tablespace" = "", Kind::Default, ABSENT;
     "default_transaction_deferrable" = "off", Kind::Bool, "A read-only transaction never fails.";
-    "default_transaction_isolation" = "serializable", ISOLATION, SERIALIZABLE;
+    "default_transaction_isolation" = READ_COMMITTED, ISOLATION, "The isolation level of new transactions.";
     "default_transaction_read_only" = "off", Kind::Bool, "Whether new transactions are read-only.";
     "default_with_oids" = "off", Kind::Default, ABSENT;
     "enable_bitmapscan" = "on", Kind::Bool, ADVICE;
@@ -103,6 +107,7 @@ pub(super) const PARAMETERS: &[Parameter] = parameters! {
     "is_superuser" = "off", Kind::Fixed, "No role is a superuser.";
     "jit" = "off", Kind::Bool, ADVICE;
     "kanjo.as_of" = "", Kind::Text, "The height of the block that queries read, if not the newest.";
+    "kanjo.check_reads" = "on", Kind::Bool, "Whether a read committed transaction without explicit locks fails if what it has read changes.";
     "kanjo.include_retired" = "on", Kind::Bool, "Whether queries also read the finished rows that have left the state.";
     "kanjo.last_transaction" = "", Kind::Fixed, "The id of the session's last ledger transaction.";
     "lc_collate" = "C.utf8", Kind::Fixed, BYTEWISE;
@@ -111,7 +116,7 @@ pub(super) const PARAMETERS: &[Parameter] = parameters! {
     "lc_monetary" = "C.utf8", LOCALE, BYTEWISE;
     "lc_numeric" = "C.utf8", LOCALE, BYTEWISE;
     "lc_time" = "C.utf8", LOCALE, BYTEWISE;
-    "lock_timeout" = "0", Kind::Time, "The longest wait for an advisory lock; 0 is no limit.";
+    "lock_timeout" = "0", Kind::Time, "The longest wait for a lock; 0 is no limit.";
     "maintenance_work_mem" = "65536", Kind::Memory, ADVICE;
     "max_connections" = "", Kind::Fixed, "The maximum number of sessions.";
     "max_identifier_length" = "63", Kind::Fixed, "The maximum length of a name, in bytes.";
@@ -135,7 +140,7 @@ pub(super) const PARAMETERS: &[Parameter] = parameters! {
     "TimeZone" = "UTC", Kind::Text, "The time zone in which timestamps are read and shown.";
     "timezone_abbreviations" = "Default", Kind::Default, "The set of time zone abbreviations.";
     "transaction_deferrable" = "off", Kind::Bool, "A read-only transaction never fails.";
-    "transaction_isolation" = "serializable", ISOLATION, SERIALIZABLE;
+    "transaction_isolation" = READ_COMMITTED, ISOLATION, "The isolation level of the current transaction.";
     "transaction_read_only" = "off", Kind::Bool, "Whether the current transaction is read-only.";
     "transform_null_equals" = "off", Kind::Default, "A comparison with NULL is NULL.";
     "work_mem" = "4096", Kind::Memory, ADVICE;
@@ -200,7 +205,6 @@ impl Parameter {
             Kind::Choice(words) => {
                 let found = words.iter().copied().find(|known| known.eq_ignore_ascii_case(word));
                 match self.kind {
-                    ISOLATION => found.map(|_| self.default),
                     LOCALE => Some(found.ok_or_else(|| self.refusal(text))?),
                     _ => found,
                 }

@@ -37,7 +37,7 @@ pub(crate) type Committed = (u64, TransactionId);
 #[derive(Debug)]
 pub(crate) struct CommitFailure {
     pub error: SqlError,
-    /// The ledger's result, if it recorded the transaction.
+    /// The ledger's result, if it recorded the transaction or a conflict was foreseen.
     pub result: Option<ResultCode>,
 }
 
@@ -60,9 +60,19 @@ impl CommitFailure {
         let is_taken = matches!(self.result, Some(ResultCode::RowExists | ResultCode::NotUnique));
         self.error.code == "40001" || retry_on_duplicate && is_taken
     }
+
+    /// Reports a duplicate key as a serialization failure if a retry would not meet it, because the
+    /// transaction has `ON CONFLICT`.
+    pub(crate) fn for_client(self, retry_on_duplicate: bool) -> Self {
+        match self.result.filter(|_| self.is_retryable(retry_on_duplicate)) {
+            Some(result) => Self { error: serialization_failure(result), ..self },
+            None => self,
+        }
+    }
 }
 
-fn serialization_failure(result: ResultCode) -> SqlError {
+/// Returns the error for a conflict with a concurrent transaction.
+pub(crate) fn serialization_failure(result: ResultCode) -> SqlError {
     let message = "could not serialize access due to a concurrent transaction";
     SqlError::new("40001", message).detail(result.message()).hint("run the transaction again")
 }
@@ -91,9 +101,13 @@ pub(crate) fn assemble(
     })
 }
 
+/// Returns whether a transaction has so many rows that it is certain to need a lease.
+pub(super) fn is_large(writes: &WriteSet) -> bool {
+    writes.rows.len() > SINGLE_ROWS_MAX
+}
+
 fn single_transaction(changes: &Changes<'_>) -> Option<Vec<Operation>> {
-    let operations =
-        (changes.writes.rows.len() <= SINGLE_ROWS_MAX).then(|| changes.single_transaction());
+    let operations = (!is_large(changes.writes)).then(|| changes.single_transaction());
     operations.filter(|operations| codec::Sizes::of(operations).effective() <= SINGLE_BYTES_MAX)
 }
 
@@ -127,6 +141,18 @@ pub(crate) fn commit(
         None => staging::commit(engine, role, &changes),
     };
     done.map(Some).map_err(|failure| explained(failure, &changes))
+}
+
+/// Returns the failure of a transaction that is not submitted, because its result is known.
+pub(super) fn foreseen(
+    result: ResultCode,
+    snapshot: &Snapshot,
+    user: UserId,
+    writes: &WriteSet,
+) -> CommitFailure {
+    let failure = CommitFailure { error: result_error(result, ""), result: Some(result) };
+    Changes::new(snapshot, user, writes, &ReadSet::default())
+        .map_or_else(CommitFailure::from, |changes| explained(failure, &changes))
 }
 
 fn explained(mut failure: CommitFailure, changes: &Changes<'_>) -> CommitFailure {

@@ -40,6 +40,15 @@ fn refusal(name: &str, why: &str) -> SqlError {
     SqlError::not_supported(message).detail(detail).hint(hint)
 }
 
+/// Returns the height of the last change in a key range, or `None` if the range has more rows than
+/// a condition can cover.
+fn newest_height(snapshot: &Snapshot, table: Table, (from, to): Range) -> Result<Option<u64>> {
+    let limit = UNCHANGED_ROWS_MAX + 1;
+    let (rows, rest) = snapshot.scan(table, Bound::Included(from), to, limit).sql()?;
+    let newest = rows.iter().map(|(_, version)| version.at().height).max().unwrap_or(0);
+    Ok((rows.len() < limit && rest.is_none()).then_some(newest))
+}
+
 impl LedgerReads {
     /// Records that rows of `table`, which SQL calls `name`, were searched in these key ranges.
     pub(crate) fn add(&mut self, (table, name): (Table, &str), ranges: &[Range]) {
@@ -69,6 +78,24 @@ impl LedgerReads {
         self.refuse(name, "any later block can add rows to it");
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0 && self.refusal.is_none()
+    }
+
+    /// Returns whether the searched ranges have the same rows in both snapshots. One that is too
+    /// large to compare counts as changed.
+    pub(super) fn holds_in(&self, old: &Snapshot, new: &Snapshot) -> Result<bool> {
+        for (&table, (_, ranges)) in &self.ranges {
+            for range in keys::merged(ranges.iter().copied()) {
+                let newest = newest_height(new, table, range)?;
+                if newest.is_none_or(|height| height > old.height()) {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
     /// Returns the conditions under which all reads still have the results that they had in
     /// `snapshot`. Fails with 0A000 if there are no such conditions.
     pub(super) fn conditions(&self, snapshot: &Snapshot) -> Result<Vec<Condition>> {
@@ -78,9 +105,7 @@ impl LedgerReads {
         let (mut conditions, height) = (Vec::new(), snapshot.height());
         for (&table, (name, ranges)) in &self.ranges {
             for (from, to) in keys::merged(ranges.iter().copied()) {
-                let limit = UNCHANGED_ROWS_MAX + 1;
-                let (rows, rest) = snapshot.scan(table, Bound::Included(from), to, limit).sql()?;
-                if rows.len() >= limit || rest.is_some() {
+                if newest_height(snapshot, table, (from, to))?.is_none() {
                     let why = format!("it scans more than {UNCHANGED_ROWS_MAX} rows");
                     return Err(refusal(name, &why));
                 }

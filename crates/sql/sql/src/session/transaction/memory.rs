@@ -1,4 +1,4 @@
-//! The memory limit of all write sets together.
+//! The memory limit of all write sets and locks together.
 
 use crate::error::{Result, SqlError, code};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,21 +23,23 @@ impl UncommittedMemory {
 
 /// One transaction's share of the memory, which it keeps until it ends.
 #[derive(Debug, Default)]
-pub(super) struct Reservation {
+pub(in crate::session) struct Reservation {
     pub memory: OnceLock<Arc<UncommittedMemory>>,
     bytes: AtomicUsize,
 }
 
 impl Reservation {
     /// Makes the reservation cover `bytes`.
-    pub(super) fn grow_to(&self, bytes: usize) -> Result<()> {
+    pub(in crate::session) fn grow_to(&self, bytes: usize) -> Result<()> {
         let more =
             (bytes / STEP_BYTES * STEP_BYTES).saturating_sub(self.bytes.load(Ordering::Relaxed));
         let Some(memory) = self.memory.get().filter(|_| more > 0) else { return Ok(()) };
         let grown = |used: usize| used.checked_add(more).filter(|used| *used <= memory.bytes_max);
         if memory.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).is_err() {
-            let message =
-                format!("uncommitted changes exceed the limit of {} MiB", memory.bytes_max >> 20);
+            let message = format!(
+                "uncommitted changes and locks exceed the limit of {} MiB",
+                memory.bytes_max >> 20
+            );
             let hint = "use smaller transactions, or raise --sql-memory-mib";
             return Err(SqlError::new(code::LIMIT_EXCEEDED, message).hint(hint));
         }

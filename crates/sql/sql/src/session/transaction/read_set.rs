@@ -8,20 +8,25 @@
 //! A range that was recorded stays covered. To bound the size, neighbouring ranges are joined,
 //! which can only add conflicts.
 
+use super::conflicts::{compare, is_selected};
 use super::ledger_reads::LedgerReads;
+use crate::error::Result;
+use kanjo_mvcc::Snapshot;
 use kanjo_types::RelationId;
+use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
 use kanjo_types::row::{ByteRange, RANGE_BYTES_MAX, RowSelection, relation_bounds};
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 
 /// The encoded size of all ranges at which they are made coarser, in bytes.
 const RANGES_BYTES_MAX: usize = 256 << 10;
 
 /// Inclusive ranges, which may overlap.
-type Ranges = BTreeSet<(Vec<u8>, Vec<u8>)>;
+type Ranges = imbl::OrdSet<(Vec<u8>, Vec<u8>)>;
 
-/// The relations and rows that a transaction has read.
-#[derive(Debug, Default)]
+/// The relations and rows that a transaction has read. Each statement makes a copy.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct ReadSet {
     /// For each relation, the ranges by their columns. Those of row keys have no columns.
     relations: BTreeMap<RelationId, BTreeMap<Vec<u16>, Ranges>>,
@@ -69,7 +74,7 @@ impl ReadSet {
             self.relations.entry(relation).or_default().entry(columns.to_vec()).or_default();
         let range = (from, to);
         let bytes = encoded_bytes(&range);
-        if range.0 <= range.1 && ranges.insert(range) {
+        if range.0 <= range.1 && ranges.insert(range).is_none() {
             self.bytes += bytes;
         }
         if self.bytes > RANGES_BYTES_MAX {
@@ -97,14 +102,71 @@ impl ReadSet {
 
     /// Iterates over the relations used, each with the rows read from it.
     pub(super) fn selections(&self) -> impl Iterator<Item = (RelationId, Vec<RowSelection>)> {
-        self.relations.iter().map(|(relation, lists)| {
-            let selection = |(columns, ranges): (&Vec<u16>, &Ranges)| RowSelection {
-                columns: columns.clone(),
-                ranges: merged(ranges),
-            };
-            (*relation, lists.iter().map(selection).collect())
-        })
+        self.relations.iter().map(|(relation, lists)| (*relation, selections(lists)))
     }
+
+    /// Iterates over the relations used.
+    pub(super) fn relations(&self) -> impl Iterator<Item = RelationId> {
+        self.relations.keys().copied()
+    }
+
+    /// Forgets the reads of all other relations than those to `keep`.
+    pub(super) fn retain(&mut self, keep: impl Fn(RelationId) -> bool) {
+        self.relations.retain(|relation, _| keep(*relation));
+    }
+
+    /// Adds the definitions and rows of another read set.
+    pub(super) fn add_relations(&mut self, other: &Self) {
+        for (relation, lists) in &other.relations {
+            self.relation(*relation);
+            for (columns, ranges) in lists {
+                for (from, to) in ranges {
+                    self.add(*relation, columns, from.clone(), to.clone());
+                }
+            }
+        }
+    }
+
+    /// Returns whether it has reads of the ledger's own tables.
+    pub(in crate::session) fn reads_ledger(&self) -> bool {
+        !self.ledger.is_empty()
+    }
+
+    /// Returns whether everything that was read in the snapshot `old` is the same in `new`.
+    pub(super) fn holds_in(&self, old: &Snapshot, new: &Snapshot) -> Result<bool> {
+        if !self.ledger.holds_in(old, new)? {
+            return Ok(false);
+        }
+        for (relation, lists) in &self.relations {
+            let conflict = compare(*relation, (old, new), |diff| {
+                if diff.is_redefined_for_queries() || !lists.is_empty() && diff.has_ended_lease() {
+                    return Ok(Some(ResultCode::DefinitionChanged));
+                } else if lists.is_empty() {
+                    return Ok(None);
+                }
+                let read = LazyCell::new(|| selections(lists));
+                diff.find(
+                    |_| true,
+                    |row| {
+                        is_selected(&read, row.definition, (row.key, row.new))
+                            .then_some(ResultCode::RowChanged)
+                    },
+                )
+            })?;
+            if conflict.is_some() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn selections(lists: &BTreeMap<Vec<u16>, Ranges>) -> Vec<RowSelection> {
+    let selection = |(columns, ranges): (&Vec<u16>, &Ranges)| RowSelection {
+        columns: columns.clone(),
+        ranges: merged(ranges),
+    };
+    lists.iter().map(selection).collect()
 }
 
 /// Merges overlapping ranges.

@@ -113,9 +113,25 @@ impl WriteSet {
         self.payments.len() - self.value_dates.1
     }
 
-    /// Returns the payments, and the operations that set their value dates.
+    /// Iterates over the operations of the payments.
     pub(crate) fn operations(&self) -> impl Iterator<Item = &Operation> {
         self.payments.iter()
+    }
+
+    /// Returns whether it creates a relation.
+    pub(super) fn creates(&self) -> bool {
+        self.relations.values().any(|relation| relation.hash.is_zero())
+    }
+
+    /// Removes a relation that it has created, with its rows.
+    pub(super) fn forget(&mut self, relation: &Relation) -> Result<()> {
+        let number = relation.record.number;
+        for key in self.rows_of(number).map(|(key, _)| *key).collect::<Vec<_>>() {
+            self.write(relation, key, Hash::ZERO, None)?;
+        }
+        self.relations.remove(&number);
+        self.indexes.remove(&number);
+        Ok(())
     }
 
     /// Returns a table's pending rows, including deletions, in key order.
