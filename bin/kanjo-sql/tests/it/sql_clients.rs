@@ -5,7 +5,7 @@ use crate::client_tools::{Ledger, assert_loads, postgres_program, psql, succeed,
 suites! {
     #[ignore = "slow: cargo xtask e2e sql"]
     pgbench_is_compatible: [("pgbench", "")],
-        "`pgbench -i`, and the default run in each query mode",
+        "`pgbench -i`, and the default run with four clients in each query mode",
         run_pgbench;
     #[ignore = "slow: cargo xtask e2e sql"]
     django_is_compatible: [("Django", "Django")],
@@ -34,15 +34,16 @@ suites! {
 fn run_pgbench(ledger: &Ledger) {
     succeed(postgres_program("pgbench").args(["--initialize", &ledger.url]));
     for mode in ["simple", "extended", "prepared"] {
-        let report = succeed(postgres_program("pgbench").args(["--protocol", mode, &ledger.url]));
-        assert!(report.contains("actually processed: 10/10"), "{report}");
+        let arguments = ["--client", "4", "--protocol", mode, &ledger.url];
+        let report = succeed(postgres_program("pgbench").args(arguments));
+        assert!(report.contains("actually processed: 40/40"), "{report}");
     }
     let totals = "SELECT count(*), sum(abalance) = (SELECT sum(tbalance) FROM pgbench_tellers), \
         sum(abalance) = (SELECT bbalance FROM pgbench_branches), (SELECT count(*) FROM pgbench_history) \
         FROM pgbench_accounts";
     assert_eq!(
         psql(&ledger.url, &["--tuples-only", "--csv", "--command", totals]),
-        "100000,t,t,10\n"
+        "100000,t,t,40\n"
     );
 }
 

@@ -96,7 +96,7 @@ SELECT * FROM (sy_t);
 SELECT TOP 1 id FROM sy_t;
 SELECT id, FROM sy_t;
 SELECT id FROM sy_t QUALIFY row_number() OVER () = 1;
-SELECT id FROM sy_t FOR UPDATE SKIP LOCKED; -- refused
+SELECT id FROM sy_t FOR UPDATE SKIP LOCKED;
 SELECT id FROM sy_t TABLESAMPLE SYSTEM (50); -- refused
 SELECT ARRAY[[1], [2]]; -- refused
 SELECT concat(VARIADIC ARRAY['a']); -- refused

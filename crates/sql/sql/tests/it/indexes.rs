@@ -82,7 +82,9 @@ impl Generator {
 #[tokio::test]
 async fn a_search_finds_what_a_scan_finds_in_old_snapshots_and_with_own_writes() {
     let node = Node::start();
-    let (writer, reader) = (node.connect("alice").await, node.connect("alice").await);
+    // The reader's locks do not stop a writer on another server.
+    let remote = node.second_server();
+    let (writer, reader) = (remote.connect("alice").await, node.connect("alice").await);
     let schema = "CREATE TABLE t (name text, no int, a int, b numeric, PRIMARY KEY (name, no));
         CREATE INDEX ON t (a, b); CREATE INDEX ON t (b); CREATE INDEX ON t (no)";
     run(&writer, schema).await;
@@ -90,11 +92,13 @@ async fn a_search_finds_what_a_scan_finds_in_old_snapshots_and_with_own_writes()
     assert!(explain(&writer, scan).await.contains("Seq Scan"));
     let (mut generator, mut searches) = (Generator(ChaCha8Rng::seed_from_u64(1)), 0);
     for round in 0..30 {
-        if round % 10 == 0 {
-            run(&reader, "ROLLBACK; BEGIN").await;
+        if round % 5 == 0 {
+            run(&reader, "ROLLBACK; BEGIN ISOLATION LEVEL SERIALIZABLE").await;
+            for _ in 0..5 {
+                run(&reader, &generator.change()).await;
+            }
         }
         run(&writer, &generator.change()).await;
-        run(&reader, &generator.change()).await;
         for client in [&writer, &reader].repeat(4) {
             let query = generator.query();
             let (searched, scanned) =

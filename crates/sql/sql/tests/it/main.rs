@@ -15,6 +15,7 @@ mod histories;
 mod indexes;
 mod journal;
 mod large_transactions;
+mod locks;
 mod log_indexes;
 mod money;
 mod privileges;

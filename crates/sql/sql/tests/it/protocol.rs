@@ -100,7 +100,7 @@ async fn executions_before_one_sync_are_one_transaction() {
     assert_eq!(raw.responses().await, ["Z I"]);
     assert_eq!(lines(&client, "SELECT id FROM t ORDER BY id").await, ["1", "2", "3"]);
 
-    // A concurrent change is detected at the Sync.
+    // A concurrent change through another server is detected at the Sync.
     raw.send(&[parse("u", "UPDATE t SET v = v + 1 WHERE id = $1"), execute("u", "1", 0)]).await;
     raw.send(&[message(b'H', b"")]).await;
     while raw.0.read_u8().await.unwrap() != b'C' {
@@ -109,7 +109,8 @@ async fn executions_before_one_sync_are_one_transaction() {
     }
     let length = usize::try_from(raw.0.read_u32().await.unwrap()).unwrap() - 4;
     raw.0.read_exact(&mut vec![0; length]).await.unwrap();
-    client.batch_execute("UPDATE t SET v = 10 WHERE id = 1").await.unwrap();
+    let remote = node.second_server();
+    remote.connect("alice").await.batch_execute("UPDATE t SET v = 10 WHERE id = 1").await.unwrap();
     raw.send(&[sync()]).await;
     assert_eq!(raw.responses().await, ["C40001", "Z I"]);
     assert_eq!(one(&client, "SELECT v FROM t WHERE id = 1").await, "10");

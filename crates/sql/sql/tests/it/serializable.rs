@@ -29,10 +29,10 @@ async fn concurrent_transactions_are_serializable() {
     history.check(&alice).await;
 }
 
-/// Runs two overlapping transactions, commits the second first, and returns whether the first
-/// commits.
-async fn both_commit(node: &Node, first: &str, second: &str) -> bool {
-    let (client, other) = (node.connect("alice").await, node.connect("alice").await);
+/// Runs two overlapping transactions on two servers, commits the second first, and returns whether
+/// the first commits.
+async fn both_commit([node, remote]: [&Node; 2], first: &str, second: &str) -> bool {
+    let (client, other) = (node.connect("alice").await, remote.connect("alice").await);
     client.batch_execute(&format!("BEGIN; {first}")).await.unwrap();
     other.batch_execute(second).await.unwrap();
     let committed = client.batch_execute("COMMIT").await;
@@ -50,6 +50,7 @@ async fn index_searches_conflict_only_with_rows_that_enter_or_leave_their_range(
         CREATE TABLE log (n bigint);
         INSERT INTO t SELECT n, 'R' || n, date '2026-01-01' + n FROM generate_series(1, 300) n";
     node.connect("alice").await.batch_execute(tables).await.unwrap();
+    let remote = node.second_server();
     let pay =
         |reference: &str| format!("UPDATE t SET amount = amount + 1 WHERE ref = '{reference}'");
     let log = |filter: &str| format!("INSERT INTO log SELECT count(*) FROM t WHERE {filter}");
@@ -67,7 +68,11 @@ async fn index_searches_conflict_only_with_rows_that_enter_or_leave_their_range(
         (january, "ALTER TABLE t ADD note text".to_owned(), false),
         ("TRUNCATE t".to_owned(), "INSERT INTO t VALUES (303)".to_owned(), false),
     ] {
-        assert_eq!(both_commit(&node, &first, &second).await, commits, "{first}; {second}");
+        assert_eq!(
+            both_commit([&node, &remote], &first, &second).await,
+            commits,
+            "{first}; {second}"
+        );
     }
 }
 
@@ -91,7 +96,8 @@ async fn a_search_through_a_view_of_a_hidden_table_is_serializable() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_constraint_that_is_lost_in_a_race_is_named_or_retried() {
     let node = Node::start();
-    let (client, other) = (node.connect("alice").await, node.connect("alice").await);
+    let remote = node.second_server();
+    let (client, other) = (node.connect("alice").await, remote.connect("alice").await);
     let tables = "CREATE TABLE t (id int PRIMARY KEY, k text UNIQUE); INSERT INTO t VALUES (9);
         CREATE TABLE u (a int UNIQUE, b int UNIQUE REFERENCES t)";
     client.batch_execute(tables).await.unwrap();

@@ -226,9 +226,10 @@ async fn a_transaction_sees_what_was_committed_before_it_got_its_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_locked_table_makes_the_commit_fail_if_another_transaction_wrote_to_it() {
+async fn a_locked_table_makes_the_commit_fail_if_another_server_wrote_to_it() {
     let node = Node::start();
-    let (first, second) = (node.connect("alice").await, node.connect("alice").await);
+    let remote = node.second_server();
+    let (first, second) = (node.connect("alice").await, remote.connect("alice").await);
     run(&first, "CREATE TABLE t (id int PRIMARY KEY)").await;
     run(&first, "BEGIN; LOCK t IN ACCESS SHARE MODE; INSERT INTO t VALUES (1)").await;
     run(&second, "INSERT INTO t VALUES (2)").await;
@@ -359,5 +360,8 @@ async fn a_plan_draws_numbers_without_the_servers_keys_and_takes_no_locks() {
     let before = one(&alice, transactions).await;
     assert_eq!(plan("'second'").await.unwrap().results, ["INSERT 0 1"]);
     assert_eq!(one(&alice, transactions).await, before);
+    run(&alice, "GRANT ALL ON t TO bob; COMMIT; BEGIN; LOCK t").await;
+    assert_eq!(plan("(SELECT note FROM t)").await.unwrap().results, ["INSERT 0 1"]);
+    assert_eq!(plan("(SELECT note FROM t FOR UPDATE)").await.unwrap_err().code, "0A000");
     assert_eq!(plan("pg_try_advisory_lock(1)::text").await.unwrap_err().code, "0A000");
 }

@@ -242,7 +242,8 @@ impl Terminal {
                 count.0 += 1;
                 return;
             };
-            assert_eq!(error.code().map(|code| code.code()), Some("40001"), "{kind}: {error:?}");
+            let code = error.code().map(|code| code.code());
+            assert!(matches!(code, Some("40001" | "40P01")), "{kind}: {error:?}");
             count.1 += 1;
             self.client.batch_execute("ROLLBACK").await.unwrap();
         }

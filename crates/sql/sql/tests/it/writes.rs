@@ -261,9 +261,9 @@ async fn transactions_that_read_what_another_changes_fail_with_40001() {
     for client in [&first, &second] {
         run(client, "BEGIN").await;
         assert_eq!(one(client, "SELECT v FROM sums WHERE id = 1").await, "10");
-        run(client, "UPDATE sums SET v = 11 WHERE id = 1").await;
     }
-    run(&second, "COMMIT").await;
+    run(&second, "UPDATE sums SET v = 11 WHERE id = 1; COMMIT").await;
+    run(&first, "UPDATE sums SET v = 11 WHERE id = 1").await;
     assert_eq!(code(&first, "COMMIT").await, "40001");
     // Phantom: an aggregate over a range, and a concurrent insert into it.
     run(&first, "BEGIN").await;

@@ -194,7 +194,8 @@ pub async fn run_with(clients: Vec<Client>, each: u64, money: Option<&Arc<Money>
                     Err(error) => {
                         // Some reads of the log are refused in a transaction that writes.
                         let code = error.code().unwrap().code();
-                        assert!(code == "40001" || code == "0A000" && money.is_some(), "{error:?}");
+                        let is_refused = code == "0A000" && money.is_some();
+                        assert!(matches!(code, "40001" | "40P01") || is_refused, "{error:?}");
                         client.batch_execute("ROLLBACK").await.unwrap();
                     }
                 }
