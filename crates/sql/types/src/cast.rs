@@ -141,6 +141,9 @@ fn integer_cast(from: Type, to: Type) -> Option<Cast> {
         }),
         (_, Type::INT8) if is_oid(from) => Cast::relabel(Assignment),
         (Type::OID, alias) | (alias, Type::OID) if alias.is_oid_alias() => Cast::relabel(Implicit),
+        (Type::REGPROC, Type::REGPROCEDURE) | (Type::REGPROCEDURE, Type::REGPROC) => {
+            Cast::relabel(Implicit)
+        }
         _ => return None,
     })
 }

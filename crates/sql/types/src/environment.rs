@@ -1,7 +1,7 @@
 //! The statement's context, through which functions reach everything that is not an argument.
 
 use crate::enums::Labels;
-use crate::{Result, SqlError, TimeZone, Timestamp, Type};
+use crate::{IntervalStyle, Result, SqlError, TimeZone, Timestamp, Type};
 use std::any::Any;
 use std::sync::Arc;
 
@@ -16,6 +16,11 @@ pub trait Environment: Any + Send + Sync {
     /// Returns the setting `extra_float_digits`.
     fn extra_float_digits(&self) -> i32 {
         1
+    }
+
+    /// Returns the setting `IntervalStyle`.
+    fn interval_style(&self) -> IntervalStyle {
+        IntervalStyle::Postgres
     }
 
     /// Fails if the statement was cancelled or has timed out. Cheap enough to call for each row.
@@ -49,7 +54,7 @@ pub trait Environment: Any + Send + Sync {
         None
     }
 
-    /// Resolves the text of a `regclass`, `regtype`, `regproc`, `regnamespace` or `regrole`.
+    /// Resolves the text of a `regclass` or another alias of `oid`.
     ///
     /// # Errors
     /// Fails if there is no such object.

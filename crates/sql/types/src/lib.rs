@@ -26,7 +26,7 @@ pub mod text;
 mod types;
 
 pub use array::Array;
-pub use datetime::{Date, Interval, Time, TimeZone, Timestamp};
+pub use datetime::{Date, Interval, IntervalStyle, Time, TimeZone, Timestamp};
 pub use datum::{Datum, Record, RecordField};
 pub use environment::{Environment, FixedEnvironment, TemporaryFile, host};
 pub use error::{ErrorSubject, Result, SqlError, code};

@@ -39,6 +39,7 @@ pub enum BaseType {
     Regclass,
     Regtype,
     Regproc,
+    Regprocedure,
     Regnamespace,
     Regrole,
     Xid,
@@ -79,6 +80,7 @@ type_constants! {
     RECORD = Record, OID = Oid, REGCLASS = Regclass, REGTYPE = Regtype,
     REGPROC = Regproc, REGNAMESPACE = Regnamespace, REGROLE = Regrole, XID = Xid,
     INT2VECTOR = Int2Vector, OIDVECTOR = OidVector, ACLITEM = AclItem, PG_NODE_TREE = PgNodeTree,
+    REGPROCEDURE = Regprocedure,
 }
 
 /// PostgreSQL's `typcategory`, which guides the resolution of functions and common types.
@@ -171,6 +173,9 @@ impl BaseType {
             Self::Regclass => ("_regclass", "regclass", 2205, 2210, 4, Category::Numeric),
             Self::Regtype => ("_regtype", "regtype", 2206, 2211, 4, Category::Numeric),
             Self::Regproc => ("_regproc", "regproc", 24, 1008, 4, Category::Numeric),
+            Self::Regprocedure => {
+                ("_regprocedure", "regprocedure", 2202, 2207, 4, Category::Numeric)
+            }
             Self::Regnamespace => {
                 ("_regnamespace", "regnamespace", 4089, 4090, 4, Category::Numeric)
             }
@@ -281,7 +286,12 @@ impl Type {
     pub fn is_oid_alias(self) -> bool {
         matches!(
             self,
-            Self::REGCLASS | Self::REGTYPE | Self::REGPROC | Self::REGNAMESPACE | Self::REGROLE
+            Self::REGCLASS
+                | Self::REGTYPE
+                | Self::REGPROC
+                | Self::REGPROCEDURE
+                | Self::REGNAMESPACE
+                | Self::REGROLE
         )
     }
 

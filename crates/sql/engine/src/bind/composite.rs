@@ -128,6 +128,7 @@ impl<'a> Binder<'a> {
         let elements = self.exprs(elements)?;
         if let Some(own) = elements.first().map(Expr::ty).filter(|own| *own != Type::UNKNOWN)
             && elements.iter().all(|element| element.ty == own)
+            && ty.is_array
         {
             return Ok(Expr::new(ExprKind::Array(elements), array_of(own)?));
         }

@@ -231,7 +231,9 @@ impl<'a> Binder<'a> {
         }
         let (ty, modifier) = self.data_type(name)?;
         let value = match &operand.kind {
-            Syntax::Array(elements) if ty.is_array => self.array_as(elements, ty, modifier)?,
+            Syntax::Array(elements) if ty.is_array || ty == Type::OIDVECTOR => {
+                self.array_as(elements, ty, modifier)?
+            }
             // PostgreSQL leaves such a field without a type, so that most uses of the record fail.
             Syntax::Row(fields)
                 if ty == Type::RECORD

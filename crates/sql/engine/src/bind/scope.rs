@@ -7,6 +7,7 @@ use super::window::Windows;
 use super::{Binder, State, invalid_reference, syntax_error};
 use crate::bound::{AggregateCall, ColumnId, Expr, ExprKind, FunctionScan, LockedTable};
 use crate::catalog::{Table, TableSchema};
+use crate::syntax::DATABASE;
 use crate::syntax::ast;
 use kanjo_sql_types::{Datum, Result, SqlError, Type, code};
 use std::collections::BTreeSet;
@@ -266,16 +267,20 @@ impl<'a> Binder<'a> {
         let (schema, name) = match qualifier {
             [name] => (None, name),
             [schema, name] => (Some(schema), name),
+            [database, schema, name] if database == DATABASE => (Some(schema), name),
             _ => {
-                return Err(SqlError::not_supported(
-                    "a column reference with a database name is not supported",
-                ));
+                let message = "a reference to another database is not supported";
+                return Err(SqlError::not_supported(message));
             }
+        };
+        let is_in = |schema: &String, own: &String| {
+            own == schema || schema == "pg_temp" && own.starts_with("pg_temp_")
         };
         for level in self.levels() {
             let mut found = level.visible().filter(|range| {
                 range.name.as_ref() == Some(name)
-                    && (schema.is_none() || range.schema.as_ref() == schema)
+                    && schema
+                        .is_none_or(|it| range.schema.as_ref().is_some_and(|own| is_in(it, own)))
             });
             match (found.next(), found.next()) {
                 (Some(_), Some(_)) => {

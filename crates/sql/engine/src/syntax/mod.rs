@@ -21,6 +21,7 @@ mod type_name;
 
 pub use keywords::{Reservation, needs_as, quote_identifier, reservation};
 pub use lexer::Token;
+pub(crate) use parser::DATABASE;
 pub use parser::{Mark, Parser};
 
 use kanjo_sql_types::Result;

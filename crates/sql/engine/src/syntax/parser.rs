@@ -7,7 +7,7 @@ use crate::catalog::QualifiedName;
 use kanjo_sql_types::{Result, SqlError, code};
 
 /// The name of the only database, which may qualify a schema.
-const DATABASE: &str = "kanjo";
+pub(crate) const DATABASE: &str = "kanjo";
 
 /// A recursive-descent parser. A *pattern* is a blank-separated sequence of lower-case keywords and
 /// symbols, such as `"if not exists"`. A method that fails reports 42601 at the offending token,
@@ -20,6 +20,16 @@ pub struct Parser {
     depth: usize,
     /// The height of the tallest tree that the innermost such rule has built.
     height: usize,
+    pub(super) into: IntoClause,
+}
+
+/// The `INTO` of a statement's first `SELECT`.
+#[derive(Clone, Debug)]
+pub(super) enum IntoClause {
+    Refused,
+    Expected,
+    /// The table, and whether it is temporary.
+    Read(QualifiedName, bool),
 }
 
 /// A place in a statement.
@@ -28,7 +38,7 @@ pub struct Mark(usize);
 
 impl Parser {
     pub(super) fn new(statement: RawStatement) -> Self {
-        Self { statement, next: 0, depth: 0, height: 0 }
+        Self { statement, next: 0, depth: 0, height: 0, into: IntoClause::Refused }
     }
 
     /// Applies a rule that must consume all tokens.
@@ -201,6 +211,17 @@ impl Parser {
         self.qualified_name_from(first)
     }
 
+    /// Reads `[[database.]schema.]table.column`.
+    pub fn column_name(&mut self) -> Result<(QualifiedName, String)> {
+        let mut table = vec![self.identifier()?];
+        self.expect(".")?;
+        let mut column = self.label()?;
+        while self.eat(".") {
+            table.push(std::mem::replace(&mut column, self.label()?));
+        }
+        Ok((self.qualify(table)?, column))
+    }
+
     /// Reads the rest of a qualified name.
     pub(super) fn qualified_name_from(&mut self, first: String) -> Result<QualifiedName> {
         let mut parts = vec![first];
@@ -265,6 +286,23 @@ impl Parser {
     /// Reads names between parentheses, if a parenthesis follows.
     pub fn optional_names(&mut self) -> Result<Vec<String>> {
         if self.at("(") { self.parenthesized_list(Self::identifier) } else { Ok(Vec::new()) }
+    }
+
+    /// Consumes `TEMPORARY` in any of its spellings, if a name or keyword follows it.
+    pub fn eat_temporary(&mut self) -> bool {
+        let start = self.mark();
+        self.eat_any(&["local", "global"]);
+        let is_temporary = self.eat_any(&["temporary", "temp"]).is_some()
+            && (self.at("table") || self.at_identifier());
+        if !is_temporary {
+            self.reset(start);
+        }
+        is_temporary
+    }
+
+    /// Returns whether the rule in progress is part of no subquery or later set operand.
+    pub(super) fn is_outermost(&self) -> bool {
+        self.depth == 1
     }
 
     /// Applies a rule that can recur, within the limits.

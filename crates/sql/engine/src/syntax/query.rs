@@ -5,9 +5,10 @@ use super::ast::{
     Select, SelectItem, SetOperand, Source, Statement, Window, With,
 };
 use super::keywords;
+use super::parser::IntoClause;
 use super::{Parser, Token};
 use crate::bound::{FrameExclusion, FrameUnit, SetOperator};
-use crate::catalog::{LockStrength, LockWait, RowLock};
+use crate::catalog::{LockStrength, LockWait, QualifiedName, RowLock};
 use kanjo_sql_types::{Result, SqlError};
 
 const CHANGE_KEYWORDS: [&str; 4] = ["insert", "update", "delete", "merge"];
@@ -32,6 +33,28 @@ impl Parser {
     /// Reads a query or a data change.
     pub fn statement(&mut self) -> Result<Statement> {
         self.with_body(true)
+    }
+
+    /// Reads `SELECT … INTO`, and returns the query, the table, and whether that is temporary.
+    pub fn select_into(&mut self) -> Result<(Statement, QualifiedName, bool)> {
+        self.into = IntoClause::Expected;
+        let query = self.statement()?;
+        match std::mem::replace(&mut self.into, IntoClause::Refused) {
+            IntoClause::Read(name, is_temporary) => Ok((query, name, is_temporary)),
+            IntoClause::Refused | IntoClause::Expected => Err(self.unexpected()),
+        }
+    }
+
+    fn read_into(&mut self) -> Result<()> {
+        if !matches!(self.into, IntoClause::Expected) || !self.is_outermost() {
+            return Err(self.refuse("SELECT INTO in this place").hint("Use CREATE TABLE AS."));
+        }
+        self.advance();
+        self.refuse_any(&["unlogged"])?;
+        let is_temporary = self.eat_temporary();
+        self.eat("table");
+        self.into = IntoClause::Read(self.qualified_name()?, is_temporary);
+        Ok(())
     }
 
     /// Reads a query.
@@ -149,6 +172,7 @@ impl Parser {
         }
         let ends = [
             ")",
+            "into",
             "from",
             "where",
             "group",
@@ -164,7 +188,7 @@ impl Parser {
             select.items = self.select_items()?;
         }
         if self.at("into") {
-            return Err(self.refuse("SELECT INTO").hint("Use CREATE TABLE AS."));
+            self.read_into()?;
         }
         select.from = self.sources_after("from")?;
         select.condition = self.after("where", Self::expression)?;

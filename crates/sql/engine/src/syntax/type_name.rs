@@ -38,7 +38,7 @@ const INTERVAL_FIELDS: &[&str] = &[
 const REFUSED_TYPES: &str = "bit box cid cidr circle cstring datemultirange daterange inet int4multirange \
     int4range int8multirange int8range line lseg macaddr macaddr8 money nummultirange numrange \
     path pg_lsn pg_snapshot point polygon refcursor regcollation regconfig regdictionary regoper \
-    regoperator regprocedure tid timetz tsmultirange tsquery tsrange tstzmultirange tstzrange tsvector \
+    regoperator tid timetz tsmultirange tsquery tsrange tstzmultirange tstzrange tsvector \
     txid_snapshot varbit xid8 xml";
 
 impl TypeName {

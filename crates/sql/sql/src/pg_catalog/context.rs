@@ -5,6 +5,7 @@ use super::model::{Attribute, Class, Constraint, Index, Kind, Model, Role, Rule,
 use super::{PG_CATALOG, oid, privileges};
 use crate::providers::{Named, Resolver, Scope};
 use crate::query::StatementContext;
+use crate::query::catalog::{NO_USER, TEMPORARY};
 use crate::values;
 use kanjo_auth::policy::Reach;
 use kanjo_sql_engine::bind;
@@ -29,7 +30,7 @@ impl<'a> Context<'a> {
     pub(super) fn of(env: &'a dyn Environment) -> Result<Self> {
         let statement = StatementContext::of(env)?;
         let (scope, engine) = (statement.scope()?, &statement.engine);
-        let is_committed = scope.writes.relations.is_empty();
+        let is_committed = scope.writes.relations.is_empty() && scope.writes.temporary.is_empty();
         if !is_committed && statement.system_catalog.get().is_none() {
             // No other statement shares this model.
             env.reserve_memory(Model::estimate_bytes(&scope.catalog))?;
@@ -185,7 +186,7 @@ impl<'a> Context<'a> {
         let seen = self.model.roles.iter().filter(|(_, role)| is_seen(role));
         let mut roles: Vec<(u32, Role)> = seen.map(|(oid, role)| (*oid, role.clone())).collect();
         if !roles.iter().any(|(_, role)| role.name == own) {
-            roles.push((oid::role(own), Role { name: own.to_owned(), user, can_login: true }));
+            roles.push((self.own_role(), Role { name: own.to_owned(), user, can_login: true }));
         }
         roles
     }
@@ -196,7 +197,12 @@ impl<'a> Context<'a> {
             .roles
             .get(&oid)
             .map(|role| role.name.as_str())
-            .or_else(|| (oid == oid::role(own)).then_some(own))
+            .or_else(|| (oid == self.own_role()).then_some(own))
+    }
+
+    /// Returns the OID of the client's role, if the model does not have it.
+    fn own_role(&self) -> u32 {
+        self.scope.user.map_or_else(|| oid::user(NO_USER), |_| oid::role(self.statement.role()))
     }
 
     /// Returns whether a relation is in the search path and hidden by no other of its name.
@@ -204,8 +210,7 @@ impl<'a> Context<'a> {
     /// The ledger's tables can be named without their schema too, but count as visible only in
     /// interactive clients: a migration tool would drop every visible table that has no model.
     pub(super) fn is_visible(&self, class: &Class) -> bool {
-        let is_searched =
-            class.schema == PG_CATALOG || self.scope.search_path.contains(&class.schema);
+        let is_searched = self.scope.searched_schemas().any(|schema| schema == class.schema);
         if matches!(class.kind, Kind::Index(_)) {
             return is_searched;
         }
@@ -263,7 +268,8 @@ impl<'a> Context<'a> {
 
 /// Returns the quoted schema and name of a relation.
 pub(super) fn qualified_name(class: &Class) -> String {
-    format!("{}.{}", quote_identifier(&class.schema), quote_identifier(&class.name))
+    let schema = if class.schema == TEMPORARY { "pg_temp" } else { &class.schema };
+    format!("{}.{}", quote_identifier(schema), quote_identifier(&class.name))
 }
 
 pub(super) fn named_oid(named: &Named) -> u32 {

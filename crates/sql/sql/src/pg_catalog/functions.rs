@@ -8,6 +8,7 @@ use super::rows::param_name;
 use super::{names, oid, privileges, routines};
 use crate::enums::type_with_oid;
 use crate::query::StatementContext;
+use crate::query::catalog::TEMPORARY;
 use kanjo_sql_engine::syntax::{self, Reservation};
 use kanjo_sql_types::function::{Body, Call, Function, Param, RowSet, ScalarFn};
 use kanjo_sql_types::{Datum, Modifier, Result, SqlError, Type};
@@ -142,6 +143,12 @@ fn add_properties(list: &mut List) {
 }
 
 fn add_storage(list: &mut List) {
+    list.add(&["pg_my_temp_schema"], &[&[]], OID, |call| {
+        let has_schema = StatementContext::of(call.env)?.scope()?.catalog.has_schema(TEMPORARY);
+        Ok(if has_schema { oid::schema(TEMPORARY) } else { 0 }.into())
+    });
+    // No session sees the temporary schema of another.
+    list.add(&["pg_is_other_temp_schema"], &[&[OID]], BOOL, |_| Ok(false.into()));
     list.add(&["pg_encoding_to_char"], &[&[INT4]], Type::NAME, |call| match call.int(0)? {
         UTF8 => Ok("UTF8".into()),
         _ => Err(other_encoding()),
@@ -195,10 +202,11 @@ fn pretty_size(bytes: i64) -> String {
     format!("{} {}", size.0, size.1)
 }
 
-const LOOKUPS: [(&str, Type); 5] = [
+const LOOKUPS: [(&str, Type); 6] = [
     ("to_regclass", Type::REGCLASS),
     ("to_regtype", Type::REGTYPE),
     ("to_regproc", Type::REGPROC),
+    ("to_regprocedure", Type::REGPROCEDURE),
     ("to_regnamespace", Type::REGNAMESPACE),
     ("to_regrole", Type::REGROLE),
 ];

@@ -7,7 +7,7 @@ use super::{PG_CATALOG, privileges};
 use crate::providers::Named;
 use crate::query::StatementContext;
 use kanjo_sql_engine::catalog::QualifiedName;
-use kanjo_sql_engine::syntax::{self, Parser, quote_identifier};
+use kanjo_sql_engine::syntax::{self, Parser, Token, quote_identifier};
 use kanjo_sql_types::{Result, SqlError, Type, code};
 use kanjo_types::relation::RELATION_NAME_MAX;
 
@@ -16,7 +16,7 @@ pub(crate) fn object_id(statement: &StatementContext, ty: Type, text: &str) -> R
     find_object(statement, ty, text)?.ok_or_else(|| {
         let (code, kind) = match ty {
             Type::REGCLASS => (code::NO_TABLE, "relation"),
-            Type::REGPROC => (code::NO_FUNCTION, "function"),
+            Type::REGPROC | Type::REGPROCEDURE => (code::NO_FUNCTION, "function"),
             Type::REGNAMESPACE => ("3F000", "schema"),
             Type::REGROLE => ("42704", "role"),
             _ => ("42704", "type"),
@@ -41,6 +41,9 @@ pub(super) fn find_object(
             Err(error) if error.code == "42704" => Ok(None),
             resolved => Ok(Some(resolved?.0.oid())),
         };
+    }
+    if ty == Type::REGPROCEDURE {
+        return find_procedure(statement, text);
     }
     let name = split_name(text, statement.database())?;
     if ty == Type::REGCLASS {
@@ -70,6 +73,34 @@ pub(super) fn find_object(
     }
 }
 
+/// Resolves the name of a function with the types of its parameters, such as `abs(integer)`.
+fn find_procedure(statement: &StatementContext, text: &str) -> Result<Option<u32>> {
+    let parts = text.trim_ascii_end().strip_suffix(')').and_then(|text| text.split_once('('));
+    let (name, types) = parts.ok_or_else(|| {
+        SqlError::new(code::BAD_TEXT, "expected the types of the parameters in parentheses")
+    })?;
+    let name = split_name(name, statement.database())?;
+    let parameter = |parser: &mut Parser| {
+        let pseudo = PSEUDO_TYPES.iter().map(|(.., name)| *name).chain(["cstring", "internal"]);
+        let mut pseudo = pseudo.filter(
+            |name| matches!(parser.peek(), Token::Word(it) | Token::Quoted(it) if it == name),
+        );
+        match pseudo.next() {
+            Some(_) => parser.label().map(|name| quote_identifier(&name)),
+            None => Ok(parser.data_type()?.0.to_string()),
+        }
+    };
+    let types = match types.trim_ascii() {
+        "" => Vec::new(),
+        types => {
+            syntax::parse_text(types, |parser| parser.list(parameter)).map_err(|it| it.at(None))?
+        }
+    };
+    let schema = name.schema.as_deref().unwrap_or(PG_CATALOG);
+    let mut named = ROUTINES.iter().filter(|it| it.schema == schema && it.name == name.name);
+    Ok(named.find(|routine| routine.parameter_types() == types).map(|routine| routine.oid))
+}
+
 fn find_relation(statement: &StatementContext, name: &QualifiedName) -> Result<Option<u32>> {
     // Every `nextval` comes here, so only the name of an index needs the model.
     let scope = statement.scope()?;
@@ -86,11 +117,9 @@ fn find_relation(statement: &StatementContext, name: &QualifiedName) -> Result<O
         .into_iter()
         .flatten()
         .filter_map(|oid| context.class(*oid));
-    let mut schemas = name.schema.as_ref().map_or(&*scope.search_path, std::slice::from_ref).iter();
-    let index_in = |schema: &String| {
-        classes.clone().find(|class| class.index().is_some() && class.schema == *schema)
-    };
-    Ok(schemas.find_map(index_in).map(|class| class.oid))
+    let index_in =
+        |schema| classes.clone().find(|class| class.index().is_some() && class.schema == schema);
+    Ok(scope.schemas_for(name).into_iter().find_map(index_in).map(|class| class.oid))
 }
 
 /// Returns the name of the object with an OID.
@@ -115,6 +144,11 @@ pub(crate) fn object_name(
             } else {
                 format!("{}.{name}", routine.schema)
             }
+        }),
+        Type::REGPROCEDURE => super::routines::routine(oid).map(|routine| {
+            let schema = (routine.schema != PG_CATALOG).then(|| format!("{}.", routine.schema));
+            let (name, types) = (quote_identifier(routine.name), routine.parameter_types());
+            format!("{}{name}({})", schema.unwrap_or_default(), types.join(","))
         }),
         _ if let Some(ty) = crate::enums::type_with_oid(oid) => context.enum_name(ty),
         _ => PSEUDO_TYPES

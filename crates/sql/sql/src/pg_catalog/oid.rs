@@ -6,6 +6,7 @@
 //!  from 2²⁰         user-defined relations and enums: 4,096 each, by relation id
 //!  from 3 · 2²⁷     functions, then operators, by position
 //!  from 2²⁹         history tables, by the OID of their table
+//!  from 5 · 2²⁸     the session's temporary relations: 4,096 each
 //!  from 3 · 2²⁹     schemas, by a hash of the name
 //!  from 7 · 2²⁸     roles, by a hash of the user id or name
 //! ```
@@ -13,6 +14,7 @@
 //! Clients such as `pg_dump` treat OIDs below 16,384 as built in.
 
 use super::builtin::BUILTIN_TABLES;
+use crate::session::transaction::FIRST_TEMPORARY;
 use kanjo_types::relation::{COLUMNS_MAX, CONSTRAINTS_MAX, RELATION_ID_MAX};
 use kanjo_types::{RelationId, UserId};
 use std::ops::RangeInclusive;
@@ -28,12 +30,15 @@ pub(super) const FUNCTIONS: u32 = 3 << 27;
 /// The first operator.
 pub(super) const OPERATORS: u32 = FUNCTIONS + (1 << 20);
 const HISTORIES: u32 = 1 << 29;
+const TEMPORARIES: u32 = 5 << 28;
 const SCHEMAS: u32 = 3 << 29;
 const ROLES: u32 = 7 << 28;
 
 const _: () =
     assert!(BUILTIN_TABLES.len() < ((FIRST_NORMAL - BUILTIN) / OIDS_PER_BUILTIN) as usize);
 const _: () = assert!(RELATIONS + (RELATION_ID_MAX + 1) * OIDS_PER_RELATION < FUNCTIONS);
+const _: () =
+    assert!(TEMPORARIES + (u32::MAX - FIRST_TEMPORARY + 1) * OIDS_PER_RELATION == SCHEMAS);
 // Indexes and constraints have a quarter of a range each, and column defaults have half of it.
 const _: () = assert!(2 * CONSTRAINTS_MAX < OIDS_PER_RELATION as usize / 4);
 const _: () = assert!(COLUMNS_MAX <= OIDS_PER_RELATION as usize / 2);
@@ -71,12 +76,22 @@ pub(crate) fn builtin(name: &str) -> u32 {
 
 /// Returns the OID of a user-defined relation.
 pub(crate) fn relation(id: RelationId) -> u32 {
+    if let Some(offset) = id.0.checked_sub(FIRST_TEMPORARY) {
+        return TEMPORARIES + offset * OIDS_PER_RELATION;
+    }
     RELATIONS + id.0.min(RELATION_ID_MAX) * OIDS_PER_RELATION
+}
+
+/// Returns whether an OID is that of a temporary relation, or of one of its parts.
+pub(crate) fn is_temporary(oid: u32) -> bool {
+    (TEMPORARIES..SCHEMAS).contains(&oid)
 }
 
 /// Returns the user-defined relation that has this OID, whether or not it exists.
 pub(crate) fn relation_id(oid: u32) -> Option<RelationId> {
-    let id = RelationId(oid.checked_sub(RELATIONS)? / OIDS_PER_RELATION);
+    let (first, base) =
+        if is_temporary(oid) { (FIRST_TEMPORARY, TEMPORARIES) } else { (0, RELATIONS) };
+    let id = RelationId(first + oid.checked_sub(base)? / OIDS_PER_RELATION);
     (relation(id) == oid).then_some(id)
 }
 

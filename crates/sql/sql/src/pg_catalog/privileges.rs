@@ -5,7 +5,7 @@ use super::context::Context;
 use super::model::{Class, Kind};
 use super::{names, oid};
 use crate::providers::Scope;
-use crate::query::catalog::Relation;
+use crate::query::catalog::{NO_USER, Relation};
 use kanjo_auth::policy::has_rights;
 use kanjo_sql_types::function::{Body, Call, Function, Param, RowSet};
 use kanjo_sql_types::{Array, Datum, Result, SqlError, Type, code};
@@ -34,8 +34,8 @@ const OTHER: &[Privilege] = &[
     ('X', "EXECUTE", 0),
     ('U', "USAGE", 0),
     ('C', "CREATE", RIGHT_INSERT),
-    ('T', "TEMPORARY", RIGHTS_ALL),
-    ('T', "TEMP", RIGHTS_ALL),
+    ('T', "TEMPORARY", 0),
+    ('T', "TEMP", 0),
     ('c', "CONNECT", 0),
 ];
 
@@ -43,7 +43,7 @@ const OTHER: &[Privilege] = &[
 pub(crate) fn may_see(scope: &Scope, relation: &Relation) -> bool {
     let has =
         |(_, _, rights): &Privilege| has_rights(&relation.record, scope.user.as_slice(), *rights);
-    scope.viewer().reads_ledger() || TABLE.iter().any(has)
+    scope.viewer().reads_ledger() || relation.is_temporary() || TABLE.iter().any(has)
 }
 
 impl Class {
@@ -70,6 +70,7 @@ impl Class {
     /// Returns whether a user, or else `PUBLIC`, has all of these rights.
     pub(super) fn permits(&self, user: Option<UserId>, rights: u8) -> bool {
         let of_record = |relation: &std::sync::Arc<Relation>| {
+            let user = user.or(relation.is_temporary().then_some(NO_USER));
             has_rights(&relation.record, user.as_slice(), rights)
         };
         self.relation.as_ref().map_or(rights == RIGHT_SELECT, of_record)

@@ -5,9 +5,9 @@ use super::model::{Attribute, Class, Constraint, Index, Kind, Model, Role, Rule,
 use super::oid::{self, Part};
 use super::table::TABLES;
 use crate::enums::{self, EnumColumns};
-use crate::query::catalog::{Catalog, Relation};
+use crate::query::catalog::{Catalog, NO_USER, Relation};
 use crate::session::roles::Roles;
-use crate::{dml, providers, values};
+use crate::{ddl, dml, providers, values};
 use kanjo_sql_engine::catalog::TableSchema;
 use kanjo_sql_types::{Modifier, Type};
 use kanjo_types::relation::{
@@ -69,7 +69,8 @@ impl Model {
             let first = roles.user(name).filter(|user| roles.name_of(*user) == Some(name));
             add(first.map_or_else(|| oid::role(name), oid::user), name, roles.user(name), true);
         }
-        for record in catalog.all().map(|relation| &relation.record) {
+        let has_user = |it: &&Arc<Relation>| !it.is_temporary() || it.record.owner != NO_USER;
+        for record in catalog.all().filter(has_user).map(|relation| &relation.record) {
             for user in record.grants.iter().filter_map(|grant| grant.to).chain([record.owner]) {
                 add(oid::user(user), &user.to_string(), Some(user), false);
             }
@@ -301,7 +302,7 @@ impl Model {
                     let own = key.columns.first().and_then(|column| definition.column(*column));
                     let is_symbol =
                         *table == LedgerTable::Tokens && own.is_some_and(|own| own.kind.is_text());
-                    self.ledger_key(ledger_table_name(*table), is_symbol)
+                    self.ledger_key(ddl::ledger_table_name(*table), is_symbol)
                 }
             };
             if let (Some(class), Some((table, columns))) =
@@ -397,18 +398,5 @@ fn builtin_class(table: &TableSchema) -> Class {
         name: table.name.clone(),
         attributes,
         ..Class::default()
-    }
-}
-
-fn ledger_table_name(table: LedgerTable) -> &'static str {
-    match table {
-        LedgerTable::Users => "users",
-        LedgerTable::Wallets => "wallets",
-        LedgerTable::Tokens => "tokens",
-        LedgerTable::PendingPayments => "pending_payments",
-        LedgerTable::Bundles => "bundles",
-        LedgerTable::Schedules => "schedules",
-        LedgerTable::Actions => "actions",
-        LedgerTable::Claims => "claims",
     }
 }

@@ -1,9 +1,10 @@
 //! The functions and operators of the allow-list, with the OIDs under which the catalog lists them.
 
+use super::rows::param_name;
 use super::{PG_CATALOG, oid};
 use crate::query::functions::FUNCTIONS;
 use kanjo_sql_types::function::{Body, Function};
-use kanjo_sql_types::{BaseType as B, Type, builtins};
+use kanjo_sql_types::{BaseType as B, Modifier, Type, builtins};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
@@ -15,6 +16,30 @@ pub(super) struct Routine {
     /// `None` for the input and output functions of types, which cannot be called. Drivers
     /// recognise array types by them.
     pub function: Option<&'static Function>,
+}
+
+impl Routine {
+    /// Returns the SQL names of the types of its parameters.
+    pub(super) fn parameter_types(&self) -> Vec<String> {
+        if let Some(function) = self.function {
+            return function.params.iter().map(|param| param_name(*param)).collect();
+        }
+        let types = Type::all().chain([Type::enumeration(0)]);
+        let mut all = types.flat_map(|ty| IO_SUFFIXES.map(|suffix| (ty, suffix)));
+        let Some((ty, suffix)) = all.find(|(ty, suffix)| io_name(*ty, suffix) == self.name) else {
+            return Vec::new();
+        };
+        let source = match suffix {
+            "in" => "cstring",
+            "recv" => "internal",
+            _ if ty.is_array => return vec!["anyarray".to_owned()],
+            _ if ty.enum_oid().is_some() => return vec!["anyenum".to_owned()],
+            _ => return vec![ty.to_string()],
+        };
+        let takes_modifier = ty.is_array || ty == Type::RECORD || Modifier::new(ty, &[1]).is_ok();
+        let count = if takes_modifier { 3 } else { 1 + usize::from(ty.enum_oid().is_some()) };
+        [source, "oid", "integer"].into_iter().take(count).map(str::to_owned).collect()
+    }
 }
 
 /// The suffixes of a type's input, output, receive and send functions.

@@ -107,6 +107,10 @@ pub(super) fn functions() -> Vec<Function> {
 fn compare(call: &Call<'_>) -> Result<Ordering> {
     match (call.arg(0)?, call.arg(1)?) {
         (Datum::Record(a), Datum::Record(b)) => compare_records(a, b),
+        // One that `ARRAY[…]` has built has another lower bound, which does not count.
+        (Datum::Array(a), Datum::Array(b)) if call.ty(0)? == Type::OIDVECTOR => {
+            Ok(a.elements.cmp(&b.elements))
+        }
         (a, b) => Ok(a.cmp(b)),
     }
 }

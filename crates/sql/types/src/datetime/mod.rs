@@ -1,7 +1,7 @@
 //! Dates, times, timestamps, intervals and time zones: their input and output, casts, operators and
 //! functions (sections 8.5, 9.8 and 9.9 of the PostgreSQL manual).
 //!
-//! The settings are fixed at `DateStyle = 'ISO, MDY'` and `IntervalStyle = 'postgres'`.
+//! The setting `DateStyle` is fixed at `ISO, MDY`.
 //!
 //! # Invariants
 //! - Arithmetic is done in integers too wide to overflow, and the result is checked once against
@@ -26,7 +26,7 @@ mod zone;
 pub(crate) use arithmetic::compare_shifted;
 pub use conversion::{apply_modifier, cast, parse_binary, parse_text, write_binary};
 pub use interval_input::IntervalField;
-pub use output::{write_json, write_text};
+pub use output::{IntervalStyle, write_json, write_text};
 pub use value::{Date, Interval, Time, Timestamp};
 pub use zone::TimeZone;
 

@@ -40,9 +40,14 @@ pub fn parse_binary(bytes: &[u8], ty: Type, env: &dyn Environment) -> Result<Dat
             parse_text(utf8(bytes.strip_prefix(&[JSONB_VERSION]).ok_or_else(malformed)?)?, ty, env)
         }
         B::Record => Err(anonymous_record()),
-        B::Oid | B::Xid | B::Regclass | B::Regtype | B::Regproc | B::Regnamespace | B::Regrole => {
-            Ok(u32::from_be_bytes(exactly(bytes)?).into())
-        }
+        B::Oid
+        | B::Xid
+        | B::Regclass
+        | B::Regtype
+        | B::Regproc
+        | B::Regprocedure
+        | B::Regnamespace
+        | B::Regrole => Ok(u32::from_be_bytes(exactly(bytes)?).into()),
     }
 }
 

@@ -49,13 +49,15 @@ pub fn parse_text(text: &str, ty: Type, env: &dyn Environment) -> Result<Datum> 
         B::Record => Err(anonymous_record()),
         B::Oid => parse_oid(text),
         B::Xid => parse_oid(text).map_err(|_| unsupported_input(ty, text)),
-        B::Regclass | B::Regtype | B::Regproc | B::Regnamespace | B::Regrole => match text {
-            "-" => Ok(Datum::Int(0)),
-            _ if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) => {
-                parse_oid(text)
+        B::Regclass | B::Regtype | B::Regproc | B::Regprocedure | B::Regnamespace | B::Regrole => {
+            match text {
+                "-" => Ok(Datum::Int(0)),
+                _ if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) => {
+                    parse_oid(text)
+                }
+                _ => env.object_id(ty, text).map(Datum::from),
             }
-            _ => env.object_id(ty, text).map(Datum::from),
-        },
+        }
         B::Int2Vector | B::OidVector => {
             env.check_value_size(text.split_ascii_whitespace().count() * size_of::<Datum>())?;
             let elements = text

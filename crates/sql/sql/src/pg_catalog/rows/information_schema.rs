@@ -53,8 +53,9 @@ fn add_constraint<'a>(rows: &'a mut Rows, class: &Class, name: &str) -> &'a mut 
 
 pub(super) fn table(context: &Context<'_>, class: &Class, rows: &mut Rows) -> Result<()> {
     if is_listed(context, class) {
+        let permanent_type = if matches!(class.kind, Kind::View) { "VIEW" } else { "BASE TABLE" };
         set!(add_table(rows, class);
-            table_type: if matches!(class.kind, Kind::View) { "VIEW" } else { "BASE TABLE" },
+            table_type: if oid::is_temporary(class.oid) { "LOCAL TEMPORARY" } else { permanent_type },
             is_insertable_into: yes_or_no(is_writable(class)), view_definition: context.view_sql(class)?,
         );
     }

@@ -36,7 +36,10 @@ pub(super) fn source(name: &str) -> Source {
         "pg_views" => each(relations::view, &["viewname"]),
         "pg_tables" => each(relations::table, &["tablename"]),
         "pg_indexes" => each(relations::index, &["tablename"]),
-        "pg_stat_user_tables" => each(relations::user_table, &["relid", "relname"]),
+        "pg_stat_user_tables" | "pg_statio_user_tables" => {
+            each(relations::user_table, &["relid", "relname"])
+        }
+        "pg_statio_all_tables" => each(relations::table, &["relid", "relname"]),
         "pg_stat_user_indexes" => each(relations::user_index, &["relid", "relname"]),
         "pg_init_privs" => each(relations::initial_privileges, &["objoid"]),
         "pg_description" => Source {

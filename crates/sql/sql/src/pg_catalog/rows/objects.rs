@@ -4,6 +4,7 @@ use super::array;
 use crate::pg_catalog::context::Context;
 use crate::pg_catalog::table::{Rows, set};
 use crate::pg_catalog::{PG_CATALOG, oid};
+use crate::query::catalog::{PUBLIC, TEMPORARY};
 use crate::query::engine::DATABASE;
 use kanjo_sql_types::{Result, Type};
 use std::collections::BTreeSet;
@@ -155,8 +156,9 @@ pub(super) fn cursors(context: &Context<'_>, rows: &mut Rows) -> Result<()> {
 /// Adds the names to which a client can connect: the default database and the users' schemas.
 pub(super) fn databases(context: &Context<'_>, rows: &mut Rows) -> Result<()> {
     let own = context.statement.database();
-    let schemas =
-        context.schemas().filter(|(name, schema)| schema.relation.is_some() && *name != "public");
+    let schemas = context
+        .schemas()
+        .filter(|(name, it)| it.relation.is_some() && ![PUBLIC, TEMPORARY].contains(name));
     let names: BTreeSet<&str> = schemas.map(|(name, _)| name).chain([DATABASE, own]).collect();
     for name in names {
         set!(rows.add(); oid: if name == DATABASE { oid::DATABASE } else { oid::schema(name) }, datname: name);

@@ -26,6 +26,7 @@ pub(super) fn class<'a>(context: &Context<'a>, class: &'a Class, rows: &mut Rows
         relkind: kind, relam: method, relnatts: count(context.attributes(class)?.len()), relchecks: count(checks.count()),
         relhasindex: class.has_indexes, relhasrules: kind == "v", relhastriggers: class.has_foreign_keys,
         relreplident: if kind == "r" { "d" } else { "n" }, relacl: context.acl(class),
+        relpersistence: if oid::is_temporary(class.oid) { "t" } else { "p" },
     );
     Ok(())
 }
@@ -121,7 +122,7 @@ pub(super) fn user_index<'a>(
     if class.relation.is_some() { index(context, class, rows) } else { Ok(()) }
 }
 
-/// Adds the row of `pg_tables` or `pg_stat_user_tables`.
+/// Adds the row of `pg_tables`, or of a view of statistics such as `pg_stat_user_tables`.
 pub(super) fn table(context: &Context<'_>, class: &Class, rows: &mut Rows) -> Result<()> {
     if matches!(class.kind, Kind::Table) {
         set!(rows.add();

@@ -16,7 +16,7 @@ use crate::query::StatementContext;
 use crate::query::engine::DATABASE;
 use crate::temporal;
 use kanjo_sql_engine::syntax::quote_identifier;
-use kanjo_sql_types::TimeZone;
+use kanjo_sql_types::{IntervalStyle, TimeZone};
 use parameters::{ISOLATION_LEVELS, Kind, PARAMETERS, Parameter, READ_COMMITTED, REPORTED, on_off};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,6 +40,7 @@ pub(crate) struct Settings {
     pub as_of: Option<u64>,
     pub includes_retired: bool,
     pub extra_float_digits: i32,
+    pub interval_style: IntervalStyle,
     pub is_read_only: bool,
     is_read_only_by_default: bool,
     pub isolation: &'static str,
@@ -93,6 +94,7 @@ impl Settings {
             as_of: None,
             includes_retired: true,
             extra_float_digits: 1,
+            interval_style: IntervalStyle::Postgres,
             is_read_only: false,
             is_read_only_by_default: false,
             isolation: READ_COMMITTED,
@@ -168,6 +170,7 @@ impl Settings {
             "idle_session_timeout" => self.idle_session_timeout = time,
             "lock_timeout" => self.lock_timeout = time,
             "statement_timeout" => self.statement_timeout = time,
+            "IntervalStyle" => self.interval_style = IntervalStyle::from_setting(&value)?,
             "kanjo.as_of" => self.as_of = value.parse().ok(),
             "kanjo.include_retired" => self.includes_retired = value == "on",
             "role" if value == "none" => {}

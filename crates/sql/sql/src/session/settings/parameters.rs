@@ -62,6 +62,8 @@ const LEVELS: Kind = Kind::Choice(&[
     "error",
 ]);
 const DURABILITY: Kind = Kind::Choice(&["on", "off", "local", "remote_write", "remote_apply"]);
+const INTERVAL_STYLES: Kind =
+    Kind::Choice(&["postgres", "postgres_verbose", "iso_8601", "sql_standard"]);
 const LOCALE: Kind = Kind::Choice(&["C.utf8", "C.UTF-8", "C", "POSIX"]);
 const PLAN_CACHE: Kind = Kind::Choice(&["auto", "force_generic_plan", "force_custom_plan"]);
 
@@ -103,7 +105,7 @@ pub(super) const PARAMETERS: &[Parameter] = parameters! {
     "idle_session_timeout" = "0", Kind::Time, "The time for which a session may be idle; 0 is no limit.";
     "in_hot_standby" = "off", Kind::Fixed, ABSENT;
     "integer_datetimes" = "on", Kind::Fixed, "Timestamps are integer microseconds.";
-    "IntervalStyle" = "postgres", Kind::Default, "The output format of intervals.";
+    "IntervalStyle" = "postgres", INTERVAL_STYLES, "The output format of intervals.";
     "is_superuser" = "off", Kind::Fixed, "No role is a superuser.";
     "jit" = "off", Kind::Bool, ADVICE;
     "kanjo.as_of" = "", Kind::Text, "The height of the block that queries read, if not the newest.";
