@@ -32,11 +32,12 @@ const PROOF_ROUNDS_MAX: usize = 12;
 const STACK_BYTES: usize = 64 << 20;
 /// The settings on which a result depends, with their defaults. Only the server knows their values,
 /// so the verdict names those that differ.
-const SETTINGS: [(&str, &str); 5] = [
+const SETTINGS: [(&str, &str); 6] = [
     ("kanjo.as_of", ""),
     ("TimeZone", "UTC"),
     ("search_path", "\"$user\", public"),
     ("extra_float_digits", "1"),
+    ("IntervalStyle", "postgres"),
     ("kanjo.include_retired", "on"),
 ];
 
@@ -263,7 +264,7 @@ fn session_settings(
     let calls = SETTINGS.map(|(name, _)| format!("current_setting('{name}')"));
     let values = connection.query_rows(&format!("SELECT {}", calls.join(", ")))?.concat();
     let values: Vec<String> = values.into_iter().flatten().collect();
-    let [as_of, time_zone, search_path, digits, retired] = values.as_slice() else {
+    let [as_of, time_zone, search_path, digits, interval_style, retired] = values.as_slice() else {
         return Err(verification_error("the server does not report the session's settings"));
     };
     let recheck = Recheck {
@@ -271,6 +272,7 @@ fn session_settings(
         time_zone: time_zone.clone(),
         search_path: search_path.clone(),
         extra_float_digits: digits.parse().map_err(verification_error)?,
+        interval_style: interval_style.clone(),
         includes_retired: retired != "off",
     };
     let changed = SETTINGS.iter().zip(&values).filter(|((_, default), value)| default != value);

@@ -8,7 +8,7 @@ use super::table::{check_distinct, in_creation_order};
 use super::{Editor, names, state};
 use crate::enums;
 use crate::error::{Result, SqlError, code};
-use crate::query::catalog::Relation;
+use crate::query::catalog::{Relation, TEMPORARY, schema_name};
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_types::relation::{COMMENT_BYTES_MAX, RelationKind, Rule, View, ViewColumn};
 use kanjo_types::{RelationId, UserId};
@@ -224,6 +224,10 @@ impl Editor {
     }
 
     pub(super) fn set_schema(&mut self, relation: &Arc<Relation>, schema: &str) -> Result<()> {
+        if relation.is_temporary() || schema_name(schema) == TEMPORARY {
+            let message = "cannot move objects into or out of temporary schemas";
+            return Err(SqlError::not_supported(message));
+        }
         self.check_may_create(schema)?;
         if relation.record.schema == schema {
             return Ok(());
@@ -241,6 +245,9 @@ impl Editor {
     pub(super) fn set_owner(&mut self, relation: &Arc<Relation>, owner: UserId) -> Result<()> {
         if relation.record.owner == owner {
             return Ok(());
+        }
+        if relation.is_temporary() {
+            return Err(SqlError::not_supported("a temporary relation cannot be given away"));
         }
         let given = self.with_sequences(relation, "owner")?;
         given.iter().try_for_each(|it| {

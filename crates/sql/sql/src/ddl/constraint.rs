@@ -410,9 +410,9 @@ pub(super) fn set_modes(
     is_deferred: bool,
 ) -> Result<()> {
     let mut all = Vec::new();
-    for QualifiedName { schema, name } in names {
+    for qualified @ QualifiedName { name, .. } in names {
         let catalog = &context.scope()?.catalog;
-        let named_in = |schema: &String| {
+        let named_in = |schema: &str| {
             let tables = catalog.in_schema(schema).map(|relation| &relation.record);
             tables
                 .filter_map(|record| {
@@ -420,9 +420,8 @@ pub(super) fn set_modes(
                 })
                 .collect::<Vec<_>>()
         };
-        let schemas =
-            schema.as_ref().map_or(&context.scope()?.search_path[..], std::slice::from_ref);
-        let found = schemas.iter().map(named_in).find(|found| !found.is_empty());
+        let schemas = context.scope()?.schemas_for(qualified);
+        let found = schemas.into_iter().map(named_in).find(|found| !found.is_empty());
         let found = found.ok_or_else(|| {
             SqlError::new(state::NO_OBJECT, format!("constraint \"{name}\" does not exist"))
         })?;

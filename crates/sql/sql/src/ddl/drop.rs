@@ -10,7 +10,7 @@ use super::statement::ObjectKind;
 use super::{Editor, names, state};
 use crate::error::{Result, SqlError};
 use crate::pg_catalog::oid;
-use crate::query::catalog::Relation;
+use crate::query::catalog::{Relation, TEMPORARY};
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_types::Environment as _;
 use kanjo_types::RelationId;
@@ -281,7 +281,7 @@ impl Editor {
         let column = |at: &u16| {
             record.table().and_then(|table| table.column(*at)).map_or("", |column| &column.name)
         };
-        let is_visible = self.search_path.contains(&record.schema);
+        let is_visible = self.search_path.contains(&record.schema) || record.schema == TEMPORARY;
         let table = format!(
             "{} {}{}",
             crate::enums::kind_label(record),

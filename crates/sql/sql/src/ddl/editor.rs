@@ -1,10 +1,11 @@
 //! The state of a DDL statement, and the only functions through which it changes relations.
 
 use super::state;
+use super::temporary::check_references;
 use crate::dml::Store;
 use crate::error::{Result, SqlError, code};
 use crate::query::StatementContext;
-use crate::query::catalog::{Catalog, Relation};
+use crate::query::catalog::{Catalog, NO_USER, Relation, TEMPORARY};
 use crate::values;
 use kanjo_sql_engine::catalog::TableSchema;
 use kanjo_sql_types::Environment as _;
@@ -22,6 +23,7 @@ pub(super) struct Editor {
     pub catalog: Arc<Catalog>,
     /// The schemas in which unqualified names are searched.
     pub search_path: Arc<[String]>,
+    /// [`NO_USER`] if the role has none. It can then change only temporary relations.
     pub user: UserId,
 }
 
@@ -78,9 +80,9 @@ fn no_column() -> SqlError {
 }
 
 impl Editor {
-    /// Starts a statement, if the session may write. `command` is for the error.
-    pub(super) fn new(context: &Arc<StatementContext>, command: &str) -> Result<Self> {
-        let (user, scope) = (context.check_writable(command)?, context.scope()?);
+    /// Starts a statement.
+    pub(super) fn new(context: &Arc<StatementContext>) -> Result<Self> {
+        let (user, scope) = (context.user().unwrap_or(NO_USER), context.scope()?);
         let (catalog, search_path) = (Arc::clone(&scope.catalog), Arc::clone(&scope.search_path));
         Ok(Self { catalog, search_path, context: Arc::clone(context), user })
     }
@@ -105,6 +107,7 @@ impl Editor {
 
     pub(super) fn check_owner(&self, relation: &Relation) -> Result<()> {
         let record = &relation.record;
+        self.context.check_may_change(relation, "a change")?;
         if record.owner == self.user {
             return Ok(());
         }
@@ -149,10 +152,16 @@ impl Editor {
             self.check_free((schema, name))?;
         }
         check_limits(kind)?;
-        self.context.session.lock_name(schema, name)?;
-        let created = self
-            .context
-            .with_writes(|writes| writes.create(&self.catalog, self.user, (schema, name), kind))?;
+        check_references(kind, schema == TEMPORARY)?;
+        let created = match schema {
+            TEMPORARY => self.create_temporary(name, kind)?,
+            _ => {
+                self.context.session.lock_name(schema, name)?;
+                self.context.with_writes(|writes| {
+                    writes.create(&self.catalog, self.user, (schema, name), kind)
+                })?
+            }
+        };
         self.next_step().map(|()| created)
     }
 
@@ -167,8 +176,15 @@ impl Editor {
         self.check_owner(&relation)?;
         change(&mut relation.record);
         check_limits(&relation.record.kind)?;
-        self.context.session.lock_definition(&old, &relation.record)?;
-        let changed = self.context.with_writes(|writes| writes.define(relation))?;
+        check_references(&relation.record.kind, relation.is_temporary())?;
+        let session = &self.context.session;
+        let changed = match relation.is_temporary() {
+            true => session.change_temporary(|it| it.define(session.process_id, relation))?,
+            false => {
+                session.lock_definition(&old, &relation.record)?;
+                self.context.with_writes(|writes| writes.define(relation))?
+            }
+        };
         self.next_step().map(|()| changed)
     }
 

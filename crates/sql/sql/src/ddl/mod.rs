@@ -28,17 +28,20 @@ mod schema;
 mod sequence;
 mod statement;
 mod table;
+mod temporary;
 mod view;
 
 pub(crate) use constraint::ledger_table_name;
 pub(crate) use expression::expression_sql;
-pub(crate) use parse::parse;
+pub(crate) use parse::{parse, parse_select_into};
 pub(crate) use statement::Ddl;
+pub(crate) use temporary::perform_commit_actions;
 pub(crate) use view::{view_catalog, view_sql};
 
 use crate::error::Result;
 use crate::query::StatementContext;
 use editor::Editor;
+use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_types::enums::with_type_names;
 use statement::{Command, NewRelation, NewSchema, ObjectKind};
 use std::sync::Arc;
@@ -81,22 +84,12 @@ fn perform(ddl: &Ddl, context: &Arc<StatementContext>) -> Result<String> {
     if let Command::SetConstraints { names, is_deferred } = &ddl.command {
         return constraint::set_modes(context, names, *is_deferred).map(|()| ddl.tag.clone());
     }
-    let mut editor = Editor::new(context, &ddl.tag)?;
+    context.check_read_write(&ddl.tag)?;
+    let mut editor = Editor::new(context)?;
     match &ddl.command {
         Command::Create { name, if_not_exists, relation } => {
-            let (schema, name) = (editor.creation_schema(name)?, name.name.as_str());
-            let place = (schema.as_str(), name);
-            match relation {
-                _ if *if_not_exists && editor.is_taken(place) => {
-                    editor.skip(&names::already_exists(name))
-                }
-                NewRelation::Table(elements) => editor.create_table(place, elements)?,
-                NewRelation::TableAs { columns, query, with_data } => {
-                    return editor.create_table_as(place, columns, query, *with_data);
-                }
-                NewRelation::View(view) => editor.create_view(place, view)?,
-                NewRelation::Enum(labels) => editor.create_type(place, labels)?,
-                NewRelation::Sequence(options) => editor.create_sequence(place, options)?,
+            if let Some(tag) = editor.create_relation(name, *if_not_exists, relation)? {
+                return Ok(tag);
             }
         }
         Command::CreateIndex(index) => editor.create_index(index)?,
@@ -117,4 +110,37 @@ fn perform(ddl: &Ddl, context: &Arc<StatementContext>) -> Result<String> {
         Command::Extension | Command::SetConstraints { .. } => {}
     }
     Ok(ddl.tag.clone())
+}
+
+impl Editor {
+    /// Creates a relation or a type. Returns the command tag if it is not the statement's own.
+    fn create_relation(
+        &mut self,
+        name: &QualifiedName,
+        if_not_exists: bool,
+        relation: &NewRelation,
+    ) -> Result<Option<String>> {
+        if let NewRelation::View(view) = relation {
+            return self.create_view(name, view).map(|()| None);
+        }
+        let schema = self.creation_schema(name)?;
+        let place = (schema.as_str(), name.name.as_str());
+        match relation {
+            _ if if_not_exists && self.is_taken(place) => {
+                self.skip(&names::already_exists(place.1))
+            }
+            NewRelation::Table(elements, on_commit) => {
+                self.create_table(place, elements)?;
+                self.set_on_commit(place, *on_commit)?;
+            }
+            NewRelation::TableAs { columns, query, with_data, on_commit } => {
+                let tag = self.create_table_as(place, columns, query, *with_data)?;
+                return self.set_on_commit(place, *on_commit).map(|()| Some(tag));
+            }
+            NewRelation::Sequence(options) => self.create_sequence(place, options)?,
+            NewRelation::Enum(labels) => self.create_type(place, labels)?,
+            NewRelation::View(_) => {}
+        }
+        Ok(None)
+    }
 }

@@ -5,7 +5,7 @@ use super::statement::{ObjectKind, RoleName};
 use super::{Editor, state};
 use crate::error::{Result, SqlError, code};
 use crate::providers::Named;
-use crate::query::catalog::{PUBLIC, Relation};
+use crate::query::catalog::{PUBLIC, Relation, TEMPORARY, schema_name};
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_types::UserId;
 use kanjo_types::relation::{Definition, RELATION_NAME_MAX};
@@ -74,6 +74,7 @@ impl Editor {
 
     /// Checks that the user may put relations into a schema. Only a declared one is restricted.
     pub(super) fn check_may_create(&self, schema: &str) -> Result<()> {
+        self.context.check_writable("a change")?;
         self.check_schema(schema)?;
         match self.find_declaration(schema) {
             Some(declaration) if !declaration.record.permits(&self.user, RIGHT_CREATE) => {
@@ -98,7 +99,10 @@ impl Editor {
         let schema = schema.ok_or_else(|| {
             SqlError::new(state::NO_SCHEMA, "no schema has been selected to create in")
         })?;
-        self.check_may_create(schema).map(|()| schema.clone())
+        match schema_name(schema) {
+            TEMPORARY => Ok(TEMPORARY.to_owned()),
+            _ => self.check_may_create(schema).map(|()| schema.clone()),
+        }
     }
 
     /// Returns the table in a schema that has an index of this name.
@@ -159,8 +163,8 @@ impl Editor {
     }
 
     fn table_of_index(&self, name: &QualifiedName) -> Option<Arc<Relation>> {
-        let schemas = name.schema.as_ref().map_or(&self.search_path[..], std::slice::from_ref);
-        schemas.iter().find_map(|schema| self.index_in((schema, &name.name)))
+        let schemas = self.context.scope().ok()?.schemas_for(name);
+        schemas.into_iter().find_map(|schema| self.index_in((schema, &name.name)))
     }
 
     /// Resolves the name of an index to its table, which must be the user's own.

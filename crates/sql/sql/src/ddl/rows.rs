@@ -204,6 +204,7 @@ impl Editor {
         while let Some(table) = tables.get(next).cloned() {
             next += 1;
             table.table()?;
+            self.context.check_may_change(&table, "TRUNCATE")?;
             check_privilege(&table.record, Some(self.user), RIGHT_DELETE)?;
             for (other, ..) in self
                 .catalog
@@ -228,7 +229,10 @@ impl Editor {
         for table in &tables {
             self.context.session.lock_table(table, Mode::Definition, true)?;
             store.record(|reads| reads.all(table.record.number));
-            store.scan(table, |row| store.write(table, row.key, row.before, None))?;
+            match table.is_temporary() {
+                true => self.context.session.change_temporary(|it| it.truncate(table))?,
+                false => store.scan(table, |row| store.write(table, row.key, row.before, None))?,
+            }
             for (_, sequence) in self.catalog.owned_sequences(&table.record).filter(|_| restarts) {
                 self.check_owner(sequence)?;
                 dml::reset_sequence(sequence, Some(sequence.sequence()?.start), &self.context)?;

@@ -35,6 +35,10 @@ impl Editor {
         if *is_database && (exists || DEFAULT_DATABASES.contains(&name.as_str())) {
             return Err(SqlError::new("42P04", format!("database \"{name}\" already exists")));
         }
+        // Rails dumps these with the extension that they belong to.
+        if !is_database && owner.is_none() && matches!(name.as_str(), "kanjo" | "kanjo_log") {
+            return self.fail_unless(true, schema_exists(name));
+        }
         check_name(name)?;
         // Scripts start afresh by dropping `public` and creating it again.
         if name == PUBLIC && !if_not_exists && self.catalog.in_schema(name).next().is_none() {

@@ -1,5 +1,6 @@
 //! The syntax trees of DDL statements. Names are folded, but not resolved.
 
+use crate::session::transaction::OnCommit;
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_engine::syntax::ast::{Expr, Statement, TypeName};
 use kanjo_sql_types::Type;
@@ -96,11 +97,12 @@ pub(super) enum Part {
 
 #[derive(Clone, Debug)]
 pub(super) enum NewRelation {
-    Table(Vec<Element>),
+    Table(Vec<Element>, Option<OnCommit>),
     TableAs {
         columns: Vec<String>,
         query: Box<Statement>,
         with_data: bool,
+        on_commit: Option<OnCommit>,
     },
     View(NewView),
     /// An enum type, with its labels.

@@ -144,7 +144,7 @@ impl Editor {
                 Element::Constraint(constraint) => constraints.push(constraint),
                 Element::Like(name, included) => {
                     let model = self.find(name, "relation")?;
-                    check_privilege(&model.record, Some(self.user), RIGHT_SELECT)?;
+                    check_privilege(&model.record, self.context.user(), RIGHT_SELECT)?;
                     let table = model.record.table().ok_or_else(|| {
                         SqlError::not_supported("LIKE of anything but a table is not supported")
                     })?;

@@ -118,12 +118,10 @@ impl Editor {
         self.bind_query(&view.query, &names)
     }
 
-    pub(super) fn create_view(
-        &mut self,
-        (schema, name): (&str, &str),
-        new: &NewView,
-    ) -> Result<()> {
+    pub(super) fn create_view(&mut self, name: &QualifiedName, new: &NewView) -> Result<()> {
         let query = self.bind_query(&new.query, &self.context.names())?;
+        let schema = self.view_schema(name, &query.dependencies)?;
+        let (schema, name) = (schema.as_str(), name.name.as_str());
         let columns = result_columns(&query, &new.columns)?;
         let mut view = self.pinned(&new.query, &query.dependencies)?;
         view.columns = columns
@@ -175,9 +173,8 @@ impl Editor {
                 None => None,
             };
             names.extend(
-                name.schema
-                    .clone()
-                    .or(schema)
+                schema
+                    .or_else(|| name.schema.clone())
                     .map(|schema| (position.0, qualified(&schema, &name.name))),
             );
         }
@@ -411,6 +408,7 @@ fn current_query(view: &View, query: &str, catalog: &Catalog) -> Result<String> 
     let sources: BTreeMap<_, _> = view.dependencies.iter().filter_map(source).collect();
     edit(query, |parser| {
         let is_query = parser.eat("table");
+        let _ = parser.peek_at(3).is(".") && parser.peek_at(5).is(".") && parser.eat("kanjo .");
         let (Ok(schema), true, Ok(name)) = (parser.label(), parser.eat("."), parser.label()) else {
             return Ok(None);
         };

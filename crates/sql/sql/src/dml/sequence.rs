@@ -2,7 +2,8 @@
 //!
 //! A server reserves a block of values by advancing the sequence's counter row in a ledger
 //! transaction of its own, and serves them from memory. The open transaction holds the counter
-//! instead if it created or altered the sequence, or if its client signs.
+//! instead if it created or altered the sequence, or if its client signs. The counter of a
+//! temporary sequence is only in memory.
 //!
 //! # Invariants
 //! - A value is served only after its reservation is final, so neither a restart nor another server
@@ -15,7 +16,7 @@ use crate::error::{Result, SqlError, code};
 use crate::providers::{self, Scope};
 use crate::query::StatementContext;
 use crate::query::catalog::Relation;
-use crate::session::transaction::{WriteSet, commit};
+use crate::session::transaction::{FIRST_TEMPORARY, TemporaryRelations, WriteSet, commit};
 use kanjo_sql_types::{Environment as _, Timestamp};
 use kanjo_types::relation::{Sequence, SequenceCounter};
 use kanjo_types::row::RowChange;
@@ -79,6 +80,12 @@ impl SessionSequences {
     pub(crate) fn forget(&mut self, sequence: RelationId) {
         self.drawn.remove(&sequence);
     }
+
+    /// Forgets the temporary sequences that no longer exist.
+    pub(crate) fn forget_dropped(&mut self, temporary: &TemporaryRelations) {
+        let is_dropped = |number: &RelationId, _: &mut _| temporary.contents(*number).is_none();
+        self.drawn.extract_if(RelationId(FIRST_TEMPORARY).., is_dropped).for_each(drop);
+    }
 }
 
 /// A counter with the hash of its row before the transaction.
@@ -126,6 +133,11 @@ impl Counter<'_> {
         self.relation.record.number
     }
 
+    /// Returns the counter, if the sequence is temporary.
+    fn temporary(self) -> Option<Arc<Mutex<SequenceCounter>>> {
+        self.store.context.writes().temporary.counter(self.number())
+    }
+
     /// Returns whether the open transaction holds the counter.
     fn is_local(self) -> bool {
         let context = self.store.context;
@@ -136,6 +148,9 @@ impl Counter<'_> {
 
     /// Reads the counter of the open transaction. A rollback to a savepoint does not turn it back.
     fn read_local(self) -> Result<Stored> {
+        if let Some(counter) = self.temporary() {
+            return Ok((*counter.lock(), Hash::ZERO));
+        }
         let context = self.store.context;
         let (counter, before) = read(self.store.scope, &context.writes(), self.relation)?;
         let drawn = context.session.sequences.lock().drawn.get(&self.number()).copied();
@@ -146,6 +161,10 @@ impl Counter<'_> {
     }
 
     fn write_local(self, (counter, before): Stored) -> Result<()> {
+        if self.relation.is_temporary() {
+            let session = &self.store.context.session;
+            return session.change_temporary(|it| it.restart(self.number(), counter));
+        }
         self.store.write(
             self.relation,
             Sequence::counter_key(self.number()),
@@ -263,7 +282,11 @@ impl Counter<'_> {
     }
 
     pub(super) fn next(self) -> Result<i64> {
-        let counter = if self.is_local() {
+        let counter = if let Some(counter) = self.temporary() {
+            let mut counter = counter.lock();
+            *counter = advance(self.relation, *counter)?.0;
+            *counter
+        } else if self.is_local() {
             let (counter, before) = self.read_local()?;
             let (counter, _) = advance(self.relation, counter)?;
             self.store.context.session.sequences.lock().held.insert(self.number());
@@ -282,7 +305,11 @@ impl Counter<'_> {
             is_called,
             epoch: old.epoch.wrapping_add(1),
         };
-        let counter = if self.is_local() {
+        let counter = if let Some(counter) = self.temporary() {
+            let mut counter = counter.lock();
+            *counter = set(*counter);
+            *counter
+        } else if self.is_local() {
             let (counter, before) = self.read_local()?;
             self.write_local((set(counter), before)).map(|()| set(counter))?
         } else {

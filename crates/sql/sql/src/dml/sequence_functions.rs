@@ -66,13 +66,13 @@ fn counter<'a>(call: &Call<'a>, rights: [u8; 2]) -> Result<Counter<'a>> {
 
 fn next_value(call: &Call<'_>) -> Result<Datum> {
     let counter = counter(call, [RIGHT_USAGE, RIGHT_UPDATE])?;
-    counter.store.context.check_writable("nextval()")?;
+    counter.store.context.check_may_change(counter.relation, "nextval()")?;
     counter.next().map(Datum::Int)
 }
 
 fn set_value(call: &Call<'_>) -> Result<Datum> {
     let (counter, value) = (counter(call, [RIGHT_UPDATE; 2])?, call.int(1)?);
-    counter.store.context.check_writable("setval()")?;
+    counter.store.context.check_may_change(counter.relation, "setval()")?;
     let (sequence, name) = (counter.relation.sequence()?, &counter.relation.record.name);
     if !(sequence.min..=sequence.max).contains(&value) {
         let message = format!(

@@ -90,6 +90,9 @@ impl<'a> Store<'a> {
         before: Hash,
         values: Option<Arc<Vec<Value>>>,
     ) -> Result<()> {
+        if relation.is_temporary() {
+            return self.context.session.change_temporary(|it| it.write(relation, key, values));
+        }
         self.context.with_writes(|writes| writes.write(relation, key, before, values))
     }
 

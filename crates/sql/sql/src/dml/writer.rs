@@ -14,7 +14,7 @@ use kanjo_sql_engine::catalog::{Conflict, Row, TableWriter};
 use kanjo_sql_types::{Datum, Environment};
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::{Column, ColumnState, Deferral, UniqueKey};
-use kanjo_types::row::{Value, sort_key};
+use kanjo_types::row::{Value, relation_of_key, sort_key};
 use std::sync::Arc;
 
 struct Writer {
@@ -30,7 +30,7 @@ pub(crate) fn writer(
     env: &dyn Environment,
 ) -> Result<Box<dyn TableWriter>> {
     let store = Store::of(env)?;
-    store.context.check_writable("a change")?;
+    store.context.check_may_change(relation, "a change")?;
     relation.table()?;
     store.context.session.lock_table(relation, Mode::RowExclusive, true)?;
     let (relation, enums) = (Arc::clone(relation), Arc::clone(enums));
@@ -39,8 +39,10 @@ pub(crate) fn writer(
 
 /// Returns whether the statement has written the row. Each write stores a new `Arc`.
 fn is_written(store: Store<'_>, key: RowKey) -> bool {
-    let version =
-        |writes: &WriteSet| writes.rows.get(&key).map(|row| row.values.as_ref().map(Arc::as_ptr));
+    let version = |writes: &WriteSet| {
+        let row = writes.holding(relation_of_key(key)).rows.get(&key);
+        row.map(|row| row.values.as_ref().map(Arc::as_ptr))
+    };
     version(&store.context.writes()) != version(&store.scope.writes)
 }
 

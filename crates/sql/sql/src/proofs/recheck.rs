@@ -14,7 +14,7 @@ use kanjo_proof::VerifiedRange;
 use kanjo_sql_engine::catalog::Catalog;
 use kanjo_sql_engine::execute::Execution;
 use kanjo_sql_engine::{bind, bound, plan, syntax};
-use kanjo_sql_types::{Datum, Environment as _, TimeZone, io};
+use kanjo_sql_types::{Datum, Environment as _, IntervalStyle, TimeZone, io};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::row::relation_of_key;
 use kanjo_types::{Hash, RelationId};
@@ -73,6 +73,8 @@ pub struct Recheck {
     pub search_path: String,
     /// The session's setting `extra_float_digits`.
     pub extra_float_digits: i32,
+    /// The session's setting `IntervalStyle`.
+    pub interval_style: String,
     /// The session's setting `kanjo.include_retired`.
     pub includes_retired: bool,
 }
@@ -128,7 +130,8 @@ impl Recheck {
             .ok_or_else(|| unprovable("the search path is malformed"))?;
         let has_own_schema = path.extract_if(.., |schema| schema == "$user").count() > 0;
         let time_zone = TimeZone::from_setting(&self.time_zone)?;
-        let settings = (time_zone, self.extra_float_digits, path, self.includes_retired);
+        let style = IntervalStyle::from_setting(&self.interval_style)?;
+        let settings = (time_zone, self.extra_float_digits, style, path, self.includes_retired);
         let verifier = Verifier::new(height, lists, settings)?;
         match has_own_schema && verifier.scope.catalog.has_schema(&self.role) {
             true => Err(unprovable(

@@ -55,7 +55,7 @@ pub(super) fn of(
         )
     };
     let relation = match scope.find_dotted(name) {
-        Some(Named::User(relation)) => relation,
+        Some(Named::User(relation)) if !relation.is_temporary() => relation,
         Some(Named::Builtin(table)) => {
             let table =
                 StateTable::named(&table.schema().name, None).ok_or_else(no_table)?.definition;
@@ -207,7 +207,10 @@ fn parse_ranges(scope: &Scope, text: &str) -> Result<ProofRequest, SqlError> {
         let (from, to) = (key(from)?, key(to)?);
         if table == Table::Rows {
             let number = relation_of_key(from);
-            let found = scope.catalog.get(number).filter(|_| relation_of_key(to) == number);
+            let found = scope
+                .catalog
+                .get(number)
+                .filter(|it| relation_of_key(to) == number && !it.is_temporary());
             let found = found.ok_or_else(|| {
                 SqlError::new(code::NO_TABLE, "a range of rows must lie within exactly one table")
             })?;

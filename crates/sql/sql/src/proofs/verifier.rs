@@ -12,7 +12,7 @@ use kanjo_mvcc::{LogError, LogSource, MvccStore, RetirementBatch, Version};
 use kanjo_proof::VerifiedRange;
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_types::enums::Labels;
-use kanjo_sql_types::{Environment, TimeZone, Timestamp};
+use kanjo_sql_types::{Environment, IntervalStyle, TimeZone, Timestamp};
 use kanjo_types::block::{Certificate, Header};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::{Block, Location, Row};
@@ -30,6 +30,7 @@ pub(crate) struct Verifier {
     pub scope: Arc<Scope>,
     time_zone: TimeZone,
     extra_float_digits: i32,
+    interval_style: IntervalStyle,
     ranges: Mutex<BTreeSet<Range>>,
     has_read_clock: AtomicBool,
     limits: Limits,
@@ -39,11 +40,11 @@ pub(crate) struct Verifier {
 
 impl Verifier {
     /// Loads the rows that were proven at a height. The settings are the time zone,
-    /// `extra_float_digits`, the search path and `kanjo.include_retired`.
+    /// `extra_float_digits`, `IntervalStyle`, the search path and `kanjo.include_retired`.
     pub(super) fn new(
         height: u64,
         lists: &[VerifiedRange],
-        settings: (TimeZone, i32, Vec<String>, bool),
+        settings: (TimeZone, i32, IntervalStyle, Vec<String>, bool),
     ) -> Result<Self> {
         let store = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
         let (at, mut rows) = (Location::default(), Vec::new());
@@ -67,7 +68,8 @@ impl Verifier {
         let storage =
             Storage::new(Arc::new(ProvenLog(height, synthetic_block(rows))), Arc::default(), None);
         let catalog = Arc::new(Catalog::read(&snapshot)?);
-        let (time_zone, extra_float_digits, search_path, includes_retired) = settings;
+        let (time_zone, extra_float_digits, interval_style, search_path, includes_retired) =
+            settings;
         let scope = Scope {
             as_of: Some(height),
             includes_retired,
@@ -79,6 +81,7 @@ impl Verifier {
             scope: Arc::new(scope),
             time_zone,
             extra_float_digits,
+            interval_style,
             ranges,
             has_read_clock,
             limits,
@@ -157,6 +160,10 @@ impl Environment for Verifier {
     fn transaction_time(&self) -> Timestamp {
         self.has_read_clock.store(true, Ordering::Relaxed);
         Timestamp(0)
+    }
+
+    fn interval_style(&self) -> IntervalStyle {
+        self.interval_style
     }
 
     fn extra_float_digits(&self) -> i32 {

@@ -14,6 +14,7 @@ use crate::query::StatementContext;
 use crate::query::command::Command;
 use crate::session::backend::{Backend, Outcome};
 use crate::session::cursor::Cursor;
+use crate::session::idiom;
 use crate::session::notice::Severity;
 use crate::session::settings::Settings;
 use kanjo_access::handshake::Stream;
@@ -212,8 +213,8 @@ impl Connection {
         self.backend.close_statement("");
         self.backend.close_portal("");
         let (statements, _memory) = self.backend.split(text)?;
-        let mut commands = Vec::new();
-        for statement in statements {
+        let mut commands = idiom::parse_function(&statements);
+        for statement in statements.into_iter().skip(commands.len()) {
             self.backend.session.interrupt.check()?;
             match Command::parse(&statement) {
                 Err(error) if error.code == code::SYNTAX => return Err(error),

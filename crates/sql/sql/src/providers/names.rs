@@ -1,9 +1,9 @@
 //! Name resolution.
 //!
-//! A name without a schema is looked up in `pg_catalog`, in the search path, and then among the
-//! ledger's tables in `kanjo`. So an application can have its own `users`, but nobody can pass a
-//! table off as the ledger's to others: it hides a built-in one only for its owner, unless that is
-//! an operator.
+//! A name without a schema is looked up among the temporary relations, in `pg_catalog`, in the
+//! search path, and then among the ledger's tables in `kanjo`. So an application can have its own
+//! `users`, but nobody can pass a table off as the ledger's to others: it hides a built-in one only
+//! for its owner, unless that is an operator.
 
 use super::access::{AccessTable, LOG_SCHEMA};
 use super::journal::JournalTable;
@@ -66,7 +66,7 @@ impl Scope {
         }
         let builtin = self.find_in(LEDGER_SCHEMA, &name.name);
         let is_trusted = |named: &Named| match named {
-            Named::User(relation) if builtin.is_some() => {
+            Named::User(relation) if builtin.is_some() && !relation.is_temporary() => {
                 // Anyone can give a table away, so its creator must be trusted too.
                 let users = [relation.record.owner, relation.record.creator];
                 users.into_iter().all(|user| {
@@ -75,9 +75,7 @@ impl Scope {
             }
             _ => true,
         };
-        let implicit =
-            (!self.search_path.iter().any(|schema| schema == PG_CATALOG)).then_some(PG_CATALOG);
-        let schemas = implicit.into_iter().chain(self.search_path.iter().map(String::as_str));
+        let schemas = self.searched_schemas();
         schemas.filter_map(|schema| self.find_in(schema, &name.name)).find(is_trusted).or(builtin)
     }
 
@@ -108,16 +106,18 @@ impl Scope {
 pub(crate) struct Resolver {
     /// `None` for the scope of the statement, which is created only if a name needs it.
     scope: Option<Arc<Scope>>,
+    /// Whether the names are those of a permanent view, which must not read temporary relations.
+    is_permanent: bool,
 }
 
 /// Returns the resolver for a statement's own text.
 pub(crate) fn for_statement(_: &StatementContext) -> Arc<dyn Catalog> {
-    Arc::new(Resolver { scope: None })
+    Arc::new(Resolver { scope: None, is_permanent: false })
 }
 
 impl Resolver {
     pub(crate) fn new(scope: Arc<Scope>) -> Arc<Self> {
-        Arc::new(Self { scope: Some(scope) })
+        Arc::new(Self { scope: Some(scope), is_permanent: false })
     }
 }
 
@@ -139,6 +139,12 @@ impl Catalog for Resolver {
             verifier.check_name(name, named.as_ref(), as_of.is_some())
         })?;
         let table: Option<Arc<dyn Table>> = match named {
+            Some(Named::User(relation)) if relation.is_temporary() && self.is_permanent => None,
+            Some(Named::User(it)) if it.is_temporary() && (is_history || scope.as_of.is_some()) => {
+                let message = format!("the temporary relation \"{}\" has no history", name.name);
+                return Err(SqlError::not_supported(message)
+                    .hint("apply FOR SYSTEM_TIME AS OF only to the permanent tables"));
+            }
             Some(Named::User(relation)) => {
                 let present = temporal::current_relation(&scope, &relation)?;
                 // Enforcing privileges is the server's job, not that of a verifying client.
@@ -222,7 +228,8 @@ fn view(
     let RelationKind::View(view) = &relation.record.kind else {
         return Err(SqlError::internal("a relation is not a view"));
     };
-    let owner = Some(present.record.owner);
+    let is_permanent = !relation.is_temporary();
+    let owner = if is_permanent { Some(present.record.owner) } else { scope.user };
     // A grant covers the current query. An earlier one may show more, also through another view.
     let is_current = matches!(&present.record.kind, RelationKind::View(current)
         if current.query == view.query && current.dependencies == view.dependencies);
@@ -231,7 +238,8 @@ fn view(
             format!("permission denied for an earlier definition of view {}", relation.record.name);
         return Err(SqlError::new(code::NOT_PERMITTED, message).hint("only its owner may use that"));
     }
-    let resolver = Resolver::new(Arc::new(Scope { user: owner, ..scope.clone() }));
+    let owners_scope = Some(Arc::new(Scope { user: owner, ..scope.clone() }));
+    let resolver = Arc::new(Resolver { scope: owners_scope, is_permanent });
     Ok(View {
         oid: pg_catalog::oid::relation(relation.record.number),
         query: view.query.clone(),

@@ -7,6 +7,7 @@ use super::scope::{Scope, scope_of};
 use crate::dml;
 use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError};
+use crate::query::StatementContext;
 use crate::query::catalog::{Relation, check_privilege};
 use crate::session::locks::Mode;
 use crate::session::transaction::Purpose;
@@ -192,8 +193,10 @@ impl Table for UserTable {
 
     fn estimate_rows(&self, env: &dyn Environment) -> u64 {
         let number = self.relation.record.number;
-        let pending =
-            |scope: &Scope| if scope.writes.modifies(number) { scope.writes.rows.len() } else { 0 };
+        let pending = |scope: &Scope| {
+            let writes = scope.writes.holding(number);
+            if writes.modifies(number) { writes.rows.len() } else { 0 }
+        };
         scope_of(env).map_or(0, |scope| scope.snapshot.relation_rows(number) + pending(scope))
             as u64
     }
@@ -241,8 +244,18 @@ impl Table for UserTable {
             Some(_) => Some(Purpose::Search),
         };
         let mut scan = RowScan::new(source(&scope, &relation, purpose), search, env)?;
+        // A batch has all pending rows of its range, which in a temporary table are all rows.
+        let context = StatementContext::of(env).ok().filter(|_| relation.is_temporary());
+        let memory = context.map(|context| context.session.memory.reservation());
         Ok(batched(
-            move |_| scan.next_batch(source(&scope, &relation, purpose)),
+            move |_| {
+                let batch = scan.next_batch(source(&scope, &relation, purpose))?;
+                if let Some(memory) = &memory {
+                    memory.shrink_to(0);
+                    memory.grow(batch.as_deref().map_or(0, size_of_val))?;
+                }
+                Ok(batch)
+            },
             move |(_, row), _| convert(row),
         ))
     }
@@ -274,5 +287,6 @@ impl Table for UserTable {
 }
 
 fn source<'a>(scope: &'a Scope, relation: &'a Relation, purpose: Option<Purpose>) -> Source<'a> {
-    Source { scope, writes: &scope.writes, relation, purpose }
+    let writes = scope.writes.holding(relation.record.number);
+    Source { scope, writes, relation, purpose }
 }

@@ -357,6 +357,7 @@ pub(crate) fn read_row(
     relation: RelationId,
     key: RowKey,
 ) -> Result<Option<LiveRow>> {
+    let writes = writes.holding(relation);
     let Some(relation) = writes.relations.get(&relation).or_else(|| scope.catalog.get(relation))
     else {
         return Ok(None);
@@ -379,6 +380,7 @@ pub(crate) fn find_rows(
     limit: usize,
     env: &dyn Environment,
 ) -> Result<Vec<LiveRow>> {
+    let writes = writes.holding(relation.record.number);
     let source = Source { scope, writes, relation, purpose: None };
     let ranges = vec![ValueRange {
         prefix: wanted.to_vec(),
@@ -413,6 +415,7 @@ pub(crate) fn all_rows(
     env: &dyn Environment,
     mut visit: impl FnMut(LiveRow) -> Result<()>,
 ) -> Result<()> {
+    let writes = writes.holding(relation.record.number);
     let source = Source { scope, writes, relation, purpose: None };
     let mut scan = RowScan::new(source, None, env)?;
     while let Some(batch) = scan.next_batch(source)? {

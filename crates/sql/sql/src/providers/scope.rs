@@ -4,7 +4,7 @@ use super::log_scan::LogUse;
 use crate::error::{SqlError, code};
 use crate::proofs::Verifier;
 use crate::query::StatementContext;
-use crate::query::catalog::Catalog;
+use crate::query::catalog::{Catalog, TEMPORARY, schema_name};
 use crate::session::transaction::{Purpose, ReadSet, TableReads, WriteSet};
 use crate::temporal::{self, CachedLog};
 use kanjo_access::handshake::Authenticator;
@@ -12,6 +12,7 @@ use kanjo_api::dry_run::DryRun;
 use kanjo_auth::policy::{Reach, Rows, Viewer};
 use kanjo_client::Client;
 use kanjo_mvcc::{Content, LogSource, Snapshot};
+use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_types::{Environment, Result};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{RelationId, UserId, WalletId};
@@ -126,14 +127,35 @@ impl Scope {
     /// Returns a scope that resolves names and reads rows as of `height`, which must not exceed the
     /// snapshot's. It may read the log.
     pub(crate) fn at(&self, height: u64, env: &dyn Environment) -> Result<Self> {
-        let catalog = temporal::catalog_at(self, height, env)?;
+        // Temporary relations keep hiding others, although they cannot be read at a height.
+        let mut writes = WriteSet::default();
+        writes.temporary = self.writes.temporary.clone();
+        let catalog = temporal::catalog_at(self, height, env)?.with_temporary(&writes.temporary);
         Ok(Self {
             as_of: Some(height),
             catalog,
-            writes: Arc::default(),
+            writes: Arc::new(writes),
             reads: None,
             ..self.clone()
         })
+    }
+
+    /// Iterates over the schemas in which an unqualified relation is searched. Unless the search
+    /// path names them, those of temporary relations and of the system catalog come first.
+    pub(crate) fn searched_schemas(&self) -> impl Iterator<Item = &str> + Clone {
+        let path = self.search_path.iter().map(String::as_str);
+        let temporary = (!self.writes.temporary.is_empty()).then_some(TEMPORARY);
+        let implicit = [temporary, Some("pg_catalog")]
+            .map(|schema| schema.filter(|schema| path.clone().all(|named| named != *schema)));
+        implicit.into_iter().flatten().chain(path)
+    }
+
+    /// Returns the schemas in which a name is searched: its own, or else all that are searched.
+    pub(crate) fn schemas_for<'a>(&'a self, name: &'a QualifiedName) -> Vec<&'a str> {
+        match &name.schema {
+            Some(schema) => vec![schema_name(schema)],
+            None => self.searched_schemas().collect(),
+        }
     }
 
     /// Returns the client's right to read.

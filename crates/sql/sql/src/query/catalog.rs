@@ -1,7 +1,7 @@
 //! The user-defined relations, as one statement sees them.
 
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
-use crate::session::transaction::WriteSet;
+use crate::session::transaction::{TemporaryRelations, WriteSet, is_temporary};
 use imbl::OrdMap;
 use kanjo_mvcc::{Content, Snapshot, Version};
 use kanjo_sql_types::enums::Labels;
@@ -13,10 +13,20 @@ use kanjo_types::{Hash, RelationId, UserId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// The schema that always exists.
 pub(crate) const PUBLIC: &str = "public";
+/// The schema of the session's temporary relations. No session sees those of another, so all use
+/// the same name. Clients recognise it by its form.
+pub(crate) const TEMPORARY: &str = "pg_temp_1";
+/// The owner of the temporary relations of a role without a ledger user.
+pub(crate) const NO_USER: UserId = UserId([0; 16]);
+
+/// Resolves the alias `pg_temp`.
+pub(crate) fn schema_name(name: &str) -> &str {
+    if name == "pg_temp" { TEMPORARY } else { name }
+}
 
 /// A table, view, sequence, schema or [enum type](crate::enums).
 #[derive(Debug, Clone)]
@@ -27,6 +37,10 @@ pub(crate) struct Relation {
 }
 
 impl Relation {
+    pub(crate) fn is_temporary(&self) -> bool {
+        is_temporary(self.record.number)
+    }
+
     /// Returns the definition of a table. Fails with 42809 for other relations.
     pub(crate) fn table(&self) -> Result<&Definition> {
         let message = || format!("\"{}\" is not a table", self.record.name);
@@ -42,7 +56,10 @@ impl Relation {
     }
 }
 
-/// The relations of a snapshot, overlaid with a transaction's uncommitted DDL.
+/// A catalog with a session's temporary relations, and the version of those.
+type Overlay = (Weak<i32>, Arc<Catalog>);
+
+/// The relations of a snapshot, overlaid with a session's temporary ones and uncommitted DDL.
 #[derive(Default)]
 pub(crate) struct Catalog {
     /// The declaration of a schema has an empty name.
@@ -54,6 +71,9 @@ pub(crate) struct Catalog {
     last_number: u32,
     /// For each table, the tables that reference it and the sequences that it owns.
     dependents: OnceLock<BTreeMap<RelationId, BTreeSet<RelationId>>>,
+    /// The last overlay of each session, by process id. They keep the session's plans valid, and
+    /// are held here so that an idle session does not keep an old catalog in memory.
+    overlays: Mutex<BTreeMap<i32, Overlay>>,
 }
 
 impl Catalog {
@@ -72,6 +92,24 @@ impl Catalog {
             let Record::Relation(record) = record.as_ref() else { continue };
             catalog.add(Arc::new(Relation { record: record.as_ref().clone(), hash: version.hash }));
         }
+        catalog
+    }
+
+    /// Returns this catalog with a session's temporary relations.
+    pub(crate) fn with_temporary(self: &Arc<Self>, temporary: &TemporaryRelations) -> Arc<Self> {
+        let Some(version) = temporary.version() else { return Arc::clone(self) };
+        if let Some((known, catalog)) = self.overlays.lock().get(&**version)
+            && std::ptr::eq(known.as_ptr(), Arc::as_ptr(version))
+        {
+            return Arc::clone(catalog);
+        }
+        let (by_name, by_number) = (self.by_name.clone(), self.by_number.clone());
+        let mut catalog = Self { by_name, by_number, types: self.types.clone(), ..Self::default() };
+        temporary.relations().for_each(|relation| catalog.add(Arc::clone(relation)));
+        let catalog = Arc::new(Self { last_number: self.last_number, ..catalog });
+        let mut overlays = self.overlays.lock();
+        overlays.retain(|_, (known, _)| known.strong_count() > 0);
+        overlays.insert(**version, (Arc::downgrade(version), Arc::clone(&catalog)));
         catalog
     }
 
@@ -95,7 +133,9 @@ impl Catalog {
     fn add(&mut self, relation: Arc<Relation>) {
         let record = &relation.record;
         self.last_number = self.last_number.max(record.number.0);
-        if !record.dropped {
+        // Through the ledger's API, anyone can store a relation that would pass as temporary.
+        let is_impostor = schema_name(&record.schema) == TEMPORARY && !relation.is_temporary();
+        if !record.dropped && !is_impostor {
             let name = (record.schema.clone(), record.name.clone());
             if let Some(labels) = crate::enums::labels_of(&record.kind) {
                 self.types.insert(record.number, Arc::new(labels));
@@ -111,7 +151,7 @@ impl Catalog {
 
     /// Returns a table, view or sequence.
     pub(crate) fn named(&self, schema: &str, name: &str) -> Option<&Arc<Relation>> {
-        let found = self.by_name.get(&(schema.to_owned(), name.to_owned()));
+        let found = self.by_name.get(&(schema_name(schema).to_owned(), name.to_owned()));
         found.filter(|relation| !name.is_empty() && !self.is_type(relation))
     }
 
@@ -144,6 +184,7 @@ impl Catalog {
         &'a self,
         schema: &'a str,
     ) -> impl Iterator<Item = &'a Arc<Relation>> {
+        let schema = schema_name(schema);
         let from = self.by_name.range((schema.to_owned(), String::new())..);
         from.map(|(_, relation)| relation)
             .take_while(move |relation| relation.record.schema == schema)
@@ -232,13 +273,14 @@ impl CatalogCache {
 }
 
 /// Checks that `user` has a privilege on a relation. A role without a user has only the privileges
-/// granted to PUBLIC.
+/// granted to PUBLIC, and like every role all on its session's temporary relations.
 pub(crate) fn check_privilege(
     record: &RelationRecord,
     user: Option<UserId>,
     right: u8,
 ) -> Result<()> {
-    if kanjo_auth::policy::has_rights(record, user.as_slice(), right) {
+    if is_temporary(record.number) || kanjo_auth::policy::has_rights(record, user.as_slice(), right)
+    {
         return Ok(());
     }
     let message = format!("permission denied for {} {}", record.kind.label(), record.name);

@@ -2,9 +2,10 @@
 //! Commands" of the PostgreSQL manual).
 
 use crate::ddl::{self, Ddl};
-use crate::error::Result;
+use crate::error::{Result, code};
 use crate::protocol::copy::Copy;
 use crate::query::prepared::Query;
+use crate::session::idiom::{self, Idiom};
 use crate::session::locks::Mode;
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_engine::syntax::{Parser, RawStatement, Token, ast, quote_identifier};
@@ -21,6 +22,7 @@ pub(crate) enum Command {
     },
     Ddl(Box<Ddl>),
     Copy(Rc<Copy>),
+    Idiom(Idiom),
     Begin {
         modes: Modes,
         tag: &'static str,
@@ -140,6 +142,7 @@ const RULES: &[(&str, Rule)] = &[
         Ok(Command::Maintain { tables: Vec::new(), tag: "UNLISTEN" })
     }),
     ("explain", explain),
+    ("do", |parser| idiom::parse_block(parser).map(Command::Idiom)),
     ("copy", |parser| Ok(Command::Copy(Rc::new(Copy::parse(parser)?)))),
 ];
 
@@ -148,7 +151,6 @@ const REFUSED: &[&str] = &[
     "call",
     "checkpoint",
     "cluster",
-    "do",
     "import foreign schema",
     "listen",
     "load",
@@ -167,12 +169,16 @@ impl Command {
     pub(crate) fn parse(statement: &RawStatement) -> Result<Self> {
         let mut parser = statement.parser();
         let command = if parser.at_statement() {
-            Self::Query(Query::parse(&mut parser)?)
+            match Query::parse(&mut parser) {
+                Err(error) if error.code == code::NOT_SUPPORTED && parser.at("into") => {
+                    return Ok(Self::Ddl(Box::new(ddl::parse_select_into(statement)?)));
+                }
+                query => Self::Query(query?),
+            }
         } else if let Some(ddl) = ddl::parse(statement) {
             return Ok(Self::Ddl(Box::new(ddl?)));
         } else {
-            let is_procedural = parser.at("call") || parser.at("do");
-            parser.refuse_any(REFUSED).map_err(|error| error.frozen_if(is_procedural))?;
+            parser.refuse_any(REFUSED).map_err(|error| error.frozen_if(parser.at("call")))?;
             parser.choose(RULES).ok_or_else(|| parser.unexpected())?(&mut parser)?
         };
         parser.finish().map(|()| command)
@@ -312,7 +318,7 @@ fn set_value(parser: &mut Parser, name: &str) -> Result<String> {
     }
     if values.len() > 1 && name != "datestyle" {
         let message = format!("SET {name} takes only one argument");
-        return Err(crate::SqlError::new(crate::error::code::BAD_VALUE, message));
+        return Err(crate::SqlError::new(code::BAD_VALUE, message));
     }
     Ok(values.join(", "))
 }

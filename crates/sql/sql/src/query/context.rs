@@ -4,7 +4,7 @@
 //! - The scope is fixed when it is first used, so a statement does not see its own changes and a
 //!   cursor sees none made after its declaration. A statement that never uses it takes no snapshot.
 //! - The write set changes only through [`StatementContext::with_writes`], which enforces the
-//!   read-only and AS OF rules.
+//!   read-only and AS OF rules. Those do not apply to the rows of temporary relations.
 //! - Memory that is still charged when the context is dropped is released.
 
 use crate::error::{Result, SqlError, code};
@@ -19,7 +19,7 @@ use crate::session::transaction::WriteSet;
 use kanjo_auth::policy::Reach;
 use kanjo_sql_engine::catalog::Catalog;
 use kanjo_sql_types::enums::Labels;
-use kanjo_sql_types::{Environment, TemporaryFile, TimeZone, Timestamp, Type, host};
+use kanjo_sql_types::{Environment, IntervalStyle, TemporaryFile, TimeZone, Timestamp, Type, host};
 use kanjo_types::UserId;
 use std::sync::{Arc, OnceLock};
 
@@ -79,7 +79,12 @@ impl StatementContext {
         }
         let snapshot = self.session.snapshot()?;
         let (writes, reads) = (self.writes(), Arc::clone(&self.session.transaction.lock().reads));
-        let catalog = self.engine.catalogs.at(&snapshot)?.with_writes(&writes);
+        let catalog = self
+            .engine
+            .catalogs
+            .at(&snapshot)?
+            .with_temporary(&writes.temporary)
+            .with_writes(&writes);
         let mut scope = Scope {
             writes,
             reads: Some(reads),
@@ -142,7 +147,7 @@ impl StatementContext {
             declaration.is_some_and(|record| record.name.is_empty() && is_trusted(record.creator));
         let resolve = |name: &String| match name == OWN_SCHEMA {
             true => has_own.then(|| self.role().to_owned()),
-            false => Some(name.clone()),
+            false => Some(catalog::schema_name(name).to_owned()),
         };
         self.settings.search_path.iter().filter_map(resolve).collect()
     }
@@ -165,6 +170,12 @@ impl StatementContext {
     /// Checks that the session may write, and returns its user. `command` is for the message, such
     /// as `INSERT`. Fails with 25006 or 42501.
     pub(crate) fn check_writable(&self, command: &str) -> Result<UserId> {
+        self.check_read_write(command)?;
+        self.user().ok_or_else(|| self.session.no_user())
+    }
+
+    /// Checks that the transaction is not read-only, whether or not the role has a user.
+    pub(crate) fn check_read_write(&self, command: &str) -> Result<()> {
         if let Some(height) = self.as_of() {
             let message = format!("cannot write while the session reads as of block {height}");
             return Err(SqlError::new("25006", message).hint("SET kanjo.as_of = DEFAULT"));
@@ -173,7 +184,16 @@ impl StatementContext {
             let message = format!("cannot execute {command} in a read-only transaction");
             return Err(SqlError::new("25006", message));
         }
-        self.user().ok_or_else(|| self.session.no_user())
+        Ok(())
+    }
+
+    /// Checks that the session may change the rows of a table, or the counter of a sequence.
+    pub(crate) fn check_may_change(
+        &self,
+        relation: &catalog::Relation,
+        command: &str,
+    ) -> Result<()> {
+        if relation.is_temporary() { Ok(()) } else { self.check_writable(command).map(drop) }
     }
 
     /// Returns the transaction's writes so far, including those of this statement.
@@ -223,6 +243,10 @@ impl Environment for StatementContext {
 
     fn extra_float_digits(&self) -> i32 {
         self.session.settings().extra_float_digits
+    }
+
+    fn interval_style(&self) -> IntervalStyle {
+        self.session.settings().interval_style
     }
 
     fn check_interrupt(&self) -> Result<()> {

@@ -11,6 +11,7 @@ use crate::providers::scope::Scope;
 use crate::query::StatementContext;
 use crate::query::catalog::Catalog;
 use crate::session::cursor::Columns;
+use crate::session::transaction::is_temporary;
 use kanjo_sql_engine::bind;
 use kanjo_sql_engine::bound::OutputColumn;
 use kanjo_sql_engine::plan::{self, Plan};
@@ -140,6 +141,11 @@ impl Planned {
     /// Returns the user-defined relations that it uses.
     pub(crate) fn relations(&self) -> &[RelationId] {
         self.names.as_ref().map_or(&[], |names| &names.definitions)
+    }
+
+    /// Returns whether it names a temporary relation.
+    pub(crate) fn uses_temporary(&self) -> bool {
+        self.relations().iter().any(|it| is_temporary(*it))
     }
 
     /// Returns whether the plan is still valid, and if so records that its definitions were read.

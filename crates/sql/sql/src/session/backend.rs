@@ -280,6 +280,7 @@ impl Backend {
     pub(crate) fn execute(&mut self, command: &Command, parameters: &[Datum]) -> Result<Outcome> {
         self.check_not_failed(Some(command))?;
         self.start_transaction();
+        self.release_temporary_versions();
         match command {
             Command::Empty => Ok(Outcome::Empty),
             Command::Query(query) => self.restartable(|it| it.run_query(query, parameters)),
@@ -288,6 +289,7 @@ impl Backend {
             | Command::Declare { .. }
             | Command::Copy(_)
             | Command::Ddl(_)
+            | Command::Idiom(_)
             | Command::Lock { .. } => self.restartable(|it| it.run_utility(command, parameters)),
             _ => self.run_utility(command, parameters),
         }
@@ -326,7 +328,8 @@ impl Backend {
             StatementKind::Delete => ("DELETE", "DELETE"),
             StatementKind::Merge => ("MERGE", "MERGE"),
         };
-        if planned.is_write {
+        // Temporary tables are always writable, so with those each target is checked by itself.
+        if planned.is_write && !planned.uses_temporary() {
             context.check_writable(name)?;
         }
         if planned.locks_rows {

@@ -93,6 +93,7 @@ impl Backend {
     pub(crate) fn pause(&mut self) {
         if self.is_idle() {
             std::mem::take(&mut *self.session.transaction.lock());
+            self.session.start_temporary();
         }
     }
 
@@ -179,6 +180,7 @@ impl Backend {
         for portal in self.portals.values().filter(|portal| portal.serial >= self.first_portal) {
             portal.cursor().map(|cursor| cursor.borrow_mut().store_all()).transpose()?;
         }
+        session.prepare_temporary()?;
         if !session.has_writes() {
             return Ok(());
         }
@@ -212,6 +214,7 @@ impl Backend {
         self.first_portal = self.next_portal;
         self.savepoints.clear();
         self.block = Block::Idle;
+        self.session.end_temporary(is_committed);
         self.pause();
         self.session.settings.lock().end_transaction(is_committed);
         self.session.release_transaction_locks(0);

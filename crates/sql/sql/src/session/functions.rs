@@ -27,7 +27,9 @@ pub(crate) fn functions() -> Vec<Function> {
         stable("current_role", Type::NAME, role),
         stable("current_database", Type::NAME, database),
         stable("current_catalog", Type::NAME, database),
-        stable("current_schema", Type::NAME, |call| Ok(schemas(call)?.into_iter().next().into())),
+        stable("current_schema", Type::NAME, |call| {
+            Ok(schemas(call, false)?.into_iter().next().into())
+        }),
         Function::scalar("current_schemas", &[Type::BOOL], Type::NAME.array(), current_schemas)
             .stable(),
         stable("pg_backend_pid", Type::INT4, |call| Ok(session(call)?.process_id.into())),
@@ -87,23 +89,20 @@ fn version() -> String {
     format!("PostgreSQL {SERVER_VERSION} (Kanjo {})", env!("CARGO_PKG_VERSION"))
 }
 
-/// Returns the schemas of the search path that exist.
-fn schemas(call: &Call<'_>) -> Result<Vec<String>> {
+/// Returns the schemas of the search path that exist, or also those that are searched implicitly.
+fn schemas(call: &Call<'_>, with_implicit: bool) -> Result<Vec<String>> {
     let scope = context(call)?.scope()?;
     let is_system = |name| matches!(name, "pg_catalog" | "information_schema" | "kanjo");
-    let path = scope.search_path.iter();
-    Ok(path
-        .filter(|name| is_system(name.as_str()) || scope.catalog.has_schema(name))
-        .cloned()
+    let is_listed = |name: &&str| with_implicit || scope.search_path.iter().any(|it| it == name);
+    let listed = scope.searched_schemas().filter(is_listed);
+    Ok(listed
+        .filter(|name| is_system(*name) || scope.catalog.has_schema(name))
+        .map(str::to_owned)
         .collect())
 }
 
 fn current_schemas(call: &Call<'_>) -> Result<Datum> {
-    let mut names = schemas(call)?;
-    if call.bool(0)? && !names.iter().any(|name| name == "pg_catalog") {
-        names.insert(0, "pg_catalog".to_owned());
-    }
-    Ok(Array::new(names.into_iter().map(Datum::from).collect()).into())
+    Ok(Array::new(schemas(call, call.bool(0)?)?.into_iter().map(Datum::from).collect()).into())
 }
 
 /// Returns bytes from the operating system's generator.

@@ -86,6 +86,11 @@ impl Reservation {
         self.bytes.store(held.saturating_sub(bytes), Relaxed);
         self.session.shrink(bytes.min(held));
     }
+
+    /// Releases all but `bytes` bytes.
+    pub(crate) fn shrink_to(&self, bytes: usize) {
+        self.shrink(self.bytes.load(Relaxed).saturating_sub(bytes));
+    }
 }
 
 impl Drop for Reservation {

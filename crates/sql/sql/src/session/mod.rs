@@ -8,6 +8,7 @@ mod block;
 pub(crate) mod cursor;
 pub(crate) mod custody;
 mod functions;
+pub(crate) mod idiom;
 pub(crate) mod interrupt;
 pub(crate) mod locks;
 pub(crate) mod memory;
@@ -19,6 +20,7 @@ mod restart;
 pub(crate) mod roles;
 pub(crate) mod settings;
 pub(crate) mod summary;
+mod temporary;
 mod temporary_files;
 pub(crate) mod transaction;
 mod utility;
@@ -79,6 +81,7 @@ pub(crate) struct Session {
     /// The current transaction. Between transactions it is empty.
     pub transaction: Mutex<Transaction>,
     pub sequences: Mutex<SessionSequences>,
+    temporary: Mutex<temporary::TemporaryState>,
     settings: Mutex<SettingsState>,
     notices: Mutex<Vec<(Severity, SqlError)>>,
     locks: Mutex<HeldLocks>,
@@ -107,6 +110,7 @@ impl Session {
     /// Creates a session, which is registered until it is dropped.
     fn open(engine: &Arc<Engine>, login: Login) -> Result<Arc<Self>> {
         let cancel_key = functions::random_bytes()?;
+        let memory = SessionMemory::new(Arc::clone(&engine.memory_used), &engine.limits);
         Ok(engine.sessions.add(|process_id| Self {
             engine: Arc::clone(engine),
             settings: Mutex::new(SettingsState::new(&login)),
@@ -114,7 +118,8 @@ impl Session {
             process_id,
             cancel_key,
             interrupt: Interrupt::default(),
-            memory: SessionMemory::new(Arc::clone(&engine.memory_used), &engine.limits),
+            temporary: Mutex::new(temporary::TemporaryState::new(memory.reservation())),
+            memory,
             disk: DiskUse::new(&engine.disk_used),
             transaction: Mutex::default(),
             sequences: Mutex::default(),
@@ -147,7 +152,7 @@ impl Session {
         self.last_commit.lock().map(|(_, id)| id)
     }
 
-    /// Returns whether the current transaction has changed anything.
+    /// Returns whether the current transaction has changed anything but temporary relations.
     pub(crate) fn has_writes(&self) -> bool {
         !self.transaction.lock().writes.is_empty()
     }

@@ -18,6 +18,7 @@ use kanjo_sql_engine::{bind, execute};
 use kanjo_sql_types::{Datum, Modifier, Type};
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
 /// Returns the columns of `SHOW` and `EXPLAIN`.
@@ -61,6 +62,7 @@ impl Backend {
                 return self.fetch(name, *direction, *is_move);
             }
             Command::Copy(copy) => return self.copy(copy),
+            Command::Idiom(idiom) => return self.run_idiom(idiom),
             Command::Ddl(statement) => {
                 if let Some(command) = statement.standalone_command() {
                     self.refuse_in_block(command)?;
@@ -157,6 +159,9 @@ impl Backend {
             self.session.settings.lock().reset_all();
             self.session.unlock_all();
         }
+        if matches!(tag, "DISCARD ALL" | "DISCARD TEMP") {
+            Arc::make_mut(&mut self.session.transaction.lock().writes).temporary.clear();
+        }
         if matches!(tag, "DISCARD ALL" | "DISCARD SEQUENCES") {
             std::mem::take(&mut *self.session.sequences.lock());
         }
@@ -252,7 +257,6 @@ impl Backend {
             Subject::Table(table, columns) if !copy.is_to_client => {
                 // The table is locked now, because the statement cannot restart once it has data.
                 let context = StatementContext::new(&self.session);
-                context.check_writable("COPY FROM")?;
                 self.session.require_fresh_snapshot()?;
                 BulkInsert::new(table, columns, &context)?;
                 return Ok(Outcome::CopyIn(Rc::clone(copy)));

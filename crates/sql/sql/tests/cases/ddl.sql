@@ -55,7 +55,6 @@ BEGIN ;; CREATE TABLE dd_t (a, b) AS SELECT 1;
 BEGIN ;; CREATE TABLE dd_t (LIKE dd_product) ;; INSERT INTO dd_t VALUES (1, 'a', -1), (1, 'a', -1) RETURNING *;
 BEGIN ;; CREATE TABLE dd_t (x int, LIKE dd_product INCLUDING ALL) ;; SELECT conname, pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = 'dd_t'::regclass;
 BEGIN ;; CREATE TABLE dd_s (id int GENERATED ALWAYS AS IDENTITY (START 5), a int DEFAULT 3, b int GENERATED ALWAYS AS (a * 2) STORED) ;; CREATE INDEX ON dd_s (a DESC) ;; CREATE TABLE dd_t (LIKE dd_s INCLUDING ALL EXCLUDING COMMENTS) ;; INSERT INTO dd_t DEFAULT VALUES RETURNING *, pg_get_indexdef('dd_t_a_idx'::regclass);
-BEGIN ;; CREATE TEMP TABLE dd_t (a int); -- refused
 BEGIN ;; CREATE UNLOGGED TABLE dd_t (a int); -- refused
 BEGIN ;; CREATE TABLE dd_t (a int) PARTITION BY RANGE (a); -- refused
 BEGIN ;; CREATE TABLE dd_t (a int) INHERITS (dd_order); -- refused

@@ -59,7 +59,7 @@ SELECT set_config('my..tenant', 'x', false);
 SELECT set_config(NULL, 'x', false);
 SET DateStyle = German; -- refused
 SET DateStyle = 'ISO, DMY'; -- refused
-SET IntervalStyle = iso_8601; -- refused
+SET IntervalStyle = sql_standard; -- refused
 SET client_encoding = LATIN1; -- refused
 SET bytea_output = escape; -- refused
 SET standard_conforming_strings = off; -- refused

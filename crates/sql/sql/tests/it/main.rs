@@ -26,6 +26,7 @@ mod serializable;
 mod sessions;
 mod spilling;
 mod temporal;
+mod temporary;
 mod tpcc;
 mod wire;
 mod writes;

@@ -8,6 +8,7 @@ use super::statement::{
     Command, Ddl, Grant, IndexKey, NewIndex, NewRelation, NewSchema, NewView, ObjectKind, Part,
     RoleName, SequenceOptions,
 };
+use super::temporary::temporary_name;
 use crate::error::{Result, SqlError, code};
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_engine::syntax::{Parser, RawStatement, Token};
@@ -28,10 +29,9 @@ const ABSENT_KINDS: &[&str] = &["materialized view", "foreign table", "domain"];
 
 /// The other words that follow `CREATE`, `ALTER`, `DROP` or `COMMENT ON` in PostgreSQL.
 const REFUSED_KINDS: &str = "access method,aggregate,cast,collation,constraint trigger,conversion,\
-    default privileges,event trigger,extension,foreign data wrapper,function,global,group,language,\
-    large object,local,operator,owned,policy,procedure,publication,recursive view,role,routine,rule,\
-    server,statistics,subscription,system,tablespace,temp,temporary,text search,transform,trigger,\
-    unlogged,user";
+    default privileges,event trigger,extension,foreign data wrapper,function,group,language,\
+    large object,operator,owned,policy,procedure,publication,recursive view,role,routine,rule,\
+    server,statistics,subscription,system,tablespace,text search,transform,trigger,unlogged,user";
 
 /// The last words of those that need a procedural language or full-text search.
 const FROZEN_KINDS: &[&str] = &[
@@ -46,7 +46,7 @@ const FROZEN_KINDS: &[&str] = &[
 ];
 
 /// The extensions whose functions are built in, as far as they are supported.
-const EXTENSIONS: &[&str] = &["uuid-ossp", "pgcrypto", "plpgsql"];
+const EXTENSIONS: &[&str] = &["uuid-ossp", "pgcrypto", "plpgsql", "kanjo"];
 
 type GrammarRule = fn(&mut Parser) -> Result<Ddl>;
 
@@ -65,6 +65,17 @@ pub(crate) fn parse(statement: &RawStatement) -> Option<Result<Ddl>> {
     ];
     let rule = parser.choose(&rules)?;
     Some(rule(&mut parser).and_then(|ddl| parser.finish().map(|()| ddl)))
+}
+
+/// Parses `SELECT INTO`, which is another spelling of `CREATE TABLE AS`.
+pub(crate) fn parse_select_into(statement: &RawStatement) -> Result<Ddl> {
+    let mut parser = statement.parser();
+    let (query, name, is_temporary) = parser.select_into()?;
+    parser.finish()?;
+    let name = if is_temporary { temporary_name(name)? } else { name };
+    let (columns, query) = (Vec::new(), Box::new(query));
+    let relation = NewRelation::TableAs { columns, query, with_data: true, on_commit: None };
+    Ok(ddl("select", "into", Command::Create { name, if_not_exists: false, relation }))
 }
 
 fn ddl(verb: &str, object: &str, command: Command) -> Ddl {
@@ -111,9 +122,14 @@ fn create(parser: &mut Parser) -> Result<Ddl> {
     }
     let or_replace = parser.eat("or replace");
     let is_unique = !or_replace && parser.eat("unique");
+    let is_temporary = !is_unique && parser.eat_temporary();
     let start = parser.mark();
     let kind = object_kind(parser, "create")?;
-    if (or_replace && kind != ObjectKind::View) || (is_unique && kind != ObjectKind::Index) {
+    let is_relation = matches!(kind, ObjectKind::Table | ObjectKind::View | ObjectKind::Sequence);
+    if (or_replace && kind != ObjectKind::View)
+        || (is_unique && kind != ObjectKind::Index)
+        || (is_temporary && !is_relation)
+    {
         parser.reset(start);
         return Err(parser.unexpected());
     }
@@ -125,6 +141,7 @@ fn create(parser: &mut Parser) -> Result<Ddl> {
         _ => {
             let if_not_exists = kind != ObjectKind::View && parser.eat("if not exists");
             let name = parser.qualified_name()?;
+            let name = if is_temporary { temporary_name(name)? } else { name };
             let relation = match kind {
                 ObjectKind::Table => table::table(parser)?,
                 ObjectKind::View => view(parser, or_replace)?,
@@ -271,17 +288,6 @@ fn index_key(parser: &mut Parser) -> Result<IndexKey> {
     })
 }
 
-/// Reads `[schema.]table.column`.
-fn column_name(parser: &mut Parser) -> Result<(QualifiedName, String)> {
-    let first = parser.identifier()?;
-    parser.expect(".")?;
-    let second = parser.label()?;
-    Ok(match parser.after(".", Parser::label)? {
-        Some(column) => (QualifiedName { schema: Some(first), name: second }, column),
-        None => (QualifiedName { schema: None, name: first }, second),
-    })
-}
-
 /// Reads any number of sequence options. Each but `RESTART` is preceded by the pattern `prefix`.
 fn sequence_options(parser: &mut Parser, prefix: &str) -> Result<SequenceOptions> {
     fn set<T>(option: &mut Option<T>, value: T) -> Result<()> {
@@ -313,7 +319,7 @@ fn sequence_options(parser: &mut Parser, prefix: &str) -> Result<SequenceOptions
         } else if let Some(cycles) = parser.choose(&[("cycle", true), ("no cycle", false)]) {
             set(&mut options.cycles, cycles)?;
         } else if parser.eat("owned by none") || parser.at("owned by") {
-            set(&mut options.owned_by, parser.after("owned by", column_name)?)?;
+            set(&mut options.owned_by, parser.after("owned by", Parser::column_name)?)?;
         } else if prefix.is_empty() {
             return Ok(options);
         } else {
@@ -345,7 +351,7 @@ fn comment(parser: &mut Parser) -> Result<Ddl> {
         return parser.string().map(|_| ddl("comment", "", Command::Extension));
     }
     let (kind, name, part) = if parser.eat("column") {
-        let (table, column) = column_name(parser)?;
+        let (table, column) = parser.column_name()?;
         (ObjectKind::Table, table, Part::Column(column))
     } else if let Some(constraint) = parser.after("constraint", Parser::identifier)? {
         parser.expect("on")?;

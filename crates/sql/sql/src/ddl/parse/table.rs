@@ -6,6 +6,7 @@ use crate::ddl::statement::{
     ValueSource,
 };
 use crate::error::{Result, SqlError, code};
+use crate::session::transaction::OnCommit;
 use kanjo_sql_engine::syntax::Parser;
 use kanjo_sql_engine::syntax::ast::TypeName;
 use kanjo_sql_types::Type;
@@ -40,23 +41,32 @@ pub(super) fn table(parser: &mut Parser) -> Result<NewRelation> {
         let elements =
             if parser.eat("( )") { Vec::new() } else { parser.parenthesized_list(element)? };
         parser.refuse_any(&["inherits", "partition by"])?;
-        table_options(parser)?;
-        return Ok(NewRelation::Table(elements));
+        return Ok(NewRelation::Table(elements, table_options(parser)?));
     }
     let columns = parser.optional_names()?;
-    table_options(parser)?;
+    let on_commit = table_options(parser)?;
     parser.expect("as")?;
     parser.refuse_any(&["execute"])?;
     let query = Box::new(parser.statement()?);
     let with_data = parser.eat_any(&["with data", "with no data"]) != Some("with no data");
-    Ok(NewRelation::TableAs { columns, query, with_data })
+    Ok(NewRelation::TableAs { columns, query, with_data, on_commit })
 }
 
-fn table_options(parser: &mut Parser) -> Result<()> {
+/// Reads the options of a table, and returns its `ON COMMIT`.
+fn table_options(parser: &mut Parser) -> Result<Option<OnCommit>> {
     parser.eat("using heap");
     parser.eat("without oids");
-    parser.refuse_any(&["using", "on commit"])?;
-    storage(parser)
+    parser.refuse_any(&["using"])?;
+    storage(parser)?;
+    let on_commit = parser.choose(&[
+        ("on commit preserve rows", OnCommit::PreserveRows),
+        ("on commit delete rows", OnCommit::DeleteRows),
+        ("on commit drop", OnCommit::Drop),
+    ]);
+    if on_commit.is_some() && parser.at("tablespace") {
+        storage(parser)?;
+    }
+    Ok(on_commit)
 }
 
 /// Reads `WITH (…)` and `TABLESPACE`. The fill factor is a tuning hint without visible effect.

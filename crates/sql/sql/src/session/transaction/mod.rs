@@ -21,6 +21,7 @@ mod operations;
 mod read_set;
 mod renumbering;
 mod staging;
+mod temporary;
 mod validation;
 mod write_set;
 
@@ -28,6 +29,7 @@ pub(crate) use commit::{result_error, serialization_failure};
 pub(crate) use isolation::{Purpose, TableReads};
 pub(crate) use memory::UncommittedMemory;
 pub(crate) use read_set::ReadSet;
+pub(crate) use temporary::{FIRST_TEMPORARY, OnCommit, TemporaryRelations, is_temporary};
 pub(crate) use validation::CommitsInFlight;
 pub(crate) use write_set::{PendingWrite, WriteSet, next_row_id};
 

@@ -9,6 +9,7 @@
 //! which can only add conflicts.
 
 use super::conflicts::{compare, is_selected};
+use super::is_temporary;
 use super::ledger_reads::LedgerReads;
 use crate::error::Result;
 use kanjo_mvcc::Snapshot;
@@ -41,7 +42,9 @@ fn encoded_bytes((from, to): &(Vec<u8>, Vec<u8>)) -> usize {
 impl ReadSet {
     /// Records that a relation's definition was used.
     pub(crate) fn relation(&mut self, relation: RelationId) {
-        self.relations.entry(relation).or_default();
+        if !is_temporary(relation) {
+            self.relations.entry(relation).or_default();
+        }
     }
 
     /// Records a scan of a whole table.
@@ -70,6 +73,9 @@ impl ReadSet {
     }
 
     fn add(&mut self, relation: RelationId, columns: &[u16], from: Vec<u8>, to: Vec<u8>) {
+        if is_temporary(relation) {
+            return;
+        }
         let ranges =
             self.relations.entry(relation).or_default().entry(columns.to_vec()).or_default();
         let range = (from, to);

@@ -5,6 +5,7 @@
 
 use super::Transaction;
 use crate::dml::SessionSequences;
+use crate::enums;
 use crate::error::{Result, SqlError};
 use crate::pg_catalog::oid;
 use crate::query::catalog::Relation;
@@ -96,6 +97,15 @@ impl Transaction {
             return Ok(true);
         };
         let shift = Shift { numbers: first..=last, distance: next.0 - first.0 };
+        // Temporary relations do not follow a move, nor do the users of an enum.
+        let temporary = &self.writes.temporary;
+        let is_broken =
+            |it: &Arc<Relation>| shift.relation(it).is_none_or(|new| new.record != it.record);
+        let moves_type = created().any(|it| enums::labels_of(&it.record.kind).is_some());
+        let has_others = self.writes.relations.len() > 1 || !temporary.is_empty();
+        if temporary.relations().any(is_broken) || moves_type && has_others {
+            return Ok(false);
+        }
         let mut writes = Arc::clone(&self.writes);
         let shifted = Arc::make_mut(&mut writes);
         created().try_for_each(|relation| shifted.forget(relation))?;

@@ -8,6 +8,7 @@
 //! - `indexes` holds exactly the live pending rows, for each list of columns by which their table
 //!   is searched.
 
+use super::TemporaryRelations;
 use super::memory::{Reservation, UncommittedMemory};
 use crate::error::{Result, SqlError, code};
 use crate::query::catalog::{Catalog, Relation};
@@ -54,6 +55,8 @@ pub(crate) struct WriteSet {
     bytes: usize,
     /// The memory of the largest version.
     reservation: Arc<Reservation>,
+    /// The session's temporary relations, which no other field and no commit includes.
+    pub temporary: TemporaryRelations,
 }
 
 /// Returns a value for a table's hidden row id. Ids increase in the order of the calls, so rows are
@@ -98,8 +101,24 @@ fn index_row(
 }
 
 impl WriteSet {
+    /// Returns whether it changes nothing on the ledger.
     pub(crate) fn is_empty(&self) -> bool {
         self.relations.is_empty() && self.rows.is_empty() && self.payments.is_empty()
+    }
+
+    /// Returns the write set that has the pending rows of a relation, which may be temporary.
+    pub(crate) fn holding(&self, relation: RelationId) -> &Self {
+        self.temporary.contents(relation).unwrap_or(self)
+    }
+
+    /// Returns the estimated memory of this version.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the estimated memory of a definition.
+    pub(super) fn definition_bytes(relation: &Relation) -> usize {
+        ROW_BYTES + 4 * codec::length(&relation.record)
     }
 
     /// Makes this write set, and all its versions, count against a limit.
@@ -257,7 +276,7 @@ impl WriteSet {
             let is_valid = record.check_name().and(record.kind.check());
             is_valid.map_err(|result| super::result_error(result, &record.name))?;
         }
-        let size = |relation: &Relation| ROW_BYTES + 4 * codec::length(&relation.record);
+        let size = Self::definition_bytes;
         self.bytes += size(&relation);
         self.bytes -= self.relations.get(&number).map_or(0, |old| size(old).min(self.bytes));
         if let Some(definition) = record.kind.rows() {
@@ -272,6 +291,10 @@ impl WriteSet {
     fn reindex(&mut self, number: RelationId, definition: &Definition) {
         let Some(old) = self.indexes.remove(&number) else { return };
         let mut indexes = empty_indexes(definition);
+        let removed = old.iter().filter(|(indexed, _)| indexes.iter().all(|(it, _)| it != indexed));
+        let freed =
+            removed.flat_map(|(_, entries)| entries).map(|(key, _)| ENTRY_BYTES + key.len());
+        self.bytes = self.bytes.saturating_sub(freed.sum());
         for (columns, entries) in &mut indexes {
             if let Some((_, kept)) = old.iter().find(|(indexed, _)| indexed == columns) {
                 entries.clone_from(kept);
