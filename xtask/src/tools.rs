@@ -39,6 +39,13 @@ const TEST_TOOLS: &[(&str, &str)] = &[
     ("/usr/lib/python3/dist-packages/prometheus_client/parser.py", "python3-prometheus-client"),
 ];
 
+/// Ruby on Rails with its PostgreSQL driver, in the form of [`TEST_TOOLS`].
+const RAILS: &[(&str, &str)] = &[
+    ("/usr/share/doc/ruby-activerecord/copyright", "ruby-activerecord"),
+    ("/usr/share/doc/ruby-railties/copyright", "ruby-railties"),
+    ("/usr/share/doc/ruby-pg/copyright", "ruby-pg"),
+];
+
 /// Returns whether a program is on the `PATH`.
 pub fn is_installed(binary: &str) -> bool {
     let path = env::var_os("PATH").unwrap_or_default();
@@ -114,21 +121,19 @@ pub fn install_test_tools() -> Result<()> {
     }
     sdks::install()?;
     install_schemas()?;
-    let target = "--target=../../../target/clients/python";
-    let pip = [
-        "install",
-        "--quiet",
-        "--upgrade",
-        "--no-compile",
-        "--no-deps",
-        target,
-        "-r",
-        "requirements.txt",
-    ];
-    fetch_once("python/requirements.txt", "target/clients/python", "pip3", &pip)?;
+    install_python_clients("python")?;
     let npm = ["ci", "--no-audit", "--no-fund", "--ignore-scripts"];
     fetch_once("node/package-lock.json", "testing/pg-clients/node/node_modules", "npm", &npm)?;
     fetch("java", "mvn", &MAVEN_DOWNLOAD)
+}
+
+/// Installs the pinned Python packages of a client suite in `target/clients`.
+fn install_python_clients(suite: &str) -> Result<()> {
+    let destination = format!("target/clients/{suite}");
+    let target = format!("--target=../../../{destination}");
+    let pip = ["install", "--quiet", "--upgrade", "--no-compile", "--no-deps"];
+    let args = [&pip[..], &[&target, "-r", "requirements.txt"]].concat();
+    fetch_once(&format!("{suite}/requirements.txt"), &destination, "pip3", &args)
 }
 
 /// Downloads the ISO 20022 schemas against which tests validate bank files.
@@ -144,6 +149,9 @@ fn install_schemas() -> Result<()> {
 /// Installs what the slow suite `sql` needs.
 pub fn install_sql_suite_tools() -> Result<()> {
     install_test_tools()?;
+    install_packages(RAILS)?;
+    // dbt pins other versions of packages that the other Python clients use too.
+    install_python_clients("dbt")?;
     install_go_modules(&format!("{CLIENTS}/go"))?;
     fetch("spring-boot", "mvn", &MAVEN_DOWNLOAD)
 }

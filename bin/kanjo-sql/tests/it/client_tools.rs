@@ -120,7 +120,7 @@ impl Ledger {
                     ("KANJO_WALLET", &self.wallet),
                     ("KANJO_OTHER_WALLET", &self.other_wallet),
                 ])
-                .env("PYTHONPATH", repo_path("target/clients/python"))
+                .env("PYTHONPATH", repo_path("target/clients").join(directory))
                 .env("PYTHONPYCACHEPREFIX", repo_path("target/clients/python-cache"))
                 .env("GOPROXY", "off"),
         );

@@ -29,6 +29,13 @@ suites! {
     typeorm_is_compatible: [("TypeORM", "typeorm")],
         "`synchronize`, which finds no changes when repeated; repositories; a generated migration",
         |ledger| ledger.node("typeorm.test.js");
+    knex_is_compatible: [("Knex", "knex")],
+        "Migrations up and down, `columnInfo`, upserts, nested transactions, enums, JSON paths",
+        |ledger| ledger.node("knex.test.js");
+    sequelize_is_compatible: [("Sequelize", "sequelize")],
+        "`sync` with `alter`, migrations, `describeTable`, associations, `findOrCreate`, upserts, \
+         savepoints, enums, JSON",
+        |ledger| ledger.node("sequelize.test.js");
     jdbc_and_spring_data_are_compatible:
         [("PostgreSQL JDBC", "postgresql"), ("HikariCP", "HikariCP"), ("Spring Data JDBC", "spring-data-jdbc")],
         "Repositories, `@Transactional`, batches, `DatabaseMetaData`",
@@ -39,6 +46,8 @@ suites! {
 fn pinned_version(package: &str) -> String {
     let before_version = [
         ("python/requirements.txt", format!("\n{package}==")),
+        ("dbt/requirements.txt", format!("\n{package}==")),
+        ("rails/config/application.rb", format!("gem \"{package}\", \"~> ")),
         ("node/package.json", format!("\"{package}\": \"")),
         ("go/go.mod", format!("{package} v")),
         ("java/pom.xml", format!(">{package}</artifactId>\n<version>")),

@@ -29,6 +29,16 @@ suites! {
     pgx_is_compatible: [("pgx", "pgx/v5")],
         "A pool, three query modes, batches, `CopyFrom`, `database/sql`",
         |ledger| ledger.run("go", "go", &["test", "-count=1"]);
+    #[ignore = "slow: cargo xtask e2e sql"]
+    rails_is_compatible: [("Ruby on Rails", "railties")],
+        "`db:create`, `db:migrate`, `db:rollback`, `db:schema:dump` and `load`; Active Record with \
+         associations, upserts, savepoints, locking, enums, JSON and intervals",
+        |ledger| ledger.run("rails", "ruby", &["rails_test.rb"]);
+    #[ignore = "slow: cargo xtask e2e sql"]
+    dbt_is_compatible: [("dbt Core", "dbt-core"), ("dbt-postgres", "dbt-postgres")],
+        "`debug`, `seed`, `run` with views, tables and incremental models, `snapshot`, `test` and \
+         `docs generate`, each twice",
+        |ledger| ledger.run("dbt", "python3", &["-m", "unittest", "--quiet", "test_dbt"]);
 }
 
 fn run_pgbench(ledger: &Ledger) {

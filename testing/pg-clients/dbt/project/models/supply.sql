@@ -1,0 +1,2 @@
+{{ config(materialized='table') }}
+select symbol, sum(amount) as amount from {{ source('ledger', 'balances') }} group by symbol
