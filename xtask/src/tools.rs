@@ -153,6 +153,8 @@ pub fn install_sql_suite_tools() -> Result<()> {
     // dbt pins other versions of packages that the other Python clients use too.
     install_python_clients("dbt")?;
     install_go_modules(&format!("{CLIENTS}/go"))?;
+    // The mirror is also tested with the newest major version.
+    install_conda_package("postgres", "postgresql=18")?;
     fetch("spring-boot", "mvn", &MAVEN_DOWNLOAD)
 }
 

@@ -22,6 +22,7 @@ mod enums;
 mod error;
 mod follower;
 mod limits;
+pub mod mirror;
 mod pg_catalog;
 mod proofs;
 mod protocol;
@@ -31,6 +32,7 @@ mod session;
 mod temporal;
 mod values;
 
+pub use error::MIRROR_HINT;
 pub use follower::{FollowError, Follower, RowMemory};
 pub use kanjo_sql_types::SqlError;
 pub use limits::Limits;

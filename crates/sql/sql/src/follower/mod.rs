@@ -98,14 +98,8 @@ impl Follower {
         chain: ChainId,
         memory: RowMemory,
     ) -> Result<Self, FollowError> {
-        let limits = kanjo_client::Limits {
-            // Enough to replace a stale pooled connection. A statement should fail soon.
-            attempts: 3,
-            response_bytes_max: RESPONSE_BYTES_MAX,
-            ..kanjo_client::Limits::default()
-        };
         let feed = Arc::new(Feed {
-            client: Client::with_auth(url, limits, auth)?.keeping_timeline(),
+            client: feed_client(url, auth)?,
             chain,
             applied: Mutex::default(),
             failure: OnceLock::new(),
@@ -189,14 +183,7 @@ impl Feed {
 
     /// Fetches up to `limit` blocks starting at `from`; none if `from` is not final yet.
     fn blocks(&self, from: u64, limit: usize) -> Result<Vec<Block>, FollowError> {
-        let batch = self.client.feed_blocks(from, limit)?;
-        self.check_chain(batch.chain)?;
-        let decode = |(bytes, height): (&Vec<u8>, u64)| match decode_block(bytes, self.chain) {
-            Ok(block) if block.header.height == height => Ok(block),
-            Ok(_) => Err(FollowError::Diverged(height)),
-            Err(source) => Err(FollowError::InvalidBlock { height, source: Arc::new(source) }),
-        };
-        batch.blocks.iter().zip(from..).take(limit).map(decode).collect()
+        fetch_blocks(&self.client, self.chain, from, limit)
     }
 
     /// Repeats `request` for as long as it fails for a temporary reason.
@@ -285,6 +272,36 @@ impl Feed {
         }
         Ok(blocks.len())
     }
+}
+
+/// Returns a client for the feed, whose requests fail once the ledger has been restored.
+pub(crate) fn feed_client(url: &str, auth: &ClientAuth) -> Result<Client, ClientError> {
+    let limits = kanjo_client::Limits {
+        // Enough to replace a stale pooled connection. A statement should fail soon.
+        attempts: 3,
+        response_bytes_max: RESPONSE_BYTES_MAX,
+        ..kanjo_client::Limits::default()
+    };
+    Ok(Client::with_auth(url, limits, auth)?.keeping_timeline())
+}
+
+/// Fetches and decodes up to `limit` blocks of the ledger `chain`, starting at `from`.
+pub(crate) fn fetch_blocks(
+    client: &Client,
+    chain: ChainId,
+    from: u64,
+    limit: usize,
+) -> Result<Vec<Block>, FollowError> {
+    let batch = client.feed_blocks(from, limit)?;
+    if batch.chain != chain {
+        return Err(FollowError::OtherChain { expected: chain, found: batch.chain });
+    }
+    let decode = |(bytes, height): (&Vec<u8>, u64)| match decode_block(bytes, chain) {
+        Ok(block) if block.header.height == height => Ok(block),
+        Ok(_) => Err(FollowError::Diverged(height)),
+        Err(source) => Err(FollowError::InvalidBlock { height, source: Arc::new(source) }),
+    };
+    batch.blocks.iter().zip(from..).take(limit).map(decode).collect()
 }
 
 fn version_of(row: FeedRow) -> Version {

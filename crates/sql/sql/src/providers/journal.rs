@@ -21,12 +21,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 /// The data from which the columns of one row are computed.
-struct Cell<'a> {
-    line: &'a JournalLine,
-    label: Option<&'a OperationLabel>,
-    symbol: &'a str,
-    decimals: u8,
-    zone: &'a TimeZone,
+pub(crate) struct Cell<'a> {
+    pub line: &'a JournalLine,
+    pub label: Option<&'a OperationLabel>,
+    pub symbol: &'a str,
+    pub decimals: u8,
+    pub zone: &'a TimeZone,
 }
 
 impl Cell<'_> {
@@ -50,7 +50,7 @@ impl Cell<'_> {
 /// A column's name, kind, nullability and accessor.
 type Column = (&'static str, Kind, bool, fn(&Cell<'_>) -> Value);
 
-const COLUMNS: &[Column] = &[
+pub(crate) const COLUMNS: &[Column] = &[
     ("height", Kind::Bigint, false, |it| Value::Bigint(it.line.height)),
     ("position", Kind::Bigint, false, |it| Value::Bigint(it.line.position.into())),
     ("posting", Kind::Bigint, false, |it| Value::Bigint(it.line.number.into())),

@@ -11,7 +11,7 @@ use kanjo_types::{Amount, TokenId, WalletId};
 /// The data from which the columns of one row are computed.
 pub(crate) struct LogCell<'a> {
     /// The statement's scope, whose privileges decide which rows of user tables show.
-    pub scope: &'a Scope,
+    pub scope: Option<&'a Scope>,
     pub block: &'a Block,
     pub entry: Option<&'a Entry>,
     /// The entry's decoded transaction.
@@ -58,6 +58,10 @@ impl LogCell<'_> {
         self.entry.ok_or_else(malformed_block)
     }
 
+    fn scope(&self) -> Result<&Scope, SqlError> {
+        self.scope.ok_or_else(|| SqlError::internal("this column needs a statement's privileges"))
+    }
+
     fn signed(&self) -> Result<&SignedTransaction, SqlError> {
         self.signed.ok_or_else(malformed_block)
     }
@@ -68,9 +72,10 @@ impl LogCell<'_> {
 
     /// Returns the operations as JSON, with a placeholder for each that the client may not read.
     fn body(&self) -> Result<Value, SqlError> {
-        let (body, rows) = (&self.signed()?.body, SnapshotRows(&self.scope.snapshot));
+        let (body, rows) = (&self.signed()?.body, SnapshotRows(&self.scope()?.snapshot));
+        let viewer = self.scope()?.viewer();
         let transaction = (body, self.entry()?.result.is_ok());
-        let shown = |it| match self.scope.viewer().may_read_operation(&rows, transaction, it) {
+        let shown = |it| match viewer.may_read_operation(&rows, transaction, it) {
             true => serde_json::to_string(it).map_err(|_| malformed_block()),
             false => Ok(r#"{"type":"withheld"}"#.to_owned()),
         };
@@ -81,7 +86,7 @@ impl LogCell<'_> {
     /// Returns the hashes of the rows written as JSON, with null for each row that the client may
     /// not read: its hash would confirm a guess of its values.
     fn row_hashes(&self) -> Result<Value, SqlError> {
-        let (viewer, rows) = (self.scope.viewer(), SnapshotRows(&self.scope.snapshot));
+        let (viewer, rows) = (self.scope()?.viewer(), SnapshotRows(&self.scope()?.snapshot));
         let written = self.entry()?.rows.iter();
         let hashes = written.map(|row| viewer.may_read(&rows, &row.record).then_some(row.hash));
         Ok(Value::json(&hashes.collect::<Vec<_>>()))
@@ -171,7 +176,7 @@ pub(crate) fn tables() -> Vec<LogTable> {
     ]
 }
 
-fn blocks() -> LogTable {
+pub(crate) fn blocks() -> LogTable {
     let columns = vec![
         height(),
         column("hash", Kind::Text, |cell| Ok(Value::text(cell.block.header.hash()))),

@@ -7,15 +7,15 @@
 mod access;
 pub(crate) mod cursor;
 mod evm_logs;
-mod journal;
+pub(crate) mod journal;
 pub(crate) mod keys;
 mod log_index;
 pub(crate) mod log_scan;
-mod logs;
+pub(crate) mod logs;
 pub(crate) mod names;
 mod orders;
 mod own_payments;
-mod payments;
+pub(crate) mod payments;
 pub(crate) mod read_log;
 pub(crate) mod read_rows;
 pub(crate) mod relation;

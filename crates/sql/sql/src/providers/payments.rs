@@ -22,12 +22,12 @@ use kanjo_sql_types::Environment;
 use kanjo_types::journal::Posting;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::{Block, Location};
-use kanjo_types::{Date, Operation, PaymentId, ScheduleId, TransactionBody};
+use kanjo_types::{Date, Operation, PaymentId, ScheduleId, TransactionBody, UserId, WalletId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 /// Decodes the transaction at a position of a block, which may be an excerpt.
-pub(super) fn stored(block: &Block, position: usize) -> Result<Arc<StoredTransaction>> {
+pub(crate) fn stored(block: &Block, position: usize) -> Result<Arc<StoredTransaction>> {
     let damaged = || {
         let height = block.header.height;
         SqlError::new(code::IO, format!("cannot decode transaction {position} of block {height}"))
@@ -38,7 +38,7 @@ pub(super) fn stored(block: &Block, position: usize) -> Result<Arc<StoredTransac
 }
 
 /// The locations of the first versions of the schedules that a scan has met.
-pub(super) type ScheduleOrigins = BTreeMap<ScheduleId, Location>;
+pub(crate) type ScheduleOrigins = BTreeMap<ScheduleId, Location>;
 const SCHEDULE_ORIGINS_MAX: usize = 65_536;
 
 /// The block log as the source of inherited labels. A block that cannot be read is an error,
@@ -76,34 +76,57 @@ impl History for LogHistory<'_> {
         true
     }
 
-    fn oldest_version(&mut self, schedule: ScheduleId, mut known: Location) -> Result<Location> {
-        if let Some(origin) = self.origins.get(&schedule) {
-            return Ok(*origin);
-        }
-        let key = Some((Table::Schedules, RowKey::item(schedule.0)));
-        while let Some(transaction) = self.transaction(known)?
-            && let Some(row) =
-                transaction.entry.rows.iter().find(|it| it.record.table_and_key() == key)
-            && row.record.version() > 1
-        {
-            known = row.previous_at;
-        }
-        if self.origins.len() >= SCHEDULE_ORIGINS_MAX {
-            self.origins.clear();
-        }
-        Ok(*self.origins.entry(schedule).or_insert(known))
+    fn oldest_version(&mut self, schedule: ScheduleId, known: Location) -> Result<Location> {
+        first_version(self, |it| it.origins, schedule, known)
+    }
+}
+
+/// Follows a schedule from a `known` version back to its oldest, and caches that in `origins`.
+pub(crate) fn first_version<H: History>(
+    history: &mut H,
+    origins: fn(&mut H) -> &mut ScheduleOrigins,
+    schedule: ScheduleId,
+    mut known: Location,
+) -> Result<Location, H::Error> {
+    if let Some(origin) = origins(history).get(&schedule) {
+        return Ok(*origin);
+    }
+    let key = Some((Table::Schedules, RowKey::item(schedule.0)));
+    while let Some(transaction) = history.transaction(known)?
+        && let Some(row) = transaction.entry.rows.iter().find(|it| it.record.table_and_key() == key)
+        && row.record.version() > 1
+    {
+        known = row.previous_at;
+    }
+    let origins = origins(history);
+    if origins.len() >= SCHEDULE_ORIGINS_MAX {
+        origins.clear();
+    }
+    Ok(*origins.entry(schedule).or_insert(known))
+}
+
+/// Returns whether a payment of a transaction is a row. `owner` returns the owner of a wallet.
+pub(crate) fn has_row(
+    transaction: &StoredTransaction,
+    payment: &Posting,
+    owner: impl FnOnce(WalletId) -> Option<UserId>,
+) -> bool {
+    match transaction.failure {
+        // A payment between banks is one row: the leg that its payee can refund.
+        None => payment.to.other_token().is_none(),
+        Some(_) => transaction.is_genuine(payment.from.wallet().and_then(owner)),
     }
 }
 
 /// The data from which the columns of one row are computed.
-struct Cell<'a> {
-    transaction: &'a StoredTransaction,
-    number: u32,
-    posting: &'a Posting,
-    returns: Returns,
-    label: Option<&'a OperationLabel>,
-    unit: Option<&'a (String, u8)>,
-    zone: &'a TimeZone,
+pub(crate) struct Cell<'a> {
+    pub transaction: &'a StoredTransaction,
+    pub number: u32,
+    pub posting: &'a Posting,
+    pub returns: Returns,
+    pub label: Option<&'a OperationLabel>,
+    pub unit: Option<&'a (String, u8)>,
+    pub zone: &'a TimeZone,
 }
 
 impl Cell<'_> {
@@ -124,7 +147,7 @@ impl Cell<'_> {
 /// A column's name, kind, nullability and accessor.
 type Column = (&'static str, Kind, bool, fn(&Cell<'_>) -> Value);
 
-const COLUMNS: &[Column] = &[
+pub(crate) const COLUMNS: &[Column] = &[
     ("id", Kind::Text, false, |it| Value::text(it.id())),
     ("status", Kind::Text, false, |it| Value::text(it.status().name())),
     ("failure", Kind::Text, true, |it| {
@@ -216,12 +239,7 @@ impl RowReader {
     ) -> Result<Option<catalog::Row>> {
         let StoredTransaction { entry, body, postings, failure } = transaction;
         let Some(posting) = postings.get(number as usize) else { return Ok(None) };
-        // A payment between banks is one row: the leg that its payee can refund.
-        if failure.is_none() && posting.to.other_token().is_some() {
-            return Ok(None);
-        }
-        let owner = |wallet| SnapshotRows(&self.scope.snapshot).owner(wallet);
-        if failure.is_some() && !transaction.is_genuine(posting.from.wallet().and_then(owner)) {
+        if !has_row(transaction, posting, |it| SnapshotRows(&self.scope.snapshot).owner(it)) {
             return Ok(None);
         }
         let lookup = |table, key| self.record((table, key), env);

@@ -92,7 +92,7 @@ fn rows(
 ) -> Result<Vec<Row>> {
     let row = |entry, signed: Option<&_>, part| {
         read_columns(&table.columns, is_read, |column| {
-            (column.get)(&LogCell { scope, block: &block, entry, signed, part })
+            (column.get)(&LogCell { scope: Some(scope), block: &block, entry, signed, part })
         })
     };
     match table.granularity {

@@ -23,7 +23,7 @@ mod tables;
 mod versions;
 mod walk;
 
-pub(crate) use cache::CachedLog;
+pub(crate) use cache::{BlockCache, CachedLog};
 pub(crate) use height::{resolve_height, resolve_setting};
 pub(crate) use history::{HISTORY_SCHEMA, HistoryTable};
 pub(crate) use retired::RetiredScan;

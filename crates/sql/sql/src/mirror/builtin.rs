@@ -1,0 +1,217 @@
+//! The ledger's own tables in the schema `kanjo`: their definitions, partitions and grants, and the
+//! rows of the state tables.
+
+use super::copy::{Layout, Line};
+use super::database::{Database, quote};
+use super::error::{MirrorError, Result};
+use super::ledger::DecodedBlock;
+use super::log_rows::LogTable;
+use super::records::{self, RowVersion, Versions};
+use crate::providers::read_rows::StateTable;
+use crate::providers::rows::{Cell, RowTable, TokenCache};
+use crate::providers::values::Kind;
+use jiff::tz::TimeZone;
+use kanjo_mvcc::Version;
+use kanjo_sql_types::Modifier;
+use kanjo_types::Date;
+use kanjo_types::record::RowKey;
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+/// The state tables that are mirrored. None of them retires rows.
+const STATE_TABLES: [&str; 11] = [
+    "users",
+    "wallets",
+    "tokens",
+    "wallet_states",
+    "labels",
+    "refunds",
+    "reversals",
+    "closures",
+    "token_books",
+    "chart_categories",
+    "classifications",
+];
+
+/// The text columns that people write, which have the database's collation. The others hold ids
+/// and codes, whose indexes are several times faster with the collation `C`.
+const FREE_TEXT: [&str; 7] =
+    ["name", "reference", "external_id", "category", "parent", "default_category", "keys"];
+
+const DAY_MS: u64 = 86_400_000;
+
+/// The period that a partition of the log tables covers, in UTC.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Partitioning {
+    /// A calendar month.
+    #[default]
+    Month,
+    /// A day.
+    Day,
+}
+
+impl FromStr for Partitioning {
+    type Err = MirrorError;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let found = [Self::Month, Self::Day].into_iter().find(|it| it.name() == text);
+        found.ok_or_else(|| MirrorError::Unsuitable("a period is 'month' or 'day'".to_owned()))
+    }
+}
+
+impl Partitioning {
+    /// Returns `month` or `day`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Month => "month",
+            Self::Day => "day",
+        }
+    }
+
+    /// Returns the first day of the period that contains a time, and that of the next period.
+    fn period(self, time_ms: u64) -> Option<(Date, Date)> {
+        let date = Date::at(time_ms, &TimeZone::UTC);
+        let (day, days) = match self {
+            Self::Month => (date.civil().day(), date.civil().days_in_month()),
+            Self::Day => (1, 1),
+        };
+        let first = date.plus_days(1 - i32::from(day))?;
+        Some((first, first.plus_days(days.into())?))
+    }
+
+    /// Creates the partitions that the rows of these blocks need.
+    pub(super) fn prepare(self, database: &Database, blocks: &[DecodedBlock]) -> Result<()> {
+        let days: BTreeSet<u64> =
+            blocks.iter().map(|it| it.block.header.time_ms / DAY_MS).collect();
+        let periods: BTreeSet<_> =
+            days.iter().filter_map(|day| self.period(day * DAY_MS)).collect();
+        for (first, next) in periods {
+            for table in LogTable::ALL.map(LogTable::name) {
+                let name = format!("kanjo_mirror.{table}_{}", first.number());
+                if database.value("SELECT to_regclass($1) IS NULL", &[&name])? {
+                    // Unlike `PARTITION OF`, this does not wait for the table's readers.
+                    database.run(&format!(
+                        "CREATE TABLE {name} (LIKE kanjo.{table});
+                         ALTER TABLE kanjo.{table} ATTACH PARTITION {name}
+                            FOR VALUES FROM ('{first}') TO ('{next}')"
+                    ))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A column's name, kind and nullability.
+pub(super) type Column = (&'static str, Kind, bool);
+
+fn definitions(columns: impl IntoIterator<Item = Column>) -> String {
+    let define = |(name, kind, is_nullable): Column| {
+        let ty = kind.column(name, is_nullable).ty.format(Modifier::None);
+        let is_code = kind == Kind::Text && !FREE_TEXT.contains(&name);
+        let collation = if is_code { " COLLATE \"C\"" } else { "" };
+        format!("{} {ty}{collation}{}", quote(name), if is_nullable { "" } else { " NOT NULL" })
+    };
+    columns.into_iter().map(define).collect::<Vec<_>>().join(", ")
+}
+
+pub(super) fn state_table(name: &str) -> Option<&'static RowTable> {
+    StateTable::named(name, None).map(|it| it.definition)
+}
+
+pub(super) fn state_tables() -> impl Iterator<Item = &'static RowTable> {
+    STATE_TABLES.into_iter().filter_map(state_table)
+}
+
+/// Creates the tables, and fills the state tables from the snapshot's records.
+pub(super) fn create(database: &Database) -> Result<()> {
+    database.run("CREATE SCHEMA kanjo")?;
+    for table in state_tables() {
+        let columns = definitions(table.columns.iter().map(|it| (it.name, it.kind, it.nullable)));
+        let name = table.name;
+        database
+            .run(&format!("CREATE TABLE kanjo.{name} ({columns}, kanjo_key bytea NOT NULL)"))?;
+        records::scan(database, (table.table, records::ALL_KEYS), None, |page| {
+            insert(database, table, page)
+        })?;
+        database.run(&format!(
+            "ALTER TABLE kanjo.{name} ADD PRIMARY KEY (kanjo_key); ANALYZE kanjo.{name}"
+        ))?;
+    }
+    for table in LogTable::ALL {
+        let (name, columns) = (table.name(), definitions(table.columns()));
+        database
+            .run(&format!("CREATE TABLE kanjo.{name} ({columns}) PARTITION BY RANGE (time)"))?;
+    }
+    database.run(include_str!("builtin.sql"))
+}
+
+pub(super) fn role_exists(database: &Database, role: &str) -> Result<bool> {
+    database.value("SELECT EXISTS (SELECT FROM pg_roles WHERE rolname::text = $1)", &[&role])
+}
+
+/// Moves the right to read `objects` from one role to another.
+pub(super) fn move_grant(
+    database: &Database,
+    objects: &str,
+    (old, new): (Option<&str>, Option<&str>),
+) -> Result<()> {
+    if let Some(old) = old.filter(|old| Some(*old) != new)
+        && role_exists(database, old)?
+    {
+        database.run(&format!("REVOKE SELECT ON {objects} FROM {}", quote(old)))?;
+    }
+    new.map_or(Ok(()), |new| database.run(&format!("GRANT SELECT ON {objects} TO {}", quote(new))))
+}
+
+/// Changes the role that reads the ledger's own tables and the status.
+pub(super) fn set_reader(database: &Database, old: Option<&str>, new: Option<&str>) -> Result<()> {
+    if let Some(role) = new {
+        database.run(&format!("GRANT USAGE ON SCHEMA kanjo, kanjo_mirror TO {}", quote(role)))?;
+    }
+    let names = STATE_TABLES.into_iter().chain(LogTable::ALL.map(LogTable::name));
+    let tables: String = names.map(|name| format!("kanjo.{name}, ")).collect();
+    move_grant(database, &format!("{tables}kanjo.balances, kanjo_mirror.status"), (old, new))
+}
+
+pub(super) fn layout(table: &RowTable) -> Layout {
+    let columns = ["kanjo_key"].into_iter().chain(table.columns.iter().map(|it| it.name));
+    Layout::new(format_args!("kanjo.{}", table.name), 1, columns)
+}
+
+/// Formats a row of a state table. Only `balances` needs the row's token among `tokens`.
+pub(super) fn line<'l>(
+    table: &RowTable,
+    (key, RowVersion { row, at }): (&RowKey, &RowVersion<'_>),
+    tokens: &TokenCache,
+    line: &'l mut Line,
+) -> Result<&'l str> {
+    let version = Version::from_record(&row.record, row.hash, *at);
+    let version = version.ok_or(MirrorError::Damaged("a record"))?;
+    let cell = Cell { key, version: &version, stored: Some(row), tokens };
+    line.start().bytes(&key.0.0);
+    for column in &table.columns {
+        line.value((column.get)(&cell)?)?;
+    }
+    Ok(line.as_str())
+}
+
+fn insert(database: &Database, table: &RowTable, versions: &Versions<'_>) -> Result<()> {
+    let (mut buffer, tokens) = (Line::default(), TokenCache::new());
+    database.copy_in(&layout(table), |sink| {
+        versions.iter().try_for_each(|it| sink(line(table, it, &tokens, &mut buffer)?))
+    })
+}
+
+/// Inserts or replaces rows of a state table.
+pub(super) fn replace(
+    database: &Database,
+    table: &RowTable,
+    versions: &Versions<'_>,
+) -> Result<()> {
+    let replaced = versions.iter().filter(|(_, it)| it.row.record.version() > 1);
+    let name = format!("kanjo.{}", table.name);
+    records::delete(database, &name, "true", replaced.map(|(key, _)| key))?;
+    insert(database, table, versions)
+}
