@@ -1,0 +1,286 @@
+//! The part of the check that compares current rows with range proofs.
+//!
+//! A proof is for the ledger's latest block, which is ahead of the mirror. The blocks in between
+//! show which rows have changed since; those are left out, and counted.
+
+use super::comparison::{Comparison, DifferenceKind};
+use super::log::LOGGED_TABLES;
+use super::{Checker, among, check_content, mirrored_tables, source_of};
+use crate::follower::FollowError;
+use crate::mirror::copy::Line;
+use crate::mirror::cursor::Cursor;
+use crate::mirror::error::{MirrorError, Result};
+use crate::mirror::ledger::follow_chain;
+use crate::mirror::records::{self, ALL_KEYS, RowVersion, Versions};
+use crate::mirror::shape::Shape;
+use crate::mirror::user_tables::relations;
+use kanjo_client::ClientError;
+use kanjo_proof::{Fact, Statement};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::row::relation_bounds;
+use kanjo_types::{Hash, RelationId};
+use std::collections::BTreeSet;
+
+/// The number of the mirror's rows in one range, unless the proof would be too large.
+const RANGE_ROWS: usize = 1_024;
+/// The same for the tables whose records the node reads from its blocks.
+const LOGGED_RANGE_ROWS: usize = 256;
+/// Maximum number of rows by which the ledger may be ahead.
+const CHANGED_ROWS_MAX: usize = 1 << 20;
+
+/// Returns the next higher or lower key, wrapping around.
+fn adjacent(key: RowKey, is_higher: bool) -> RowKey {
+    let mut bytes = key.0.0;
+    for byte in bytes.iter_mut().rev() {
+        let has_carried;
+        (*byte, has_carried) =
+            if is_higher { byte.overflowing_add(1) } else { byte.overflowing_sub(1) };
+        if !has_carried {
+            break;
+        }
+    }
+    RowKey(Hash(bytes))
+}
+
+/// Returns the records of a statement, if it proves exactly one range of a table.
+fn proven_records(
+    statement: Statement,
+    table: Table,
+    (from, to): (RowKey, RowKey),
+) -> Result<Vec<Record>> {
+    let Fact::Ranges { ranges } = statement.fact else {
+        return Err(MirrorError::Untrusted("it did not send a range proof".to_owned()));
+    };
+    // The node splits a range by partition.
+    let end = ranges.iter().try_fold(from, |next, range| {
+        (range.table == table && range.from == next).then(|| adjacent(range.to, true))
+    });
+    if end != Some(adjacent(to, true)) {
+        return Err(MirrorError::Untrusted("it proved other ranges".to_owned()));
+    }
+    Ok(ranges.into_iter().flat_map(|range| range.records).collect())
+}
+
+/// The rows that the ledger has changed since the mirror's height.
+#[derive(Default)]
+struct LaterChanges {
+    /// The mirror's height and header hash.
+    start: Option<(u64, Hash)>,
+    /// The last block that was read, and its header hash.
+    end: (u64, Hash),
+    keys: BTreeSet<(Table, RowKey)>,
+}
+
+struct RangeCheck<'a> {
+    checker: &'a Checker<'a>,
+    comparison: &'a mut Comparison,
+    tables: Vec<Table>,
+    later: LaterChanges,
+    skipped_rows: u64,
+}
+
+/// Checks the state tables and the user tables. Returns the number of rows that were left out.
+pub(super) fn check(
+    checker: &Checker<'_>,
+    includes_logged: bool,
+    comparison: &mut Comparison,
+) -> Result<u64> {
+    let tables =
+        mirrored_tables().filter(|table| includes_logged || !LOGGED_TABLES.contains(table));
+    let (tables, later) = (tables.collect::<Vec<_>>(), LaterChanges::default());
+    let mut check =
+        RangeCheck { checker, comparison, tables: tables.clone(), later, skipped_rows: 0 };
+    for table in tables.into_iter().filter(|table| *table != Table::Rows) {
+        check.table(table, None)?;
+    }
+    // The records of the relations have been checked, so none is missing here.
+    let mut user_tables = Vec::new();
+    records::scan(checker.database, (Table::Relations, ALL_KEYS), None, |page| {
+        let records = relations(page.values().map(|it| &it.row.record));
+        user_tables.extend(records.filter_map(Shape::of).map(|shape| shape.record.number));
+        Ok(())
+    })?;
+    for relation in user_tables {
+        check.table(Table::Rows, Some(relation))?;
+    }
+    Ok(check.skipped_rows)
+}
+
+impl RangeCheck<'_> {
+    /// Checks a built-in table, or the rows of one user table.
+    fn table(&mut self, table: Table, relation: Option<RelationId>) -> Result<()> {
+        let (low, high) = relation.map_or(ALL_KEYS, relation_bounds);
+        let (first, last) = (adjacent(low, true), adjacent(high, false));
+        let mut rows = if LOGGED_TABLES.contains(&table) { LOGGED_RANGE_ROWS } else { RANGE_ROWS };
+        let (database, mut from) = (self.checker.database, first);
+        while from <= last && !self.comparison.is_full() {
+            database.snapshot(|| {
+                self.start_at(&Cursor::loaded(database)?)?;
+                let to = self.range_end(table, (from, last), rows)?;
+                // The first and the last range also cover keys that no row can have.
+                let lower = (from != first)
+                    .then(|| format!("kanjo_key > '\\x{}'", adjacent(from, false).0));
+                let upper = (to != last).then(|| format!("kanjo_key <= '\\x{}'", to.0));
+                let bounds = ["true".to_owned()].into_iter().chain(lower).chain(upper);
+                let bounds = bounds.collect::<Vec<_>>().join(" AND ");
+                match self.checker.ledger.prove(&[(table, from, to)]) {
+                    Err(error) if is_too_large(&error) && rows > 1 => {
+                        rows /= 4;
+                        return Ok(());
+                    }
+                    Err(error) if is_too_large(&error) => {
+                        let (name, key) = (self.name_of(table, relation)?, from.0.to_string());
+                        let text = "thousands of rows from this key on";
+                        self.comparison.report(
+                            (&name, &key),
+                            DifferenceKind::Missing,
+                            Vec::new(),
+                            text,
+                        );
+                    }
+                    proof => {
+                        let statement = (self.checker.verify)(proof?)?;
+                        self.compare(statement, (table, relation), (from, to), &bounds)?;
+                    }
+                }
+                from = adjacent(to, true);
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn name_of(&self, table: Table, relation: Option<RelationId>) -> Result<String> {
+        let records =
+            records::get(self.checker.database, Table::Relations, &relation.map(RowKey::relation))?;
+        let shape = relations(records.iter()).find_map(Shape::of);
+        Ok(shape.map_or_else(|| format!("kanjo.{}", table.name()), |shape| shape.table()))
+    }
+
+    /// Finds the rows that have changed between the mirror's height and the ledger's.
+    fn start_at(&mut self, cursor: &Cursor) -> Result<()> {
+        let start = (cursor.height, cursor.header_hash);
+        if self.later.start != Some(start) {
+            self.later = LaterChanges { start: Some(start), end: start, keys: BTreeSet::new() };
+        }
+        let client = &self.checker.ledger.client;
+        client.require_height(cursor.height);
+        self.read_up_to(client.feed_tip()?.height)
+    }
+
+    fn read_up_to(&mut self, height: u64) -> Result<()> {
+        let LaterChanges { end, keys, .. } = &mut self.later;
+        while end.0 < height {
+            let blocks = self.checker.ledger.final_blocks(end.0 + 1, height)?;
+            blocks.iter().try_for_each(check_content)?;
+            *end = (end.0 + blocks.len() as u64, follow_chain(end.1, &blocks)?);
+            for row in blocks.iter().flat_map(|block| &block.entries).flat_map(|entry| &entry.rows)
+            {
+                if let Some((table, key)) =
+                    row.record.table_and_key().filter(|it| self.tables.contains(&it.0))
+                {
+                    keys.insert((table, key));
+                    keys.extend(row.retired.as_ref().map(|retired| (table, retired.key)));
+                }
+            }
+            if keys.len() > CHANGED_ROWS_MAX {
+                return Err(MirrorError::TooFarBehind);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the end of a range that has at most `rows` of the mirror's rows, and as many changed
+    /// ones.
+    fn range_end(
+        &self,
+        table: Table,
+        (from, last): (RowKey, RowKey),
+        rows: usize,
+    ) -> Result<RowKey> {
+        let query = format!(
+            "SELECT kanjo_key, height, position FROM {} AND {} AND length(kanjo_key) = 32
+             ORDER BY kanjo_key OFFSET {} LIMIT 1",
+            source_of(table),
+            records::between((from, last)),
+            rows - 1
+        );
+        let stored =
+            self.checker.database.query(&query, &[])?.first().map(records::place_of).transpose()?;
+        let changed = self.later.keys.range((table, from)..=(table, last)).nth(rows - 1);
+        Ok(stored.map_or(last, |(key, _)| key).min(changed.map_or(last, |(_, key)| *key)))
+    }
+
+    fn compare(
+        &mut self,
+        statement: Statement,
+        (table, relation): (Table, Option<RelationId>),
+        (from, to): (RowKey, RowKey),
+        bounds: &str,
+    ) -> Result<()> {
+        let (checker, at) = (self.checker, (statement.at.height, statement.at.header));
+        self.read_up_to(at.0)?;
+        if self.later.end != at {
+            return Err(FollowError::Diverged(at.0).into());
+        }
+        let changed = self.later.keys.range((table, from)..=(table, to)).map(|(_, key)| key);
+        self.skipped_rows += changed.clone().count() as u64;
+        let condition = format!("{bounds} AND NOT {}", among(changed));
+        // A proof has no locations. Those of the mirror were checked against the blocks.
+        let locations = checker.locations(table, &records::between((from, to)))?;
+        let version = |record: Record| {
+            let (_, key) = record.table_and_key().filter(|it| !self.later.keys.contains(it))?;
+            Some((key, RowVersion::new(record, locations.get(&key).copied().unwrap_or_default())))
+        };
+        let versions: Versions<'_> =
+            proven_records(statement, table, (from, to))?.into_iter().filter_map(version).collect();
+        let Some(relation) = relation else {
+            return checker.compare_state((table, &versions), &condition, self.comparison);
+        };
+        let own = format!("{condition} AND {}", records::between(relation_bounds(relation)));
+        checker.compare_state((table, &versions), &own, self.comparison)?;
+        let record =
+            records::get(checker.database, Table::Relations, &[RowKey::relation(relation)])?;
+        match relations(record.iter()).find_map(Shape::of) {
+            Some(shape) => self.compare_user_table(&shape, &versions, &condition),
+            None => Ok(()),
+        }
+    }
+
+    fn compare_user_table(
+        &mut self,
+        shape: &Shape<'_>,
+        versions: &Versions<'_>,
+        condition: &str,
+    ) -> Result<()> {
+        let (database, table) = (self.checker.database, shape.table());
+        if database.value("SELECT to_regclass($1) IS NULL", &[&table])? {
+            self.comparison.report(
+                (&table, ""),
+                DifferenceKind::Missing,
+                Vec::new(),
+                "the whole table",
+            );
+            return Ok(());
+        }
+        let (mut line, mut rejected) = (Line::default(), Vec::new());
+        self.comparison.compare(database, &shape.layout(), condition, |sink| {
+            for (key, version) in versions {
+                match shape.line((key, version), &mut line) {
+                    Ok(line) => line.map_or(Ok(()), &mut *sink)?,
+                    Err(error) => rejected.push((key.0.to_string(), error.to_string())),
+                }
+            }
+            Ok(())
+        })?;
+        for (key, problem) in rejected {
+            self.comparison.report((&table, &key), DifferenceKind::Missing, Vec::new(), &problem);
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the node refused a range for its size.
+fn is_too_large(error: &MirrorError) -> bool {
+    matches!(error, MirrorError::Feed(FollowError::Node(ClientError::Refused { status: 400, .. })))
+}
