@@ -1,6 +1,8 @@
 //! The journal, the trial balance and the tables of labels, against a history that uses every
 //! common rule of money.
 
+mod mirrored;
+
 use crate::common::node::{Node, USERS, key};
 use crate::common::text::{code, lines, one};
 use kanjo_api::books::{AccrualPage, TrialBalanceQuery};

@@ -17,6 +17,7 @@ mod journal;
 mod large_transactions;
 mod locks;
 mod log_indexes;
+mod mirror;
 mod money;
 mod privileges;
 mod proofs;

@@ -2,12 +2,14 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
+use crate::common::mirror::Target;
 use crate::common::node::{Node, key};
 use crate::common::text::{lines, one};
 use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_node::clock::{Clock, Reading, SystemClock};
 use kanjo_proof::{Fact, ProofFile};
+use kanjo_sql::mirror::{Options, Partitioning};
 use kanjo_store::disk::RealDisk;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::row::{RowChange, Value};
@@ -86,6 +88,12 @@ async fn retired_rows_leave_the_store_and_stay_in_the_history() {
     reader.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await.unwrap();
     assert_eq!(one(&reader, &lookup).await, "posted");
 
+    let postgres = kanjo_testing::postgres::Postgres::start();
+    let target = Target::new(&postgres, "target", &node).await;
+    let mirror =
+        target.start_with(Options { partitioning: Some(Partitioning::Day), ..Options::default() });
+    target.wait(&node);
+
     clock.0.store(3 * 86_400_000, Ordering::Relaxed);
     writer.hold(800);
     writer.insert(3, "c");
@@ -135,6 +143,8 @@ async fn retired_rows_leave_the_store_and_stay_in_the_history() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     }
+    target.assert_same(&node).await;
+    mirror.stop().unwrap();
     drop(second);
     assert!(node.audit().ok);
 }

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, dead_code)]
 
+pub mod mirror;
 pub mod node;
 pub mod text;
 

@@ -116,14 +116,33 @@ impl Node {
         Self::create(business_genesis(), Limits::default())
     }
 
-    fn create(genesis: Genesis, limits: Limits) -> Self {
+    /// Starts a ledger with log segments of this size, which is the unit of pruning.
+    pub fn with_segment_bytes(segment_bytes: u64) -> Self {
+        let dir = Self::create_data(&genesis());
+        let config = Config { segment_bytes, ..Config::new(dir.path().join("data")) };
+        Self::open_with(config, dir, genesis(), Limits::default())
+    }
+
+    fn create_data(genesis: &Genesis) -> Arc<tempfile::TempDir> {
         let dir = Arc::new(tempfile::tempdir().unwrap());
-        kanjo_node::persist::data::create(&dir.path().join("data"), &genesis, VOTE_SECRET).unwrap();
-        Self::open(dir, genesis, limits)
+        kanjo_node::persist::data::create(&dir.path().join("data"), genesis, VOTE_SECRET).unwrap();
+        dir
+    }
+
+    fn create(genesis: Genesis, limits: Limits) -> Self {
+        Self::open(Self::create_data(&genesis), genesis, limits)
     }
 
     fn open(dir: Arc<tempfile::TempDir>, genesis: Genesis, limits: Limits) -> Self {
-        let mut config = Config::new(dir.path().join("data"));
+        Self::open_with(Config::new(dir.path().join("data")), dir, genesis, limits)
+    }
+
+    fn open_with(
+        mut config: Config,
+        dir: Arc<tempfile::TempDir>,
+        genesis: Genesis,
+        limits: Limits,
+    ) -> Self {
         config.binary_hash = Some(kanjo_types::Hash([1; 32]));
         config.listen = "127.0.0.1:0".parse().unwrap();
         let node = kanjo_node::start(config).unwrap();
