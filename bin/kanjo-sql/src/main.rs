@@ -1,5 +1,6 @@
-//! `kanjo-sql`: the SQL server and the SQL shell. `kanjo sql` and `kanjo access` execute this
-//! binary, and `kanjo node --sql` runs its `worker` command as a supervised child process.
+//! `kanjo-sql`: the SQL server, the SQL shell and the mirror. `kanjo sql`, `kanjo access` and
+//! `kanjo mirror` execute this binary, and `kanjo node --sql` runs its `worker` command as a
+//! supervised child process.
 //!
 //! It is a binary of its own so that no statement can crash a node or exhaust its memory, and so
 //! that `kanjo` builds without the SQL engine.
@@ -7,6 +8,7 @@
 
 mod access;
 mod limits;
+mod mirror;
 mod serve;
 mod shell;
 mod worker;
@@ -33,6 +35,8 @@ enum Command {
     /// Manage SQL access to a node: roles and passwords, TLS certificate, audit log.
     #[command(subcommand)]
     Access(access::AccessCommand),
+    /// Copy the ledger into a PostgreSQL database, for reports and analysis.
+    Mirror(mirror::MirrorArgs),
     /// Run the SQL process under a supervisor, which passes its sockets and configuration.
     #[command(hide = true)]
     Worker,
@@ -43,6 +47,7 @@ fn main() -> ExitCode {
     match command {
         Command::Sql(args) => run_command(global, |ctx| shell::sql(ctx, &args)),
         Command::Access(command) => run_command(global, |ctx| access::access(ctx, &command)),
+        Command::Mirror(args) => run_command(global, |ctx| mirror::mirror(ctx, &args)),
         Command::Worker => worker::run(),
     }
 }

@@ -218,6 +218,10 @@ pub enum Command {
     /// Manage SQL access to a node: roles and passwords, TLS certificate, audit log.
     #[command(after_help = "Example:\n  kanjo access --help\n  kanjo access list --data ./bank")]
     Access(ExternalArgs),
+    /// Copy the ledger into a PostgreSQL database, for reports and analysis.
+    #[command(after_help = "Example:\n  kanjo mirror --help\n  \
+        kanjo mirror --database postgresql://mirror@127.0.0.1/reports")]
+    Mirror(ExternalArgs),
     /// Re-execute and verify a node's ledger or a backup from the genesis.
     Verify(VerifyArgs),
     /// Back up a node to a directory or S3: online, incremental and encrypted.

@@ -46,7 +46,7 @@ const TOPICS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Shell", &["completions", "man-pages"]),
-    ("SQL (runs kanjo-sql)", &["sql", "access"]),
+    ("SQL (runs kanjo-sql)", &["sql", "access", "mirror"]),
     ("Lab (runs kanjo-lab)", &["bench", "drill"]),
 ];
 
@@ -89,7 +89,7 @@ pub fn external(args: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
     let matches = probe.try_get_matches_from(args).ok()?;
     let words: Vec<&str> = matches.get_many::<String>("words")?.map(String::as_str).collect();
     match words.as_slice() {
-        ["help", "sql" | "access", ..] => Some(Binary::Sql),
+        ["help", "sql" | "access" | "mirror", ..] => Some(Binary::Sql),
         ["help", "bench" | "drill", ..] => Some(Binary::Lab),
         ["help", "zone", name, ..] | ["zone", "help", name, ..] => {
             matches!(*name, "check" | "demo" | "dev").then_some(Binary::Services)
@@ -127,6 +127,7 @@ mod tests {
             ("kanjo help sql", Some(Binary::Sql)),
             ("kanjo --home sql help access add", Some(Binary::Sql)),
             ("kanjo help bench emoney", Some(Binary::Lab)),
+            ("kanjo help mirror check", Some(Binary::Sql)),
             ("kanjo help drill", Some(Binary::Lab)),
             ("kanjo zone help dev", Some(Binary::Services)),
             ("kanjo help zone pay", None),

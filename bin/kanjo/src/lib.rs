@@ -108,7 +108,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         | Command::Terminal(_)
         | Command::Completions(_)
         | Command::ManPages(_) => Binary::Services.exec(),
-        Command::Sql(_) | Command::Access(_) => Binary::Sql.exec(),
+        Command::Sql(_) | Command::Access(_) | Command::Mirror(_) => Binary::Sql.exec(),
         Command::Bench(_) | Command::Drill(_) => Binary::Lab.exec(),
     }
 }

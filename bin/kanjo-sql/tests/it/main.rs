@@ -14,6 +14,7 @@ mod cluster_sql;
 mod docs;
 #[path = "../../../../crates/sql/sql/tests/it/common/histories.rs"]
 mod histories;
+mod mirror;
 mod process;
 mod sql;
 mod sql_access;
