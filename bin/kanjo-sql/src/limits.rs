@@ -63,7 +63,7 @@ pub fn describe_shortage(args: &LimitArgs, bytes: usize) -> String {
 
 /// Returns the error that clients get when the rows do not fit: PostgreSQL's `out_of_memory`.
 pub fn out_of_memory(message: String) -> SqlError {
-    SqlError::new("53200", message)
+    SqlError::new("53200", message).hint(kanjo_sql::MIRROR_HINT)
 }
 
 /// Limits the heap, and returns SQL limits that fit into it, so that a large statement fails with

@@ -135,6 +135,7 @@ fn stop_message(ledger: &Ledger, url: &str) -> String {
     assert_eq!(lines.len(), 1, "{log}");
     let message = lines[0].strip_prefix("error: ").unwrap();
     assert!(refused.contains(&format!("53200: {message}")), "{refused}");
+    assert!(refused.contains("kanjo mirror"), "{refused}");
     message.to_owned()
 }
 
@@ -243,6 +244,11 @@ fn the_operator_sets_the_limits_of_sessions() {
     {
         let refused = sql(&url, statement);
         assert!(String::from_utf8_lossy(&refused.stderr).contains(code), "{refused:?}");
+    }
+    let wide = "SELECT count(DISTINCT repeat('a', 9000) || n) FROM generate_series(1, 9000) n";
+    for report in ["SELECT pg_sleep(30)", wide] {
+        let refused = sql(&url, report);
+        assert!(String::from_utf8_lossy(&refused.stderr).contains("kanjo mirror"), "{refused:?}");
     }
     node.stop();
 }

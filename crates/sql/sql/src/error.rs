@@ -3,6 +3,10 @@
 use kanjo_mvcc::{LogError, SnapshotError};
 pub(crate) use kanjo_sql_types::{Result, SqlError, code};
 
+/// The hint for a statement that exceeds a limit on memory, time or rows.
+pub const MIRROR_HINT: &str =
+    "run large reports in a PostgreSQL that mirrors the ledger: see 'kanjo mirror --help'";
+
 /// An error of another crate that has an SQLSTATE.
 pub(crate) trait IntoSqlError {
     fn into_sql_error(self) -> SqlError;
@@ -10,12 +14,12 @@ pub(crate) trait IntoSqlError {
 
 impl IntoSqlError for SnapshotError {
     fn into_sql_error(self) -> SqlError {
-        let code = match self {
-            Self::TooMany(_) => code::TOO_MANY_CONNECTIONS,
-            Self::IndexMemory(_) => code::OUT_OF_MEMORY,
-            Self::Expired(_) => code::SNAPSHOT_TOO_OLD,
-        };
-        SqlError::new(code, self.to_string())
+        let error = |code| SqlError::new(code, self.to_string());
+        match self {
+            Self::TooMany(_) => error(code::TOO_MANY_CONNECTIONS),
+            Self::IndexMemory(_) => error(code::OUT_OF_MEMORY).hint(MIRROR_HINT),
+            Self::Expired(_) => error(code::SNAPSHOT_TOO_OLD).hint(MIRROR_HINT),
+        }
     }
 }
 

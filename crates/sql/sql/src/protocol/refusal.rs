@@ -9,6 +9,7 @@ use crate::protocol::plan_relay;
 use crate::protocol::server::{ServeError, accept};
 use kanjo_access::handshake::{self, Authenticator, StartupOutcome};
 use kanjo_auth::ApiKey;
+use pgwire::messages::PgWireBackendMessage;
 use std::net::TcpListener;
 use std::sync::Arc;
 use tokio::runtime::Runtime;
@@ -49,7 +50,10 @@ impl RefusalServer {
                 let (authenticator, limits, error) = &*shared;
                 let outcome = authenticator.admit(socket, limits, |_| false).await;
                 if let Some(StartupOutcome::Connection(mut client)) = outcome {
-                    let refusal = handshake::fatal(&error.code, &error.message);
+                    let mut refusal = handshake::fatal(&error.code, &error.message);
+                    if let PgWireBackendMessage::ErrorResponse(response) = &mut refusal {
+                        response.fields.extend(error.hint.clone().map(|hint| (b'H', hint)));
+                    }
                     // Sending fails only if the client has gone.
                     let _ = handshake::send_message(&mut client.outgoing, refusal).await;
                 }

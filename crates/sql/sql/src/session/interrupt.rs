@@ -5,7 +5,7 @@
 //! - Once a check has failed, all later ones fail until the next statement starts.
 //! - Every wait of a statement is cut into slices, between which it checks for interrupts.
 
-use crate::error::{Result, SqlError};
+use crate::error::{MIRROR_HINT, Result, SqlError};
 use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
@@ -111,7 +111,7 @@ impl Interrupt {
         } else if self.is_canceled.load(Relaxed) {
             return Err(SqlError::canceled("user request"));
         } else if left.is_zero() {
-            return Err(SqlError::canceled("statement timeout"));
+            return Err(SqlError::canceled("statement timeout").hint(MIRROR_HINT));
         }
         self.checks_left.store(CHECKS_PER_READING, Relaxed);
         Ok(left)

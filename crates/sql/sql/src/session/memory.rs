@@ -5,7 +5,7 @@
 //!   others have exhausted it.
 //! - Only the session's thread changes its reservations.
 
-use crate::error::{Result, SqlError, code};
+use crate::error::{MIRROR_HINT, Result, SqlError, code};
 use crate::limits::Limits;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -42,8 +42,11 @@ impl SessionMemory {
     fn grow(&self, bytes: usize) -> Result<()> {
         let before = self.used.load(Relaxed);
         let after = before.saturating_add(bytes);
-        let refuse =
-            |detail| Err(SqlError::new(code::OUT_OF_MEMORY, "out of memory").detail(detail));
+        let refuse = |detail| {
+            Err(SqlError::new(code::OUT_OF_MEMORY, "out of memory")
+                .detail(detail)
+                .hint(MIRROR_HINT))
+        };
         if after > self.bytes_max {
             return refuse(format!("The limit for one session is {} bytes.", self.bytes_max));
         }
