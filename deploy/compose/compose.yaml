@@ -34,6 +34,7 @@ x-operator: &operator
     - member-c:/site/c
     - gateway:/site/gateway
     - sql:/site/sql
+    - mirror:/site/mirror
     - monitor:/site/monitor
 
 services:
@@ -65,6 +66,20 @@ services:
     volumes: ["sql:/data"]
     ports: ["127.0.0.1:5433:5433"]
 
+  # Copies the ledger into your PostgreSQL: docker compose up --detach mirror
+  mirror:
+    <<: *server
+    profiles: [mirror]
+    command: mirror --metrics 0.0.0.0:8540
+    environment:
+      KANJO_NODE: https://a:8480,https://b:8480,https://c:8480
+      KANJO_TLS_CA: /monitor/auth/ca.crt
+      KANJO_API_KEY_FILE: node.key
+      KANJO_MIRROR_DATABASE: ${MIRROR_DATABASE:-}
+      PGPASSWORD: ${MIRROR_PASSWORD:-}
+    volumes: ["mirror:/data", "monitor:/monitor:ro"]
+    ports: ["127.0.0.1:8540:8540"]
+
   prometheus:
     <<: *server
     image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
@@ -76,4 +91,4 @@ services:
       - ../prometheus/alerts.yml:/etc/prometheus/alerts.yml:ro
     ports: ["127.0.0.1:9090:9090"]
 
-volumes: { site: {}, member-a: {}, member-b: {}, member-c: {}, gateway: {}, sql: {}, monitor: {} }
+volumes: { site: {}, member-a: {}, member-b: {}, member-c: {}, gateway: {}, sql: {}, mirror: {}, monitor: {} }

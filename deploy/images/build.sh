@@ -6,6 +6,6 @@ bin=$1 tag=$2 suffix=$2-linux-$(uname -m).oci.tar image=$(dirname "$0")/image.sh
 
 "$image" "kanjo-node:$tag" "$3/kanjo-node-$suffix" "$bin"/{kanjo,kanjo-sentinel}
 # A new volume takes its owner from the image, so the Compose file's mount points must exist.
-VOLUMES=$(echo /data /site/{a,b,c,gateway,monitor,sql}) \
+VOLUMES=$(echo /data /site/{a,b,c,gateway,mirror,monitor,sql}) \
     "$image" "kanjo-services:$tag" "$3/kanjo-services-$suffix" \
     "$bin"/{kanjo,kanjo-services,kanjo-sql,web}

@@ -40,6 +40,22 @@ follow() {
     eval "$script"
 }
 
+# Starts a PostgreSQL that containers reach at $MIRROR_DATABASE, with the password $MIRROR_PASSWORD.
+start_postgres() {
+    export MIRROR_DATABASE='postgresql://postgres@10.1.0.1/postgres?sslmode=disable' MIRROR_PASSWORD=secret
+    mkdir -p /run/postgresql && chown postgres /run/postgresql
+    runuser -u postgres -- sh -ec "cd /run/postgresql; PATH=/usr/lib/postgresql/15/bin:\$PATH
+        echo $MIRROR_PASSWORD > password
+        initdb --no-sync --locale C.utf8 --auth scram-sha-256 --pwfile password data
+        echo 'host all all all scram-sha-256' >> data/pg_hba.conf
+        pg_ctl start --pgdata data --log log --options '-h 10.1.0.1'" > /dev/null
+}
+
+# Expects the mirror to have one wallet with this balance.
+mirror_has_balance() {
+    PGPASSWORD=$MIRROR_PASSWORD prints '^1$' psql -Atc "SELECT count(*) FROM kanjo.balances WHERE amount = $1" "$MIRROR_DATABASE"
+}
+
 build_images() { deploy/images/build.sh "$bin" "$version" "$1"; }
 
 # Checks every thread of a process: no root, no capabilities, seccomp, and a read-only root.

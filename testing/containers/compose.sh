@@ -65,4 +65,10 @@ kanjo pay operator alice 1 --token VSM
 retry has_balance 13.5
 kanjo cluster compare
 kanjo verify --data /site/a
+
+start_postgres
+follow containers.md "Add a mirror"
+retry mirror_has_balance 13.5
+kanjo pay operator alice 1 --token VSM
+retry mirror_has_balance 14.5
 step passed

@@ -152,6 +152,15 @@ add_services() {
     apply_site
     upgrade --set 'services.feed.kind=events,services.feed.args={--mqtt=mqtt://10.1.0.1,--allow-plaintext}'
     prints transaction_id mosquitto_sub -t 'kanjo/#' -q 1 -C 1 -W 300
+
+    start_postgres
+    mkdir site/reports
+    kanjo api-key create reports --data site --scope replicate --out site/reports/node.key
+    echo "$MIRROR_PASSWORD" > site/reports/password
+    apply_site
+    upgrade --set-json "services.reports={\"kind\": \"mirror\",
+        \"args\": [\"--database=$MIRROR_DATABASE\", \"--password-file=password\"]}"
+    retry mirror_has_balance "12.5 + $(wc -l < paid)"
 }
 
 # Makes a release of the same program with another hash: DIR VERSION SENTINEL.

@@ -21,13 +21,14 @@ const CONDA_PACKAGES: [&str; 6] = [
     "kubernetes-server=1.34",
 ];
 const METRICS_SERVER: (&str, &str) = ("sigs.k8s.io/metrics-server/cmd/metrics-server", "v0.8.1");
-const DEBIAN_PACKAGES: [(&str, &str); 8] = [
+const DEBIAN_PACKAGES: [(&str, &str); 9] = [
     ("curl", "curl"),
     ("ip", "iproute2"),
     ("iptables", "iptables"),
     ("jq", "jq"),
     ("pgrep", "procps"),
     ("psql", "postgresql-client"),
+    ("/usr/lib/postgresql/15/bin/initdb", "postgresql-15"),
     ("runc", "runc"),
     ("umoci", "umoci"),
 ];

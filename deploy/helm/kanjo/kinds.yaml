@@ -30,3 +30,7 @@ relay:
   args: [relay, "--listen=0.0.0.0:8520"]
   port: 8520
   scheme: HTTP
+# A new pod is a standby until the old one stops, so it must count as ready before that.
+mirror:
+  args: [mirror, "--metrics=0.0.0.0:8540"]
+  port: 8540

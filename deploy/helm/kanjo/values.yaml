@@ -79,7 +79,7 @@ sql:
 
 # Further Deployments, by the name of their directory in the site. For example:
 #   wallets:
-#     kind: wallets-manager    # or events, relay, bank
+#     kind: wallets-manager    # or events, relay, bank, mirror
 #     args: [--passphrase-file=passphrase]
 #     storage: 1Gi
 #     resources: {}
