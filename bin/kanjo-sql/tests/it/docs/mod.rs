@@ -95,6 +95,8 @@ fn run_page(name: &str, markdown: &str) -> Vec<String> {
         transcript: String::new(),
         failures: Vec::new(),
     };
+    let uses_postgres = steps.iter().any(|step| step.script.contains("127.0.0.1:5432"));
+    let _postgres = uses_postgres.then(|| reader.shell.start_postgres());
     for step in &steps {
         if !reader.follow(step) {
             break;

@@ -1,7 +1,9 @@
 //! A reader's terminal: an empty directory, ports of its own, and variables that persist between
 //! commands.
 
+use crate::client_tools::psql;
 use kanjo_testing::binaries;
+use kanjo_testing::postgres::Postgres;
 use regex_lite::{Captures, Regex};
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -111,6 +113,14 @@ impl Shell {
         let state = shell.map_ports(state);
         fs::write(shell.root.path().join("state"), state).unwrap();
         shell
+    }
+
+    /// Starts a PostgreSQL server with the superuser `postgres`, in place of one at port 5432.
+    pub fn start_postgres(&mut self) -> Postgres {
+        let server = Postgres::start();
+        psql(&server.url(), &["--command", "CREATE ROLE postgres LOGIN SUPERUSER"]);
+        self.ports.insert("5432".to_owned(), server.port());
+        server
     }
 
     /// Replaces the port of each loopback address with this page's free port for it.
