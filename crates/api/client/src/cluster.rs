@@ -89,7 +89,12 @@ impl Client {
         // No name has other characters, and these need no escaping.
         let name =
             name.replace(|it: char| !it.is_ascii_alphanumeric() && !"-_.@".contains(it), "*");
-        self.transport.post_json(&format!("/v1/admin/credentials/{name}/revoke"), &())
+        // The operation has no body. A server closes a connection on which it left one unread,
+        // and the next request could take that connection from the pool before the close arrives.
+        let content = RequestBody { media_type: "application/json", bytes: &[] };
+        let path = format!("/v1/admin/credentials/{name}/revoke");
+        let response = self.transport.post_once(&path, content, Accept::Json);
+        self.transport.parse_json(&response.map_err(TransportError::into_error)?)
     }
 
     /// Makes the named node leave the quorum. It must be the node that this client talks to, and

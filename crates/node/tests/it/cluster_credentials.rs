@@ -143,8 +143,10 @@ fn a_member_that_missed_a_revocation_serves_nothing_to_the_key_and_an_operator_n
         assert_eq!(request(apis[2], "GET", path, &headers, b"").code(), "not_ready", "{path}");
     }
     let alone = client(apis[2], &thief);
-    assert_eq!(alone.revoke_credential("owner").unwrap_err().code(), Some("no_quorum"));
-    assert_eq!(try_create(&alone, "heir").unwrap_err().code(), Some("no_quorum"));
+    let revocation = alone.revoke_credential("owner").unwrap_err();
+    for refusal in [revocation, try_create(&alone, "heir").unwrap_err()] {
+        assert_eq!(refusal.code(), Some("no_quorum"), "{refusal}");
+    }
     let revocation = admin(&cluster.members[2].dir).revoke_credential("shop").unwrap();
     assert_eq!(revocation.unreachable, ["node-1", "node-2"]);
 
