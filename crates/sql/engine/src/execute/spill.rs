@@ -8,6 +8,7 @@
 //! - Decoded pages are charged to the statement, like all other rows that are held.
 
 use super::buffer::{Memory, RowBuffer, bytes_of};
+use kanjo_sql_types::enums::Label;
 use kanjo_sql_types::{
     Array, Date, Datum, Environment, Interval, Json, Numeric, Record, RecordField, Result,
     SqlError, TemporaryFile, Time, Timestamp, code,
@@ -201,6 +202,9 @@ impl RowFile {
                 self.fields.extend(known.is_none().then(|| Arc::clone(&record.fields)));
                 record.values.iter().for_each(|value| self.encode(value, out));
             }
+            Datum::Enum(label) => {
+                put(16, &[&label.rank.to_ne_bytes(), label.text.as_bytes()].concat());
+            }
         }
     }
 
@@ -246,6 +250,11 @@ impl RowFile {
                 let (fields, count) = pair()?;
                 let fields = Arc::clone(self.fields.get(fields as usize)?);
                 Datum::Record(Arc::new(Record { fields, values: values(count)? }))
+            }
+            16 => {
+                let (rank, text) = bytes.split_first_chunk()?;
+                let text = str::from_utf8(text).ok()?.to_owned();
+                Datum::Enum(Arc::new(Label { text, rank: i64::from_ne_bytes(*rank) }))
             }
             _ => return None,
         })

@@ -161,7 +161,7 @@ fn movements(
         fill,
         move |(block, at, signed, part): (Arc<Block>, usize, Arc<SignedTransaction>, usize), _| {
             let (entry, signed) = (block.entries.get(at), Some(&*signed));
-            let cell = LogCell { scope: &scope, block: &block, entry, signed, part };
+            let cell = LogCell { scope: Some(&scope), block: &block, entry, signed, part };
             read_columns(&table.columns, &is_read, |column| (column.get)(&cell)).map(Some)
         },
     )

@@ -23,7 +23,7 @@ use kanjo_types::books::BooksRecord;
 use kanjo_types::label::LabelKind;
 use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
 use kanjo_types::stored::{Block, Location, Row as Stored};
-use kanjo_types::{Hash, TokenId, UserId, WalletId};
+use kanjo_types::{Hash, TokenId, UserId};
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::{Arc, LazyLock};
 
