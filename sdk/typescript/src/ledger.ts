@@ -369,6 +369,10 @@ export const RelationId: c.Codec<RelationId> = c.u32;
 export type RowKey = Hash;
 export const RowKey: c.Codec<RowKey> = Hash;
 
+/** A table of the ledger that has a state tree. */
+export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests" | "books" | "categories" | "classifications" | "accruals" | "closes" | "interbank_agreements";
+export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null], ["books", null], ["categories", null], ["classifications", null], ["accruals", null], ["closes", null], ["interbank_agreements", null]);
+
 /** A precondition, evaluated at its position in the transaction. If it does not hold, the whole transaction fails. */
 export type Condition =
   | { if: "balance_at_least"; wallet: WalletId; token: TokenId; amount: Amount }
@@ -380,7 +384,8 @@ export type Condition =
   | { if: "row_is"; relation: RelationId; key: RowKey; hash: Hash }
   | { if: "relation_is"; relation: RelationId; hash: Hash }
   | { if: "fee_at_most"; wallet: WalletId; token: TokenId; amount: Amount; max_fee: Amount }
-  | { if: "user_is"; user: UserId; version: number };
+  | { if: "user_is"; user: UserId; version: number }
+  | { if: "unchanged"; table: Table; from: RowKey; to: RowKey; height: number };
 export const Condition: c.Codec<Condition> = c.tagged("if",
   ["balance_at_least", c.strict({ wallet: WalletId, token: TokenId, amount: Amount })],
   ["balance_at_most", c.strict({ wallet: WalletId, token: TokenId, amount: Amount })],
@@ -391,7 +396,8 @@ export const Condition: c.Codec<Condition> = c.tagged("if",
   ["row_is", c.strict({ relation: RelationId, key: RowKey, hash: Hash })],
   ["relation_is", c.strict({ relation: RelationId, hash: Hash })],
   ["fee_at_most", c.strict({ wallet: WalletId, token: TokenId, amount: Amount, max_fee: Amount })],
-  ["user_is", c.strict({ user: UserId, version: c.u64 })]);
+  ["user_is", c.strict({ user: UserId, version: c.u64 })],
+  ["unchanged", c.strict({ table: Table, from: RowKey, to: RowKey, height: c.u64 })]);
 
 /** The id of a hold. Text form `kjp1…`. */
 export type PendingId = string;
@@ -1611,10 +1617,6 @@ export const ProvenReceipt: c.Codec<ProvenReceipt> = c.struct({ receipt: Receipt
 export type MembershipProof = { at: SignedHeader; membership: Membership; index: number; path: Hash[]; receipt: ProvenReceipt };
 export const MembershipProof: c.Codec<MembershipProof> = c.struct({ at: SignedHeader, membership: Membership, index: c.u32, path: c.list(Hash), receipt: ProvenReceipt });
 
-/** A table of the ledger that has a state tree. */
-export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests" | "books" | "categories" | "classifications" | "accruals" | "closes" | "interbank_agreements";
-export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null], ["books", null], ["categories", null], ["classifications", null], ["accruals", null], ["closes", null], ["interbank_agreements", null]);
-
 /** The location of a leaf and the sibling digests on its path to the state root. */
 export type StatePath = { table: Table; partition: number; slot: number; leaves: number; siblings: Hash[]; partitions: Hash[] };
 export const StatePath: c.Codec<StatePath> = c.struct({ table: Table, partition: c.u16, slot: c.u32, leaves: c.u64, siblings: c.list(Hash), partitions: c.list(Hash) });
@@ -2671,6 +2673,25 @@ export type DryRunMovement = {
 };
 export const DryRunMovement: c.Codec<DryRunMovement> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payee_token: c.option(TokenId), amount: Amount, fee: Amount });
 
+/** The state in which a transaction would leave a wallet, in one token. */
+export type DryRunBalance = {
+  /** Wallet id. */
+  wallet: WalletId;
+  /** Token id. */
+  token: TokenId;
+  /** The balance, excluding held funds. */
+  balance: Amount;
+  /** The amount on hold. */
+  reserved: Amount;
+  /** The amount by which the wallet is overdrawn. */
+  overdraft: Amount;
+  /** The sum of the open claims that the wallet owes. */
+  claims: Amount;
+  /** Hash of the wallet's present state, as the condition `state_is` takes it; zero for none. */
+  previous: Hash;
+};
+export const DryRunBalance: c.Codec<DryRunBalance> = c.struct({ wallet: WalletId, token: TokenId, balance: Amount, reserved: Amount, overdraft: Amount, claims: Amount, previous: Hash });
+
 /** What a transaction would do now. Nothing was recorded or reserved. */
 export type DryRun = {
   /** `ok`, or why it would fail. */
@@ -2681,12 +2702,14 @@ export type DryRun = {
   failed_operation: number | null;
   /** The movements of the wallets that the client may read. If it would fail, none is made, and the list ends with the one that failed. */
   movements: DryRunMovement[];
+  /** The resulting balances of the changed wallets that the client may read. Empty unless the result is `ok` and complete. */
+  balances: DryRunBalance[];
   /** False if rules about the wallets of others were skipped, because the client may not read them. The payee may then still be frozen, closed, not approved or at its balance limit. Between banks, their limit and their settlement are skipped too. */
   is_complete: boolean;
   /** Height of the block whose state it ran on. */
   height: number;
 };
-export const DryRun: c.Codec<DryRun> = c.struct({ result: ResultCode, message: c.string, failed_operation: c.option(c.u32), movements: c.list(DryRunMovement), is_complete: c.bool, height: c.u64 });
+export const DryRun: c.Codec<DryRun> = c.struct({ result: ResultCode, message: c.string, failed_operation: c.option(c.u32), movements: c.list(DryRunMovement), balances: c.list(DryRunBalance), is_complete: c.bool, height: c.u64 });
 
 /** Whether a wallet has a registered name. */
 export type PayeeNameStatus = "attested" | "unregistered" | "unavailable";

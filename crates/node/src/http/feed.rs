@@ -156,7 +156,8 @@ pub(super) struct BlocksQuery {
 #[utoipa::path(get, path = "/v1/feed/blocks", tag = "feed", operation_id = "list_feed_blocks",
     params(
         ("from" = Option<u64>, Query, description = "The first height; by default 0."),
-        ("heights" = Option<String>, Query, pattern = "^[0-9]{1,19}(,[0-9]{1,19}){0,255}$", description = "The heights, in any order. Not with `from`."),
+        ("heights" = Option<String>, Query, pattern = "^[0-9]{1,19}(,[0-9]{1,19}){0,255}$",
+            description = "The heights, in any order. Not with `from`."),
         ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default 256, and in effect at most 256.")),
     responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "The blocks.")))]
 pub(super) async fn blocks(

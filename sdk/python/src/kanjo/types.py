@@ -86,6 +86,8 @@ TokenId: TypeAlias = int  # The id of a currency or asset, assigned in order of 
 RelationId: TypeAlias = int  # The id of a user-defined table or view, assigned in order of creation from 1.
 RowKey: TypeAlias = Hash  # The key of a row in its table's tree: the row's natural key, right-padded with zeros. The byte order equals the key order.
 
+Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations", "payment_requests", "books", "categories", "classifications", "accruals", "closes", "interbank_agreements"]  # A table of the ledger that has a state tree.
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConditionBalanceAtLeast:
     "The wallet's balance is at least `amount`. Held funds do not count, and an overdrawn wallet has a balance of zero."
@@ -150,7 +152,15 @@ class ConditionUserIs:
     user: UserId  # The user.
     version: int  # Version of the user's record.
 
-Condition: TypeAlias = ConditionBalanceAtLeast | ConditionBalanceAtMost | ConditionStateIs | ConditionApproved | ConditionNotBefore | ConditionNotAfter | ConditionRowIs | ConditionRelationIs | ConditionFeeAtMost | ConditionUserIs  # A precondition, evaluated at its position in the transaction. If it does not hold, the whole transaction fails.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ConditionUnchanged:
+    "Before this transaction, no row of a built-in table with a key in this range had been written above `height`. It also fails if the range has more than 1,024 rows."
+    table: Table  # The table. Those of user-defined tables, `rows` and `relations`, are refused.
+    from_: RowKey  # The first key.
+    to: RowKey  # The last key, which must not be below the first.
+    height: int  # Height of the block whose state was read.
+
+Condition: TypeAlias = ConditionBalanceAtLeast | ConditionBalanceAtMost | ConditionStateIs | ConditionApproved | ConditionNotBefore | ConditionNotAfter | ConditionRowIs | ConditionRelationIs | ConditionFeeAtMost | ConditionUserIs | ConditionUnchanged  # A precondition, evaluated at its position in the transaction. If it does not hold, the whole transaction fails.
 PendingId: TypeAlias = str  # The id of a hold. Text form `kjp1…`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2967,8 +2977,6 @@ class MembershipProof:
     path: List[Hash]  # RFC 6962 path to the receipt's rows root, lowest first.
     receipt: ProvenReceipt  # Receipt of the transaction that created the row.
 
-Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations", "payment_requests", "books", "categories", "classifications", "accruals", "closes", "interbank_agreements"]  # A table of the ledger that has a state tree.
-
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StatePath:
     "The location of a leaf and the sibling digests on its path to the state root."
@@ -3787,12 +3795,24 @@ class DryRunMovement:
     fee: Amount  # The fee that the paying wallet pays on top. A hold sets it aside, and its capture pays it.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class DryRunBalance:
+    "The state in which a transaction would leave a wallet, in one token."
+    wallet: WalletId  # Wallet id.
+    token: TokenId  # Token id.
+    balance: Amount  # The balance, excluding held funds.
+    reserved: Amount  # The amount on hold.
+    overdraft: Amount  # The amount by which the wallet is overdrawn.
+    claims: Amount  # The sum of the open claims that the wallet owes.
+    previous: Hash  # Hash of the wallet's present state, as the condition `state_is` takes it; zero for none.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class DryRun:
     "What a transaction would do now. Nothing was recorded or reserved."
     result: ResultCode  # `ok`, or why it would fail.
     message: str  # What the result means.
     failed_operation: int | None = None  # Zero-based index of the operation that would fail.
     movements: List[DryRunMovement]  # The movements of the wallets that the client may read. If it would fail, none is made, and the list ends with the one that failed.
+    balances: List[DryRunBalance]  # The resulting balances of the changed wallets that the client may read. Empty unless the result is `ok` and complete.
     is_complete: bool  # False if rules about the wallets of others were skipped, because the client may not read them. The payee may then still be frozen, closed, not approved or at its balance limit. Between banks, their limit and their settlement are skipped too.
     height: int  # Height of the block whose state it ran on.
 

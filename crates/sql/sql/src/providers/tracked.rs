@@ -5,7 +5,7 @@
 //! |---|---|
 //! | Keys of a state table or of its history | The condition that those keys are unchanged |
 //! | Wallets in `journal` | The same condition on their balances |
-//! | Heights up to the snapshot's, or one recorded transaction | Nothing, because blocks never change |
+//! | Heights up to the snapshot's, or one recorded transaction | Nothing: blocks never change |
 //! | Anything else in the log | No condition, so the commit is refused |
 //!
 //! # Invariant
