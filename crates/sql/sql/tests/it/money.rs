@@ -239,7 +239,8 @@ async fn a_transaction_sees_its_own_payments_with_their_fees() {
     // The supply of a token without a fee may change meanwhile, but not the balance that is read.
     let issue = Operation::Issue { token: JPY, to: alice, amount: Amount(1) };
     for (concurrent, expected) in [(issue, "00000"), (transfer(JPY, alice, bob, 1), "40001")] {
-        client.batch_execute(&format!("BEGIN; {}", pay(&node, "1"))).await.unwrap();
+        let begin = format!("BEGIN ISOLATION LEVEL SERIALIZABLE; {}", pay(&node, "1"));
+        client.batch_execute(&begin).await.unwrap();
         submit(&node, [concurrent]);
         assert_eq!(outcome(&client, &format!("{read}; COMMIT")).await, expected);
     }

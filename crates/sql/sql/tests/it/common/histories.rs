@@ -36,6 +36,8 @@ pub struct TransactionLog {
     pub seen_payments: BTreeMap<usize, BTreeSet<i64>>,
     /// The wallets that it paid.
     pub paid: BTreeSet<usize>,
+    /// Whether a repeated read gave another result, after which it must not commit.
+    pub has_unrepeatable_read: bool,
 }
 
 /// The wallets that the transactions pay into, in the token `BIT`.
@@ -108,7 +110,7 @@ impl Money {
         let mut seen = self.read(client, payee, rng.next_u32()).await?;
         assert_eq!(seen.remove(&txn.id), txn.paid.contains(&payee), "own payment: {txn:?}");
         let first = txn.seen_payments.entry(payee).or_insert_with(|| seen.clone());
-        assert_eq!(*first, seen, "a repeated read");
+        txn.has_unrepeatable_read |= *first != seen;
         Ok(())
     }
 }
@@ -127,7 +129,8 @@ async fn random_transaction(
     txn: &mut TransactionLog,
     rng: &mut ChaCha8Rng,
 ) -> Result<(), Error> {
-    client.batch_execute("BEGIN").await?;
+    let level = if rng.next_u32().is_multiple_of(2) { "SERIALIZABLE" } else { "READ COMMITTED" };
+    client.batch_execute(&format!("BEGIN ISOLATION LEVEL {level}")).await?;
     for _ in 0..=rng.next_u32() % if money.is_some() { 5 } else { 3 } {
         if let Some(money) = money.filter(|_| !rng.next_u32().is_multiple_of(4)) {
             money.step((client, number), txn, rng).await?;
@@ -219,6 +222,7 @@ pub fn edges(all: &BTreeMap<i64, TransactionLog>) -> Vec<(i64, i64)> {
     // The transaction that overwrote each (register, value). Two of them would be a lost update.
     let mut next: BTreeMap<(i64, i64), i64> = BTreeMap::new();
     for txn in all.values() {
+        assert!(!txn.has_unrepeatable_read, "{txn:?}");
         for register in txn.writes.keys() {
             let replaced = next.insert((*register, txn.reads[register]), txn.id);
             assert_eq!(replaced, None, "lost update: {txn:?}");
