@@ -108,7 +108,8 @@ enum MirrorCommand {
         /// The ledger's genesis file, from a source you trust.
         #[arg(long, value_name = "FILE")]
         genesis: PathBuf,
-        /// Check the history only from this height on.
+        /// Check the history only from this height on. The mirror must have all of that, unless it
+        /// is pruned.
         #[arg(long, value_name = "HEIGHT", default_value_t = 0)]
         history_from: u64,
         #[command(flatten)]
@@ -328,15 +329,17 @@ fn show_check(ctx: &Context, report: &CheckReport) -> CliResult {
     ctx.output(report, || {
         for Difference { table, kind, key, columns, row } in differences.iter().take(SHOWN_DIFFERENCES_MAX) {
             let what = match kind {
-                DifferenceKind::Missing => "missing row".to_owned(),
-                DifferenceKind::Extra => "extra row".to_owned(),
-                DifferenceKind::Changed => format!("changed {} of", columns.join(", ")),
+                DifferenceKind::Missing if key.is_empty() => "missing".to_owned(),
+                DifferenceKind::Extra if key.is_empty() => "extra".to_owned(),
+                DifferenceKind::Missing => format!("missing row {key}"),
+                DifferenceKind::Extra => format!("extra row {key}"),
+                DifferenceKind::Changed => format!("changed {} of {key}", columns.join(", ")),
             };
-            say!("{} {table}: {what} {key}\n    {}", red("✗"), dim(row));
+            say!("{} {table}: {what}\n    {}", red("✗"), dim(row));
         }
         match differences.len() {
             0 => say!("{} The mirror matches the ledger's proofs at height {height}.", green("✓")),
-            count => say!("{} The mirror differs from the ledger in at least {count} rows.", red("✗")),
+            count => say!("{} The mirror differs from the ledger. Differences found: {count}.", red("✗")),
         }
         if differences.is_empty() && *checked_from > 0 {
             say!("  It has the history from block {history_from}; that from {checked_from} was checked.");

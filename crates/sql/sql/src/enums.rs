@@ -82,6 +82,11 @@ fn uses_type(table: &Definition, number: RelationId) -> bool {
     rules.any(|rule| matches!(rule, Rule::Check { sql, .. } if sql.starts_with(&start)))
 }
 
+/// Iterates over the types that the columns of a table have, or claim to.
+pub(crate) fn types_of(table: &Definition) -> impl Iterator<Item = RelationId> {
+    table.constraints.iter().filter_map(marker).map(|marker| marker.relation)
+}
+
 /// Returns whether a constraint is the check of an enum column, which SQL does not show.
 pub(crate) fn is_hidden(constraint: &Constraint) -> bool {
     marker(constraint).is_some()
@@ -139,6 +144,14 @@ pub(crate) struct EnumColumn {
 }
 
 impl EnumColumn {
+    /// Iterates over the stored labels that the type has renamed, each with its current text.
+    pub(crate) fn renamed(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.stored.all().iter().filter_map(|stored| {
+            let current = self.current.ranked(stored.rank).filter(|it| it.text != stored.text)?;
+            Some((stored.text.as_str(), current.text.as_str()))
+        })
+    }
+
     fn to_datum(&self, value: &Value, column: &Column) -> Result<Datum> {
         let label = |text: &str| {
             let label = self.stored.named(text).and_then(|it| self.current.ranked(it.rank));
@@ -193,14 +206,28 @@ pub(crate) struct EnumColumns(Vec<EnumColumn>);
 
 impl EnumColumns {
     pub(crate) fn of(definition: &Definition, catalog: &Catalog) -> Self {
+        Self::with_types(definition, |number| catalog.labels(number))
+    }
+
+    /// Like [`Self::of`], with a function that returns the labels of a type.
+    pub(crate) fn with_types<'a>(
+        definition: &Definition,
+        types: impl Fn(RelationId) -> Option<&'a Arc<Labels>>,
+    ) -> Self {
         let column = |Marker { column: position, relation, is_array, labels }| {
             definition.column(position).filter(|it| it.kind == ColumnType::Text && !it.is_array)?;
             let ty = Type { is_array, ..Type::enumeration(oid::relation(relation)) };
-            let (stored, current) = (Labels::new(labels).ok()?, catalog.labels(relation)?);
+            let (stored, current) = (Labels::new(labels).ok()?, types(relation)?);
             let fits = stored.all().iter().all(|label| current.ranked(label.rank).is_some());
             fits.then(|| EnumColumn { position, ty, stored, current: Arc::clone(current) })
         };
         Self(definition.constraints.iter().filter_map(marker).filter_map(column).collect())
+    }
+
+    /// Keeps only the columns whose stored text is not what readers see.
+    pub(crate) fn only_renamed(mut self) -> Self {
+        self.0.retain(|column| column.renamed().next().is_some());
+        self
     }
 
     /// Removes the checks of the columns that have become `text`.

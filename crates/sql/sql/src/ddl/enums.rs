@@ -166,7 +166,7 @@ impl Editor {
         columns.remove_other_checks(&mut draft.definition);
         for column in stale.clone() {
             enums::declare(&mut draft.definition, column.position, column.ty, &self.catalog)?;
-            if column.stored.all().iter().any(|it| column.current.ranked(it.rank) != Some(it)) {
+            if column.renamed().next().is_some() {
                 let value = ExprKind::Column(ColumnId(column.position.into()));
                 renamed.push((column.position, Expr::new(value, column.ty)));
             }

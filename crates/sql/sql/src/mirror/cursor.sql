@@ -38,6 +38,8 @@ CREATE TABLE kanjo_mirror.user_tables (
     mirror_name text,
     problem text,
     reader text,
+    enum_types bigint[] NOT NULL,
+    labels_digest text NOT NULL,
     record bytea NOT NULL
 );
 

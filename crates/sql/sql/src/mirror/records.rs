@@ -9,6 +9,7 @@ use super::database::{Database, bigint, unsigned};
 use super::error::{MirrorError, Result};
 use super::ledger::DecodedBlock;
 use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::relation::RelationRecord;
 use kanjo_types::row::RowOrigin;
 use kanjo_types::stored::{Location, Row};
 use kanjo_types::{Hash, codec};
@@ -170,6 +171,16 @@ pub(super) fn place_of(row: &tokio_postgres::Row) -> Result<(RowKey, Location)> 
 pub(super) fn record_of(row: &tokio_postgres::Row) -> Result<Record> {
     let bytes = row.try_get::<_, Option<&[u8]>>("record")?.unwrap_or_default();
     codec::from_bytes(bytes).map_err(|_| MirrorError::Damaged("a record"))
+}
+
+/// Iterates over the relations among some records.
+pub(super) fn relations<'a>(
+    records: impl Iterator<Item = &'a Record>,
+) -> impl Iterator<Item = &'a RelationRecord> {
+    records.filter_map(|record| match record {
+        Record::Relation(relation) => Some(relation.as_ref()),
+        _ => None,
+    })
 }
 
 /// Returns the records of a table that exist among these keys.

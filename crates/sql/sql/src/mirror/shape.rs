@@ -4,16 +4,18 @@
 //! with `ledger`. There they can neither replace nor hide anything else in the database.
 
 use super::copy::{Layout, Line};
-use super::database::quote;
-use super::records::RowVersion;
+use super::database::{Database, quote};
+use super::records::{self, RowVersion, relations};
+use crate::enums::{self, EnumColumns};
 use crate::error::Result;
-use crate::values::{sql_type, to_datum};
+use crate::values::sql_type;
 use kanjo_types::hash::{self, TAG_ITEM};
-use kanjo_types::record::{Record, RowKey};
+use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{
     Column, ColumnType, Definition, LeaseState, RELATION_NAME_MAX, RelationKind, RelationRecord,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The columns that identify a row's current version in the ledger, with their types.
 pub(super) const PROOF_COLUMNS: [(&str, &str); 5] = [
@@ -80,10 +82,13 @@ pub(super) struct Shape<'a> {
     pub schema: String,
     /// The visible columns, by their positions in the ledger.
     pub columns: BTreeMap<u16, ShapeColumn>,
+    /// The enum columns that store labels which the owner of their type has renamed.
+    renamed: EnumColumns,
 }
 
 impl<'a> Shape<'a> {
-    /// Returns the shape of a relation, if it is a table that exists.
+    /// Returns the shape of a relation, if it is a table that exists. To format its rows, use
+    /// [`Self::load`].
     pub(super) fn of(record: &'a RelationRecord) -> Option<Self> {
         let definition = match &record.kind {
             RelationKind::Table(definition) => Some(definition).filter(|_| !record.dropped)?,
@@ -111,7 +116,32 @@ impl<'a> Shape<'a> {
             definition,
             schema,
             columns: definition.visible().map(column).collect(),
+            renamed: EnumColumns::default(),
         })
+    }
+
+    /// Like [`Self::of`], with the labels that the table's enum types have in the mirror's records.
+    pub(super) fn load(
+        database: &Database,
+        record: &'a RelationRecord,
+    ) -> super::Result<Option<Self>> {
+        let Some(shape) = Self::of(record) else { return Ok(None) };
+        let keys: Vec<_> = enums::types_of(shape.definition).map(RowKey::relation).collect();
+        let found = records::get(database, Table::Relations, &keys)?;
+        let types: BTreeMap<_, _> = relations(found.iter())
+            .filter(|it| !it.dropped)
+            .filter_map(|it| Some((it.number, Arc::new(enums::labels_of(&it.kind)?))))
+            .collect();
+        let columns = EnumColumns::with_types(shape.definition, |number| types.get(&number));
+        Ok(Some(Self { renamed: columns.only_renamed(), ..shape }))
+    }
+
+    /// Returns a digest of the renamed labels. If it changes, so do rows whose records have not.
+    pub(super) fn labels_digest(&self) -> String {
+        let columns = self.renamed.all().iter();
+        let renamed: Vec<_> =
+            columns.map(|it| (it.position, Vec::from_iter(it.renamed()))).collect();
+        digest(&serde_json::json!(renamed).to_string())
     }
 
     /// Returns the qualified and quoted name.
@@ -176,8 +206,9 @@ impl<'a> Shape<'a> {
         line.start().bytes(&key.0.0).plain(stored.links.version);
         line.plain(at.height).plain(at.position).plain(row.hash);
         for (position, column) in self.definition.visible() {
-            let datum = to_datum(self.definition.value(values, position), column)?;
-            line.datum(&datum, sql_type(column).0)?;
+            let value = self.definition.value(values, position);
+            let (ty, _) = self.renamed.sql_type(position, column);
+            line.datum(&self.renamed.to_datum(value, position, column)?, ty)?;
         }
         Ok(Some(line.as_str()))
     }

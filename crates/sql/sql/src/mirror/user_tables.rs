@@ -9,10 +9,11 @@
 
 use super::builtin::move_grant;
 use super::copy::Line;
-use super::database::{Database, quote};
+use super::database::{Database, quote, unsigned};
 use super::error::{MirrorError, Result};
-use super::records::{self, Changes, RowVersion};
+use super::records::{self, Changes, RowVersion, relations};
 use super::shape::{PROOF_COLUMNS, Shape};
+use crate::enums;
 use kanjo_auth::policy::has_rights;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{RIGHT_SELECT, RelationRecord};
@@ -21,6 +22,8 @@ use kanjo_types::{RelationId, codec};
 use std::collections::{BTreeMap, BTreeSet};
 
 const REJECTED_ROWS: &str = "kanjo_mirror.rejected_rows";
+/// The key of the advisory lock that a change to a table's definition holds.
+const DDL_LOCK: &str = "1801547370, 2";
 /// The classes of SQLSTATEs for a value and a size that PostgreSQL does not support.
 const ROW_ERRORS: &[&str] = &["22", "54"];
 /// The same, and those for a definition.
@@ -33,11 +36,12 @@ struct Registration {
     record: RelationRecord,
     is_rejected: bool,
     reader: Option<String>,
+    labels_digest: String,
 }
 
 impl Registration {
     fn load(database: &Database, relation: RelationId) -> Result<Option<Self>> {
-        let query = "SELECT record, problem IS NOT NULL AS is_rejected, reader
+        let query = "SELECT record, problem IS NOT NULL AS is_rejected, reader, labels_digest
             FROM kanjo_mirror.user_tables WHERE relation = $1";
         let Some(row) = database.query(query, &[&i64::from(relation.0)])?.pop() else {
             return Ok(None);
@@ -46,7 +50,8 @@ impl Registration {
             return Err(MirrorError::Damaged("the record of a table"));
         };
         let (is_rejected, reader) = (row.try_get("is_rejected")?, row.try_get("reader")?);
-        Ok(Some(Self { record: *record, is_rejected, reader }))
+        let labels_digest = row.try_get("labels_digest")?;
+        Ok(Some(Self { record: *record, is_rejected, reader, labels_digest }))
     }
 
     /// Returns the shape of the table that exists in the database.
@@ -61,14 +66,12 @@ fn random_name(prefix: &str) -> Result<String> {
     Ok(format!("{prefix}{number:016x}"))
 }
 
-/// Iterates over the relations among some records.
-pub(super) fn relations<'a>(
-    records: impl Iterator<Item = &'a Record>,
-) -> impl Iterator<Item = &'a RelationRecord> {
-    records.filter_map(|record| match record {
-        Record::Relation(relation) => Some(relation.as_ref()),
-        _ => None,
-    })
+/// Runs `read` while no existing user table is redefined. A snapshot does not suffice, because
+/// PostgreSQL shows it a table's newest definition, and no rows if that has rewritten them.
+pub(super) fn without_ddl<T>(database: &Database, read: impl FnOnce() -> Result<T>) -> Result<T> {
+    database.run(&format!("SELECT pg_advisory_lock_shared({DDL_LOCK})"))?;
+    let result = read()?;
+    database.run(&format!("SELECT pg_advisory_unlock_shared({DDL_LOCK})")).map(|()| result)
 }
 
 /// The writer of the user tables.
@@ -82,17 +85,41 @@ pub(super) struct UserTables<'a> {
 impl UserTables<'_> {
     /// Applies changes whose records are already stored.
     pub(super) fn apply(self, changes: &Changes<'_>) -> Result<()> {
-        let filled = self.define(relations(changes.records(Table::Relations)))?;
+        let changed = || relations(changes.records(Table::Relations));
+        let mut filled = self.define(changed())?;
+        filled.extend(self.follow_types(changed().map(|record| record.number))?);
         let Some(rows) = changes.written.get(&Table::Rows) else { return Ok(()) };
         let written: BTreeSet<RelationId> = rows.keys().copied().map(relation_of_key).collect();
         for relation in written.difference(&filled) {
             let registration = Registration::load(self.database, *relation)?;
-            if let Some(shape) = registration.as_ref().and_then(Registration::shape) {
+            if let Some(registration) = registration.filter(|it| !it.is_rejected)
+                && let Some(shape) = Shape::load(self.database, &registration.record)?
+            {
                 let (from, to) = relation_bounds(*relation);
                 self.replace(&shape, rows.range(from..=to))?;
             }
         }
         Ok(())
+    }
+
+    /// Gives tables the labels of the enum types among `changed`. The ledger does not rewrite those
+    /// of other owners. Returns the tables that were filled.
+    fn follow_types(self, changed: impl Iterator<Item = RelationId>) -> Result<Vec<RelationId>> {
+        let (changed, mut filled) = (Vec::from_iter(changed.map(|it| i64::from(it.0))), Vec::new());
+        if changed.is_empty() {
+            return Ok(filled);
+        }
+        let query = "SELECT relation FROM kanjo_mirror.user_tables WHERE enum_types && $1";
+        for row in self.database.query(query, &[&changed])? {
+            if let Ok(number) = u32::try_from(unsigned(&row, "relation")?)
+                && let Some(old) = Registration::load(self.database, RelationId(number))?
+                && let Some(new) = Shape::load(self.database, &old.record)?
+                && new.labels_digest() != old.labels_digest
+            {
+                filled.extend(self.define([&old.record].into_iter())?);
+            }
+        }
+        Ok(filled)
     }
 
     fn reader_of(&self, record: &RelationRecord) -> Option<&str> {
@@ -117,6 +144,9 @@ impl UserTables<'_> {
         let mut steps = Vec::new();
         for record in records {
             let old = Registration::load(self.database, record.number)?;
+            if old.is_some() {
+                self.database.run(&format!("SELECT pg_advisory_xact_lock({DDL_LOCK})"))?;
+            }
             let name = match (old.as_ref().and_then(Registration::shape), Shape::of(record)) {
                 (Some(old), Some(new)) if old.table() == new.table() => Some(old.table()),
                 (Some(old), Some(_)) => {
@@ -134,7 +164,7 @@ impl UserTables<'_> {
             let relation = i64::from(record.number.0);
             let delete = "DELETE FROM kanjo_mirror.user_tables WHERE relation = $1";
             self.database.execute(delete, &[&relation])?;
-            if let Some(new) = Shape::of(record)
+            if let Some(new) = Shape::load(self.database, record)?
                 && self.define_table(old.as_ref().zip(name.as_deref()), &new)?
             {
                 filled.insert(record.number);
@@ -154,10 +184,12 @@ impl UserTables<'_> {
     fn define_table(self, old: Option<(&Registration, &str)>, new: &Shape<'_>) -> Result<bool> {
         let (database, record, reader) = (self.database, new.record, self.reader_of(new.record));
         let (mut is_altered, mut is_filled, mut problem, mut granted) = (false, true, None, None);
+        let labels = new.labels_digest();
         if let Some((registration, name)) = old
             && let Some(old) = registration.shape()
         {
-            let alter = || self.alter(name, &old, new).map(|filled| is_filled = filled);
+            let has_new_labels = registration.labels_digest != labels;
+            let alter = || self.alter(name, (&old, new), has_new_labels).map(|it| is_filled = it);
             is_altered = database.attempt(TABLE_ERRORS, alter)?.is_none();
             match is_altered {
                 true => granted = registration.reader.as_deref(),
@@ -180,10 +212,14 @@ impl UserTables<'_> {
                 move_grant(database, &new.table(), (granted, reader))?;
             }
         }
-        let insert = "INSERT INTO kanjo_mirror.user_tables VALUES ($1, $2, $3, $4, $5, $6)";
+        let insert = "INSERT INTO kanjo_mirror.user_tables VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
         let bytes = codec::to_bytes(&Record::Relation(Box::new(record.clone())));
         let (number, name) = (i64::from(record.number.0), problem.is_none().then(|| new.table()));
-        database.execute(insert, &[&number, &ledger_name, &name, &problem, &reader, &bytes])?;
+        let types = Vec::from_iter(enums::types_of(new.definition).map(|it| i64::from(it.0)));
+        database.execute(
+            insert,
+            &[&number, &ledger_name, &name, &problem, &reader, &types, &labels, &bytes],
+        )?;
         Ok(is_filled)
     }
 
@@ -236,7 +272,12 @@ impl UserTables<'_> {
     }
 
     /// Changes the table `name` from one shape to another. Returns whether it was filled again.
-    fn alter(self, name: &str, old: &Shape<'_>, new: &Shape<'_>) -> Result<bool> {
+    fn alter(
+        self,
+        name: &str,
+        (old, new): (&Shape<'_>, &Shape<'_>),
+        has_new_labels: bool,
+    ) -> Result<bool> {
         let (database, table) = (self.database, new.table());
         if name != table {
             self.prepare_name(new)?;
@@ -250,6 +291,7 @@ impl UserTables<'_> {
         }
         let missing_indexes = self.drop_indexes(new)?;
         let (statements, mut needs_fill) = column_changes(old, new, &random_name("kanjo_")?);
+        needs_fill |= has_new_labels;
         let rejected = format!("FROM {REJECTED_ROWS} WHERE {}", records::between(keys_of(new)));
         if !statements.is_empty() {
             needs_fill |=

@@ -8,14 +8,16 @@ use super::database::Database;
 use super::error::{MirrorError, Result};
 use super::ledger::{BackwardReader, DecodedBlock, Ledger, OldBlocks, RESPONSES_MAX, follow_chain};
 use super::log_rows::LogRows;
-use super::records::{self, Changes, KEPT};
-use super::user_tables::{UserTables, relations};
+use super::records::{self, Changes, KEPT, relations};
+use super::user_tables::UserTables;
 use super::{Endpoints, Options, Shared, builtin, revisions, snapshot, spawn};
 use crate::follower::FollowError;
 use kanjo_api::feed::BATCH_BLOCKS_MAX;
 use kanjo_client::now_ms;
 use kanjo_types::Hash;
-use kanjo_types::record::Table;
+use kanjo_types::record::{Record, Table};
+use kanjo_types::row::relation_of_key;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
@@ -27,11 +29,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after a failed request for older blocks, which new blocks do not wait for.
 const BACKFILL_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Maximum number of relations that a commit of several blocks changes. Each takes up to 13 locks,
+/// of which PostgreSQL has about 6,400 by default.
+const COMMIT_RELATIONS_MAX: usize = 256;
 
-/// New blocks, if there are any, and the mirror's position after them.
+/// New blocks, if there are any, and the mirror's lag after them.
 struct Advance {
     blocks: Vec<DecodedBlock>,
-    header_hash: Hash,
     ledger_height: u64,
     as_of_ms: Option<u64>,
 }
@@ -79,7 +83,7 @@ fn new_blocks(ledger: Ledger, cursor: &Cursor) -> Result<Receiver<Result<Advance
                 (blocks.last().map(|it| it.header.time_ms.min(asked_ms)), Instant::now());
         }
         let blocks = DecodedBlock::decode(blocks)?;
-        Ok(Advance { blocks, header_hash, ledger_height: tip.height, as_of_ms })
+        Ok(Advance { blocks, ledger_height: tip.height, as_of_ms })
     })
 }
 
@@ -93,6 +97,20 @@ fn older_blocks(ledger: Ledger, cursor: &Cursor, floor: u64) -> Result<Receiver<
         })?;
         blocks.map(|blocks| Ok((DecodedBlock::decode(blocks)?, reader.hash))).transpose()
     })
+}
+
+/// Splits off the blocks of the next commit: at least one, if there is one.
+fn next_commit(blocks: &[DecodedBlock]) -> (&[DecodedBlock], &[DecodedBlock]) {
+    let mut changed = BTreeSet::new();
+    let end = blocks.iter().position(|block| {
+        changed.extend(block.rows().filter_map(|(row, _)| match &row.record {
+            Record::Relation(relation) => Some(relation.number),
+            Record::Row(_) => row.record.table_and_key().map(|(_, key)| relation_of_key(key)),
+            _ => None,
+        }));
+        changed.len() > COMMIT_RELATIONS_MAX
+    });
+    blocks.split_at(end.map_or(blocks.len(), |end| end.max(1)))
 }
 
 struct Writer<'a> {
@@ -213,13 +231,31 @@ impl Writer<'_> {
     }
 
     fn advance(&mut self, advance: &Advance) -> Result<()> {
+        let mut pending = advance.blocks.as_slice();
+        loop {
+            let (blocks, later) = next_commit(pending);
+            if later.is_empty() {
+                return self.apply(blocks, advance.ledger_height, advance.as_of_ms);
+            }
+            self.apply(blocks, advance.ledger_height, None)?;
+            pending = later;
+        }
+    }
+
+    fn apply(
+        &mut self,
+        blocks: &[DecodedBlock],
+        ledger_height: u64,
+        as_of_ms: Option<u64>,
+    ) -> Result<()> {
         let Self { database, history, user_tables, cursor, .. } = self;
-        let (blocks, changes) = (advance.blocks.as_slice(), Changes::of(&advance.blocks));
+        let changes = Changes::of(blocks);
         cursor.commit(database, |cursor| {
-            (cursor.height, cursor.header_hash) =
-                (cursor.height + blocks.len() as u64, advance.header_hash);
-            (cursor.ledger_height, cursor.problem) = (advance.ledger_height, None);
-            cursor.as_of_ms = cursor.as_of_ms.max(advance.as_of_ms);
+            if let Some(last) = blocks.last() {
+                (cursor.height, cursor.header_hash) = (last.height(), last.block.header.hash());
+            }
+            (cursor.ledger_height, cursor.problem) = (ledger_height, None);
+            cursor.as_of_ms = cursor.as_of_ms.max(as_of_ms);
             changes.store(database, |table| KEPT.contains(&table))?;
             for table in builtin::state_tables() {
                 if let Some(versions) = changes.written.get(&table.table) {

@@ -1,11 +1,12 @@
 //! The mirror against a real node and a real PostgreSQL: user tables, snapshots, pruned and
 //! restored ledgers, grants, and the check. `journal/mirrored.rs` compares the tables of money.
 
-use crate::common::mirror::{Target, connect, failure, newest_postgres, run, wait};
+use crate::common::mirror::{Target, blocking, connect, failure, newest_postgres, run, wait};
 use crate::common::node::{Node, VOTE_SECRET, key, replica_auth};
 use crate::common::text::{code, lines, one};
 use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, TransactionBuilder};
+use kanjo_proof::{Fact, ProofFile};
 use kanjo_sql::FollowError;
 use kanjo_sql::mirror::{DatabaseAddress, DifferenceKind, MirrorError, Options, Partitioning};
 use kanjo_testing::postgres::Postgres;
@@ -118,6 +119,85 @@ async fn user_tables_follow_ddl_step_by_step_in_one_batch_and_from_a_snapshot() 
 #[ignore = "slow: cargo xtask e2e sql"]
 async fn the_newest_postgresql_follows_ddl() {
     follows_ddl(newest_postgres()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn enum_columns_have_the_current_labels_also_in_a_table_of_another_owner() {
+    let (node, postgres) = (Node::start(), Postgres::start());
+    let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
+    let table = |name: &str| {
+        format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY, one status, many status[]);
+             INSERT INTO {name} VALUES (1, 'open', '{{paid,NULL,open}}'); GRANT SELECT ON {name} TO PUBLIC"
+        )
+    };
+    run(&alice, &format!("CREATE TYPE status AS ENUM ('open', 'paid'); {}", table("own"))).await;
+    run(&bob, &table("other")).await;
+    let assert_rows = async |target: &Target| {
+        target.wait(&node);
+        for name in ["own", "other"] {
+            let rows = |schema| format!("SELECT id, one, many FROM {schema}.{name} ORDER BY 1");
+            let expected = lines(&alice, &rows("public")).await;
+            assert_eq!(lines(&target.sql, &rows("ledger_public")).await, expected, "{name}");
+        }
+    };
+    let live = Target::new(&postgres, "live", &node).await;
+    let mirror = live.start();
+    assert_rows(&live).await;
+    let swap = "ALTER TYPE status RENAME VALUE 'open' TO 'a,b'; ALTER TYPE status RENAME VALUE 'paid' TO 'open'";
+    run(&alice, swap).await;
+    assert_rows(&live).await;
+    run(&bob, "INSERT INTO other VALUES (2, 'open', '{}')").await;
+    assert_rows(&live).await;
+    assert_eq!(
+        lines(&live.sql, "SELECT one, many FROM ledger_public.other ORDER BY id").await,
+        [r#"a,b|{open,NULL,"a,b"}"#, "open|{}"]
+    );
+    assert_eq!(live.check(&node).differences, []);
+    let loaded = Target::new(&postgres, "loaded", &node).await;
+    let second = loaded.start();
+    assert_rows(&loaded).await;
+    second.stop().unwrap();
+    for (client, change) in [
+        (&bob, "ALTER TABLE other OWNER TO CURRENT_USER"),
+        (
+            &alice,
+            "ALTER TYPE status RENAME VALUE 'open' TO 'new'; ALTER TYPE status ADD VALUE 'open'",
+        ),
+        (
+            &alice,
+            "ALTER TABLE own ALTER one TYPE text, ALTER many TYPE text; DROP TYPE status CASCADE",
+        ),
+    ] {
+        run(client, change).await;
+        assert_rows(&live).await;
+    }
+    mirror.stop().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_of_many_tables_is_split_into_commits_that_postgresql_has_the_locks_for() {
+    let (node, postgres) = (Node::start(), Postgres::start());
+    let target = Target::new(&postgres, "target", &node).await;
+    let mirror = target.start();
+    target.wait(&node);
+    mirror.stop().unwrap();
+    let create = |number: u32| {
+        let columns = vec![Column::new("id", ColumnType::Integer)];
+        let kind =
+            RelationKind::Table(Definition { columns, key: vec![0], ..Definition::default() });
+        let (schema, name) = ("public".into(), format!("t{number}"));
+        let change = Box::new(RelationChange::Create { schema, name, kind });
+        Operation::Define { relation: None, expected: Hash::ZERO, change }
+    };
+    for numbers in [0..100, 100..200, 200..260] {
+        submit(&node, numbers.map(create).collect());
+    }
+    let mirror = target.start();
+    target.wait(&node);
+    let commits = "SELECT count(*) FROM kanjo_mirror.user_tables GROUP BY xmin::text ORDER BY 1";
+    assert_eq!(lines(&target.sql, commits).await, ["60", "200"]);
+    mirror.stop().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -362,6 +442,66 @@ async fn the_check_finds_changed_missing_and_extra_rows_but_not_lag() {
         ("kanjo.wallet_states", Changed, "reserved"),
     ];
     assert_eq!(found, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_is_misled_neither_by_concurrent_ddl_nor_by_the_owner_of_the_database() {
+    use DifferenceKind::{Extra, Missing};
+    let (node, postgres) = (Node::start(), Postgres::start());
+    let (alice, target) =
+        (node.connect("alice").await, Target::new(&postgres, "target", &node).await);
+    run(&alice, "CREATE TABLE gone AS SELECT 1 AS n").await;
+    let mirror = target.start();
+    target.wait(&node);
+    // The table is dropped between the proof of its rows and their comparison.
+    let runtime = tokio::runtime::Handle::current();
+    let drop_table = || {
+        runtime.block_on(run(&alice, "DROP TABLE gone"));
+        let query = "SELECT to_regclass('ledger_public.gone') IS NULL OR EXISTS (SELECT FROM pg_locks WHERE NOT granted)";
+        wait("the mirror gets to the drop", || {
+            (runtime.block_on(one(&target.sql, query)) == "t").then_some(()).ok_or_else(String::new)
+        });
+    };
+    let dropped = std::sync::Once::new();
+    let report = blocking(|| {
+        let verify = |file: ProofFile| -> Result<_, MirrorError> {
+            let statement = file.check(node.genesis())?;
+            if matches!(&statement.fact, Fact::Ranges { ranges } if ranges[0].table == Table::Rows)
+            {
+                dropped.call_once(drop_table);
+            }
+            Ok(statement)
+        };
+        kanjo_sql::mirror::check(&target.endpoints, &verify, 0)
+    });
+    assert_eq!((report.unwrap().differences, dropped.is_completed()), (Vec::new(), true));
+
+    // More rows than one range has.
+    run(&alice, "CREATE TABLE t AS SELECT generate_series(1, 1030) AS n").await;
+    submit(&node, payments(&node, 1));
+    target.wait(&node);
+    mirror.stop().unwrap();
+    let tampering = "DELETE FROM kanjo.journal WHERE height = 0; DELETE FROM kanjo.blocks WHERE height = 0;
+        DELETE FROM kanjo.payment_statuses WHERE height = 0; UPDATE kanjo_mirror.cursor SET history_from = 1;
+        CREATE TABLE ledger_public.invented (n int);
+        ALTER TABLE ledger_public.t ALTER kanjo_key DROP NOT NULL;
+        INSERT INTO ledger_public.t VALUES (0, NULL, 1, 1, 0, '');
+        ALTER TABLE kanjo.payment_statuses ALTER height DROP NOT NULL;
+        CREATE TABLE payment AS TABLE kanjo.payment_statuses LIMIT 1; UPDATE payment SET height = NULL;
+        INSERT INTO kanjo.payment_statuses TABLE payment;
+        CREATE TABLE balance AS TABLE kanjo.balances LIMIT 1; UPDATE balance SET kanjo_key = 'x';
+        ALTER VIEW kanjo.balances RENAME TO genuine;
+        CREATE VIEW kanjo.balances AS TABLE kanjo.genuine UNION ALL TABLE balance";
+    run(&target.sql, tampering).await;
+    let differences = target.check(&node).differences;
+    let expected = [
+        (r#""ledger_public"."invented""#, Extra),
+        (r#""ledger_public"."t""#, Extra),
+        ("kanjo.balances", Extra),
+        ("kanjo.blocks", Missing),
+        ("kanjo.payment_statuses", Extra),
+    ];
+    assert_eq!(Vec::from_iter(differences.iter().map(|it| (it.table.as_str(), it.kind))), expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]

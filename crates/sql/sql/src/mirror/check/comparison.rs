@@ -34,7 +34,7 @@ pub struct Difference {
     pub table: String,
     /// How it differs.
     pub kind: DifferenceKind,
-    /// The row's `kanjo_key`, or else the columns that identify it.
+    /// The row's `kanjo_key`, or else the columns that identify it. Empty if many rows are meant.
     pub key: String,
     /// The changed columns.
     pub columns: Vec<String>,
@@ -85,7 +85,7 @@ impl Comparison {
         if !self.is_full() {
             // The text comes from the database, and goes to a terminal.
             let clean = |text: &str| text.replace(char::is_control, " ");
-            let (table, key, row) = (table.to_owned(), clean(key), clean(row));
+            let (table, key, row) = (clean(table), clean(key), clean(row));
             let entry = self.differences.entry((table.clone(), key.clone()));
             entry.or_insert(Difference { table, kind, key, columns, row });
         }

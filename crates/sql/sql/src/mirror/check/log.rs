@@ -7,6 +7,7 @@
 
 use super::comparison::{Comparison, DifferenceKind};
 use super::{Checker, among, check_content, mirrored_tables, source_of};
+use crate::mirror::builtin;
 use crate::mirror::copy::Sink;
 use crate::mirror::cursor::Cursor;
 use crate::mirror::database::{Database, bigint};
@@ -25,17 +26,22 @@ pub(super) const LOGGED_TABLES: [Table; 3] = [Table::Users, Table::Wallets, Tabl
 /// Number of rows that one query asks for.
 const ROWS_PER_QUERY: usize = 4_096;
 
-/// Does what needs the snapshot in which `cursor` was read: looks for history outside its range,
-/// and opens the list of all rows' locations.
+/// Does what needs the snapshot in which `cursor` was read: looks for rows that no later step
+/// would select, and opens the list of all rows' locations.
 pub(super) fn start(
     database: &Database,
     cursor: &Cursor,
     comparison: &mut Comparison,
 ) -> Result<()> {
-    let outside =
-        format!("height < {} OR height > {}", bigint(cursor.history_from), bigint(cursor.height));
+    let (from, to) = (bigint(cursor.history_from), bigint(cursor.height));
+    let outside = format!("height < {from} OR height > {to} OR height IS NULL");
     for table in LogTable::ALL {
         comparison.compare(database, &table.layout(), &outside, |_| Ok(()))?;
+    }
+    if let Some(view) = builtin::state_table("balances") {
+        let invented =
+            "NOT EXISTS (SELECT FROM kanjo.wallet_states s WHERE s.kanjo_key = balances.kanjo_key)";
+        comparison.compare(database, &builtin::layout(view), invented, |_| Ok(()))?;
     }
     let select = |table: Table| {
         let (source, kind) = (source_of(table), table as u8);
@@ -127,6 +133,14 @@ pub(super) fn check(
         })?;
         let from = if reader.end == 0 { i64::MIN } else { bigint(reader.end) };
         locations.check(database, (&blocks, from), comparison)?;
+    }
+    // The cursor is not trusted either: whoever deletes old rows can move it too.
+    if reader.end < cursor.history_from {
+        let (from, to) = (reader.end, cursor.history_from);
+        let text = format!(
+            "the history from block {from} until {to}; wait for the backfill, or use --history-from {to}"
+        );
+        comparison.report(("kanjo.blocks", ""), DifferenceKind::Missing, Vec::new(), &text);
     }
     Ok(reader.end)
 }

@@ -9,17 +9,18 @@ use super::{Checker, among, check_content, mirrored_tables, source_of};
 use crate::follower::FollowError;
 use crate::mirror::copy::Line;
 use crate::mirror::cursor::Cursor;
+use crate::mirror::database::{Database, quote};
 use crate::mirror::error::{MirrorError, Result};
 use crate::mirror::ledger::follow_chain;
-use crate::mirror::records::{self, ALL_KEYS, RowVersion, Versions};
+use crate::mirror::records::{self, ALL_KEYS, RowVersion, Versions, relations};
 use crate::mirror::shape::Shape;
-use crate::mirror::user_tables::relations;
+use crate::mirror::user_tables::without_ddl;
 use kanjo_client::ClientError;
 use kanjo_proof::{Fact, Statement};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::row::relation_bounds;
 use kanjo_types::{Hash, RelationId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of the mirror's rows in one range, unless the proof would be too large.
 const RANGE_ROWS: usize = 1_024;
@@ -94,16 +95,30 @@ pub(super) fn check(
         check.table(table, None)?;
     }
     // The records of the relations have been checked, so none is missing here.
-    let mut user_tables = Vec::new();
-    records::scan(checker.database, (Table::Relations, ALL_KEYS), None, |page| {
-        let records = relations(page.values().map(|it| &it.row.record));
-        user_tables.extend(records.filter_map(Shape::of).map(|shape| shape.record.number));
-        Ok(())
-    })?;
-    for relation in user_tables {
+    for relation in checker.database.snapshot(|| user_tables(checker.database, check.comparison))? {
         check.table(Table::Rows, Some(relation))?;
     }
     Ok(check.skipped_rows)
+}
+
+/// Returns the ledger's user tables, and reports any other table in their schemas.
+fn user_tables(database: &Database, comparison: &mut Comparison) -> Result<Vec<RelationId>> {
+    let mut tables = BTreeMap::new();
+    records::scan(database, (Table::Relations, ALL_KEYS), None, |page| {
+        let records = relations(page.values().map(|it| &it.row.record));
+        tables.extend(records.filter_map(Shape::of).map(|it| (it.table(), it.record.number)));
+        Ok(())
+    })?;
+    let query = "SELECT nspname, relname FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
+        WHERE relkind IN ('r', 'p') AND nspname ~ '^ledger(_|[0-9a-f]{32}$)'";
+    for row in database.query(query, &[])? {
+        let table =
+            format!("{}.{}", quote(row.try_get("nspname")?), quote(row.try_get("relname")?));
+        if !tables.contains_key(&table) {
+            comparison.report((&table, ""), DifferenceKind::Extra, Vec::new(), "the whole table");
+        }
+    }
+    Ok(tables.into_values().collect())
 }
 
 impl RangeCheck<'_> {
@@ -114,13 +129,16 @@ impl RangeCheck<'_> {
         let mut rows = if LOGGED_TABLES.contains(&table) { LOGGED_RANGE_ROWS } else { RANGE_ROWS };
         let (database, mut from) = (self.checker.database, first);
         while from <= last && !self.comparison.is_full() {
-            database.snapshot(|| {
+            let step = || {
                 self.start_at(&Cursor::loaded(database)?)?;
                 let to = self.range_end(table, (from, last), rows)?;
                 // The first and the last range also cover keys that no row can have.
                 let lower = (from != first)
                     .then(|| format!("kanjo_key > '\\x{}'", adjacent(from, false).0));
-                let upper = (to != last).then(|| format!("kanjo_key <= '\\x{}'", to.0));
+                let upper = (to != last).then(|| {
+                    let or_null = if from == first { " OR kanjo_key IS NULL" } else { "" };
+                    format!("(kanjo_key <= '\\x{}'{or_null})", to.0)
+                });
                 let bounds = ["true".to_owned()].into_iter().chain(lower).chain(upper);
                 let bounds = bounds.collect::<Vec<_>>().join(" AND ");
                 match self.checker.ledger.prove(&[(table, from, to)]) {
@@ -145,7 +163,11 @@ impl RangeCheck<'_> {
                 }
                 from = adjacent(to, true);
                 Ok(())
-            })?;
+            };
+            match relation {
+                Some(_) => without_ddl(database, || database.snapshot(step))?,
+                None => database.snapshot(step)?,
+            }
         }
         Ok(())
     }
@@ -225,7 +247,7 @@ impl RangeCheck<'_> {
         }
         let changed = self.later.keys.range((table, from)..=(table, to)).map(|(_, key)| key);
         self.skipped_rows += changed.clone().count() as u64;
-        let condition = format!("{bounds} AND NOT {}", among(changed));
+        let condition = format!("{bounds} AND ({}) IS NOT TRUE", among(changed));
         // A proof has no locations. Those of the mirror were checked against the blocks.
         let locations = checker.locations(table, &records::between((from, to)))?;
         let version = |record: Record| {
@@ -241,7 +263,8 @@ impl RangeCheck<'_> {
         checker.compare_state((table, &versions), &own, self.comparison)?;
         let record =
             records::get(checker.database, Table::Relations, &[RowKey::relation(relation)])?;
-        match relations(record.iter()).find_map(Shape::of) {
+        let shape = relations(record.iter()).next().map(|it| Shape::load(checker.database, it));
+        match shape.transpose()?.flatten() {
             Some(shape) => self.compare_user_table(&shape, &versions, &condition),
             None => Ok(()),
         }

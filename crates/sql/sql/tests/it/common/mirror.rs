@@ -45,7 +45,7 @@ pub async fn run(client: &Client, sql: &str) {
 }
 
 /// Runs code that has an async runtime of its own.
-fn blocking<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+pub fn blocking<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| scope.spawn(work).join().unwrap())
 }
 
