@@ -70,6 +70,9 @@ fn prove(function: ProofFunction, call: &Call<'_>) -> Result<Datum, SqlError> {
             .hint("kanjo.prove_range proves many rows at once"));
     }
     let request = request::of(scope, function, call)?;
+    if let Some(reads) = &scope.reads {
+        reads.lock().ledger.add_unchecked(function.name());
+    }
     let client = scope.storage.client.clone().ok_or_else(|| {
         SqlError::new(code::UNAVAILABLE, "this SQL service has no node to request proofs from")
     })?;

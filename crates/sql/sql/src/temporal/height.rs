@@ -31,7 +31,14 @@ pub(crate) fn resolve_height(scope: &Scope, point: &Datum, env: &dyn Environment
             )),
             Err(_) => Err(invalid_point(&number.to_string())),
         },
-        Datum::Timestamp(time) => height_at_time(scope, time.unix_micros(), env),
+        Datum::Timestamp(time) => {
+            if let Some(reads) = &scope.reads
+                && time.unix_micros() >= env.transaction_time().unix_micros()
+            {
+                reads.lock().ledger.add_unchecked("a read as of now() or a later time");
+            }
+            height_at_time(scope, time.unix_micros(), env)
+        }
         _ => Err(invalid_point("the value")),
     }
 }

@@ -182,7 +182,11 @@ async fn every_read_of_the_ledger_is_a_condition_or_refuses_the_commit() {
         (format!("transactions WHERE id = '{known}'"), to(bob), "00000"),
         (format!("payment_statuses WHERE transaction_id = '{known}'"), to(bob), "00000"),
         ("transfers WHERE height <= 1".to_owned(), to(bob), "00000"),
-        ("transfers FOR SYSTEM_TIME AS OF now()".to_owned(), to(bob), "00000"),
+        ("transfers FOR SYSTEM_TIME AS OF 1".to_owned(), to(bob), "00000"),
+        ("balances FOR SYSTEM_TIME AS OF now() - interval '1 ms'".to_owned(), to(bob), "00000"),
+        ("balances FOR SYSTEM_TIME AS OF now()".to_owned(), to(bob), "0A000"),
+        ("mine FOR SYSTEM_TIME AS OF '2999-01-01'".to_owned(), to(bob), "0A000"),
+        (format!("kanjo.prove_row('wallet_states', '{bob}', 1)"), to(bob), "0A000"),
     ] {
         let start = format!(
             "BEGIN; SAVEPOINT s; SELECT count(*) FROM {read}; ROLLBACK TO s; {}",
@@ -193,6 +197,9 @@ async fn every_read_of_the_ledger_is_a_condition_or_refuses_the_commit() {
         assert_eq!(outcome(&client, "COMMIT").await, expected, "{read}");
     }
     assert_eq!(outcome(&client, "BEGIN; SELECT count(*) FROM transfers; COMMIT").await, "00000");
+    let report =
+        "CREATE TABLE report AS SELECT count(*) FROM transfers FOR SYSTEM_TIME AS OF now()";
+    assert_eq!(outcome(&client, report).await, "00000");
 
     // The ledger examines only so many rows for one condition.
     let scan =

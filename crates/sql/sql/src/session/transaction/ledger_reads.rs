@@ -4,6 +4,7 @@
 //! Every read is covered by a condition, or makes the commit of a writing transaction fail. So the
 //! plan of a query can decide whether the commit is refused, but never whether it is serializable.
 
+use super::WriteSet;
 use crate::error::{Result, SqlError, SqlResultExt as _};
 use crate::providers::keys::{self, Range};
 use kanjo_mvcc::Snapshot;
@@ -26,6 +27,8 @@ pub(crate) struct LedgerReads {
     free_payments: BTreeMap<(WalletId, TokenId), Amount>,
     /// The error for the first read that no condition can state.
     refusal: Option<SqlError>,
+    /// The first read that shows the present without being a condition.
+    unchecked: Option<&'static str>,
 }
 
 /// Returns the error for a read of the table `name` that no condition can state.
@@ -34,7 +37,8 @@ fn refusal(name: &str, why: &str) -> SqlError {
     let hint = format!(
         "Select rows by their key, as in balances WHERE wallet = … or journal WHERE wallet = …. To \
          pay only once, use kanjo.pay(…, idempotency_key => …). If later changes do not matter, \
-         read a past state: {name} FOR SYSTEM_TIME AS OF now()."
+         read a past state: {name} FOR SYSTEM_TIME AS OF now(), or as of a block height if the \
+         transaction pays."
     );
     let detail = format!("The ledger cannot check at commit that the result still holds: {why}.");
     SqlError::not_supported(message).detail(detail).hint(hint)
@@ -78,6 +82,12 @@ impl LedgerReads {
         self.refuse(name, "any later block can add rows to it");
     }
 
+    /// Records a read that is exempt from conditions although it shows the present. It would look
+    /// like a guard for a payment, and not be one.
+    pub(crate) fn add_unchecked(&mut self, what: &'static str) {
+        self.unchecked.get_or_insert(what);
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.count == 0 && self.refusal.is_none()
     }
@@ -98,9 +108,21 @@ impl LedgerReads {
 
     /// Returns the conditions under which all reads still have the results that they had in
     /// `snapshot`. Fails with 0A000 if there are no such conditions.
-    pub(super) fn conditions(&self, snapshot: &Snapshot) -> Result<Vec<Condition>> {
+    pub(super) fn conditions(
+        &self,
+        snapshot: &Snapshot,
+        writes: &WriteSet,
+    ) -> Result<Vec<Condition>> {
         if let Some(refusal) = &self.refusal {
             return Err(refusal.clone());
+        } else if let Some(what) = self.unchecked.filter(|_| writes.payments() > 0) {
+            let message = format!("a transaction that pays cannot depend on {what}");
+            return Err(SqlError::not_supported(message)
+                .detail("It is not checked at commit, so a concurrent payment would go unnoticed.")
+                .hint(
+                    "Read the table itself, as in balances WHERE wallet = …. If later changes do \
+                     not matter, read it FOR SYSTEM_TIME AS OF a block height or an earlier time.",
+                ));
         }
         let (mut conditions, height) = (Vec::new(), snapshot.height());
         for (&table, (name, ranges)) in &self.ranges {

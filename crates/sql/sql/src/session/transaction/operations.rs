@@ -76,7 +76,7 @@ impl<'a> Changes<'a> {
             };
             changes.conditions.push((Some(number), condition));
         }
-        for condition in reads.ledger.conditions(snapshot)? {
+        for condition in reads.ledger.conditions(snapshot, writes)? {
             changes.conditions.push((None, Operation::Require { condition }));
         }
         Ok(changes)

@@ -83,8 +83,8 @@ impl Session {
             let (snapshot, is_doomed) = (self.snapshot()?, self.transaction.lock().is_doomed());
             if let Some(result) = conflict.or(is_doomed.then_some(ResultCode::RowChanged)) {
                 // A retry cannot help a transaction whose reads no condition can state.
-                self.transaction.lock().reads.lock().ledger.conditions(&snapshot)?;
                 let writes = Arc::clone(&self.transaction.lock().writes);
+                self.transaction.lock().reads.lock().ledger.conditions(&snapshot, &writes)?;
                 return Err(commit::foreseen(result, &snapshot, user, &writes));
             }
             let conditions = self.conditions();
