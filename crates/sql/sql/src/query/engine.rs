@@ -48,7 +48,7 @@ pub(crate) struct Engine {
     pub start: Timestamp,
     pub sessions: SessionRegistry,
     pub locks: LockManager,
-    pub commits: crate::session::transaction::CommitsInFlight,
+    pub commits: crate::session::transaction::LocalCommits,
 }
 
 impl Engine {
@@ -73,7 +73,7 @@ impl Engine {
             start: crate::session::now(),
             sessions: SessionRegistry::default(),
             locks: LockManager::default(),
-            commits: crate::session::transaction::CommitsInFlight::default(),
+            commits: crate::session::transaction::LocalCommits::default(),
             store,
             client,
             chain,

@@ -83,7 +83,9 @@ impl Backend {
         } else if self.savepoints.is_empty() && has_writes {
             return serialization_failure(ResultCode::RowChanged);
         }
-        transaction.isolation.relies_on_locks |= error.code == "23505";
+        if error.code == "23505" {
+            transaction.isolation.waive_checks();
+        }
         error
     }
 

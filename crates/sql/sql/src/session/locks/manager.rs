@@ -163,8 +163,10 @@ impl LockManager {
             wakeup.wait_while_for(&mut table, |table| table.waiting.contains_key(&id), slice);
             (!table.waiting.contains_key(&id)).then_some(())
         });
+        // This replaces the advice for a statement that has worked for too long.
+        let explained = |error: SqlError| error.hint("it was waiting for another session's lock");
         match self.0.lock().dequeue(id) {
-            true => Err(waited.err().unwrap_or_else(lock_timeout)),
+            true => Err(waited.err().map_or_else(lock_timeout, explained)),
             false => Ok(()),
         }
     }

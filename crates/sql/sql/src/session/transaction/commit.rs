@@ -252,7 +252,10 @@ fn send(engine: &Engine, signed: &SignedTransaction) -> Result<Committed, Commit
     match client.submit_for_outcome(signed) {
         Ok(SubmitOutcome::Recorded { id: first, .. }) if first != id => key_is_taken(),
         Ok(SubmitOutcome::Refused { refusal: Refusal::IdempotencyConflict, .. }) => key_is_taken(),
-        Ok(SubmitOutcome::Recorded { height, result: ResultCode::Ok, .. }) => Ok((height, id)),
+        Ok(SubmitOutcome::Recorded { height, position, result: ResultCode::Ok, .. }) => {
+            engine.commits.record(height, position);
+            Ok((height, id))
+        }
         Ok(SubmitOutcome::Recorded { result, .. }) => failed(result),
         // A conflict is reported as one even if the author's log budget cannot record it.
         Ok(SubmitOutcome::Refused { refusal, field }) => match unrecorded_result(&field) {

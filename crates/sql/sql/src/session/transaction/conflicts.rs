@@ -13,6 +13,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::relation::{Definition, RelationRecord};
 use kanjo_types::row::{RowSelection, Value, sort_key};
+use kanjo_types::stored::Location;
 use kanjo_types::{Hash, RelationId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -59,6 +60,8 @@ pub(super) struct RowDiff<'a> {
     pub new: Option<&'a [Value]>,
     /// The hash that a change of the new row must expect.
     hash: Hash,
+    /// The transaction that wrote the new version.
+    pub at: Option<Location>,
 }
 
 /// Inspects a relation, unless the old snapshot lacks it: it is then the transaction's own.
@@ -116,9 +119,16 @@ impl RelationDiff<'_> {
                     (old.get(Table::Rows, &key).sql()?, new.get(Table::Rows, &key).sql()?);
                 let [old_hash, hash] =
                     [&old, &new].map(|it| it.as_ref().map_or(Hash::ZERO, |it| it.hash));
+                let at = new.as_ref().map(Version::at);
                 let (old, new) = (visible(old.as_ref(), self.old), visible(new.as_ref(), self.new));
-                let row =
-                    RowDiff { definition, key, old, new, hash: new.map_or(Hash::ZERO, |_| hash) };
+                let row = RowDiff {
+                    definition,
+                    key,
+                    old,
+                    new,
+                    at,
+                    hash: new.map_or(Hash::ZERO, |_| hash),
+                };
                 // The store also lists the rows that changed after the new snapshot.
                 if let Some(conflict) = (old_hash != hash).then(|| inspect(&row)).flatten() {
                     return Ok(Some(conflict));
@@ -206,8 +216,7 @@ fn is_name_taken(own: &RelationRecord, writes: &WriteSet, catalog: &Catalog) -> 
 
 impl Session {
     /// Finds a change between two snapshots to what the transaction has written, or has locked
-    /// before
-    /// `step`.
+    /// before `step`.
     pub(super) fn find_conflict(
         &self,
         old: &Snapshot,

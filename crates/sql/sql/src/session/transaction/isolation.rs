@@ -6,7 +6,11 @@
 //! |---|---|---|---|
 //! | Serializable, or it pays | yes | yes | yes |
 //! | Read committed | yes | yes | no |
-//! | The same, relying on locks | yes | no | no |
+//! | The same, relying on locks | yes | against other servers | no |
+//! | The same, with the checks waived | yes | no | no |
+//!
+//! Locks exclude only the sessions of this server. So what a lock holder has queried may be changed
+//! by those, as in PostgreSQL, but by nobody else: that check is the *backstop* of its locks.
 //!
 //! Whether a transaction pays is known only at its end, so all reads are recorded.
 //!
@@ -15,8 +19,8 @@
 //! - What the transaction has written or locked holds in the current snapshot.
 //! - A serializable transaction is never refreshed past a change to something that it has read.
 
-use super::conflicts::Conflict;
-use super::{ReadSet, Transaction};
+use super::conflicts::{Conflict, compare};
+use super::{LocalCommits, ReadSet, Transaction, commit};
 use crate::error::{Result, SqlResultExt as _};
 use crate::session::Session;
 use crate::session::locks::Key;
@@ -52,12 +56,21 @@ impl TableReads {
     }
 }
 
+/// Who has changed what a transaction has read.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum ChangedBy {
+    #[default]
+    Nobody,
+    ThisServer,
+    Others,
+}
+
 /// The kinds of reads that a refresh has found changed.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Staleness {
     /// Those that are conditions at every level.
     required: bool,
-    queries: bool,
+    queries: ChangedBy,
     searches: bool,
 }
 
@@ -67,6 +80,8 @@ pub(crate) struct Isolation {
     pub is_serializable: bool,
     /// Whether the client controls concurrency itself, as it would in PostgreSQL's read committed.
     pub relies_on_locks: bool,
+    /// Whether it also does without the backstop.
+    waives_checks: bool,
     stale: Staleness,
     /// The oldest snapshot from which an open cursor may still add reads, if not the current one.
     cursor_snapshot: Option<Arc<Snapshot>>,
@@ -78,7 +93,14 @@ impl Isolation {
     /// Takes the level from the settings. A rollback to a savepoint cannot lower it.
     pub(in crate::session) fn follow(&mut self, settings: &Settings) {
         self.is_serializable |= settings.is_serializable();
-        self.relies_on_locks |= !settings.checks_reads;
+        if !settings.checks_reads {
+            self.waive_checks();
+        }
+    }
+
+    /// Lets anyone change what the transaction has queried.
+    pub(in crate::session) fn waive_checks(&mut self) {
+        (self.relies_on_locks, self.waives_checks) = (true, true);
     }
 
     /// Makes the commit fail.
@@ -96,20 +118,55 @@ impl Transaction {
         self.checks_searches() || !self.isolation.relies_on_locks
     }
 
+    /// Returns the queries that are conditions only as the backstop of locks. A staged commit has
+    /// none, because this server's writers cannot wait that long. It is checked before it starts.
+    pub(super) fn backstop(&self) -> Option<ReadSet> {
+        let is_waived = self.isolation.waives_checks || commit::is_large(&self.writes);
+        (!self.checks_queries() && !is_waived).then(|| self.table_reads.lock().queries.clone())
+    }
+
     /// Returns whether a read that would be a condition of the commit is stale.
     pub(in crate::session) fn is_doomed(&self) -> bool {
         let Staleness { required, queries, searches } = self.isolation.stale;
-        required || queries && self.checks_queries() || searches && self.checks_searches()
+        let fails_queries = match queries {
+            ChangedBy::Nobody => false,
+            ChangedBy::ThisServer => self.checks_queries(),
+            ChangedBy::Others => self.checks_queries() || !self.isolation.waives_checks,
+        };
+        required || fails_queries || searches && self.checks_searches()
     }
 
     /// Returns the reads that would be stale in a newer snapshot. `oldest` is that of the cursors.
-    fn staleness(&self, oldest: &Snapshot, old: &Snapshot, new: &Snapshot) -> Result<Staleness> {
+    fn staleness(
+        &self,
+        [oldest, old, new]: [&Snapshot; 3],
+        local: &LocalCommits,
+    ) -> Result<Staleness> {
         let (stale, tables) = (self.isolation.stale, self.table_reads.lock());
+        let holds = |tolerated| tables.queries.holds_in(oldest, new, tolerated);
+        let queries = match stale.queries {
+            ChangedBy::Nobody if holds(None)? => ChangedBy::Nobody,
+            ChangedBy::Nobody | ChangedBy::ThisServer if holds(Some(local))? => {
+                ChangedBy::ThisServer
+            }
+            ChangedBy::Nobody | ChangedBy::ThisServer | ChangedBy::Others => ChangedBy::Others,
+        };
         Ok(Staleness {
-            required: stale.required || !self.reads.lock().holds_in(oldest, new)?,
-            queries: stale.queries || !tables.queries.holds_in(oldest, new)?,
-            searches: stale.searches || !tables.searches.holds_in(old, new)?,
+            required: stale.required || !self.reads.lock().holds_in(oldest, new, None)?,
+            queries,
+            searches: stale.searches || !tables.searches.holds_in(old, new, None)?,
         })
+    }
+
+    /// Forgets the queries of redefined relations. They are marked as stale, and the backstop
+    /// cannot state them in the new columns.
+    fn forget_redefined(&self, old: &Snapshot, new: &Snapshot) {
+        self.table_reads.lock().queries.retain(|relation| {
+            let conflict = compare(relation, (old, new), |diff| {
+                Ok(diff.is_redefined_for_queries().then_some(ResultCode::DefinitionChanged))
+            });
+            !matches!(conflict, Ok(Some(_)))
+        });
     }
 
     /// Forgets the reads of relations that it has created, whose numbers others may have taken.
@@ -165,7 +222,7 @@ impl Session {
         }
         let transaction = &mut *self.transaction.lock();
         let oldest = Arc::clone(transaction.isolation.cursor_snapshot.as_ref().unwrap_or(&old));
-        let stale = transaction.staleness(&oldest, &old, &new)?;
+        let stale = transaction.staleness([&oldest, &old, &new], &self.engine.commits)?;
         if transaction.isolation.is_serializable && stale != Staleness::default() {
             return Ok(Some(ResultCode::RowChanged));
         }
@@ -175,6 +232,7 @@ impl Session {
                 return Ok(Some(ResultCode::DefinitionChanged));
             }
             transaction.forget_own_relations(&old);
+            transaction.forget_redefined(&old, &new);
             transaction.isolation.next_relation = Some(next);
         }
         // Between attempts, only the scope of a cursor shares the read set.
@@ -188,8 +246,11 @@ impl Session {
     /// transaction has locked against writers.
     pub(super) fn conditions(&self) -> ReadSet {
         let transaction = self.transaction.lock();
-        let (mut conditions, tables) =
-            (transaction.reads.lock().clone(), transaction.table_reads.lock());
+        let mut conditions = transaction.reads.lock().clone();
+        if let Some(backstop) = transaction.backstop() {
+            conditions.add_relations(&backstop);
+        }
+        let tables = transaction.table_reads.lock();
         if transaction.checks_queries() {
             conditions.add_relations(&tables.queries);
         }

@@ -30,7 +30,7 @@ pub(crate) use isolation::{Purpose, TableReads};
 pub(crate) use memory::UncommittedMemory;
 pub(crate) use read_set::ReadSet;
 pub(crate) use temporary::{FIRST_TEMPORARY, OnCommit, TemporaryRelations, is_temporary};
-pub(crate) use validation::CommitsInFlight;
+pub(crate) use validation::LocalCommits;
 pub(crate) use write_set::{PendingWrite, WriteSet, next_row_id};
 
 use crate::dml::Deferred;

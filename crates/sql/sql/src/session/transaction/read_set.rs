@@ -9,8 +9,8 @@
 //! which can only add conflicts.
 
 use super::conflicts::{compare, is_selected};
-use super::is_temporary;
 use super::ledger_reads::LedgerReads;
+use super::{LocalCommits, is_temporary};
 use crate::error::Result;
 use kanjo_mvcc::Snapshot;
 use kanjo_types::RelationId;
@@ -138,15 +138,21 @@ impl ReadSet {
         !self.ledger.is_empty()
     }
 
-    /// Returns whether everything that was read in the snapshot `old` is the same in `new`.
-    pub(super) fn holds_in(&self, old: &Snapshot, new: &Snapshot) -> Result<bool> {
+    /// Returns whether everything that was read in the snapshot `old` is the same in `new`. With
+    /// `tolerated`, it compares only rows, and not those that these commits have written.
+    pub(super) fn holds_in(
+        &self,
+        old: &Snapshot,
+        new: &Snapshot,
+        tolerated: Option<&LocalCommits>,
+    ) -> Result<bool> {
         if !self.ledger.holds_in(old, new)? {
             return Ok(false);
         }
         for (relation, lists) in &self.relations {
             let conflict = compare(*relation, (old, new), |diff| {
                 if diff.is_redefined_for_queries() || !lists.is_empty() && diff.has_ended_lease() {
-                    return Ok(Some(ResultCode::DefinitionChanged));
+                    return Ok(tolerated.is_none().then_some(ResultCode::DefinitionChanged));
                 } else if lists.is_empty() {
                     return Ok(None);
                 }
@@ -154,8 +160,9 @@ impl ReadSet {
                 diff.find(
                     |_| true,
                     |row| {
-                        is_selected(&read, row.definition, (row.key, row.new))
-                            .then_some(ResultCode::RowChanged)
+                        let is_changed = is_selected(&read, row.definition, (row.key, row.new))
+                            && !tolerated.is_some_and(|commits| commits.have_written(row));
+                        is_changed.then_some(ResultCode::RowChanged)
                     },
                 )
             })?;

@@ -87,6 +87,46 @@ async fn simultaneous_conflicting_commits_are_not_submitted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_row_lock_serves_as_a_mutex_on_two_servers() {
+    let node = Node::start();
+    let (alice, remote) = (node.connect("alice").await, node.second_server());
+    run(&alice, "CREATE TABLE mutex AS SELECT 1 AS n; CREATE TABLE t (n bigint)").await;
+    let work = async |client: &Client, _: usize| {
+        let count =
+            "BEGIN; SELECT FROM mutex FOR UPDATE; INSERT INTO t SELECT count(*) FROM t; COMMIT";
+        while let Err(error) = client.batch_execute(count).await {
+            assert_eq!(error.code().unwrap().code(), "40001");
+            run(client, "ROLLBACK").await;
+        }
+    };
+    tokio::join!(together(&node, &work), together(&remote, &work));
+    assert_eq!(one(&alice, "SELECT count(DISTINCT n) FROM t").await, "60");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_holders_do_not_fail_for_reading_what_this_server_changes() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    run(&alice, "CREATE TABLE t (n bigint)").await;
+    together(&node, async |client, number| {
+        let lock = format!("SELECT pg_advisory_xact_lock({number})");
+        run(client, &format!("BEGIN; {lock}; INSERT INTO t SELECT count(*) FROM t; COMMIT")).await;
+    })
+    .await;
+    check_no_failure_is_recorded(&alice).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_timeout_in_a_lock_wait_says_so() {
+    let node = Node::start();
+    let (holder, waiter) = (node.connect("alice").await, node.connect("alice").await);
+    run(&holder, "SELECT pg_advisory_lock(1)").await;
+    run(&waiter, "SET statement_timeout = 2000").await;
+    let error = waiter.batch_execute("SELECT pg_advisory_lock(1)").await.unwrap_err();
+    assert!(error.as_db_error().unwrap().hint().unwrap().contains("lock"), "{error:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_writer_waits_for_the_lease_of_a_large_commit() {
     let node = Node::start();
     let (loader, writer) = (node.connect("alice").await, node.connect("alice").await);
