@@ -92,6 +92,17 @@ pub(crate) fn is_hidden(constraint: &Constraint) -> bool {
     marker(constraint).is_some()
 }
 
+/// Makes the check of an enum column follow its type to a new number.
+pub(crate) fn renumber(
+    constraint: &mut Constraint,
+    new: impl Fn(RelationId) -> RelationId,
+) -> Result<()> {
+    if let (Some(marker), Rule::Check { sql, .. }) = (marker(constraint), &mut constraint.rule) {
+        *sql = tagged(&Marker { relation: new(marker.relation), ..marker })?;
+    }
+    Ok(())
+}
+
 /// Gives a column the check that its type needs, if any, in place of an earlier one.
 pub(crate) fn declare(
     definition: &mut Definition,

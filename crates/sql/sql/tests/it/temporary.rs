@@ -189,7 +189,7 @@ async fn they_share_no_locks_and_never_refer_to_a_renumbered_relation() {
         ("CREATE TABLE a (n int); CREATE TEMP TABLE b (LIKE a)", true),
         ("CREATE TABLE c (n int); CREATE TEMP VIEW d AS TABLE c", false),
         ("CREATE TYPE e AS ENUM ('x'); CREATE TEMP TABLE f (e e)", false),
-        ("CREATE TYPE g AS ENUM ('x'); CREATE TABLE h (g g)", false),
+        ("CREATE TYPE g AS ENUM ('x'); CREATE TABLE h (g g)", true),
     ]
     .into_iter()
     .enumerate()

@@ -9,6 +9,7 @@ use crate::enums;
 use crate::error::{Result, SqlError};
 use crate::pg_catalog::oid;
 use crate::query::catalog::Relation;
+use kanjo_sql_types::enums::{pinned_oid, pinned_schema};
 use kanjo_types::relation::{ColumnDefault, ForeignKeyTarget, RelationKind, Rule};
 use kanjo_types::{Hash, RelationId};
 use std::ops::RangeInclusive;
@@ -41,7 +42,20 @@ impl Shift {
             ))
         };
         let parts = text.split_inclusive(REGCLASS);
-        parts.map(|part| shifted(part).unwrap_or_else(|| part.to_owned())).collect()
+        let text: String =
+            parts.map(|part| shifted(part).unwrap_or_else(|| part.to_owned())).collect();
+        self.type_names(&text)
+    }
+
+    /// Moves the OIDs in the pinned names of enums.
+    fn type_names(&self, text: &str) -> String {
+        let shifted = |part: &str| {
+            let number =
+                oid::relation_id(pinned_oid(part)?).filter(|it| self.numbers.contains(it))?;
+            Some(pinned_schema(oid::relation(self.number(number))).replace('"', ""))
+        };
+        let parts = text.split('"').map(|part| shifted(part).unwrap_or_else(|| part.to_owned()));
+        parts.collect::<Vec<_>>().join("\"")
     }
 
     /// Returns `None` for a view whose text may have an OID that moves, because the text does not
@@ -53,10 +67,19 @@ impl Shift {
         match &mut relation.record.kind {
             RelationKind::Table(table) => {
                 for constraint in &mut table.constraints {
+                    enums::renumber(constraint, |number| self.number(number)).ok()?;
                     if let Rule::Foreign(key) = &mut constraint.rule
                         && let ForeignKeyTarget::Rows { relation, .. } = &mut key.target
                     {
                         shift(relation);
+                    } else if let Rule::Check { sql, .. } = &mut constraint.rule {
+                        *sql = self.expression(sql);
+                    }
+                }
+                for index in &mut table.indexes {
+                    let keys = index.keys.iter_mut().filter_map(|key| key.expression.as_mut());
+                    for text in keys.chain(index.predicate.as_mut()) {
+                        *text = self.expression(text);
                     }
                 }
                 for column in &mut table.columns {
@@ -71,6 +94,7 @@ impl Shift {
                 if view.query.split('\'').any(|part| self.named_by(part).is_some()) {
                     return None;
                 }
+                view.query = self.type_names(&view.query);
                 view.dependencies.iter_mut().for_each(|it| shift(&mut it.relation));
             }
             RelationKind::Sequence(sequence) => {
@@ -97,13 +121,11 @@ impl Transaction {
             return Ok(true);
         };
         let shift = Shift { numbers: first..=last, distance: next.0 - first.0 };
-        // Temporary relations do not follow a move, nor do the users of an enum.
+        // Temporary relations do not follow a move.
         let temporary = &self.writes.temporary;
         let is_broken =
             |it: &Arc<Relation>| shift.relation(it).is_none_or(|new| new.record != it.record);
-        let moves_type = created().any(|it| enums::labels_of(&it.record.kind).is_some());
-        let has_others = self.writes.relations.len() > 1 || !temporary.is_empty();
-        if temporary.relations().any(is_broken) || moves_type && has_others {
+        if temporary.relations().any(is_broken) {
             return Ok(false);
         }
         let mut writes = Arc::clone(&self.writes);
