@@ -24,7 +24,8 @@ pub(super) enum Command {
     },
     CreateIndex(NewIndex),
     CreateSchema(NewSchema),
-    /// Creates or describes an extension whose functions are built in, which changes nothing.
+    /// Creates, drops or describes an extension whose functions are built in, which changes
+    /// nothing.
     Extension,
     Alter {
         kind: ObjectKind,

@@ -65,6 +65,8 @@ BEGIN ;; CREATE TYPE dd_e AS (a int); -- refused
 BEGIN ;; CREATE MATERIALIZED VIEW dd_v AS SELECT 1; -- refused
 BEGIN ;; CREATE FUNCTION dd_f() RETURNS int AS 'SELECT 1' LANGUAGE sql; -- refused
 BEGIN ;; CREATE EXTENSION IF NOT EXISTS plpgsql;
+BEGIN ;; DROP EXTENSION IF EXISTS "pgcrypto", "uuid-ossp" CASCADE;
+BEGIN ;; DROP EXTENSION IF EXISTS "kanjo"; -- refused
 BEGIN ;; DROP TYPE IF EXISTS dd_e CASCADE;
 BEGIN ;; DROP MATERIALIZED VIEW dd_v;
 -- # generated names

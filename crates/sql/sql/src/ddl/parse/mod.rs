@@ -168,10 +168,10 @@ fn enum_type(parser: &mut Parser) -> Result<Command> {
     Ok(Command::Create { name, if_not_exists: false, relation: NewRelation::Enum(labels) })
 }
 
-fn extension_name(parser: &mut Parser) -> Result<()> {
+fn extension_name(parser: &mut Parser) -> Result<String> {
     let name = parser.identifier()?;
     if EXTENSIONS.contains(&name.as_str()) {
-        Ok(())
+        Ok(name)
     } else {
         Err(parser.refuse(&format!("the extension \"{name}\"")))
     }
@@ -329,6 +329,15 @@ fn sequence_options(parser: &mut Parser, prefix: &str) -> Result<SequenceOptions
 }
 
 fn drop(parser: &mut Parser) -> Result<Ddl> {
+    // Rolling back a migration drops the extensions that it has created.
+    if parser.eat("extension") {
+        parser.eat("if exists");
+        if parser.list(extension_name)?.iter().any(|name| name == "kanjo") {
+            return Err(parser.refuse("dropping the extension \"kanjo\""));
+        }
+        cascade(parser);
+        return Ok(ddl("drop", "extension", Command::Extension));
+    }
     let kind = match parser.eat_any(ABSENT_KINDS) {
         Some(label) => ObjectKind::Absent(label),
         None => object_kind(parser, "drop")?,
