@@ -31,6 +31,9 @@ use std::sync::Arc;
 /// The start of the SQL text of a type and of a column's check.
 const TAG: &str = "ENUM ";
 const TEXTS: Type = Type::TEXT.array();
+/// The hint for a table whose labels are behind those of its type.
+pub(crate) const UPDATE_HINT: &str =
+    "The table's owner updates its labels with any ALTER TABLE, such as OWNER TO CURRENT_USER.";
 
 /// What the check of an enum column says about it.
 #[derive(Serialize, Deserialize)]
@@ -191,7 +194,7 @@ impl EnumColumn {
             self.stored.ranked(label.rank).map(|it| Datum::text(&it.text)).ok_or_else(|| {
                 let (text, name) = (&label.text, &column.name);
                 SqlError::new("55000", format!("column \"{name}\" does not admit \"{text}\" yet"))
-                    .hint("The table's owner takes over new labels with any ALTER TABLE, such as OWNER TO CURRENT_USER.")
+                    .hint(UPDATE_HINT)
             })
         };
         let element = |datum: &Datum| match datum {

@@ -321,6 +321,11 @@ impl Editor {
                 check_privilege(&target.record, Some(self.user), RIGHT_REFERENCE)?;
                 let (columns, referenced) =
                     match_key(&Draft::of(&target)?, &columns, &new.referenced)?;
+                if self.stores_renamed(target.table()?, &referenced) {
+                    let message =
+                        format!("table \"{}\" still stores renamed labels", target.record.name);
+                    return Err(SqlError::new(state::WRONG_STATE, message).hint(enums::UPDATE_HINT));
+                }
                 let rows =
                     ForeignKeyTarget::Rows { relation: target.record.number, columns: referenced };
                 (ForeignKey { columns, target: rows, on_delete, on_update }, Some(target))

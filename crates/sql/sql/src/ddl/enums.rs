@@ -1,8 +1,10 @@
 //! `CREATE TYPE … AS ENUM`, `ALTER TYPE`, and the objects that depend on a type.
 //!
 //! # Invariants
-//! A table has the current labels of its types whenever its owner changes it or one of them, so
-//! that its checks are compiled for the labels that its rows have.
+//! - A table has the current labels of its types whenever its owner changes it or one of them, so
+//!   that its checks are compiled for the labels that its rows have.
+//! - No column on either side of a foreign key stores a label that has been renamed, because the
+//!   ledger compares the stored texts.
 
 use super::drop::{Dependence, Object};
 use super::statement::{Action, LabelChange};
@@ -142,14 +144,30 @@ impl Editor {
         };
         let kind = enums::type_definition(&labels)?;
         self.change(number, |record| record.kind = kind)?;
-        let tables = self.tables_with_type(number);
-        if tables.iter().any(|table| table.record.owner != self.user) {
+        let (own, others): (Vec<_>, Vec<_>) =
+            self.tables_with_type(number).into_iter().partition(|it| it.record.owner == self.user);
+        for table in &others {
+            let definition = table.table()?;
+            let sources = definition.foreign_keys().map(|(_, key)| &key.columns[..]);
+            let references = self.catalog.references_to(table.record.number);
+            let targets = references.filter_map(|(.., key)| Some(key.rows()?.1));
+            if sources.chain(targets).any(|columns| self.stores_renamed(definition, columns)) {
+                let message = "cannot rename a label while a table of another owner has the type in a foreign key";
+                return Err(SqlError::new(state::DEPENDENT_OBJECTS, message)
+                    .hint("Drop that foreign key first, or add a new label instead."));
+            }
+        }
+        if !others.is_empty() {
             self.context
                 .notice("tables of other owners store new labels after their next ALTER TABLE");
         }
-        let user = self.user;
-        let mut own = tables.iter().filter(|table| table.record.owner == user);
-        own.try_for_each(|table| self.update_labels(table.record.number))
+        own.iter().try_for_each(|table| self.update_labels(table.record.number))
+    }
+
+    /// Returns whether one of a table's `columns` stores a label that its type has renamed.
+    pub(super) fn stores_renamed(&self, table: &Definition, columns: &[u16]) -> bool {
+        let renamed = self.enums_of(table).only_renamed();
+        columns.iter().any(|position| renamed.get(*position).is_some())
     }
 
     /// Returns the tables that have a column of a type.

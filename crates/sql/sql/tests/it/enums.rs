@@ -118,6 +118,32 @@ async fn a_table_of_another_owner_follows_the_type() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_foreign_key_never_compares_old_labels_with_new_ones() {
+    let (node, alice) = shop().await;
+    let bob = node.connect("bob").await;
+    let known = "CREATE TABLE known (status status PRIMARY KEY); INSERT INTO known VALUES ('open');
+        GRANT ALL ON known TO alice";
+    bob.batch_execute(known).await.unwrap();
+    let rename = "ALTER TYPE status RENAME VALUE 'open' TO 'new'; ALTER TYPE status RENAME VALUE 'paid' TO 'open'";
+    let reference = "CREATE TABLE uses (status status REFERENCES known)";
+    alice.batch_execute(reference).await.unwrap();
+    assert_eq!(code(&alice, rename).await, "2BP01");
+    alice.batch_execute(&format!("DROP TABLE uses; {rename}")).await.unwrap();
+    assert_eq!(code(&alice, reference).await, "55000");
+    bob.batch_execute("ALTER TABLE known OWNER TO CURRENT_USER").await.unwrap();
+    alice.batch_execute(&format!("{reference}; INSERT INTO uses VALUES ('new')")).await.unwrap();
+    assert_eq!(code(&alice, "INSERT INTO uses VALUES ('open')").await, "23503");
+
+    // The same with the other owner on the referencing side.
+    let swap =
+        "DROP TABLE uses; CREATE TABLE keys (status status PRIMARY KEY); GRANT ALL ON keys TO bob";
+    alice.batch_execute(swap).await.unwrap();
+    bob.batch_execute("CREATE TABLE uses (status status REFERENCES keys)").await.unwrap();
+    assert_eq!(code(&alice, "ALTER TYPE status RENAME VALUE 'new' TO 'x'").await, "2BP01");
+    alice.batch_execute("ALTER TYPE status ADD VALUE 'x'").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_without_read_all_sees_a_type_only_through_a_relation() {
     let (node, alice) = shop().await;
     let (bob, carol) = (node.connect("bob").await, node.connect("carol").await);
