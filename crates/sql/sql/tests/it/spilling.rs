@@ -1,7 +1,8 @@
 //! Sorts and windows that exceed the session's memory give the same rows through temporary files.
 
+use crate::common::node::Node;
 use crate::common::test_server;
-use crate::common::text::{all, code, one};
+use crate::common::text::{all, code, lines, one};
 use kanjo_sql::Limits;
 
 /// Rows with a value of every kind, with ties and NULLs.
@@ -44,6 +45,23 @@ async fn sorts_and_windows_spill_and_give_the_same_rows() {
         assert!(all(&roomy, &query).await == all(&spilling, &query).await, "{query}");
     }
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn enums_keep_their_labels_and_their_order_in_a_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::with(limits(Some(&directory), 1 << 30));
+    let client = node.connect("alice").await;
+    client.batch_execute("CREATE TYPE size AS ENUM ('small', 'large')").await.unwrap();
+    client.batch_execute("ALTER TYPE size ADD VALUE 'é' BEFORE 'small'").await.unwrap();
+    // The padding alone exceeds the session's memory.
+    let query = "SELECT n, size, sizes, max(size) OVER (ORDER BY size), length(min(pad) OVER ())
+        FROM (SELECT n, size, ARRAY[size, NULL] AS sizes, repeat('x', 2000) || n % 2 AS pad
+            FROM generate_series(0, 899) n, unnest(enum_range(NULL::size)) size) source
+        ORDER BY sizes DESC, n, pad";
+    let rows = |size| (0..900).map(move |n| format!("{n}|{size}|{{{size},NULL}}|{size}|2001"));
+    let expected: Vec<_> = ["large", "small", "é"].into_iter().flat_map(rows).collect();
+    assert!(lines(&client, query).await == expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,4 +22,4 @@ unit_tests:
       - input: ref('orders')
         rows: [{ customer: ann, amount: 1 }, { customer: ann, amount: 2 }]
     expect:
-      rows: [{ customer: ann, total: 3 }]
+      rows: [{ customer: ann, total: "3.00" }]
