@@ -157,6 +157,7 @@ impl Editor {
             TEMPORARY => self.create_temporary(name, kind)?,
             _ => {
                 self.context.session.lock_name(schema, name)?;
+                self.lock_types(kind)?;
                 self.context.with_writes(|writes| {
                     writes.create(&self.catalog, self.user, (schema, name), kind)
                 })?
@@ -181,6 +182,9 @@ impl Editor {
         let changed = match relation.is_temporary() {
             true => session.change_temporary(|it| it.define(session.process_id, relation))?,
             false => {
+                if relation.record.kind != old.record.kind {
+                    self.lock_types(&relation.record.kind)?;
+                }
                 session.lock_definition(&old, &relation.record)?;
                 self.context.with_writes(|writes| writes.define(relation))?
             }

@@ -13,6 +13,7 @@ use crate::enums::{self, EnumColumns};
 use crate::error::{Result, SqlError, code};
 use crate::pg_catalog::oid;
 use crate::query::catalog::Relation;
+use crate::session::locks::Mode;
 use kanjo_sql_engine::bound::{ColumnId, Expr, ExprKind};
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_engine::syntax::ast::TypeName;
@@ -72,6 +73,16 @@ impl Editor {
 
     pub(super) fn enums_of(&self, definition: &Definition) -> EnumColumns {
         EnumColumns::of(definition, &self.catalog)
+    }
+
+    /// Locks the types of a table that is being defined. `ALTER TYPE` and `DROP TYPE` must see all
+    /// tables that use a type, so they wait for this transaction, or it for them.
+    pub(super) fn lock_types(&self, kind: &RelationKind) -> Result<()> {
+        let RelationKind::Table(table) = kind else { return Ok(()) };
+        for ty in enums::types_of(table).filter_map(|number| self.catalog.get(number)) {
+            self.context.session.lock_table(ty, Mode::RowShare, true)?;
+        }
+        Ok(())
     }
 
     /// Checks that the name of a type is free. In PostgreSQL, each table and view is also a type.

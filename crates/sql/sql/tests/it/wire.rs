@@ -199,7 +199,7 @@ async fn errors_have_the_right_sqlstate() {
         ("DELETE FROM wallets", "42501"),
         ("CREATE TABLE mine (id bigint)", "42501"),
         ("DROP TABLE kanjo.wallets", "42501"),
-        ("TRUNCATE wallets", "42501"),
+        ("TRUNCATE kanjo.wallets", "42501"),
         ("COPY wallets TO '/tmp/wallets'", "0A000"),
         ("CREATE EXTERNAL TABLE x STORED AS CSV LOCATION '/etc/passwd'", "42601"),
         ("WITH gone AS (DELETE FROM wallets RETURNING id) SELECT * FROM gone", "42501"),

@@ -23,6 +23,7 @@ pub(super) fn locks(context: &Context<'_>, rows: &mut Rows) -> Result<()> {
     for (lock, pid, is_granted) in locks {
         let (kind, relation) = match lock.key {
             Key::Advisory(..) => ("advisory", None),
+            Key::Table(ty) if context.scope.visible_type(ty).is_some() => ("object", None),
             Key::Table(table) => ("relation", Some(table)),
             Key::Row(row) => ("tuple", Some(relation_of_key(row))),
             Key::Value(table, _) => ("tuple", Some(table)),
