@@ -3,8 +3,10 @@ import { existsSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { compile, read, root } from "./compiler.mjs";
 
+// The ledger has their runtime code at fixed addresses.
+const PREDEPLOYED = ["src/TokenFacade.sol", "src/Multicall3.sol", "src/Create2Deployer.sol"];
 const CONTRACTS = [
-  "src/TokenFacade.sol",
+  ...PREDEPLOYED,
   "src/Bridge.sol",
   "src/Anchor.sol",
   "examples/Escrow.sol",
@@ -29,6 +31,6 @@ for (const path of CONTRACTS) {
   const name = basename(path, ".sol");
   const { abi, code, runtime } = compile(path)[name];
   emit(`${name}.abi.json`, `[\n${abi.map((entry) => JSON.stringify(entry)).join(",\n")}\n]\n`);
-  if (name === "TokenFacade") emit(`${name}.runtime.hex`, runtime);
+  if (PREDEPLOYED.includes(path)) emit(`${name}.runtime.hex`, runtime);
   else emit(`${name}.hex`, code);
 }

@@ -19,9 +19,9 @@ interface IERC223Recipient {
 }
 
 /// @title A Kanjo token, as contracts see it
-/// @notice An ERC-20 with ERC-6093 errors. If the ledger refuses a payment for another reason, the
-/// call reverts with `Error(code)`, where `code` is a result code. The payer pays a fee on top of
-/// the amount; it counts against the allowance and has its own `Transfer` event.
+/// @notice An ERC-20 with ERC-6093 errors and EIP-2612 permits. If the ledger refuses a payment for
+/// another reason, the call reverts with `Error(code)`, where `code` is a result code. A fee has
+/// its own `Transfer` event. A contract never pays one on top of what it sends; other payers do.
 interface IKanjoToken {
     event Transfer(address indexed from, address indexed to, uint256 value);
     event Transfer(address indexed from, address indexed to, uint256 value, bytes data);
@@ -29,6 +29,9 @@ interface IKanjoToken {
     event Ordered(
         bytes16 indexed id, address indexed from, address indexed to, uint256 amount, uint256 maxFee
     );
+
+    error ERC2612ExpiredSignature(uint256 deadline);
+    error ERC2612InvalidSigner(address signer, address owner);
 
     function name() external view returns (string memory);
     function symbol() external view returns (string memory);
@@ -43,8 +46,32 @@ interface IKanjoToken {
     /// @notice Pays, and then calls `tokenReceived` if `to` is a contract (ERC-223).
     function transfer(address to, uint256 value, bytes calldata data) external returns (bool);
 
-    /// @notice Orders a payment of a mirror token in a business zone. Unless the caller is `from`,
-    /// it spends `amount + maxFee` of its allowance, which a refusal does not restore.
+    /// @notice Sets an allowance with the owner's signature (EIP-2612).
+    function permit(
+        address owner,
+        address spender,
+        uint256 value,
+        uint256 deadline,
+        uint8 v,
+        bytes32 r,
+        bytes32 s
+    ) external;
+
+    function nonces(address owner) external view returns (uint256);
+    function DOMAIN_SEPARATOR() external view returns (bytes32);
+
+    /// @notice Describes the domain of permits (EIP-5267).
+    function eip712Domain()
+        external
+        view
+        returns (bytes1, string memory, string memory, uint256, address, bytes32, uint256[] memory);
+
+    /// @notice Returns whether this is deposit money in a business zone, which moves by orders.
+    /// The remaining functions are for such a token.
+    function isMirror() external view returns (bool);
+
+    /// @notice Orders a payment. Unless the caller is `from`, it spends `amount + maxFee` of its
+    /// allowance, which a refusal does not restore. A refusal returns the money to `from`.
     function orderFrom(
         address from,
         address to,
@@ -58,4 +85,18 @@ interface IKanjoToken {
         external
         view
         returns (OrderStatus status, uint256 fee, string memory code);
+
+    /// @notice Orders a payment to the contract `to`, which stays on hold until a `transfer` or
+    /// `transferFrom` from the caller to that contract takes it.
+    function prepay(address to, uint256 amount, uint256 maxFee) external returns (bytes16 id);
+
+    /// @notice Returns what the bank has settled of such payments, and `to` has not taken.
+    function prepaid(address from, address to) external view returns (uint256);
+
+    /// @notice Orders all of that back to the caller, as a payout of `to`.
+    function reclaim(address to) external returns (bytes16 id);
+
+    /// @notice Orders a payout again that the bank has refused. Anyone may call it. A payout is the
+    /// order that a contract's `transfer` makes; its money stays on hold for the payee.
+    function retryPayout(bytes16 id) external returns (bytes16 retry);
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.27;
 
-import {ERC20, IERC20Errors} from "@openzeppelin/contracts/token/ERC20/ERC20.sol";
+import {ERC20} from "@openzeppelin/contracts/token/ERC20/ERC20.sol";
 
 /// @title Makes any sequence of calls, and logs their results
 contract Probe {
@@ -99,48 +99,5 @@ contract HostileToken is ERC20("Hostile", "BAD"), Probe {
         super._update(from, to, value);
         if (mode == Mode.Fee) super._update(to, address(0), 1);
         if (mode == Mode.Surcharge) super._update(from, address(0), 1);
-    }
-}
-
-/// @title A model of the ledger precompile, for one token with a flat fee
-contract MockLedger is IERC20Errors {
-    mapping(address => uint256) public balanceOf;
-    mapping(address => uint256) public revocations;
-    uint256 private _fee;
-    uint8 private _status;
-
-    function setUp(address owner, uint256 balance, uint256 fee) external {
-        (balanceOf[owner], _fee) = (balance, fee);
-    }
-
-    function setStatus(uint8 status) external {
-        _status = status;
-    }
-
-    function describe() external pure returns (string memory, string memory, uint8, uint256) {
-        return ("Yen", "JPY", 2, 1e6);
-    }
-
-    function pay(address, address from, address to, uint256 amount)
-        external
-        returns (uint256, address)
-    {
-        uint256 balance = balanceOf[from];
-        require(balance >= amount + _fee, ERC20InsufficientBalance(from, balance, amount));
-        balanceOf[from] -= amount + _fee;
-        balanceOf[to] += amount;
-        return (_fee, address(this));
-    }
-
-    function order(address, address, address, uint256, uint256, string calldata)
-        external
-        returns (bytes16)
-    {
-        _status = 1;
-        return bytes16(uint128(block.number));
-    }
-
-    function orderStatus(bytes16) external view returns (uint8, uint256, string memory) {
-        return (_status, _fee, _status == 3 ? "insufficient_funds" : "ok");
     }
 }

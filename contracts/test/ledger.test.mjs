@@ -6,10 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { Contract, MaxUint256, ZeroAddress, getBytes, id, keccak256 } from "ethers";
+import { Contract, Interface, MaxUint256, WebSocketProvider, ZeroAddress, getBytes, id, keccak256 } from "ethers";
 import { createWalletClient, http, publicActions } from "viem";
 import { privateKeyToAccount } from "viem/accounts";
-import { read, root } from "../scripts/compiler.mjs";
+import { compile, read, root } from "../scripts/compiler.mjs";
 import {
   CALL,
   CALLCODE,
@@ -222,6 +222,15 @@ test("the facade behaves as OpenZeppelin's ERC-20 on random sequences", async ()
     };
     assert.deepEqual(await trace(facade), await trace(sample));
   }
+});
+
+test("the facade has exactly the functions and events of IKanjoToken", () => {
+  const members = (entries) =>
+    new Interface(entries)
+      .format(true)
+      .filter((line) => /^(function|event)/.test(line))
+      .sort();
+  assert.deepEqual(members(abi("TokenFacade")), members(compile("src/IKanjoToken.sol").IKanjoToken.abi));
 });
 
 test("an ERC-223 transfer needs a receiving contract's consent", async () => {
