@@ -1,6 +1,6 @@
 //! revm's database, on the ledger's tables.
 
-use crate::{Host, facade, from_alloy, word};
+use crate::{Host, facade, from_alloy, predeploy, word};
 use alloy_primitives::{Address as EvmAddress, B256, U256};
 use kanjo_types::contract::{EvmAccountRecord, EvmCodeRecord, EvmStorageRecord};
 use kanjo_types::invariant::guaranteed;
@@ -58,7 +58,7 @@ impl Database<'_> {
                 // Since EIP-6780 it was created by this call, so it has no code or storage rows.
                 self.write_account(address, &AccountInfo::default());
             } else if address != Address::LEDGER {
-                if address.token().is_none() {
+                if address.token().is_none() && !address.is_predeployed() {
                     self.write_account(address, &account.info);
                 }
                 self.write_storage(address, &account)?;
@@ -105,6 +105,9 @@ impl revm::Database for Database<'_> {
         let address = from_alloy(address);
         if let Some(token) = address.token() {
             return Ok(self.0.token(token).map(|_| facade::ACCOUNT.clone()));
+        }
+        if let Some(account) = predeploy::account(address) {
+            return Ok(Some(account.clone()));
         }
         let info = self.account(address).map(|account| AccountInfo {
             balance: U256::from_be_bytes(account.ether.unwrap_or_default().0),

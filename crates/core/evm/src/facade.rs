@@ -1,15 +1,15 @@
 //! The ERC-20 and ERC-223 facade that every token has at a fixed address.
 
 use crate::engine::stored_log;
+use crate::predeploy::{account_of, code_of};
 use crate::{to_alloy, word};
-use alloy_primitives::{Log, U256, hex};
+use alloy_primitives::{Log, U256};
 use alloy_sol_types::{SolEvent as _, sol};
 use kanjo_types::contract::{EvmLog, EvmStorageRecord};
-use kanjo_types::invariant::guaranteed;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::zone::payload::OrderOutcome;
 use kanjo_types::{Address, Amount, Hash, OrderId, Record, ResultCode, TokenId};
-use revm::state::{AccountInfo, Bytecode};
+use revm::state::AccountInfo;
 use std::sync::LazyLock;
 
 sol! {
@@ -32,15 +32,13 @@ sol! {
 
 /// The account of every facade.
 pub(crate) static ACCOUNT: LazyLock<AccountInfo> = LazyLock::new(|| {
-    let code = Bytecode::new_legacy(code().into());
-    AccountInfo::new(U256::ZERO, 1, code.hash_slow(), code)
+    account_of(include_str!("../../../../contracts/artifacts/TokenFacade.runtime.hex"))
 });
 
 /// Returns the runtime code of every facade.
 #[must_use]
 pub fn code() -> Vec<u8> {
-    let digits = include_str!("../../../../contracts/artifacts/TokenFacade.runtime.hex");
-    guaranteed(hex::decode(digits.trim()).ok(), "the artifact is hexadecimal")
+    code_of(&ACCOUNT)
 }
 
 /// Returns the ERC-20 event of a transfer.

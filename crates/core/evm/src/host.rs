@@ -1,6 +1,7 @@
 //! The host interface between the EVM and a ledger.
 
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
+use kanjo_types::zone::order::OrderKind;
 use kanjo_types::{Address, Amount, OrderId, ResultCode, TokenId};
 
 /// A movement of money that a facade asks for. The facade has checked the authorization.
@@ -16,9 +17,13 @@ pub struct Transfer {
     pub amount: Amount,
     /// The caller of the facade: the payer, or the holder of an allowance.
     pub spender: Address,
+    /// Whether the payer is a contract. One that is being created is not in the tables yet.
+    pub from_contract: bool,
+    /// Whether the payee is a contract.
+    pub to_contract: bool,
 }
 
-/// The fee that a payment cost on top of its amount.
+/// The fee of a payment: part of its amount if a contract pays, and otherwise on top of it.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Fee {
     /// The amount; zero if there was no fee.
@@ -32,6 +37,10 @@ pub struct Fee {
 pub struct Order {
     /// The payment.
     pub transfer: Transfer,
+    /// Where its money comes from and goes to.
+    pub kind: OrderKind,
+    /// The sender of the call that first asked for it.
+    pub caller: Address,
     /// The greatest fee that the payer accepts.
     pub max_fee: Amount,
     /// The payment reference.
@@ -56,18 +65,46 @@ pub trait Host {
     /// allowances under this number, so a revocation ends all of them.
     fn revocations(&self, owner: Address) -> u64;
 
-    /// Pays under the token's rules. `to_contract` tells whether the payee is a contract, which may
-    /// not be in the tables yet.
+    /// Returns whether a token mirrors one of a financial zone.
+    fn is_mirror(&self, token: TokenId) -> bool;
+
+    /// Returns whether the CREATE2 deployer may create a contract for `creator`.
+    fn may_deploy(&self, creator: Address) -> bool;
+
+    /// Returns whether the Ethereum key `signer` can sign alone for `owner`.
+    fn signs_for(&self, signer: Address, owner: Address) -> bool;
+
+    /// Checks that neither party to an allowance is suspended, or frozen in the token.
+    ///
+    /// # Errors
+    /// The rule that forbids its use.
+    fn check_allowance(
+        &self,
+        token: TokenId,
+        owner: Address,
+        spender: Address,
+    ) -> Result<(), ResultCode>;
+
+    /// Pays under the token's rules.
     ///
     /// # Errors
     /// The rule that forbids the payment. The caller must then roll back.
-    fn pay(&mut self, transfer: Transfer, to_contract: bool) -> Result<Fee, ResultCode>;
+    fn pay(&mut self, transfer: Transfer) -> Result<Fee, ResultCode>;
 
     /// Reserves mirror money and sends an order.
     ///
     /// # Errors
     /// Like [`Host::pay`].
     fn order(&mut self, order: Order) -> Result<OrderId, ResultCode>;
+
+    /// Releases mirror money that the payer has prepaid, most recently with `order`, to the payee.
+    ///
+    /// # Errors
+    /// Like [`Host::pay`].
+    fn release(&mut self, transfer: Transfer, order: OrderId) -> Result<(), ResultCode>;
+
+    /// Returns the rights of the client, unless it may read every wallet.
+    fn privacy(&self) -> Option<&dyn crate::Privacy>;
 
     /// Opens a savepoint inside those that are open.
     fn savepoint(&mut self);

@@ -17,6 +17,8 @@ mod engine;
 pub mod facade;
 mod host;
 mod precompile;
+pub mod predeploy;
+mod privacy;
 pub mod signature;
 mod transaction;
 

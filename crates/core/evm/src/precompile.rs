@@ -10,6 +10,7 @@ use crate::{Fee, Host, Order, Transfer, from_alloy, to_alloy};
 use ILedger::ILedgerCalls as Call;
 use alloy_primitives::{Address as EvmAddress, Bytes, U256};
 use alloy_sol_types::{Revert, SolCall as _, SolError as _, SolInterface as _, SolValue as _, sol};
+use kanjo_types::zone::order::OrderKind;
 use kanjo_types::{Address, Amount, OrderId, ResultCode, TokenId};
 use revm::context::{BlockEnv, CfgEnv, JournalTr as _, TxEnv};
 use revm::handler::{EthPrecompiles, PrecompileProvider};
@@ -20,11 +21,25 @@ use revm::state::EvmState;
 
 sol! {
     interface ILedger {
+        struct Request {
+            uint8 kind;
+            address caller;
+            address spender;
+            address from;
+            address to;
+            uint256 amount;
+            uint256 maxFee;
+            string memo;
+        }
         function describe() view returns (string name, string symbol, uint8 decimals, uint256 supply);
         function balanceOf(address owner) view returns (uint256);
         function revocations(address owner) view returns (uint256);
-        function pay(address spender, address from, address to, uint256 amount) returns (uint256 fee, address feeReceiver);
-        function order(address spender, address from, address to, uint256 amount, uint256 maxFee, string memo) returns (bytes16 id);
+        function checkPermit(address owner, address spender, address signer) view returns (bool isSigner);
+        function pay(address spender, address from, address to, uint256 amount)
+            returns (bool isPaid, bool fromContract, bool toContract, uint256 fee, address feeReceiver);
+        function isMirror() view returns (bool);
+        function order(Request request) returns (bytes16 id);
+        function release(address spender, address from, address to, uint256 amount, bytes16 id) returns (bool);
         function orderStatus(bytes16 id) view returns (uint8 status, uint256 fee, string code);
     }
 }
@@ -32,6 +47,9 @@ sol! {
 const READ_GAS: u64 = 2_100;
 const PAY_GAS: u64 = 10_000;
 const ORDER_GAS: u64 = 50_000;
+/// The kinds of orders, by their numbers in the facade.
+const ORDER_KINDS: [OrderKind; 4] =
+    [OrderKind::Payment, OrderKind::Prepayment, OrderKind::Payout, OrderKind::HeldPayout];
 /// The slot of the precompile that counts the savepoints. It is never written to a table.
 const SAVEPOINTS: U256 = U256::MAX;
 /// The one Ethereum precompile that is no slower than opcodes.
@@ -94,6 +112,9 @@ impl<'a> PrecompileProvider<Context<'a>> for Precompiles {
             run_ledger(context, inputs)
         } else if self.ethereum.contains(&inputs.bytecode_address) {
             self.run_ethereum(context, inputs)
+        } else if is_forbidden_deployment(context, inputs) {
+            let reason = Revert::from(ResultCode::NotPermitted.code()).abi_encode();
+            Ok(answer(inputs, InstructionResult::Revert, reason.into(), 0))
         } else {
             return Ok(None);
         };
@@ -119,6 +140,14 @@ fn answer(
     InterpreterResult::new(result, output, gas)
 }
 
+/// Returns whether a call runs the CREATE2 deployer's code for someone who may not deploy.
+fn is_forbidden_deployment(context: &Context<'_>, inputs: &CallInputs) -> bool {
+    let is_delegated = inputs.target_address != inputs.bytecode_address;
+    let creator = if is_delegated { inputs.target_address } else { inputs.caller };
+    from_alloy(inputs.bytecode_address) == Address::CREATE2_DEPLOYER
+        && !context.journaled_state.database.0.may_deploy(from_alloy(creator))
+}
+
 /// Returns the token and the call, if a facade has made a permitted call.
 fn authorize(context: &Context<'_>, inputs: &CallInputs) -> Option<(TokenId, Call)> {
     // With DELEGATECALL, a contract that a facade calls would have that facade as its caller.
@@ -130,11 +159,14 @@ fn authorize(context: &Context<'_>, inputs: &CallInputs) -> Option<(TokenId, Cal
 
 fn price(call: &Call) -> u64 {
     match call {
-        Call::pay(_) => PAY_GAS,
+        Call::pay(_) | Call::release(_) => PAY_GAS,
         Call::order(_) => ORDER_GAS,
-        Call::describe(_) | Call::balanceOf(_) | Call::revocations(_) | Call::orderStatus(_) => {
-            READ_GAS
-        }
+        Call::describe(_)
+        | Call::balanceOf(_)
+        | Call::revocations(_)
+        | Call::checkPermit(_)
+        | Call::isMirror(_)
+        | Call::orderStatus(_) => READ_GAS,
     }
 }
 
@@ -160,14 +192,12 @@ fn run_ledger(context: &mut Context<'_>, inputs: &CallInputs) -> Result<Interpre
         journal.database.0.savepoint();
         journal.sstore(own, SAVEPOINTS, U256::from(count + 1))?;
     }
-    let to_contract = match &call {
-        Call::pay(pay) => {
-            let payee = journal.load_account(pay.to)?;
-            payee.is_created() || payee.info.code_hash != KECCAK_EMPTY
-        }
-        _ => false,
-    };
-    match (dispatch(&mut journal.database, token, &call, to_contract), call) {
+    let mut are_contracts = [false; 2];
+    for (is_contract, party) in are_contracts.iter_mut().zip(parties(&call).into_iter().flatten()) {
+        let account = journal.load_account(party)?;
+        *is_contract = account.is_created() || account.info.code_hash != KECCAK_EMPTY;
+    }
+    match (dispatch(&mut journal.database, token, &call, are_contracts), call) {
         (Ok(output), _) => Ok(answer(inputs, InstructionResult::Return, output.into(), gas)),
         // These depend on the transaction or its sender, so a caller could force them on a contract
         // that carries on after a failed payment.
@@ -188,6 +218,15 @@ fn run_ledger(context: &mut Context<'_>, inputs: &CallInputs) -> Result<Interpre
     }
 }
 
+/// Returns the payer and the payee of a payment or an order.
+fn parties(call: &Call) -> Option<[EvmAddress; 2]> {
+    match call {
+        Call::pay(it) => Some([it.from, it.to]),
+        Call::order(it) => Some([it.request.from, it.request.to]),
+        _ => None,
+    }
+}
+
 /// Converts an amount. No wallet can pay one above 128 bits.
 fn amount_of(number: U256) -> Result<Amount, ResultCode> {
     number.try_into().map(Amount).or(Err(ResultCode::InsufficientFunds))
@@ -197,11 +236,19 @@ fn dispatch(
     database: &mut Database<'_>,
     token: TokenId,
     call: &Call,
-    to_contract: bool,
+    [from_contract, to_contract]: [bool; 2],
 ) -> Result<Vec<u8>, ResultCode> {
     let transfer = |parties: [EvmAddress; 3], amount| {
         let [spender, from, to] = parties.map(from_alloy);
-        amount_of(amount).map(|amount| Transfer { token, from, to, amount, spender })
+        amount_of(amount).map(|amount| Transfer {
+            token,
+            from,
+            to,
+            amount,
+            spender,
+            from_contract,
+            to_contract,
+        })
     };
     Ok(match call {
         Call::describe(_) => {
@@ -215,15 +262,35 @@ fn dispatch(
         }
         Call::balanceOf(it) => database.0.balance(token, from_alloy(it.owner)).0.abi_encode(),
         Call::revocations(it) => database.0.revocations(from_alloy(it.owner)).abi_encode(),
-        Call::pay(it) => {
-            let fee =
-                pay(database.0, transfer([it.spender, it.from, it.to], it.amount)?, to_contract)?;
-            (fee.amount.0, to_alloy(fee.receiver)).abi_encode_params()
+        Call::checkPermit(it) => {
+            let [owner, spender, signer] = [it.owner, it.spender, it.signer].map(from_alloy);
+            // Only the owner may learn that a rule stops it.
+            let is_signer = database.0.signs_for(signer, owner);
+            if is_signer {
+                database.0.check_allowance(token, owner, spender)?;
+            }
+            is_signer.abi_encode()
         }
-        Call::order(it) => {
-            let (transfer, max_fee) =
-                (transfer([it.spender, it.from, it.to], it.amount)?, amount_of(it.maxFee)?);
-            let id = database.0.order(Order { transfer, max_fee, reference: it.memo.clone() })?;
+        Call::pay(it) => {
+            let paid = pay(database.0, transfer([it.spender, it.from, it.to], it.amount)?)?;
+            let Fee { amount, receiver } = paid.unwrap_or_default();
+            (paid.is_some(), from_contract, to_contract, amount.0, to_alloy(receiver))
+                .abi_encode_params()
+        }
+        Call::isMirror(_) => database.0.is_mirror(token).abi_encode(),
+        Call::release(it) => {
+            let transfer = transfer([it.spender, it.from, it.to], it.amount)?;
+            database.0.release(transfer, OrderId(it.id.0))?;
+            true.abi_encode()
+        }
+        Call::order(ILedger::orderCall { request: it }) => {
+            let id = database.0.order(Order {
+                transfer: transfer([it.spender, it.from, it.to], it.amount)?,
+                kind: *ORDER_KINDS.get(usize::from(it.kind)).ok_or(ResultCode::NotPermitted)?,
+                caller: from_alloy(it.caller),
+                max_fee: amount_of(it.maxFee)?,
+                reference: it.memo.clone(),
+            })?;
             database.0.write(facade::order_record(id, None));
             ILedger::orderCall::abi_encode_returns(&id.0.into())
         }
@@ -238,14 +305,20 @@ fn dispatch(
     })
 }
 
-/// Pays, unless no money would move. ERC-20 permits such transfers, and the ledger does not.
-fn pay(host: &mut dyn Host, transfer: Transfer, to_contract: bool) -> Result<Fee, ResultCode> {
-    let Transfer { token, from, to, amount, .. } = transfer;
+/// Pays, and returns the fee. Returns `None` for mirror money that goes to or from a contract,
+/// which the facade must move by an order.
+fn pay(host: &mut dyn Host, transfer: Transfer) -> Result<Option<Fee>, ResultCode> {
+    let Transfer { token, from, to, amount, spender, from_contract, to_contract } = transfer;
     if from != to && amount > Amount::ZERO {
-        host.pay(transfer, to_contract)
-    } else if amount > host.balance(token, from) {
-        Err(ResultCode::InsufficientFunds)
-    } else {
-        Ok(Fee::default())
+        let needs_order = (from_contract || to_contract) && host.is_mirror(token);
+        return if needs_order { Ok(None) } else { host.pay(transfer).map(Some) };
     }
+    // ERC-20 permits transfers that move no money, and the ledger does not.
+    if amount > Amount::ZERO && spender != from {
+        host.check_allowance(token, from, spender)?;
+    }
+    if amount > Amount::ZERO && amount > host.balance(token, from) {
+        return Err(ResultCode::InsufficientFunds);
+    }
+    Ok(Some(Fee::default()))
 }

@@ -12,7 +12,7 @@ use kanjo_types::money::{
     AdminAction, CalendarUnit, Direction, FreezeTarget, Reason, Recurrence, Role, Scope,
 };
 use kanjo_types::netting::{NettingAccount, NettingLimit, NettingRecord};
-use kanjo_types::policy::{ClawbackPolicy, Policy, TokenRules};
+use kanjo_types::policy::{ClawbackPolicy, ContractFeePolicy, Policy, TokenRules};
 use kanjo_types::quota::{QuotaRecord, Resource, SuspensionRecord};
 use kanjo_types::record::auxiliary::{
     ActionRecord, ActionStatus, AttributeRecord, AuthorityRecord, BundleRecord, BundleStatus,
@@ -168,7 +168,12 @@ impl Display for PolicyLine<'_> {
         });
         let fee = policy.fee.map(|fee| {
             let (flat, points, receiver) = (fee.flat, fee.basis_points, fee.receiver);
-            format!("fee {flat} plus {points} basis points to wallet {receiver}")
+            let contracts = match fee.contracts {
+                ContractFeePolicy::Exempt => " (contracts are exempt)",
+                ContractFeePolicy::Deduct => " (deducted from what contracts pay)",
+                ContractFeePolicy::Refuse => "",
+            };
+            format!("fee {flat} plus {points} basis points to wallet {receiver}{contracts}")
         });
         let classes = policy.classes.len();
         let phrases = [

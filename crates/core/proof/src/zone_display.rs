@@ -46,14 +46,17 @@ pub(crate) fn write_receipt(f: &mut Formatter<'_>, receipt: &PacketReceipt) -> f
 
 pub(crate) fn write_permit(f: &mut Formatter<'_>, permit: &ZonePermitRecord) -> fmt::Result {
     let state = if permit.allowed { "allowed" } else { "not allowed" };
-    write!(f, "token {} is {state} in zone {}", permit.token, permit.client)
+    write!(f, "token {} is {state} in zone {}", permit.token, permit.client)?;
+    let Some(custodian) = permit.custodian else { return Ok(()) };
+    write!(f, ", in at most {} contracts with custodian {custodian}", permit.contracts_max)
 }
 
 pub(crate) fn write_binding(f: &mut Formatter<'_>, binding: &BindingRecord) -> fmt::Result {
     let BindingRecord { client, owner, token, wallet, home, totals, .. } = binding;
     let ZoneTotals { put_in, taken_out } = totals;
     write!(f, "wallet {wallet} of user {owner} is bound to zone {client} in token {token}")?;
-    write!(f, ", home wallet {home}, {put_in} put in, {taken_out} taken out")
+    write!(f, ", home wallet {home}, {put_in} put in, {taken_out} taken out")?;
+    binding.contract.map_or(Ok(()), |contract| write!(f, ", for contract {contract}"))
 }
 
 pub(crate) fn write_mirror_token(f: &mut Formatter<'_>, mirror: &MirrorTokenRecord) -> fmt::Result {

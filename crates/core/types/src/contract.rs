@@ -46,6 +46,12 @@ impl Address {
     pub const ZERO: Self = Self([0; 20]);
     /// The address of the precompile through which facades reach the ledger.
     pub const LEDGER: Self = Self::of_token(TokenId(0));
+    /// The address that Multicall3 has on most chains.
+    pub const MULTICALL: Self =
+        Self(*b"\xca\x11\xbd\xe0\x59\x77\xb3\x63\x11\x67\x02\x88\x62\xbe\x2a\x17\x39\x76\xca\x11");
+    /// The address that the CREATE2 deployer has on most chains.
+    pub const CREATE2_DEPLOYER: Self =
+        Self(*b"\x4e\x59\xb4\x48\x47\xb3\x79\x57\x85\x88\x92\x0c\xa7\x8f\xbf\x26\xc0\xb4\x95\x6c");
 
     const fn prefixed(prefix: [u8; 4], id: [u8; 16]) -> Self {
         let mut bytes = [0; 20];
@@ -68,10 +74,8 @@ impl Address {
     /// Returns the address of any wallet, given the keys of its owner.
     #[must_use]
     pub fn of_owned(chain: ChainId, wallet: WalletId, owner: &Access) -> Self {
-        match *owner {
-            Access::Single(PublicKey::Address(it)) if Self(it).wallet(chain) == wallet => Self(it),
-            _ => Self::of_wallet(wallet),
-        }
+        let own = Self::of_keyless(owner).filter(|it| it.wallet(chain) == wallet);
+        own.unwrap_or(Self::of_wallet(wallet))
     }
 
     /// Returns the address of a token's ERC-20 facade.
@@ -87,10 +91,23 @@ impl Address {
         (number > 0).then_some(TokenId(number))
     }
 
-    /// Returns whether no Ethereum key or contract may have this address.
+    /// Returns whether every ledger with contracts has one at this address. It can hold no money.
+    #[must_use]
+    pub fn is_predeployed(self) -> bool {
+        self == Self::MULTICALL || self == Self::CREATE2_DEPLOYER
+    }
+
+    /// Returns the address that is the only key of a user, if there is one.
+    #[must_use]
+    pub fn of_keyless(access: &Access) -> Option<Self> {
+        if let Access::Single(PublicKey::Address(it)) = access { Some(Self(*it)) } else { None }
+    }
+
+    /// Returns whether no Ethereum key or new contract may have this address.
     #[must_use]
     pub fn is_reserved(self) -> bool {
         self == Self::ZERO
+            || self.is_predeployed()
             || self.0.starts_with(&WALLET_PREFIX)
             || self.0.starts_with(&TOKEN_PREFIX)
     }

@@ -341,6 +341,10 @@ codes! {
             wallet.";
         InterbankUnfunded = 225, "interbank_unfunded", "The payer's bank has lent out its token, and its supply does not cover the \
             payment. The bank must first issue against its own or borrowed funds.";
+        FeeRefusesContracts = 226, "fee_refuses_contracts", "The token has a fee, and cannot be paid to a contract until its \
+            governor chooses how the fee treats contracts.";
+        ZoneContractLimit = 227, "zone_contract_limit", "The token's issuer lets no further contract of this zone hold it.";
+        ZoneInUse = 228, "zone_in_use", "A contract's money can be recalled only while its zone is frozen, expired or disallowed.";
     }
 }
 

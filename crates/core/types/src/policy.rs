@@ -53,6 +53,33 @@ pub struct ReversalRule {
     pub clawback: ClawbackPolicy,
 }
 
+/// How a token's fee treats contracts. A contract never pays a fee on top of what it sends, and
+/// none is due between two contracts. Variants are ordered from most lenient to strictest.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    BorshSerialize,
+    BorshDeserialize,
+    Serialize,
+    Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum ContractFeePolicy {
+    /// Contracts can be paid, and their own payments are free.
+    Exempt,
+    /// Contracts can be paid, and the fee for their own payments is deducted from the amount.
+    Deduct,
+    /// Only contracts can pay contracts. What they already hold leaves as under `deduct`.
+    #[default]
+    Refuse,
+}
+
 /// The fee that the payer pays on top of the amount.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
@@ -65,9 +92,18 @@ pub struct Fee {
     pub basis_points: u16,
     /// The wallet that receives the fee.
     pub receiver: WalletId,
+    /// How the fee treats contracts.
+    #[serde(default)]
+    pub contracts: ContractFeePolicy,
 }
 
 impl Fee {
+    /// Returns a fee that refuses contracts.
+    #[must_use]
+    pub fn new(flat: Amount, basis_points: u16, receiver: WalletId) -> Self {
+        Self { flat, basis_points, receiver, contracts: ContractFeePolicy::default() }
+    }
+
     /// Returns the fee for paying `amount`, `flat + ⌊amount × basis_points / 10,000⌋`, or `None` on
     /// overflow.
     #[must_use]
@@ -193,7 +229,7 @@ impl Policy {
     /// - a higher supply cap, or its removal;
     /// - newly enabled freezing, seizure, allow-list, credit, floors or limits per user;
     /// - a new reversal rule, a longer window or a stricter [`ClawbackPolicy`];
-    /// - a higher fee, whoever receives it;
+    /// - a higher fee, whoever receives it, or a stricter [`ContractFeePolicy`];
     /// - a lower limit for any class;
     /// - a different notice period.
     #[must_use]
@@ -224,6 +260,10 @@ impl Policy {
             ("freezable", newly(self.freezable, other.freezable)),
             ("reversal", reversal),
             ("fee", flat > old_flat || points > old_points),
+            (
+                "fee.contracts",
+                self.fee.zip(other.fee).is_some_and(|(new, old)| new.contracts > old.contracts),
+            ),
             ("allow_list", newly(self.allow_list, other.allow_list)),
             ("credit", newly(self.credit, other.credit)),
             ("floors", newly(self.floors, other.floors)),
@@ -290,13 +330,14 @@ mod tests {
     fn stricter_than_names_the_stricter_field() {
         let plain = Policy::default();
         let fee = |flat, basis_points| Policy {
-            fee: Some(Fee { flat: Amount(flat), basis_points, receiver: WalletId([1; 16]) }),
+            fee: Some(Fee::new(Amount(flat), basis_points, WalletId([1; 16]))),
             ..Policy::default()
         };
         let reversal = |window_ms, clawback| Policy {
             reversal: Some(ReversalRule { window_ms, clawback }),
             ..Policy::default()
         };
+        let exempt = |fee| Fee { contracts: ContractFeePolicy::Exempt, ..fee };
         let cap = |cap| Policy { supply_cap: Some(Amount(cap)), ..Policy::default() };
         let classes = |classes| Policy { classes, ..Policy::default() };
         let stricter = [
@@ -308,6 +349,11 @@ mod tests {
             (reversal(1, ClawbackPolicy::Follow), reversal(1, ClawbackPolicy::Claim), "reversal"),
             (fee(1, 0), plain.clone(), "fee"),
             (fee(1, 9), fee(2, 8), "fee"),
+            (
+                fee(1, 0),
+                Policy { fee: fee(1, 0).fee.map(exempt), ..plain.clone() },
+                "fee.contracts",
+            ),
             (Policy { allow_list: true, ..plain.clone() }, plain.clone(), "allow_list"),
             (classes(vec![limits(4)]), classes(vec![limits(5)]), "classes"),
             (classes(vec![limits(4), limits(1)]), classes(vec![limits(4)]), "classes"),

@@ -12,7 +12,7 @@ use kanjo_zone_sim::fixtures::{GOVERNOR, RELAYER};
 
 /// Returns charged zones whose two tokens' banks net, each with a limit of 500. Cat has bound only
 /// [`PLAIN`].
-fn two_banks() -> Economy {
+pub fn two_banks() -> Economy {
     let mut zones = Economy::charged();
     let reserve = create_token(&mut zones.fz, "RESERVE", Policy::default(), &[GOVERNOR, RELAYER]);
     zones.agree([(YEN, GOVERNOR), (PLAIN, RELAYER)], (reserve, SettlementMode::Netting), 500);

@@ -19,16 +19,21 @@ sol! {
     function owner() returns (address);
 }
 
-fn wallet(zones: &Economy, name: &str) -> WalletId {
+pub fn wallet(zones: &Economy, name: &str) -> WalletId {
     if name == MAKER { zones.bz.wallet(name) } else { zones.mirror_wallet(name) }
 }
 
-fn run(zones: &mut Economy, name: &str, operation: ContractOperation) -> (ResultCode, EvmCall) {
+pub fn run(zones: &mut Economy, name: &str, operation: ContractOperation) -> (ResultCode, EvmCall) {
     let entry = zones.run(Business, &[name], operation.into()).unwrap();
     (entry.result, entry.evm_receipt().unwrap().calls[0].clone())
 }
 
-fn call(zones: &mut Economy, name: &str, to: Address, call: impl SolCall) -> (ResultCode, EvmCall) {
+pub fn call(
+    zones: &mut Economy,
+    name: &str,
+    to: Address,
+    call: impl SolCall,
+) -> (ResultCode, EvmCall) {
     let from = wallet(zones, name);
     run(zones, name, ContractOperation::Call { from, to, input: call.abi_encode() })
 }

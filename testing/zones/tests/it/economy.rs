@@ -256,7 +256,7 @@ pub fn policy(chain: &Chain) -> Policy {
     Policy {
         freezable: true,
         reversal: Some(ReversalRule { window_ms: 86_400_000, clawback: ClawbackPolicy::Claim }),
-        fee: Some(Fee { flat: Amount(FEE), basis_points: 0, receiver: chain.wallet(GOVERNOR) }),
+        fee: Some(Fee::new(Amount(FEE), 0, chain.wallet(GOVERNOR))),
         classes: vec![ClassLimits::default(), limited],
         ..Policy::default()
     }

@@ -4,6 +4,7 @@
 mod banks;
 mod clients;
 mod contracts;
+mod custody;
 mod economy;
 mod matrix;
 mod money;

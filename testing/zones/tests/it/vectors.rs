@@ -35,6 +35,9 @@ pub fn packets() -> [(ZonePayload, Packet, Acknowledgement); 3] {
         reference: "請求書 17".to_owned(),
         spender: Some(UserId([0x03; 16])),
         payee_token: None,
+        is_from_contract: false,
+        payee_contract: None,
+        spender_contract: None,
     });
     let totals = ZoneTotals { put_in: Amount(5_000), taken_out: Amount(250) };
     let sync = SyncPayload {

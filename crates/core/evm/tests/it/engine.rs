@@ -31,7 +31,22 @@ impl Host for EmptyHost {
     fn revocations(&self, _: Address) -> u64 {
         0
     }
-    fn pay(&mut self, _: Transfer, _: bool) -> Result<Fee, ResultCode> {
+    fn is_mirror(&self, _: TokenId) -> bool {
+        false
+    }
+    fn may_deploy(&self, _: Address) -> bool {
+        true
+    }
+    fn signs_for(&self, _: Address, _: Address) -> bool {
+        false
+    }
+    fn check_allowance(&self, _: TokenId, _: Address, _: Address) -> Result<(), ResultCode> {
+        Err(ResultCode::UnknownToken)
+    }
+    fn release(&mut self, _: Transfer, _: OrderId) -> Result<(), ResultCode> {
+        Err(ResultCode::UnknownToken)
+    }
+    fn pay(&mut self, _: Transfer) -> Result<Fee, ResultCode> {
         Err(ResultCode::UnknownToken)
     }
     fn order(&mut self, _: Order) -> Result<OrderId, ResultCode> {

@@ -1,7 +1,7 @@
 //! Look-ups of EVM accounts, code and storage in the committed rows.
 
 use crate::state::State;
-use kanjo_evm::facade;
+use kanjo_evm::{facade, predeploy};
 use kanjo_types::contract::EvmAccountRecord;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Address, Hash, WalletId};
@@ -29,6 +29,10 @@ impl State {
     pub fn code(&self, address: Address) -> Vec<u8> {
         if address.token().is_some_and(|token| self.tokens.contains(&token)) {
             return facade::code();
+        }
+        if let Some(code) = self.settings.contracts.as_ref().and_then(|_| predeploy::code(address))
+        {
+            return code;
         }
         let hash = self.recorded_account(address).and_then(|account| account.code_hash);
         match hash.and_then(|hash| self.committed().record(Table::EvmCode, RowKey(hash))) {

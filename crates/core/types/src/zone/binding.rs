@@ -9,6 +9,7 @@
 //! user. All three ids follow from the user's id in the financial zone.
 
 use crate::amount::{Amount, SignedAmount};
+use crate::contract::Address;
 use crate::hash::{self, TAG_MIRROR_USER};
 use crate::id::{ChainId, ClientId, TokenId, UserId, WalletId, first_16};
 use crate::outcome::ResultCode;
@@ -40,6 +41,12 @@ pub fn is_zone_wallet_number(number: u64) -> bool {
 #[must_use]
 pub fn zone_wallet(financial: ChainId, client: ClientId, owner: UserId) -> WalletId {
     WalletId::derive(financial, owner, zone_wallet_number(client))
+}
+
+/// Returns the user on the `financial` chain that stands for a contract in the zone of `client`.
+#[must_use]
+pub fn contract_user(financial: ChainId, client: ClientId, contract: Address) -> UserId {
+    UserId::derive(financial, &contract.access(), zone_wallet_number(client))
 }
 
 /// Returns the id that a user of the `financial` chain has in every business zone.
@@ -97,6 +104,12 @@ pub struct ZonePermitRecord {
     pub links: Links,
     /// Whether holders may bind, charge and order. They can always recall.
     pub allowed: bool,
+    /// The home wallet of the zone's contracts; absent if they were never allowed.
+    pub custodian: Option<WalletId>,
+    /// Number of contracts that have a zone wallet in this token.
+    pub contracts: u32,
+    /// No further contract gets one once there are this many.
+    pub contracts_max: u32,
 }
 
 /// How far a business zone is informed of a binding's latest change.
@@ -118,7 +131,7 @@ pub enum SyncStatus {
 pub struct BindingRecord {
     /// The client of the business zone.
     pub client: ClientId,
-    /// The owner of both wallets.
+    /// The owner of the zone wallet.
     pub owner: UserId,
     /// The token.
     pub token: TokenId,
@@ -140,9 +153,19 @@ pub struct BindingRecord {
     /// False if the owner has unbound it. Money that still arrives, such as a refund, can only be
     /// recalled.
     pub is_bound: bool,
+    /// The business zone's contract for which the owner stands. The home wallet is then that of
+    /// the custodian.
+    pub contract: Option<Address>,
 }
 
 impl BindingRecord {
+    /// Returns the wallet on the `business` chain that mirrors the zone wallet.
+    #[must_use]
+    pub fn mirror_wallet(&self, financial: ChainId, business: ChainId) -> WalletId {
+        let of_user = || mirror_wallet(financial, business, self.owner);
+        self.contract.map_or_else(of_user, |contract| contract.wallet(business))
+    }
+
     /// Returns the ledger time from which a relayer should have a sync sent, or `None` if the
     /// latest change is in flight or applied.
     #[must_use]
@@ -194,7 +217,7 @@ pub struct MirrorBalance {
 /// A mirror user. A row of the business zone.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct MirrorRecord {
-    /// The mirror user.
+    /// The mirror user. For a contract, this is only the key of the row.
     pub user: UserId,
     /// Version and hash links.
     pub links: Links,
@@ -202,7 +225,7 @@ pub struct MirrorRecord {
     pub client: ClientId,
     /// The user's id in the financial zone.
     pub owner: UserId,
-    /// The mirror wallet.
+    /// The mirror wallet. That of a contract is the wallet at its address.
     pub wallet: WalletId,
     /// Whether the user is suspended in the financial zone.
     pub suspended: bool,

@@ -78,7 +78,7 @@ pub enum ZoneOperation {
         amount: Amount,
     },
     /// Moves money back to the home wallet, without a fee or the business zone's consent. Signed
-    /// by the owner.
+    /// by the owner. A contract's money is recalled by its custodian, once the zone is out of use.
     Recall {
         /// The client of the business zone.
         client: ClientId,
@@ -151,6 +151,19 @@ pub enum ZoneOperation {
         /// The owner of both wallets.
         owner: UserId,
     },
+    /// Lets the contracts of a business zone hold a token that was allowed there. Signed by the
+    /// issuer and by the owner of the custodian wallet.
+    AllowContracts {
+        /// The client of the business zone.
+        client: ClientId,
+        /// The token.
+        token: TokenId,
+        /// The home wallet of all those contracts. Its freezes, approval and limits apply to them,
+        /// and their money is recalled to it if the zone fails.
+        custodian: WalletId,
+        /// Maximum number of contracts. Those that hold the token already are not affected.
+        contracts_max: u32,
+    },
 }
 
 crate::compiled_once!(ZoneOperation);
@@ -166,6 +179,23 @@ pub struct ReservedLeg {
     pub fee_receiver: Option<WalletId>,
 }
 
+/// Where an order's mirror money comes from and goes to. Only facades use other kinds than the
+/// first, and account for what these leave on hold.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum OrderKind {
+    /// From balance to balance.
+    Payment,
+    /// To a contract, where it arrives on hold.
+    Prepayment,
+    /// From a contract, where it stays on hold if the order is refused.
+    Payout,
+    /// A payout of money that is already on hold.
+    HeldPayout,
+}
+
 /// What an order holds in the business zone, besides its payload. It is kept with the packet.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct OrderReservation {
@@ -179,6 +209,8 @@ pub struct OrderReservation {
     pub accepted_ms: u64,
     /// The goods.
     pub goods: Vec<ReservedLeg>,
+    /// The kind of order.
+    pub kind: OrderKind,
 }
 
 fn check_order(payer: UserId, payee: Payee, amount: &Amount, reference: &str) -> FieldResult {
@@ -195,6 +227,19 @@ impl OrderPayload {
     pub fn is_valid(&self) -> bool {
         check_order(self.payer, self.payee, &self.amount, &self.reference).is_ok()
             && self.payee_token != Some(self.token)
+            && (!self.is_from_contract || self.max_fee < self.amount)
+    }
+
+    /// Returns what leaves the payer if the fee is `fee`, or `None` on overflow.
+    #[must_use]
+    pub fn paid(&self, fee: Amount) -> Option<Amount> {
+        if self.is_from_contract { Some(self.amount) } else { self.amount.checked_add(fee) }
+    }
+
+    /// Returns what reaches the payee if the fee is `fee`.
+    #[must_use]
+    pub fn received(&self, fee: Amount) -> Amount {
+        Amount(self.amount.0.saturating_sub(if self.is_from_contract { fee.0 } else { 0 }))
     }
 
     /// Returns the user to whose mirror wallet the delivery moves the money. Otherwise the delivery
@@ -211,7 +256,10 @@ impl OrderPayload {
 impl ZoneOperation {
     pub(crate) fn validate(&self) -> ValidationResult {
         match self {
-            Self::Allow { .. } | Self::Bind { .. } | Self::Unbind { .. } => Ok(()),
+            Self::Allow { .. }
+            | Self::AllowContracts { .. }
+            | Self::Bind { .. }
+            | Self::Unbind { .. } => Ok(()),
             Self::Charge { amount, .. } => Ok(check_positive(amount)?),
             Self::Recall { amount, .. } => Ok(amount.as_ref().map_or(Ok(()), check_positive)?),
             Self::Sync { bindings, .. } => match bindings.len() {

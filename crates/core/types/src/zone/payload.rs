@@ -5,6 +5,7 @@
 use crate::access::Access;
 use crate::amount::Amount;
 use crate::codec;
+use crate::contract::Address;
 use crate::hash::{self, Hash, TAG_ORDER_KEYS};
 use crate::id::{OrderId, TokenId, UserId};
 use crate::outcome::ResultCode;
@@ -77,6 +78,13 @@ pub struct OrderPayload {
     pub spender: Option<UserId>,
     /// The token in which the payee is paid, if it is another bank's.
     pub payee_token: Option<TokenId>,
+    /// Whether the payer is a contract. The fee is then part of the amount.
+    pub is_from_contract: bool,
+    /// The contract for which the payee stands, and which may need a zone wallet.
+    pub payee_contract: Option<Address>,
+    /// The user who stands for the contract that used the allowance. It is checked like `spender`,
+    /// which is then that contract's caller.
+    pub spender_contract: Option<UserId>,
 }
 
 /// Returns the digest of a user's keys, as an order carries it.

@@ -33,7 +33,7 @@ pub fn policy(ledger: &TestLedger) -> Policy {
     Policy {
         freezable: true,
         reversal: Some(ReversalRule { window_ms: 86_400_000, clawback: ClawbackPolicy::Claim }),
-        fee: Some(Fee { flat: Amount(1), basis_points: 100, receiver: ledger.wallets[0] }),
+        fee: Some(Fee::new(Amount(1), 100, ledger.wallets[0])),
         credit: true,
         floors: true,
         ..Policy::default()

@@ -14,7 +14,7 @@ mod reader;
 use kanjo_client::{Client, ClientError};
 use kanjo_proof::{ProofError, TrustPolicy};
 use kanjo_types::record::RowKey;
-use kanjo_types::zone::binding::{BindingRecord, SyncStatus, mirror_user, mirror_wallet};
+use kanjo_types::zone::binding::{BindingRecord, SyncStatus, mirror_user};
 use kanjo_types::zone::client::ClientStatus;
 use kanjo_types::{ChainId, Genesis, Record, SignedAmount, Table, TokenId, UserId, WalletId};
 use orders::Window;
@@ -334,12 +334,12 @@ impl Check<'_> {
         let client = (Table::ZoneClients, RowKey::item(self.business.client.0));
         let state = |wallet, token| (Table::WalletStates, RowKey::wallet_state(wallet, token));
         let (mut mirrors, mut wallets) = (BTreeSet::from([client]), BTreeSet::new());
-        for BindingRecord { client, owner, token, wallet, .. } in page {
+        for binding @ BindingRecord { client, owner, token, wallet, .. } in page {
             wallets.insert((Table::Bindings, RowKey::binding(*client, *owner, *token)));
             wallets.insert(state(*wallet, *token));
             if let Some(token) = tokens.get(token) {
                 mirrors.insert((Table::Mirrors, RowKey::user(mirror_user(financial, *owner))));
-                mirrors.insert(state(mirror_wallet(financial, business, *owner), *token));
+                mirrors.insert(state(binding.mirror_wallet(financial, business), *token));
             }
         }
         let ranges = |keys: BTreeSet<_>| -> Vec<_> {
@@ -374,7 +374,7 @@ impl Check<'_> {
         let (totals, shortfall) = mirror.map(|it| (it.totals, it.shortfall.0)).unwrap_or_default();
         let balances = Balances {
             zone_wallet: held(wallets, binding.wallet, binding.token, 0),
-            mirror: held(mirrors, mirror_wallet(financial, business, owner), token, shortfall),
+            mirror: held(mirrors, binding.mirror_wallet(financial, business), token, shortfall),
             unsynced: binding.totals.since(totals),
             undelivered: SignedAmount::default(),
         };

@@ -149,12 +149,12 @@ fn changes(receipt: &PacketReceipt) -> Option<Vec<(BindingId, SignedAmount)>> {
     let OrderOutcome::Settled { fee } = order.answered(&receipt.acknowledgement) else {
         return None;
     };
-    let OrderPayload { token, payer, amount, .. } = order;
-    let paid = SignedAmount::between(amount.checked_add(fee)?.0, 0);
+    let OrderPayload { token, payer, .. } = order;
+    let paid = SignedAmount::between(order.paid(fee)?.0, 0);
     let mut changes = vec![(BindingId { owner: payer, token }, paid)];
     // A payee at another bank is paid through the totals of its binding, and so by a sync.
     if let Some(owner) = order.mirrored_payee() {
-        changes.push((BindingId { owner, token }, SignedAmount::between(0, amount.0)));
+        changes.push((BindingId { owner, token }, order.received(fee).into()));
     }
     Some(changes)
 }

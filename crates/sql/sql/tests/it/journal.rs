@@ -94,7 +94,7 @@ impl History {
         let it = Self { client, users, wallets: USERS.map(|name| node.wallet(name)), node };
         let policy = Box::new(Policy {
             reversal: Some(ReversalRule { window_ms: 600_000, clawback: ClawbackPolicy::Claim }),
-            fee: Some(Fee { flat: Amount(1), basis_points: 0, receiver: it.wallets[ALICE] }),
+            fee: Some(Fee::new(Amount(1), 0, it.wallets[ALICE])),
             credit: true,
             ..Policy::default()
         });

@@ -216,7 +216,7 @@ async fn a_transaction_sees_its_own_payments_with_their_fees() {
     let node = Node::start();
     let (client, [alice, bob, carol]) =
         (node.connect("bob").await, USERS.map(|name| node.wallet(name)));
-    let fee = Some(Fee { flat: Amount(3), basis_points: 0, receiver: alice });
+    let fee = Some(Fee::new(Amount(3), 0, alice));
     let issue = Operation::Issue { token: NEW, to: bob, amount: Amount(1_000) };
     submit(&node, [create_token(&node, "FEE", Policy { fee, ..Policy::default() }), issue]);
     let balances =

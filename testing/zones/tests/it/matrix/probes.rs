@@ -145,7 +145,7 @@ fn add_class(charter: &mut Policy, limit: fn(&mut ClassLimits)) {
 
 fn tariff(chain: &Chain, flat: u128, basis_points: u128) -> Fee {
     let (flat, basis_points) = (Amount(flat), basis_points.try_into().unwrap());
-    Fee { flat, basis_points, receiver: chain.wallet(GOVERNOR) }
+    Fee::new(flat, basis_points, chain.wallet(GOVERNOR))
 }
 
 /// Charges [`FEE`]: as a flat fee, or else as a rate, which is all that an increase pays.

@@ -85,6 +85,9 @@ impl World {
             reference: String::new(),
             spender: self.rng.bool().then(|| self.any_user()),
             payee_token: (self.rng.u8(..3) == 0).then(|| TokenId(self.rng.u32(..5))),
+            is_from_contract: false,
+            payee_contract: None,
+            spender_contract: None,
         })
     }
 

@@ -1,21 +1,25 @@
 //! The ledger as the EVM's host. A contract's payment follows the token's rules like any other.
 
 use crate::ops::contract::address::{current_address_of, open_address, wallet_at_address};
+use crate::ops::contract::may_deploy;
 use crate::ops::money::transfer::Payment;
+use crate::ops::zone::client::find_client;
 use crate::ops::zone::mirror::find_mirror;
-use crate::ops::zone::order::{Allowance, accept_order};
-use crate::transaction::Transaction;
+use crate::ops::zone::order::{FacadeRequest, accept_order, release_prepayment};
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::money::{Delegate, Movement};
 use crate::transaction::write_set::Savepoint;
+use crate::transaction::{OperationResult, Transaction};
 use crate::work::OPERATION;
-use kanjo_evm::{Fee, Host, Order, Transfer, facade};
+use kanjo_evm::signature::address_of;
+use kanjo_evm::{Fee, Host, Order, Privacy, Transfer, facade};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
-use kanjo_types::zone::order::{Payee, ZoneOperation};
+use kanjo_types::zone::binding::contract_user;
+use kanjo_types::zone::order::{OrderKind, Payee, ZoneOperation};
 use kanjo_types::zone::payload::OrderOutcome;
-use kanjo_types::{Address, Amount, OrderId, ResultCode, TokenId};
+use kanjo_types::{Access, Address, Amount, OrderId, ResultCode, TokenId, WalletId};
 
 struct LedgerHost<'a, 'state> {
     tx: &'a mut Transaction<'state>,
@@ -55,13 +59,18 @@ pub(crate) fn publish_outcome(tx: &mut Transaction<'_>, order: OrderId, outcome:
 }
 
 impl LedgerHost<'_, '_> {
-    /// Returns the spender and the caller of a transfer, unless they are its payer. An address
-    /// without a wallet is left out, because nobody can have frozen it.
-    fn delegates(&self, transfer: &Transfer) -> [Option<Delegate>; 2] {
-        [transfer.spender, self.caller].map(|address| {
-            let wallet =
-                wallet_at_address(self.tx, Some(address).filter(|it| *it != transfer.from)?)?;
-            Some(Delegate { user: self.tx.owner_of(wallet)?, wallet: Some(wallet) })
+    /// Returns who acts at an address for `payer`, unless it is the payer. An address without a
+    /// wallet is left out, because nobody can have frozen it.
+    fn delegate(&self, address: Address, payer: Address) -> Option<Delegate> {
+        let wallet = wallet_at_address(self.tx, Some(address).filter(|it| *it != payer)?)?;
+        Some(Delegate { user: self.tx.owner_of(wallet)?, wallet: Some(wallet) })
+    }
+
+    /// Returns the wallet of a payee, which is opened if the registration rules allow.
+    fn open_payee(&mut self, transfer: &Transfer) -> Result<WalletId, ResultCode> {
+        open_address(self.tx, transfer.to, transfer.to_contract).map_err(|code| match code {
+            ResultCode::NotPermitted => ResultCode::UnknownTargetWallet,
+            other => other,
         })
     }
 }
@@ -80,7 +89,7 @@ impl Host for LedgerHost<'_, '_> {
     }
 
     fn balance(&self, token: TokenId, owner: Address) -> Amount {
-        let wallet = wallet_at_address(self.tx, owner);
+        let wallet = self.tx.reveal(owner).then(|| wallet_at_address(self.tx, owner)).flatten();
         wallet.map_or(Amount::ZERO, |wallet| self.tx.current_state(wallet, token).0)
     }
 
@@ -89,20 +98,46 @@ impl Host for LedgerHost<'_, '_> {
         user.map_or(0, |user| self.tx.revocations(user))
     }
 
-    fn pay(&mut self, transfer: Transfer, to_contract: bool) -> Result<Fee, ResultCode> {
-        let [delegate, caller] = self.delegates(&transfer);
+    fn is_mirror(&self, token: TokenId) -> bool {
+        self.tx.mirror_token(token).is_some()
+    }
+
+    fn may_deploy(&self, creator: Address) -> bool {
+        let tx = &*self.tx;
+        // A contract that a deployer calls does not act for that deployer.
+        tx.settings().contracts.as_ref().is_some_and(|rules| rules.open_deployment)
+            || (creator == self.caller && may_deploy(tx, creator))
+    }
+
+    fn signs_for(&self, signer: Address, owner: Address) -> bool {
+        if !owner.is_reserved() {
+            return signer == owner;
+        }
+        let user = wallet_at_address(self.tx, owner).and_then(|wallet| self.tx.owner_of(wallet));
+        let keys = user.and_then(|user| self.tx.keys_of(user));
+        matches!(keys, Some(Access::Single(key)) if address_of(key) == Some(signer))
+    }
+
+    fn check_allowance(&self, token: TokenId, owner: Address, spender: Address) -> OperationResult {
+        let wallet = wallet_at_address(self.tx, owner);
+        self.tx.check_allowance(token, wallet, self.delegate(spender, owner))
+    }
+
+    fn pay(&mut self, transfer: Transfer) -> Result<Fee, ResultCode> {
+        let [delegate, caller] =
+            [transfer.spender, self.caller].map(|it| self.delegate(it, transfer.from));
+        self.tx.charge_work(OPERATION)?;
+        let from =
+            wallet_at_address(self.tx, transfer.from).ok_or(ResultCode::InsufficientFunds)?;
+        let to = self.open_payee(&transfer)?;
         let tx = &mut *self.tx;
-        tx.charge_work(OPERATION)?;
-        let from = wallet_at_address(tx, transfer.from).ok_or(ResultCode::InsufficientFunds)?;
-        let to = open_address(tx, transfer.to, to_contract).map_err(|code| match code {
-            ResultCode::NotPermitted => ResultCode::UnknownTargetWallet,
-            other => other,
-        })?;
         let payment = Payment::now(tx, transfer.token, from, to, transfer.amount)?;
         let posting =
             payment.posting(PostingKind::Payment).with_item(Item::Contract(self.contract));
+        let movement = Movement::new(MoveReason::Contract, posting);
+        let movement = Movement { delegate, caller, to_contract: transfer.to_contract, ..movement };
         let movement =
-            Movement { delegate, caller, ..Movement::new(MoveReason::Contract, posting) };
+            if transfer.from_contract { tx.paid_by_contract(movement) } else { movement };
         let fee = tx.move_money(movement)?;
         let receiver = fee.receiver.filter(|_| fee.amount > Amount::ZERO);
         Ok(receiver.map_or_else(Fee::default, |wallet| {
@@ -112,18 +147,38 @@ impl Host for LedgerHost<'_, '_> {
     }
 
     fn order(&mut self, order: Order) -> Result<OrderId, ResultCode> {
-        let [spender, caller] = self.delegates(&order.transfer);
-        let Order { transfer: Transfer { token, from, to, amount, .. }, max_fee, reference } =
-            order;
-        let tx = &mut *self.tx;
-        tx.mirror_token(token).ok_or(ResultCode::NotMirrored)?;
-        let mirror = |address| {
+        let Order { transfer, kind, caller, max_fee, reference } = order;
+        let Transfer { token, from, to, amount, spender, to_contract, .. } = transfer;
+        // A contract that has destroyed itself still owes what it has on hold.
+        let from_contract = transfer.from_contract || kind == OrderKind::HeldPayout;
+        let client = self.tx.mirror_token(token).ok_or(ResultCode::NotMirrored)?.client;
+        if to_contract {
+            self.open_payee(&transfer)?;
+        } else if kind == OrderKind::Prepayment {
+            return Err(ResultCode::UnknownContract);
+        }
+        let tx = &*self.tx;
+        let zone = find_client(tx, client)?;
+        let of_contract = |address| contract_user(zone.peer, zone.counterparty, address);
+        let original = |address, is_contract: bool| {
+            if is_contract {
+                return Some(of_contract(address));
+            }
             let wallet = wallet_at_address(tx, address)?;
             let mirror = find_mirror(tx, tx.owner_of(wallet)?).filter(|it| it.wallet == wallet)?;
             Some(mirror.owner)
         };
-        let payer = mirror(from).ok_or(ResultCode::NotBound)?;
-        let payee = Payee::User(mirror(to).ok_or(ResultCode::PayeeNotBound)?);
+        let payer = original(from, from_contract).ok_or(ResultCode::NotBound)?;
+        let payee = Payee::User(original(to, to_contract).ok_or(ResultCode::PayeeNotBound)?);
+        let request = FacadeRequest {
+            kind,
+            spender: self.delegate(spender, from),
+            caller: self.delegate(caller, from),
+            payer_contract: from_contract.then_some(from),
+            payee_contract: to_contract.then_some(to),
+            spender_contract: (spender != from && !spender.is_reserved())
+                .then(|| of_contract(spender)),
+        };
         let (goods, payee_token) = (Vec::new(), None);
         let order = ZoneOperation::Order {
             token,
@@ -137,9 +192,19 @@ impl Host for LedgerHost<'_, '_> {
         };
         let id = OrderId::derive(tx.id(), tx.operation(), self.orders);
         self.orders += 1;
-        // The payer's allowance, which the facade has checked, stands for its signature.
-        accept_order(tx, id, &order, Some(Allowance { spender, caller }))?;
+        accept_order(self.tx, id, &order, Some(request))?;
         Ok(id)
+    }
+
+    fn release(&mut self, transfer: Transfer, order: OrderId) -> OperationResult {
+        let Transfer { token, from, to, amount, spender, .. } = transfer;
+        self.tx.charge_work(OPERATION)?;
+        self.check_allowance(token, from, spender)?;
+        release_prepayment(self.tx, order, (to, token), amount)
+    }
+
+    fn privacy(&self) -> Option<&dyn Privacy> {
+        self.tx.restriction.map(|_| &*self.tx as &dyn Privacy)
     }
 
     fn savepoint(&mut self) {

@@ -34,7 +34,13 @@ fn find_account<'t>(tx: &'t Transaction<'_>, address: Address) -> Option<&'t Evm
 
 fn is_contract(tx: &Transaction<'_>, address: Address) -> bool {
     address.token().is_some_and(|token| tx.token_record(token).is_some())
+        || address.is_predeployed()
         || find_account(tx, address).is_some_and(|account| account.code_hash.is_some())
+}
+
+/// Returns whether the sender of a call may deploy contracts.
+fn may_deploy(tx: &Transaction<'_>, sender: Address) -> bool {
+    tx.committed().may_deploy(sender) || tx.signing_operator().is_some()
 }
 
 pub(crate) fn apply_contract(
@@ -81,12 +87,11 @@ fn traced_call(tx: &mut Transaction<'_>, message: Message) -> OperationResult {
     let Message { from, to, .. } = message;
     let nonce = find_account(tx, from).map_or(0, |account| account.nonce);
     let contract = message.contract(nonce);
-    let Outcome { result, gas_used, output, logs } =
-        if to.is_some() || tx.committed().may_deploy(from) || tx.signing_operator().is_some() {
-            run_message(tx, message)
-        } else {
-            Outcome::failure(ResultCode::NotPermitted, 0)
-        };
+    let Outcome { result, gas_used, output, logs } = if to.is_some() || may_deploy(tx, from) {
+        run_message(tx, message)
+    } else {
+        Outcome::failure(ResultCode::NotPermitted, 0)
+    };
     let created = (to.is_none() && result.is_ok()).then_some(contract);
     let output: &[u8] = if created.is_some() { &[] } else { &output };
     let call = EvmCall {

@@ -93,6 +93,12 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
         return Err(ResultCode::PolicyForbids);
     }
     match action {
+        // What a contract is sent would repay its overdraft instead of raising its balance.
+        AdminAction::SetTerms { wallet, credit, .. }
+            if credit.0 > 0 && tx.is_contract_wallet(*wallet) =>
+        {
+            Err(ResultCode::PolicyForbids)
+        }
         AdminAction::Freeze { until_ms: Some(until_ms), .. } if *until_ms < tx.time_ms() => {
             Err(ResultCode::InvalidTime)
         }

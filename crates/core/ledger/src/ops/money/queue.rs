@@ -365,7 +365,7 @@ mod tests {
         assert_eq!(balances(&bench), [95, 0, 5]);
 
         let receiver = bench.wallet("bank");
-        let fee = Some(Fee { flat: Amount(1), basis_points: 0, receiver });
+        let fee = Some(Fee::new(Amount(1), 0, receiver));
         let reversal = Some(ReversalRule { window_ms: 1_000, clawback: ClawbackPolicy::Claim });
         for policy in
             [Policy { fee, ..Policy::default() }, Policy { reversal, ..Policy::default() }]

@@ -505,7 +505,7 @@ fn a_netting_evades_no_fee_or_limit() {
     assert_eq!(fixture.result("ann", pay_out), ResultCode::Ok, "it can still withdraw");
 
     let receiver = fixture.bench.wallet("bank");
-    let fee = Some(Fee { flat: Amount(1), basis_points: 0, receiver });
+    let fee = Some(Fee::new(Amount(1), 0, receiver));
     let classes = vec![ClassLimits { max_balance: Some(Amount(9)), ..ClassLimits::default() }];
     for policy in [Policy { fee, ..Policy::default() }, Policy { classes, ..Policy::default() }] {
         let mut bench = TestLedger::new(&["bank", "ann", "bob", "cat"], policy);

@@ -2,6 +2,7 @@
 
 use crate::ops::contract::host::publish_outcome;
 use crate::ops::zone::binding::{allow_zone, bind, charge_zone, recall, unbind};
+use crate::ops::zone::custody::allow_contracts;
 use crate::ops::zone::mirror::{create_mirror_token, receive_sync};
 use crate::ops::zone::order::{accept_order, deliver_order, return_order};
 use crate::ops::zone::settlement::settle_order;
@@ -20,6 +21,9 @@ use kanjo_types::{OrderId, codec};
 pub(crate) fn apply_zone(tx: &mut Transaction<'_>, operation: &ZoneOperation) -> OperationResult {
     match *operation {
         ZoneOperation::Allow { client, token, allowed } => allow_zone(tx, client, token, allowed),
+        ZoneOperation::AllowContracts { client, token, custodian, contracts_max } => {
+            allow_contracts(tx, (client, token), custodian, contracts_max)
+        }
         ZoneOperation::Bind { client, token, home } => bind(tx, client, token, home),
         ZoneOperation::Charge { client, token, owner, amount } => {
             charge_zone(tx, (client, owner, token), amount)

@@ -12,6 +12,7 @@
 //! - Nothing here needs a free slot or an active client.
 
 use crate::ops::zone::client::{all_clients, find_client};
+use crate::ops::zone::custody::{check_out_of_use, follow_custodian};
 use crate::ops::zone::mirror::check_not_mirror_user;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
@@ -22,12 +23,12 @@ use kanjo_types::journal::{Account, Posting, PostingKind, Side};
 use kanjo_types::money::Role;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
 use kanjo_types::zone::binding::{
     BINDINGS_MAX, BindingRecord, SyncStatus, ZonePermitRecord, ZoneTotals, zone_wallet,
     zone_wallet_number,
 };
-use kanjo_types::{Amount, ClientId, TokenId, UserId, WalletId};
+use kanjo_types::{Address, Amount, ClientId, TokenId, UserId, WalletId};
 
 pub(super) fn allow_zone(
     tx: &mut Transaction<'_>,
@@ -38,9 +39,20 @@ pub(super) fn allow_zone(
     find_client(tx, client)?;
     tx.check_role(token, Role::Issuer)?;
     tx.check_not_zone_money(token, &[])?;
-    let permit = ZonePermitRecord { client, token, links: Links::default(), allowed };
-    tx.put(permit);
+    let (links, custodian, contracts, contracts_max) = (Links::default(), None, 0, 0);
+    let first =
+        ZonePermitRecord { client, token, links, allowed, custodian, contracts, contracts_max };
+    let permit = find_permit(tx, client, token).cloned().unwrap_or(first);
+    tx.put(ZonePermitRecord { allowed, ..permit });
     Ok(())
+}
+
+pub(super) fn find_permit<'t>(
+    tx: &'t Transaction<'_>,
+    client: ClientId,
+    token: TokenId,
+) -> Option<&'t ZonePermitRecord> {
+    tx.get(RowKey::zone_permit(client, token))
 }
 
 pub(super) fn check_zone_allowed(
@@ -48,10 +60,8 @@ pub(super) fn check_zone_allowed(
     client: ClientId,
     token: TokenId,
 ) -> OperationResult {
-    match tx.auxiliary_record(Table::ZonePermits, RowKey::zone_permit(client, token)) {
-        Some(Record::ZonePermit(permit)) if permit.allowed => Ok(()),
-        _ => Err(ResultCode::ZoneNotAllowed),
-    }
+    let is_allowed = find_permit(tx, client, token).is_some_and(|permit| permit.allowed);
+    if is_allowed { Ok(()) } else { Err(ResultCode::ZoneNotAllowed) }
 }
 
 pub(super) fn bind(
@@ -84,6 +94,18 @@ pub(super) fn bind(
     if count_bindings(tx, owner)? >= BINDINGS_MAX {
         return Err(ResultCode::TooManyBindings);
     }
+    stage_new_binding(tx, (client, owner, token), home, None);
+    Ok(())
+}
+
+/// Stages a user's first binding to a zone in a token, and its zone wallet if it has none.
+pub(super) fn stage_new_binding(
+    tx: &mut Transaction<'_>,
+    (client, owner, token): (ClientId, UserId, TokenId),
+    home: WalletId,
+    contract: Option<Address>,
+) {
+    let wallet = zone_wallet(tx.chain(), client, owner);
     if tx.owner_of(wallet).is_none() {
         tx.stage_wallet(wallet, WalletWrite { owner, number: zone_wallet_number(client) });
     }
@@ -99,18 +121,15 @@ pub(super) fn bind(
         failures: 0,
         error: None,
         is_bound: true,
+        contract,
     });
-    Ok(())
 }
 
 pub(super) fn unbind(
     tx: &mut Transaction<'_>,
     (client, owner, token): (ClientId, UserId, TokenId),
 ) -> OperationResult {
-    let binding = own_binding(tx, client, owner, token)?;
-    if !binding.is_bound {
-        return Err(ResultCode::NotBound);
-    }
+    let binding = bound_by_signer(tx, client, owner, token)?;
     let (balance, _) = tx.current_state(binding.wallet, token);
     if balance > Amount::ZERO {
         move_own_money(tx, PostingKind::Recall, &binding, balance)?;
@@ -124,10 +143,7 @@ pub(super) fn charge_zone(
     (client, owner, token): (ClientId, UserId, TokenId),
     amount: Amount,
 ) -> OperationResult {
-    let binding = own_binding(tx, client, owner, token)?;
-    if !binding.is_bound {
-        return Err(ResultCode::NotBound);
-    }
+    let binding = bound_by_signer(tx, client, owner, token)?;
     check_zone_allowed(tx, client, token)?;
     move_own_money(tx, PostingKind::Charge, &binding, amount)
 }
@@ -137,7 +153,11 @@ pub(super) fn recall(
     (client, owner, token): (ClientId, UserId, TokenId),
     amount: Option<Amount>,
 ) -> OperationResult {
+    follow_custodian(tx, (client, owner, token));
     let binding = own_binding(tx, client, owner, token)?;
+    if binding.contract.is_some() {
+        check_out_of_use(tx, client, token)?;
+    }
     let amount = amount.unwrap_or(tx.current_state(binding.wallet, token).0);
     if amount == Amount::ZERO {
         return Err(ResultCode::InsufficientFunds);
@@ -145,6 +165,21 @@ pub(super) fn recall(
     move_own_money(tx, PostingKind::Recall, &binding, amount)
 }
 
+/// Returns a binding that its owner has made and not ended. That excludes a contract's.
+fn bound_by_signer(
+    tx: &Transaction<'_>,
+    client: ClientId,
+    owner: UserId,
+    token: TokenId,
+) -> Result<BindingRecord, ResultCode> {
+    let binding = own_binding(tx, client, owner, token)?;
+    if binding.contract.is_some() {
+        return Err(ResultCode::NotWalletOwner);
+    }
+    if binding.is_bound { Ok(binding) } else { Err(ResultCode::NotBound) }
+}
+
+/// Returns a binding if the owner of its home wallet has signed.
 fn own_binding(
     tx: &Transaction<'_>,
     client: ClientId,
@@ -154,7 +189,8 @@ fn own_binding(
     find_client(tx, client)?;
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
     let binding = find_binding(tx, client, owner, token).ok_or(ResultCode::NotBound)?;
-    if tx.signed_by(&owner) { Ok(binding.clone()) } else { Err(ResultCode::NotWalletOwner) }
+    let holder = tx.owner_of_actor(binding.home);
+    if tx.signed_by(&holder) { Ok(binding.clone()) } else { Err(ResultCode::NotWalletOwner) }
 }
 
 /// Charges or recalls. The money changes no hands, so there is no fee, approval or limit on

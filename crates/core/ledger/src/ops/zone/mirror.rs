@@ -9,6 +9,7 @@
 //! - A mirror token has no rules and no overdrafts, so no sum of its balances can overflow.
 //! - A sync writes only the rows of its own mirror user and mirror token.
 
+use crate::ops::contract::address::wallet_at_address;
 use crate::ops::governance::revocation::stage_revocation;
 use crate::ops::zone::client::{check_zone_governors, find_client};
 use crate::transaction::money::Movement;
@@ -16,6 +17,7 @@ use crate::transaction::money::reason::MoveReason;
 use crate::transaction::write_set::{UserWrite, WalletWrite};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{CURVE_OPERATION, ROW_SCANNED};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::money::Reason;
 use kanjo_types::outcome::ResultCode;
@@ -25,10 +27,11 @@ use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::zone::binding::{
-    MIRROR_TOKENS_MAX, MirrorBalance, MirrorRecord, MirrorTokenRecord, ZoneTotals, mirror_user,
+    MIRROR_TOKENS_MAX, MirrorBalance, MirrorRecord, MirrorTokenRecord, ZoneTotals, contract_user,
+    mirror_user,
 };
 use kanjo_types::zone::payload::SyncPayload;
-use kanjo_types::{Amount, ClientId, TokenId, UserId, WalletId};
+use kanjo_types::{Address, Amount, ClientId, TokenId, UserId, WalletId};
 
 /// The reason code of a suspension that follows the financial zone's.
 const FINANCIAL_ZONE: &str = "FINANCIAL_ZONE";
@@ -95,17 +98,19 @@ pub(super) fn receive_sync(
     sequence: u64,
     sync: &SyncPayload,
 ) -> OperationResult {
-    let user = mirror_user(find_client(tx, client)?.peer, sync.owner);
-    let mut mirror = find_mirror(tx, user).cloned().unwrap_or_else(|| MirrorRecord {
-        user,
-        links: Links::default(),
-        client,
-        owner: sync.owner,
-        wallet: WalletId::derive(tx.chain(), user, 0),
-        suspended: false,
-        balances: Vec::new(),
-        revocations: sync.revocations,
-    });
+    let (user, contract) =
+        (mirror_user(find_client(tx, client)?.peer, sync.owner), Address::of_keyless(&sync.access));
+    let mut mirror = match (find_mirror(tx, user), contract) {
+        (Some(mirror), _) => mirror.clone(),
+        (None, Some(contract)) => {
+            let mirror = new_contract_mirror(tx, client, contract);
+            mirror.filter(|it| it.user == user).ok_or(ResultCode::InvalidPacket)?
+        }
+        (None, None) => MirrorRecord {
+            revocations: sync.revocations,
+            ..new_mirror(client, (sync.owner, user), WalletId::derive(tx.chain(), user, 0))
+        },
+    };
     let position = mirror.balances.iter().position(|it| it.origin == sync.token);
     let mut balance = match position.and_then(|position| mirror.balances.get(position)) {
         Some(balance) if balance.sequence >= sequence => return Ok(()),
@@ -115,7 +120,8 @@ pub(super) fn receive_sync(
     if tx.token_record(balance.token).map(|token| token.decimals) != Some(sync.decimals) {
         return Err(ResultCode::MirrorDiffers);
     }
-    if mirror.balances.iter().all(|other| other.sequence < sequence) {
+    // A contract is this ledger's own, so the financial zone has no say over its user.
+    if contract.is_none() && mirror.balances.iter().all(|other| other.sequence < sequence) {
         follow_keys(tx, &mirror, sync)?;
         follow_suspension(tx, user, sync.suspended);
         mirror.suspended = sync.suspended;
@@ -137,27 +143,54 @@ pub(super) fn receive_sync(
     Ok(())
 }
 
-/// Counts another wallet of a mirror token, and returns its entry before the first sync.
+fn new_mirror(client: ClientId, (owner, user): (UserId, UserId), wallet: WalletId) -> MirrorRecord {
+    let (links, balances) = (Links::default(), Vec::new());
+    MirrorRecord { user, links, client, owner, wallet, suspended: false, balances, revocations: 0 }
+}
+
+/// Returns the first mirror of a contract, or `None` if the contract has no wallet.
+fn new_contract_mirror(
+    tx: &Transaction<'_>,
+    client: ClientId,
+    contract: Address,
+) -> Option<MirrorRecord> {
+    let zone = find_client(tx, client).ok()?;
+    let owner = contract_user(zone.peer, zone.counterparty, contract);
+    let ids = (owner, mirror_user(zone.peer, owner));
+    Some(new_mirror(client, ids, wallet_at_address(tx, contract)?))
+}
+
+/// Makes sure that a contract has a mirror in `token`, for an order that the bank has paid. That
+/// can arrive before the first sync, and cannot be refused.
+pub(super) fn mirror_contract(tx: &mut Transaction<'_>, contract: Address, token: TokenId) {
+    let record = guaranteed(tx.mirror_token(token), "an order is in a mirror token").clone();
+    let new = new_contract_mirror(tx, record.client, contract);
+    let new = guaranteed(new, "the contract got its wallet with the order");
+    let mut mirror = find_mirror(tx, new.user).cloned().unwrap_or(new);
+    if mirror.balance(token).is_none() {
+        mirror.balances.push(count_mirror_wallet(tx, record));
+        tx.put(mirror);
+    }
+}
+
+/// Like [`count_mirror_wallet`], within the governors' limit.
 fn admit_mirror_wallet(
     tx: &mut Transaction<'_>,
     client: ClientId,
     origin: TokenId,
 ) -> Result<MirrorBalance, ResultCode> {
-    let mut record = mirror_of(tx, client, origin).ok_or(ResultCode::NotMirrored)?.clone();
+    let record = mirror_of(tx, client, origin).ok_or(ResultCode::NotMirrored)?.clone();
     if record.wallets >= record.wallets_max {
         return Err(ResultCode::MirrorLimit);
     }
-    record.wallets += 1;
-    let (token, totals) = (record.token, ZoneTotals::default());
-    tx.put(record);
-    Ok(MirrorBalance {
-        token,
-        origin,
-        sequence: 0,
-        totals,
-        shortfall: Amount::ZERO,
-        is_bound: true,
-    })
+    Ok(count_mirror_wallet(tx, record))
+}
+
+/// Counts another wallet of a mirror token, and returns its entry before the first sync.
+fn count_mirror_wallet(tx: &mut Transaction<'_>, record: MirrorTokenRecord) -> MirrorBalance {
+    let (token, origin, totals) = (record.token, record.origin, ZoneTotals::default());
+    tx.put(MirrorTokenRecord { wallets: record.wallets.saturating_add(1), ..record });
+    MirrorBalance { token, origin, sequence: 0, totals, shortfall: Amount::ZERO, is_bound: true }
 }
 
 /// Creates the mirror user and its wallet, or replaces its keys if they differ.

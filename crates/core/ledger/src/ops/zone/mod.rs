@@ -6,6 +6,7 @@
 pub(crate) mod application;
 pub(crate) mod binding;
 pub(crate) mod client;
+mod custody;
 pub(crate) mod mirror;
 pub(crate) mod order;
 pub(crate) mod packet;

@@ -11,7 +11,7 @@
 
 use crate::ops::money::transfer::Payment;
 use crate::ops::zone::client::find_client;
-use crate::ops::zone::mirror::{cover_shortfall, find_mirror};
+use crate::ops::zone::mirror::{cover_shortfall, find_mirror, mirror_contract};
 use crate::ops::zone::packet::{OutgoingPacket, send_packet};
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::money::{Delegate, FeeCharge, Movement};
@@ -22,10 +22,10 @@ use kanjo_types::journal::Account::{self, Balance, Issuance, Reserved};
 use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::money::Leg;
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::zone::binding::{MirrorRecord, mirror_user};
-use kanjo_types::zone::order::{OrderReservation, Payee, ReservedLeg, ZoneOperation};
+use kanjo_types::zone::binding::{MirrorRecord, contract_user, mirror_user};
+use kanjo_types::zone::order::{OrderKind, OrderReservation, Payee, ReservedLeg, ZoneOperation};
 use kanjo_types::zone::payload::{ORDER_TIMEOUT_SECONDS, OrderPayload, ZonePayload, keys_digest};
-use kanjo_types::{Amount, OrderId, TokenId, UserId, WalletId, codec};
+use kanjo_types::{Address, Amount, OrderId, TokenId, UserId, WalletId, codec};
 
 /// The token, order and reference that the postings of one payment share.
 #[derive(Clone, Copy)]
@@ -62,26 +62,61 @@ impl Entry<'_> {
     }
 }
 
-/// Returns the sum of an amount and a fee that were reserved together.
-fn reserved_sum(amount: Amount, fee: Amount) -> Amount {
-    guaranteed(amount.checked_add(fee), "a reservation fits in an amount")
-}
-
-/// Those who make an order through a facade, as far as they are not its payer.
+/// What a facade adds to an order. It has checked the allowance, which stands for a signature.
 #[derive(Clone, Copy)]
-pub(crate) struct Allowance {
+pub(crate) struct FacadeRequest {
+    pub kind: OrderKind,
+    /// Those who make the order, as far as they are not its payer.
     pub spender: Option<Delegate>,
     pub caller: Option<Delegate>,
+    pub payer_contract: Option<Address>,
+    pub payee_contract: Option<Address>,
+    /// The id that the spender has in the financial zone, if it is a contract.
+    pub spender_contract: Option<UserId>,
 }
 
 /// Holds the money and goods of an order, and sends it to the financial zone. The payer must sign,
-/// unless a facade makes the order and has checked the `allowance`.
+/// unless a facade makes the `request`.
 pub(crate) fn accept_order(
     tx: &mut Transaction<'_>,
     id: OrderId,
     operation: &ZoneOperation,
-    allowance: Option<Allowance>,
+    request: Option<FacadeRequest>,
 ) -> OperationResult {
+    let (order, mut held) = prepare_order(tx, id, operation, request)?;
+    let (token, wallet) = (held.token, wallet_of_mirror(tx, held.payer));
+    let total = order.paid(order.max_fee).ok_or(ResultCode::InsufficientFunds)?;
+    let delegate = request.and_then(|it| it.spender);
+    if held.kind == OrderKind::HeldPayout {
+        tx.check_allowance(token, Some(wallet), delegate)?;
+    } else {
+        let entry = Entry { order: id, token, reference: &order.reference };
+        tx.move_money(Movement { delegate, ..entry.hold(MoveReason::MirrorHold, wallet, total) })?;
+    }
+    if let ZoneOperation::Order { goods, .. } = operation {
+        held.goods = reserve_goods(tx, id, goods)?;
+    }
+    // A contract's order has not passed stateless validation.
+    if !order.is_valid() {
+        return Err(ResultCode::InvalidPacket);
+    }
+    let client = tx.mirror_token(token).ok_or(ResultCode::NotMirrored)?.client;
+    let packet = OutgoingPacket {
+        sender: if order.is_from_contract { tx.author() } else { held.payer },
+        payload: ZonePayload::Order(order).encode(),
+        context: codec::to_bytes(&held),
+        lifetime_s: ORDER_TIMEOUT_SECONDS,
+    };
+    send_packet(tx, client, packet).map(|_| ())
+}
+
+/// Checks the parties of an order, and returns its payload and its reservation without the goods.
+fn prepare_order(
+    tx: &Transaction<'_>,
+    id: OrderId,
+    operation: &ZoneOperation,
+    request: Option<FacadeRequest>,
+) -> Result<(OrderPayload, OrderReservation), ResultCode> {
     let &ZoneOperation::Order {
         token,
         payer,
@@ -89,8 +124,8 @@ pub(crate) fn accept_order(
         amount,
         max_fee,
         ref reference,
-        ref goods,
         payee_token,
+        ..
     } = operation
     else {
         return Err(ResultCode::NotPermitted);
@@ -99,55 +134,70 @@ pub(crate) fn accept_order(
     let mirror = tx.mirror_token(token).ok_or(ResultCode::NotMirrored)?;
     let (client, origin) = (mirror.client, mirror.origin);
     let financial = find_client(tx, client)?.peer;
+    let (payer_contract, payee_contract) =
+        request.map_or((None, None), |it| (it.payer_contract, it.payee_contract));
     let mirror_of = |owner| find_mirror(tx, mirror_user(financial, owner));
     let from = mirror_of(payer).filter(|it| it.balance(token).is_some_and(|it| it.is_bound));
-    let (user, wallet) = from.map(|it| (it.user, it.wallet)).ok_or(ResultCode::NotBound)?;
+    let user = from.ok_or(ResultCode::NotBound)?.user;
     let (receiver, payee_token) = match payee {
+        Payee::User(payee) if payee_contract.is_some() => {
+            let is_new = mirror_of(payee).is_none_or(|it| it.balance(token).is_none());
+            if is_new && mirror.wallets >= mirror.wallets_max {
+                return Err(ResultCode::MirrorLimit);
+            }
+            (Some(mirror_user(financial, payee)), None)
+        }
         Payee::User(payee) => {
             let to = mirror_of(payee).ok_or(ResultCode::PayeeNotBound)?;
             (Some(to.user), Some(token_of_payee(to, origin, payee_token)?))
         }
         Payee::Wallet(_) => (None, payee_token),
     };
-    let payee_token = payee_token.filter(|it| *it != origin);
-    let signer = tx.committed().user(user).filter(|_| allowance.is_some() || tx.signed_by(&user));
-    let payer_keys = keys_digest(&signer.ok_or(ResultCode::NotWalletOwner)?.access);
-    let total = amount.checked_add(max_fee).ok_or(ResultCode::InsufficientFunds)?;
-    let delegate = allowance.and_then(|it| it.spender);
-    let hold = Entry { order: id, token, reference }.hold(MoveReason::MirrorHold, wallet, total);
-    tx.move_money(Movement { delegate, ..hold })?;
+    let signer = tx.committed().user(user).filter(|_| request.is_some() || tx.signed_by(&user));
+    let keys = payer_contract.map(Address::access).or_else(|| signer.map(|it| it.access.clone()));
+    // A contract's fee is part of its amount, and none is due between contracts.
+    let max_fee = match (payer_contract, payee_contract) {
+        (None, _) => max_fee,
+        (Some(_), None) => max_fee.min(Amount(amount.0.saturating_sub(1))),
+        (Some(_), Some(_)) => Amount::ZERO,
+    };
     // Only the financial zone knows the token's freezes, and only those of its own users.
     let original = |it: Option<Delegate>| {
         find_mirror(tx, it?.user).filter(|it| it.client == client).map(|it| it.owner)
     };
-    let spender = allowance.and_then(|it| original(it.spender).or_else(|| original(it.caller)));
-    let goods = reserve_goods(tx, id, goods)?;
-    let accepted_ms = tx.time_ms();
-    let held = OrderReservation { token, payer: user, payee: receiver, accepted_ms, goods };
-    let (token, reference) = (origin, reference.clone());
     let order = OrderPayload {
         id,
-        token,
+        token: origin,
         payer,
-        payer_keys,
+        payer_keys: keys_digest(&keys.ok_or(ResultCode::NotWalletOwner)?),
         payee,
         amount,
         max_fee,
-        reference,
-        spender,
-        payee_token,
+        reference: reference.clone(),
+        spender: request.and_then(|it| original(it.spender).or_else(|| original(it.caller))),
+        payee_token: payee_token.filter(|it| *it != origin),
+        is_from_contract: payer_contract.is_some(),
+        payee_contract,
+        spender_contract: request.and_then(|it| it.spender_contract),
     };
-    // A contract's order has not passed stateless validation.
-    if !order.is_valid() {
-        return Err(ResultCode::InvalidPacket);
-    }
-    let packet = OutgoingPacket {
-        payload: ZonePayload::Order(order).encode(),
-        context: codec::to_bytes(&held),
-        lifetime_s: ORDER_TIMEOUT_SECONDS,
-        sender: user,
-    };
-    send_packet(tx, client, packet).map(|_| ())
+    let (accepted_ms, goods) = (tx.time_ms(), Vec::new());
+    let kind = request.map_or(OrderKind::Payment, |it| it.kind);
+    Ok((order, OrderReservation { token, payer: user, payee: receiver, accepted_ms, goods, kind }))
+}
+
+/// Moves what was prepaid to a contract into its balance. The facade has checked the amount.
+pub(crate) fn release_prepayment(
+    tx: &mut Transaction<'_>,
+    order: OrderId,
+    (contract, token): (Address, TokenId),
+    amount: Amount,
+) -> OperationResult {
+    let zone = find_client(tx, tx.mirror_token(token).ok_or(ResultCode::NotMirrored)?.client)?;
+    let user = mirror_user(zone.peer, contract_user(zone.peer, zone.counterparty, contract));
+    let wallet = find_mirror(tx, user).ok_or(ResultCode::PayeeNotBound)?.wallet;
+    tx.move_money(Entry { order, token, reference: "" }.release(wallet, amount))?;
+    cover_shortfall(tx, user, token);
+    Ok(())
 }
 
 /// Returns the token in which a user is paid: the one that the order names, or else the payer's, or
@@ -205,6 +255,9 @@ pub(super) fn deliver_order(
 ) {
     let (token, from) = (held.token, wallet_of_mirror(tx, held.payer));
     let entry = Entry { order: order.id, token, reference: &order.reference };
+    if let Some(contract) = order.payee_contract {
+        mirror_contract(tx, contract, token);
+    }
     // Mirror money is redeemed if its original has left the zone wallets, as a fee always does.
     let payee = held.payee.filter(|_| order.mirrored_payee().is_some());
     let (kind, to) = match payee {
@@ -218,10 +271,15 @@ pub(super) fn deliver_order(
             amount,
         ));
     };
-    pay(entry, kind, to, order.amount);
+    pay(entry, kind, to, order.received(fee));
     pay(Entry { reference: "", ..entry }, PostingKind::Fee, Issuance, fee);
     let unused = guaranteed(order.max_fee.checked_sub(fee), "the fee is at most the maximum");
-    tx.move_guaranteed(entry.release(from, unused));
+    if !order.is_from_contract {
+        tx.move_guaranteed(entry.release(from, unused));
+    }
+    if let (OrderKind::Prepayment, Balance(contract)) = (held.kind, to) {
+        tx.move_guaranteed(entry.hold(MoveReason::MirrorUpdate, contract, order.received(fee)));
+    }
     for user in std::iter::once(held.payer).chain(payee) {
         cover_shortfall(tx, user, token);
     }
@@ -242,14 +300,16 @@ pub(super) fn return_order(
 ) {
     let (token, wallet) = (held.token, wallet_of_mirror(tx, held.payer));
     let entry = Entry { order: order.id, token, reference: &order.reference };
-    let total = reserved_sum(order.amount, order.max_fee);
-    tx.move_guaranteed(entry.release(wallet, total));
+    // A contract has accounted for its payout, so that money remains the payee's.
+    if matches!(held.kind, OrderKind::Payment | OrderKind::Prepayment) {
+        let total = guaranteed(order.paid(order.max_fee), "a reservation fits in an amount");
+        tx.move_guaranteed(entry.release(wallet, total));
+    }
     cover_shortfall(tx, held.payer, token);
     for ReservedLeg { leg, fee, .. } in &held.goods {
         let Leg { token, from, amount, ref reference, .. } = *leg;
-        let (entry, total) =
-            (Entry { order: order.id, token, reference }, reserved_sum(amount, *fee));
-        tx.move_guaranteed(entry.release(from, total));
+        let total = guaranteed(amount.checked_add(*fee), "a reservation fits in an amount");
+        tx.move_guaranteed(Entry { order: order.id, token, reference }.release(from, total));
         tx.uncount_payment(from, token, amount, held.accepted_ms);
     }
 }

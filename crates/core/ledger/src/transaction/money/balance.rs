@@ -167,6 +167,7 @@ impl Transaction<'_> {
     fn has_debit_category(&self, wallet: WalletId, token: TokenId) -> bool {
         let classification = self.get::<ClassificationRecord>(RowKey::wallet_state(wallet, token));
         classification.is_some_and(|it| it.normal_side == Side::Debit)
+            && !self.is_contract_wallet(wallet)
     }
 
     /// Returns whether a wallet's normal side is debit, under a policy that permits that.

@@ -60,6 +60,23 @@ impl Transaction<'_> {
         check(rules, |actor| actor.wallet)
     }
 
+    /// Checks that the owner of an allowance and its spender are neither suspended nor frozen.
+    pub(crate) fn check_allowance(
+        &self,
+        token: TokenId,
+        owner: Option<WalletId>,
+        spender: Option<Delegate>,
+    ) -> OperationResult {
+        let users = [owner.map(|it| self.owner_of_actor(it)), spender.map(|it| it.user)];
+        if users.into_iter().flatten().any(|user| self.is_suspended(user)) {
+            return Err(ResultCode::UserSuspended);
+        }
+        if self.policy(token, self.time_ms()).is_some_and(|policy| policy.freezable) {
+            self.check_freezes(token, owner, None, [spender, None])?;
+        }
+        Ok(())
+    }
+
     /// Checks that no freeze of the whole token stops money that leaves or enters a wallet.
     pub(super) fn check_token_freeze(
         &self,

@@ -11,18 +11,20 @@
 
 pub(super) mod balance;
 mod checks;
+mod contracts;
 pub(crate) mod dry_run;
 pub(crate) mod interbank;
 pub(super) mod limits;
 pub(crate) mod reason;
 mod value_date;
 
-use crate::transaction::money::reason::{MoveReason, Rule};
+use crate::transaction::money::reason::{MoveReason, Rule, Rules};
+use crate::transaction::restrictions::Terms;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::POSTING;
 use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::policy::Fee;
+use kanjo_types::policy::{ContractFeePolicy, Fee};
 use kanjo_types::{Amount, Date, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 
@@ -69,8 +71,13 @@ pub(crate) struct Movement {
     pub homes: Option<(WalletId, WalletId)>,
     /// The highest fee to which the payer has agreed.
     pub fee_max: Option<Amount>,
-    /// For a payment out of held funds, the fee that is paid out of them too.
+    /// For a payment out of held funds, the fee that is paid out of them too. For a contract's, the
+    /// fee that was deducted from its amount.
     pub held_fee: FeeCharge,
+    /// Set by [`Transaction::paid_by_contract`].
+    pub from_contract: bool,
+    /// Whether the rule knows that the payee is a contract, which may not be in the tables yet.
+    pub to_contract: bool,
     /// What is on hold for the payee and must fit under its balance limit too.
     pub expected: Amount,
     /// Boxed, because most movements are whole payments.
@@ -98,6 +105,8 @@ impl Movement {
             homes: None,
             fee_max: None,
             held_fee: FeeCharge::default(),
+            from_contract: false,
+            to_contract: false,
             expected: Amount::ZERO,
             part: None,
             payee_token: None,
@@ -138,8 +147,14 @@ impl Transaction<'_> {
         self.check_restrictions(&movement, rules, policy)?;
         let is_limited = policy.is_some_and(|policy| !policy.classes.is_empty());
         let tariff = policy.and_then(|policy| policy.fee);
+        if tariff.is_some_and(|fee| fee.contracts == ContractFeePolicy::Refuse) {
+            self.check_not_to_contract(&movement, rules.fee)?;
+        }
         let terms = policy.zip(self.payer_with_terms(&movement, rules.terms));
-        let terms = terms.map(|(policy, payer)| self.terms_under(policy, payer.wallet, token));
+        let terms = terms.map(|(policy, payer)| {
+            let terms = self.terms_under(policy, payer.wallet, token);
+            if movement.from_contract { Terms { credit: Amount::ZERO, ..terms } } else { terms }
+        });
 
         if let Some(payer) = movement.payer_under(rules.payment_limits).filter(|_| is_limited) {
             let whole = movement.part.as_ref().map_or(amount, |part| part.whole);
@@ -269,6 +284,7 @@ impl Transaction<'_> {
         };
         let fee_for = |amount| self.fee_amount(tariff, payer.home, amount);
         let amount = match movement.part.as_deref() {
+            None if movement.from_contract => Some(movement.held_fee.amount),
             None => fee_for(movement.posting.amount),
             Some(part) if part.charged_before == Amount::ZERO => fee_for(part.charged),
             Some(part) => fee_for(part.charged)

@@ -87,6 +87,12 @@ impl KeySet {
         Self::new(name, 1, &[KeyKind::Ed25519])
     }
 
+    /// Returns the last of the keys.
+    pub fn last_key(&self) -> SecretKey {
+        let (kind, seed) = *self.seeds.last().unwrap();
+        SecretKey::from_seed(kind, seed).unwrap()
+    }
+
     /// Signs with the first `threshold` keys.
     pub fn sign(&self, body: TransactionBody) -> SignedTransaction {
         let positions: Vec<u8> = (0..self.access.threshold()).collect();

@@ -4,7 +4,10 @@
 mod bridge;
 mod calls;
 mod ethereum;
+mod fees;
 mod nesting;
+mod permits;
+mod predeploys;
 
 use crate::common;
 use crate::language::ScenarioState;
@@ -97,6 +100,13 @@ impl ScenarioState {
         let operation =
             ContractOperation::Deploy { from: self.wallet("alice"), code: creation(runtime) };
         last_call(&self.run("alice", operation)).created.unwrap()
+    }
+
+    /// Deploys a contract that passes its input on to `target`, and returns or reverts as that
+    /// does.
+    fn deploy_proxy(&mut self, target: Address) -> Address {
+        let target = hex::encode(target.0);
+        self.deploy(&format!("365f5f375f5f365f5f73{target}5af13d5f5f3e602a573d5ffd5b3d5ff3"))
     }
 
     fn address(&mut self, name: &str) -> Address {

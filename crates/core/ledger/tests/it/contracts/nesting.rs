@@ -72,10 +72,11 @@ impl Model {
     fn run(&mut self, steps: &[Step]) {
         for step in steps {
             match *step {
-                Step::Pay(to, amount) if amount + FEE <= self.0[0] => {
-                    self.0[0] -= amount + FEE;
-                    self.0[usize::from(to)] += amount;
-                    self.1.extend([amount, FEE]);
+                Step::Pay(to, amount) if amount <= self.0[0] => {
+                    let fee = FEE.min(amount - 1);
+                    self.0[0] -= amount;
+                    self.0[usize::from(to)] += amount - fee;
+                    self.1.extend([amount - fee, fee].into_iter().filter(|it| *it > 0));
                 }
                 Step::Read => self.2.push(self.0[0]),
                 Step::Frame(CALL | DELEGATECALL, ref steps, STOP) => self.run(steps),
@@ -93,7 +94,7 @@ proptest! {
         let (mut code, mut gas) = ("3656".to_owned(), 0);
         let entry_point = assemble(&mut code, &mut gas, &steps, STOP);
         prop_assume!(gas < 7_500_000);
-        let mut state = ledger(&["policy: p = fee 1 + 0 bp to bank", "rules: registration open"]);
+        let mut state = ledger(&["policy: p = fee 1 + 0 bp to bank, contracts deduct", "rules: registration open"]);
         let contract = state.deploy(&code);
         state.call("alice", FACADE, transfer_input(contract, FUNDS));
         let entry = state.call("alice", contract, vec![0; entry_point]);

@@ -180,11 +180,15 @@ impl ScenarioState {
                     policy.reversal = Some(ReversalRule { window_ms: seconds(time), clawback });
                 }
                 ["fee", flat, "+", points, "bp", "to", receiver] => {
-                    policy.fee = Some(Fee {
-                        flat: amount(flat),
-                        basis_points: points.parse().unwrap(),
-                        receiver: self.wallet(receiver),
-                    });
+                    policy.fee = Some(Fee::new(
+                        amount(flat),
+                        points.parse().unwrap(),
+                        self.wallet(receiver),
+                    ));
+                }
+                ["contracts", rule] => {
+                    let rule = serde_json::from_value(rule.into()).unwrap();
+                    policy.fee.as_mut().expect("the fee comes first").contracts = rule;
                 }
                 ["classes", ref classes @ ..] => {
                     policy.classes = classes.iter().map(|class| limits(class)).collect();

@@ -536,9 +536,12 @@ impl ScenarioState {
 }
 
 /// Codes that no small scenario can produce. See `tests/it/tables.rs` for the limits on tables.
-pub const NOT_COVERED_BY_SCENARIOS: [ResultCode; 4] = [
+pub const NOT_COVERED_BY_SCENARIOS: [ResultCode; 7] = [
     ResultCode::LimitExceeded,
     ResultCode::TokensExhausted,
     ResultCode::CallerFrozen,
     ResultCode::ZoneWalletNotEmpty,
+    ResultCode::FeeRefusesContracts,
+    ResultCode::ZoneContractLimit,
+    ResultCode::ZoneInUse,
 ];

@@ -44,9 +44,8 @@ pub struct Run {
 pub fn charter(run_wallet: impl Fn(u8) -> WalletId, token: u8) -> Policy {
     let limit = |amount: u128| Some(Amount(amount));
     let reversal = |window_ms, clawback| Some(ReversalRule { window_ms, clawback });
-    let fee = |flat, basis_points, user| {
-        Some(Fee { flat: Amount(flat), basis_points, receiver: run_wallet(user) })
-    };
+    let fee =
+        |flat, basis_points, user| Some(Fee::new(Amount(flat), basis_points, run_wallet(user)));
     match token {
         1 => Policy::default(),
         2 => Policy {

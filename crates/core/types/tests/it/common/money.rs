@@ -40,11 +40,8 @@ pub fn policy() -> impl Strategy<Value = Policy> {
         select(vec![ClawbackPolicy::Refuse, ClawbackPolicy::Claim, ClawbackPolicy::Follow]);
     let reversal = (any::<u64>(), clawback)
         .prop_map(|(window_ms, clawback)| ReversalRule { window_ms, clawback });
-    let fee = (amount(), any::<u16>(), wallet()).prop_map(|(flat, basis_points, receiver)| Fee {
-        flat,
-        basis_points,
-        receiver,
-    });
+    let fee = (amount(), any::<u16>(), wallet())
+        .prop_map(|(flat, basis_points, receiver)| Fee::new(flat, basis_points, receiver));
     let limits = (of(amount()), of(amount()), of(amount())).prop_map(
         |(max_balance, max_payment, max_day)| ClassLimits { max_balance, max_payment, max_day },
     );

@@ -40,7 +40,7 @@ fn with_policy(policy: Policy) -> Operation {
 }
 
 fn fee(flat: u128, basis_points: u16) -> Policy {
-    let fee = Fee { flat: Amount(flat), basis_points, receiver: ALICE };
+    let fee = Fee::new(Amount(flat), basis_points, ALICE);
     Policy { fee: Some(fee), ..Policy::default() }
 }
 

@@ -60,7 +60,7 @@ pub fn policy() -> Policy {
         supply_cap: Some(Amount(1_000_000_000)),
         freezable: true,
         reversal: Some(ReversalRule { window_ms: 259_200_000, clawback: ClawbackPolicy::Claim }),
-        fee: Some(Fee { flat: Amount(3), basis_points: 25, receiver: ids().2 }),
+        fee: Some(Fee::new(Amount(3), 25, ids().2)),
         allow_list: false,
         credit: true,
         floors: true,

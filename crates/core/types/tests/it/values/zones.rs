@@ -69,6 +69,15 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         ("zone: charge", zone(ZoneOperation::Charge { client, token, owner, amount })),
         ("zone: recall all", zone(ZoneOperation::Recall { client, token, owner, amount: None })),
         ("zone: unbind", zone(ZoneOperation::Unbind { client, token, owner })),
+        (
+            "zone: allow contracts",
+            zone(ZoneOperation::AllowContracts {
+                client,
+                token,
+                custodian: home,
+                contracts_max: 500,
+            }),
+        ),
         ("zone: sync", zone(ZoneOperation::Sync { client, bindings })),
         ("zone: mirror token", zone(mirror)),
         ("zone: order goods", order(Payee::User(mirror_user(PEER, owner)), vec![leg])),
@@ -158,8 +167,18 @@ pub fn records() -> Vec<(&'static str, Record)> {
         failures,
         error,
         is_bound: true,
+        contract: None,
     };
-    let permit = ZonePermitRecord { client, token, links, allowed: true };
+    let (custodian, contracts, contracts_max) = (Some(home), 2, 500);
+    let permit = ZonePermitRecord {
+        client,
+        token,
+        links,
+        allowed: true,
+        custodian,
+        contracts,
+        contracts_max,
+    };
     let origin = TokenId(1);
     let mirror_token =
         MirrorTokenRecord { token, links, client, origin, wallets: 3, wallets_max: 1_000 };

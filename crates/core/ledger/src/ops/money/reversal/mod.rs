@@ -413,13 +413,14 @@ fn make_available(
 
 /// Returns the home wallet of a zone wallet that has less than `amount`, and what is missing. The
 /// owner could otherwise keep the money by recalling it, and leave the claim to an empty wallet.
+/// A contract cannot recall, and owes its claims itself.
 fn home_share(
     tx: &Transaction<'_>,
     (wallet, token): (WalletId, TokenId),
     amount: u128,
 ) -> Result<Option<(WalletId, Amount)>, ResultCode> {
     let missing = Amount(amount.saturating_sub(tx.current_state(wallet, token).0.0));
-    if missing == Amount::ZERO || !tx.is_zone_wallet(wallet) {
+    if missing == Amount::ZERO || !tx.is_zone_wallet(wallet) || tx.is_contract_wallet(wallet) {
         return Ok(None);
     }
     Ok(Some((home_of(tx, wallet, token)?, missing)))

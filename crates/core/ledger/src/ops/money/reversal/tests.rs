@@ -143,7 +143,7 @@ fn fees_come_back_with_the_payment() {
     let reversal = Some(ReversalRule { window_ms: WINDOW_MS, clawback: ClawbackPolicy::Refuse });
     // Wallet ids derive from the genesis, which does not include the token.
     let receiver = TestLedger::new(&NAMES, Policy::default()).wallet("eve");
-    let fee = Some(Fee { flat: Amount(2), basis_points: 1_000, receiver });
+    let fee = Some(Fee::new(Amount(2), 1_000, receiver));
     let mut bench = TestLedger::new(&NAMES, Policy { reversal, fee, ..Policy::default() });
     bench.issue("ann", 100);
     let paid = bench.pay("ann", "bob", 40);
