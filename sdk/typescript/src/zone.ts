@@ -105,6 +105,19 @@ export class Zone {
     return this.#submit(issuer, token, options, ({ id }) => ({ type: "allow", client: this.id, token: id, allowed }));
   }
 
+  /** Lets the zone's contracts hold a token, as its issuer. The custodian's wallet answers for them. */
+  async allowContracts(
+    issuer: Account,
+    terms: { token: TokenInput; custodian: Account; contractsMax: number } & Cosigned,
+  ): Promise<Receipt> {
+    const { token, custodian, contractsMax, ...options } = terms;
+    const signedBy = [...(options.signedBy ?? []), ...(custodian.user === issuer.user ? [] : [custodian])];
+    const fields = { client: this.id, custodian: custodian.wallet, contracts_max: contractsMax };
+    return this.#submit(issuer, token, { ...options, signedBy }, ({ id }) => {
+      return { type: "allow_contracts", token: id, ...fields };
+    });
+  }
+
   /** Creates the mirror of a financial zone's token, as a governor of the business zone. */
   async createMirrorToken(
     governor: Account,
@@ -289,6 +302,7 @@ export class Zone {
 refuseSurplusArguments(Zone, {
   register: 2,
   allow: 2,
+  allowContracts: 2,
   createMirrorToken: 2,
   bind: 2,
   charge: 2,

@@ -100,6 +100,16 @@ function ZoneCard({ zone }: Props) {
           ],
           [t("zones.slots"), `${formatNumber(zone.in_flight)} / ${formatNumber(zone.slots)}`],
           tokens.length > 0 && [t("zones.tokens"), <Group gap={4}>{tokens}</Group>],
+          ...zone.tokens.map(
+            ({ symbol, custodian, contracts_left }) =>
+              !!custodian &&
+              ([
+                t("zones.custodian", { symbol: reveal(symbol) }),
+                <>
+                  <Id value={custodian} /> · {t("zones.contractsLeft", { number: formatNumber(contracts_left) })}
+                </>,
+              ] as const),
+          ),
         ]}
       />
     </Panel>

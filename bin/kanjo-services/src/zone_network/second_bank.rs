@@ -4,7 +4,7 @@ use super::setup::{DEPOSIT_TOKEN, ISSUER};
 use super::{Zone, ZoneNetwork};
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_operate::init::{OPERATOR, development_key};
-use kanjo_client::zones::MIRROR_WALLETS_DEFAULT;
+use kanjo_client::zones::{CONTRACTS_DEFAULT, MIRROR_WALLETS_DEFAULT};
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::{Access, Amount, Operation, Policy, TokenId, UserId, WalletId};
 
@@ -48,7 +48,10 @@ impl ZoneNetwork {
         };
         let (symbol, name) = ("BJPY", "Yen deposit at bank B");
         let policy = Policy { fee: None, ..financial.client()?.token(DEPOSIT_TOKEN)?.policy };
-        let token = vec![create(symbol, name, owner, policy), pair.allow(SECOND_TOKEN, true)];
+        let custody =
+            pair.allow_contracts(SECOND_TOKEN, book.wallet(SECOND_ISSUER)?, CONTRACTS_DEFAULT);
+        let token =
+            vec![create(symbol, name, owner, policy), pair.allow(SECOND_TOKEN, true), custody];
         self.submit(financial, &[SECOND_ISSUER], token)?;
         let mirror = pair.mirror_token(SECOND_TOKEN, symbol, name, 0, MIRROR_WALLETS_DEFAULT);
         self.submit(business, &[OPERATOR], vec![mirror])?;

@@ -7,10 +7,10 @@ use kanjo_bank::{Decimal, Directory, reference};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_operate::cluster::init::ClusterPlan;
 use kanjo_cli_operate::init::{GenesisPlan, OPERATOR, development_key, wallet_with_vsm};
-use kanjo_client::zones::MIRROR_WALLETS_DEFAULT;
+use kanjo_client::zones::{CONTRACTS_DEFAULT, MIRROR_WALLETS_DEFAULT};
 use kanjo_node::member::Endpoints;
 use kanjo_types::genesis::GenesisToken;
-use kanjo_types::policy::{ClawbackPolicy, Fee, ReversalRule};
+use kanjo_types::policy::{ClawbackPolicy, ContractFeePolicy, Fee, ReversalRule};
 use kanjo_types::zone::client::{ClientTrust, TRUSTING_PERIOD_MAX_MS};
 use kanjo_types::{Access, Amount, Membership, Operation, Policy, TokenId};
 use std::time::{Duration, Instant};
@@ -123,7 +123,8 @@ fn register(peer: &Zone) -> Operation {
 pub(super) fn connect_zones(network: &ZoneNetwork, plan: &ZonePlan) -> CliResult {
     let financial = &network.financial;
     let book = plan.home.book(financial.genesis.chain_id())?;
-    let fee = Fee { flat: plan.fee, basis_points: 0, receiver: book.wallet(ISSUER)? };
+    let (bank, contracts) = (book.wallet(ISSUER)?, ContractFeePolicy::Exempt);
+    let fee = Fee { contracts, ..Fee::new(plan.fee, 0, bank) };
     let policy = Policy {
         freezable: true,
         reversal: Some(ReversalRule {
@@ -145,7 +146,8 @@ pub(super) fn connect_zones(network: &ZoneNetwork, plan: &ZonePlan) -> CliResult
     for zone in &network.business {
         let pair = network.pair(zone);
         network.submit(financial, &[OPERATOR], vec![register(zone)])?;
-        network.submit(financial, &[ISSUER], vec![pair.allow(DEPOSIT_TOKEN, true)])?;
+        let custody = pair.allow_contracts(DEPOSIT_TOKEN, bank, CONTRACTS_DEFAULT);
+        network.submit(financial, &[ISSUER], vec![pair.allow(DEPOSIT_TOKEN, true), custody])?;
         network.submit(zone, &[OPERATOR], vec![register(financial)])?;
         let mirror =
             pair.mirror_token(DEPOSIT_TOKEN, SYMBOL, TOKEN_NAME, 0, MIRROR_WALLETS_DEFAULT);

@@ -9,6 +9,7 @@
 //! zone; tokens and wallets by their ids in the responding ledger.
 
 use crate::schema;
+use kanjo_types::contract::Address;
 use kanjo_types::money::Leg;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::zone::client::{ClientStatus, ClientTrust};
@@ -74,6 +75,11 @@ pub struct ZoneToken {
     /// Token id in the financial zone.
     #[schema(value_type = schema::TokenId)]
     pub origin: TokenId,
+    /// In the financial zone: the home wallet of the zone's contracts, if they can hold the token.
+    #[schema(value_type = Option<schema::WalletId>)]
+    pub custodian: Option<WalletId>,
+    /// In the financial zone: how many more contracts can get a zone wallet in the token.
+    pub contracts_left: u32,
 }
 
 /// How a token is used with a zone.
@@ -164,6 +170,9 @@ pub struct BindingView {
     /// In the financial zone: why the last attempt to inform the business zone failed.
     #[schema(value_type = Option<schema::ResultCode>)]
     pub sync_error: Option<ResultCode>,
+    /// In the financial zone: the address of the business zone's contract whose money this is.
+    #[schema(value_type = Option<String>)]
+    pub contract: Option<Address>,
 }
 
 /// A page of bindings.
@@ -242,7 +251,8 @@ pub struct Order {
     /// The token of the payee's bank, if that is another one, by its id in the financial zone.
     #[schema(value_type = Option<schema::TokenId>)]
     pub payee_token: Option<TokenId>,
-    /// Amount in the token's smallest unit.
+    /// Amount in the token's smallest unit. The fee of a contract's order is deducted from it once
+    /// that is known.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,
     /// The greatest fee that the payer accepts.
@@ -308,14 +318,13 @@ impl Order {
         outcome: Option<OrderOutcome>,
         [paid, unpaid]: [OrderStatus; 2],
     ) -> Self {
-        let OrderPayload {
-            id, token, payer, payee, amount, max_fee, reference, payee_token, ..
-        } = order;
         let (status, result, fee) = match outcome {
             None => (OrderStatus::Accepted, None, None),
             Some(OrderOutcome::Settled { fee }) => (paid, Some(ResultCode::Ok), Some(fee)),
             Some(OrderOutcome::Refused(code)) => (unpaid, Some(code), None),
         };
+        let amount = order.received(fee.unwrap_or_default());
+        let OrderPayload { id, token, payer, payee, max_fee, reference, payee_token, .. } = order;
         Self {
             id,
             client,

@@ -49,6 +49,8 @@ use std::time::{Duration, Instant};
 
 /// The default limit on the wallets of a mirror token.
 pub const MIRROR_WALLETS_DEFAULT: u32 = 1_000_000;
+/// The default limit on the contracts of a business zone that hold a token.
+pub const CONTRACTS_DEFAULT: u32 = 100_000;
 /// Pause after a round of requests in which no node waited.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -108,6 +110,25 @@ impl ZonePair {
     #[must_use]
     pub fn allow(self, token: TokenId, allowed: bool) -> Operation {
         operation(ZoneOperation::Allow { client: self.business_client(), token, allowed })
+    }
+
+    /// Returns the operation with which the issuer and the owner of `custodian` let the business
+    /// zone's contracts hold a token.
+    #[must_use]
+    pub fn allow_contracts(
+        self,
+        token: TokenId,
+        custodian: WalletId,
+        contracts_max: u32,
+    ) -> Operation {
+        let client = self.business_client();
+        operation(ZoneOperation::AllowContracts { client, token, custodian, contracts_max })
+    }
+
+    /// Returns the user in the financial zone that stands for a contract of the business zone.
+    #[must_use]
+    pub fn contract_user(self, contract: kanjo_types::Address) -> UserId {
+        binding::contract_user(self.financial, self.business_client(), contract)
     }
 
     /// Returns the operation with which the owner of `home` opens its zone wallet.

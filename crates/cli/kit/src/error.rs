@@ -304,6 +304,8 @@ fn hint_for_banking_code(code: &str) -> Option<&'static str> {
         | "invalid_settlement" => {
             "see the banks' terms and what they owe: kanjo interbank show --help"
         }
+        "fee_refuses_contracts" => "kanjo token policy set SYMBOL --fee-contracts exempt|deduct",
+        "zone_contract_limit" => "the issuer must allow it: kanjo zone allow-contracts --help",
         "interbank_unfunded" => {
             "the payer's bank must first issue against its own funds or borrowing: \
              kanjo token issue --help"

@@ -6,7 +6,9 @@ use crate::error::{CliError, CliResult};
 use crate::output::text::{duration, parse_duration};
 use crate::parse::{ArgError, millis};
 use clap::{Args, ValueEnum};
-use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
+use kanjo_types::policy::{
+    ClassLimits, ClawbackPolicy, ContractFeePolicy, Fee, Policy, ReversalRule,
+};
 use kanjo_types::{Amount, WalletId};
 use std::time::Duration;
 
@@ -39,6 +41,9 @@ pub struct PolicyArgs {
     /// Wallet that receives the fees.
     #[arg(long, value_name = "WALLET")]
     fee_to: Option<String>,
+    /// How the fee treats contracts. Payments between contracts are always free. Default: refuse.
+    #[arg(long, value_name = "MODE", value_enum)]
+    fee_contracts: Option<ContractFeeArg>,
     /// Require wallets to be approved before they can receive the token.
     #[arg(long)]
     allow_list: bool,
@@ -62,6 +67,16 @@ enum ClawbackArg {
     Refuse,
     Claim,
     Follow,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum ContractFeeArg {
+    /// Contracts can be paid, and their own payments are free.
+    Exempt,
+    /// Contracts can be paid, and the fee for their own payments is deducted from the amount.
+    Deduct,
+    /// Contracts cannot be paid. What they already hold leaves as under deduct.
+    Refuse,
 }
 
 /// The limits of a wallet class as given on the command line, in tokens.
@@ -151,7 +166,11 @@ impl PolicyArgs {
     }
 
     fn fee(&self, session: &Session, decimals: u8, base: Option<Fee>) -> CliResult<Option<Fee>> {
-        if self.fee_flat.is_none() && self.fee_bp.is_none() && self.fee_to.is_none() {
+        if self.fee_flat.is_none()
+            && self.fee_bp.is_none()
+            && self.fee_to.is_none()
+            && self.fee_contracts.is_none()
+        {
             return Ok(base);
         }
         let receiver = match (&self.fee_to, base) {
@@ -164,7 +183,13 @@ impl PolicyArgs {
             None => base.map_or(Amount::ZERO, |base| base.flat),
         };
         let basis_points = self.fee_bp.unwrap_or_else(|| base.map_or(0, |base| base.basis_points));
-        Ok(Some(Fee { flat, basis_points, receiver }))
+        let contracts = match self.fee_contracts {
+            Some(ContractFeeArg::Exempt) => ContractFeePolicy::Exempt,
+            Some(ContractFeeArg::Deduct) => ContractFeePolicy::Deduct,
+            Some(ContractFeeArg::Refuse) => ContractFeePolicy::Refuse,
+            None => base.map(|base| base.contracts).unwrap_or_default(),
+        };
+        Ok(Some(Fee { flat, basis_points, receiver, contracts }))
     }
 }
 
@@ -246,6 +271,11 @@ pub fn policy_lines(
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         lines
             .push(format!("each payment has a fee of {}, paid to {receiver}", parts.join(" and ")));
+        lines.push(String::from(match fee.contracts {
+            ContractFeePolicy::Exempt => "contracts pay no fee",
+            ContractFeePolicy::Deduct => "the fee is deducted from what contracts pay out",
+            ContractFeePolicy::Refuse => "contracts cannot be paid, because of the fee",
+        }));
     }
     if policy.allow_list {
         lines.push("wallets must be approved before they receive".to_owned());
@@ -307,7 +337,7 @@ mod tests {
             supply_cap: Some(Amount(5)),
             freezable: true,
             reversal: Some(ReversalRule { window_ms: 1, clawback: ClawbackPolicy::Claim }),
-            fee: Some(Fee { flat: Amount(1), basis_points: 0, receiver: WalletId([1; 16]) }),
+            fee: Some(Fee::new(Amount(1), 0, WalletId([1; 16]))),
             allow_list: true,
             credit: true,
             floors: true,

@@ -80,18 +80,17 @@ impl<'a> ZoneReader<'a> {
     fn tokens(&mut self, client: ClientId) -> Vec<ZoneToken> {
         let all = [0, u32::MAX].map(|token| RowKey::zone_permit(client, TokenId(token)));
         let permits = self.range(Table::ZonePermits, all, PERMITS_SHOWN_MAX).into_iter();
-        let permits = permits.filter_map(|record| match record {
-            Record::ZonePermit(it) if it.allowed => {
-                Some((it.token, ZoneTokenRole::Allowed, it.token))
-            }
-            Record::ZonePermit(it) => Some((it.token, ZoneTokenRole::Disallowed, it.token)),
-            _ => None,
+        let permits = permits.filter_map(|record| {
+            let Record::ZonePermit(it) = record else { return None };
+            let role = if it.allowed { ZoneTokenRole::Allowed } else { ZoneTokenRole::Disallowed };
+            let contracts_left = it.contracts_max.saturating_sub(it.contracts);
+            Some((it.token, role, it.token, it.custodian, contracts_left))
         });
         let mirrors = self.mirror_tokens(client).into_iter();
-        let mirrors = mirrors.map(|it| (it.token, ZoneTokenRole::Mirror, it.origin));
-        let view = |(token, role, origin)| {
+        let mirrors = mirrors.map(|it| (it.token, ZoneTokenRole::Mirror, it.origin, None, 0));
+        let view = |(token, role, origin, custodian, contracts_left)| {
             let TokenUnit { symbol, decimals, .. } = token_unit(self.ledger, token)?;
-            Some(ZoneToken { token, symbol, decimals, role, origin })
+            Some(ZoneToken { token, symbol, decimals, role, origin, custodian, contracts_left })
         };
         permits.chain(mirrors).filter_map(view).collect()
     }
@@ -127,6 +126,7 @@ impl<'a> ZoneReader<'a> {
                     is_bound: it.is_bound,
                     synced,
                     sync_error: it.error,
+                    contract: it.contract,
                     ..view
                 }))
             }
@@ -167,6 +167,7 @@ impl<'a> ZoneReader<'a> {
             is_bound: true,
             synced: None,
             sync_error: None,
+            contract: None,
         })
     }
 }

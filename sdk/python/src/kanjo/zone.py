@@ -127,6 +127,26 @@ class Zone:
         operation = t.ZoneOperationAllow(client=self.id, token=number, allowed=allowed)
         return _submit(self.financial, issuer, operation, options)
 
+    def allow_contracts(
+        self,
+        issuer: Account,
+        *,
+        token: TokenRef,
+        custodian: Account,
+        contracts_max: int,
+        **options: Unpack[CosignedOptions],
+    ) -> Receipt:
+        """Lets the zone's contracts hold a token. The custodian's wallet answers for them."""
+        if custodian.user != issuer.user:
+            options["signed_by"] = [*options.get("signed_by", ()), custodian]
+        operation = t.ZoneOperationAllowContracts(
+            client=self.id,
+            token=self.financial.token(token).id,
+            custodian=custodian.wallet,
+            contracts_max=contracts_max,
+        )
+        return _submit(self.financial, issuer, operation, options)
+
     def create_mirror_token(
         self,
         governor: Account,

@@ -64,6 +64,59 @@ fn ethereum_tools_and_attacks_leave_the_replicas_identical() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask e2e apps"]
+fn vaults_and_pools_work_over_a_token_with_a_fee() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut harness = Harness::new(dir.path());
+    let dev = harness.dev(&[]);
+    let api = &harness.apis[0];
+    let run = |command: &str| harness.cli_at(api, &command.split(' ').collect::<Vec<_>>());
+    run(&format!("contract register {ADDRESS}"));
+    for (symbol, rule) in [("FREE", "exempt"), ("NET", "deduct")] {
+        run(&format!(
+            "token create {symbol} --name {symbol} --decimals 0 --issuer operator --fee-flat 10 \
+             --fee-bp 30 --fee-to operator --fee-contracts {rule}"
+        ));
+        run(&format!("token issue {symbol} {ADDRESS} 1000000"));
+        let token = run(&format!("contract address {symbol}"));
+        let mut tests = npm("test:fees");
+        tests.env("KANJO_RPC_URL", format!("{api}/v1/eth")).env("KANJO_ETH_KEY", KEY);
+        output(tests.env("KANJO_TOKEN", token["address"].as_str().unwrap()));
+    }
+    dev.stop();
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e apps"]
+fn hardhat_forge_metamask_and_ponder_work_through_a_gateway() {
+    // The second development key of Foundry, and its address.
+    let key = "0x59c6995e998f97a5a0044966f0945389dc9e86dae88c7a8412f4603b6b78690d";
+    let customer = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
+    let dir = tempfile::tempdir().unwrap();
+    let mut harness = Harness::new(dir.path());
+    let dev = harness.dev(&["--gateway", "127.0.0.1:0"]);
+    let gateway = dev.announcement["gateway"].as_str().unwrap();
+    let run = |command: &str| harness.cli_at(gateway, &command.split(' ').collect::<Vec<_>>());
+    run(&format!("contract register {ADDRESS}"));
+    run(&format!("contract register {customer}"));
+    run(&format!("pay operator {ADDRESS} 100 --token VSM"));
+    let token = run("contract address VSM");
+    let url = |rights: &str| {
+        let created =
+            run(&format!("api-key create {rights} --url-token --data {}", harness.dir.display()));
+        created["url"].as_str().unwrap().to_owned()
+    };
+    let customer_url = url(&format!("customer --scope submit,read-own --user {customer}"));
+
+    let mut tests = Command::new(checkout("target/tools/nodejs-22/bin/node"));
+    tests.arg(checkout("contracts/tools/tools.test.mjs"));
+    tests.env("KANJO_RPC_URL", url("staff --scope submit,read-all")).env("KANJO_ETH_KEY", KEY);
+    tests.env("KANJO_CUSTOMER_URL", customer_url).env("KANJO_CUSTOMER_KEY", key);
+    output(tests.env("KANJO_TOKEN", token["address"].as_str().unwrap()));
+    dev.stop();
+}
+
+#[test]
 fn the_bridge_demo_reports_success() {
     let (dir, anvil) =
         (tempfile::tempdir().unwrap(), checkout("contracts/node_modules/.bin/anvil"));

@@ -94,6 +94,7 @@ function Policy({ policy, token }: { policy: ledger.Policy; token: Row<"token"> 
       items={[
         [term("fee"), rate ?? none],
         fee && [t("tokens.feeReceiver"), <Account id={fee.receiver} />],
+        fee && [t("tokens.feeContracts"), term(fee.contracts ?? "refuse")],
         [term("supply_cap"), typeof supply_cap === "bigint" ? <Amount units={supply_cap} token={token} /> : none],
         [
           t("tokens.reversal"),

@@ -5,6 +5,7 @@
 //! comes from a proof, never from a plain response.
 
 mod binding;
+mod custody;
 mod order;
 mod pay;
 mod refund;
@@ -48,6 +49,10 @@ pub enum ZoneCommand {
     Allow(registration::PermitArgs),
     /// Financial zone: stop a token's use in a business zone. Holders can still recall.
     Disallow(registration::PermitArgs),
+    /// Financial zone: as its issuer, let the contracts of a business zone hold a token.
+    AllowContracts(custody::AllowContractsArgs),
+    /// Financial zone: as their custodian, recall a contract's money from a zone that has failed.
+    RecallContract(custody::RecallContractArgs),
     /// Business zone: create the mirror of a financial zone's token.
     Mirror(registration::MirrorArgs),
     /// Financial zone: bind a wallet to a business zone.
@@ -87,6 +92,8 @@ pub fn zone(ctx: &Context, command: &ZoneCommand) -> CliResult {
         ZoneCommand::Report(args) => registration::report(ctx, args),
         ZoneCommand::Allow(args) => registration::permit(ctx, args, true),
         ZoneCommand::Disallow(args) => registration::permit(ctx, args, false),
+        ZoneCommand::AllowContracts(args) => custody::allow(ctx, args),
+        ZoneCommand::RecallContract(args) => custody::recall(ctx, args),
         ZoneCommand::Mirror(args) => registration::mirror(ctx, args),
         ZoneCommand::Bind(args) => binding::bind(ctx, args),
         ZoneCommand::Charge(args) => binding::charge(ctx, args),

@@ -2,7 +2,9 @@
 
 use super::order::{party_names, reason_suffix, returns, user_name};
 use clap::Args;
-use kanjo_api::zones::{BindingPage, OrderPage, OrderView, ZoneToken, ZoneTokenRole, ZoneView};
+use kanjo_api::zones::{
+    BindingPage, BindingView, OrderPage, OrderView, ZoneToken, ZoneTokenRole, ZoneView,
+};
 use kanjo_cli_kit::connect::Connection;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
@@ -189,6 +191,10 @@ fn print_zone(zone: &ZoneView) {
     let [sent, open, received] = [zone.sent, zone.in_flight.into(), zone.received].map(grouped);
     say!("  packets   {sent} sent, {open} of them in flight; {received} received");
     say!("  tokens    {}", tokens_text(zone));
+    for ZoneToken { symbol, custodian, contracts_left, .. } in &zone.tokens {
+        let Some(custodian) = custodian else { continue };
+        say!("  contracts {contracts_left} more can hold {symbol}; their custodian is {custodian}");
+    }
     if zone.status != ClientStatus::Active {
         say!("{}", dim("No packet passes until the governors revive it: kanjo zone revive --help"));
     }
@@ -198,8 +204,10 @@ fn print_bindings(session: &Session, names: &AddressBook, page: &BindingPage) {
     let labels = Labels::of(session);
     let columns = [("owner", Align::Left), ("wallet", Align::Left), ("balance", Align::Right)];
     let mut table = Table::new(&[&columns[..], &[("state", Align::Left)]].concat());
-    let mut rows: Vec<_> =
-        page.bindings.iter().map(|it| (user_name(names, it.owner), it)).collect();
+    let owner_name = |it: &BindingView| {
+        it.contract.map_or_else(|| user_name(names, it.owner), |contract| contract.to_string())
+    };
+    let mut rows: Vec<_> = page.bindings.iter().map(|it| (owner_name(it), it)).collect();
     rows.sort_by(|(a, _), (b, _)| a.cmp(b));
     for (owner, binding) in rows {
         let money = |amount| labels.money(binding.token, amount);

@@ -48,6 +48,12 @@ pub(super) fn money_text(operation: &ZoneOperation, labels: &Labels<'_>) -> Stri
             let verb = if allowed { "allow" } else { "disallow" };
             format!("{verb} {} in {}", labels.symbol(token), labels.zone(client))
         }
+        ZoneOperation::AllowContracts { client, token, custodian, contracts_max } => format!(
+            "let at most {contracts_max} contracts of {} hold {}, with {} as their custodian",
+            labels.zone(client),
+            labels.symbol(token),
+            labels.wallet(custodian)
+        ),
         ZoneOperation::Bind { client, token, home } => format!(
             "bind {} to {} in {}; that zone can then spend what is charged into it",
             labels.wallet(home),

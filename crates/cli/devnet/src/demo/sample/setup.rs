@@ -74,7 +74,7 @@ impl Economy {
                 window_ms: 90 * DAY_MS,
                 clawback: ClawbackPolicy::Claim,
             }),
-            fee: Some(Fee { flat: Amount(1), basis_points: 50, receiver: self.operator.wallet }),
+            fee: Some(Fee::new(Amount(1), 50, self.operator.wallet)),
             ..Policy::default()
         };
         let token = |symbol: &str, name: &str, decimals, policy, grants| Operation::CreateToken {

@@ -57,6 +57,11 @@ public final class Zone {
     return new Operation.Zone(new ZoneOperation.Allow(id, token.id(), allowed));
   }
 
+  /** Returns the operation with which an issuer and the custodian let the zone's contracts hold a token. */
+  public Operation allowContracts(Token token, WalletId custodian, long contractsMax) {
+    return new Operation.Zone(new ZoneOperation.AllowContracts(id, token.id(), custodian, contractsMax));
+  }
+
   /** Returns the operation with which the business zone's governors create a token's mirror. */
   public Operation createMirrorToken(Token original, String symbol, long walletsMax) {
     String name = "Mirror of " + original.symbol();
