@@ -2,7 +2,7 @@
 
 use crate::database::{Abort, Database};
 use crate::precompile::{Precompiles, surviving_savepoints};
-use crate::{Host, from_alloy, to_alloy};
+use crate::{CallTracer, Host, from_alloy, to_alloy};
 use alloy_eips::eip2930::AccessList;
 use alloy_primitives::{Bytes, Log, U256};
 use kanjo_types::contract::{ContractRules, EvmLog, EvmVersion};
@@ -10,7 +10,7 @@ use kanjo_types::{Address, Hash, ResultCode};
 use revm::context::result::{EVMError, ExecutionResult, HaltReason, InvalidTransaction, Output};
 use revm::context::{BlockEnv, CfgEnv, Context, TransactionType, TxEnv};
 use revm::primitives::hardfork::SpecId;
-use revm::{ExecuteEvm as _, MainBuilder as _};
+use revm::{ExecuteEvm as _, InspectEvm as _, MainBuilder as _};
 
 /// How much more time a unit of gas can take in a cryptographic precompile than in an opcode.
 const CRYPTO_WEIGHT: u64 = 8;
@@ -138,7 +138,13 @@ impl Environment {
 
     /// Runs a message within `budget`, and writes its changes. After a failure, the caller must
     /// discard what was written.
-    pub fn run(self, host: &mut dyn Host, message: Message, budget: &mut GasBudget) -> Outcome {
+    pub fn run(
+        self,
+        host: &mut dyn Host,
+        message: Message,
+        budget: &mut GasBudget,
+        tracer: Option<&mut CallTracer>,
+    ) -> Outcome {
         let left = budget.limit - budget.spent;
         let transaction = TxEnv {
             tx_type: TransactionType::Eip2930.into(),
@@ -150,11 +156,21 @@ impl Environment {
             access_list: message.access_list,
             ..TxEnv::default()
         };
-        self.transact(host, transaction, budget)
+        self.execute(host, transaction, budget, tracer)
     }
 
     /// Like [`Environment::run`], for any transaction that revm can express.
     pub fn transact(self, host: &mut dyn Host, tx: TxEnv, budget: &mut GasBudget) -> Outcome {
+        self.execute(host, tx, budget, None)
+    }
+
+    fn execute(
+        self,
+        host: &mut dyn Host,
+        tx: TxEnv,
+        budget: &mut GasBudget,
+        tracer: Option<&mut CallTracer>,
+    ) -> Outcome {
         let (spec, gas_limit) = (self.config.spec, tx.gas_limit);
         let crypto_max = budget.limit / CRYPTO_WEIGHT;
         let mut evm = Context::<BlockEnv, TxEnv, CfgEnv, _>::new(Database(host), spec)
@@ -162,7 +178,18 @@ impl Environment {
             .with_block(self.block)
             .build_mainnet()
             .with_precompiles(Precompiles::new(spec, crypto_max - budget.crypto));
-        let executed = evm.transact(tx);
+        let executed = match tracer {
+            None => evm.transact(tx),
+            Some(tracer) => {
+                let mut inspector = tracer.inspector();
+                let mut inspected = evm.with_inspector(&mut inspector);
+                let executed = inspected.inspect_tx(tx);
+                evm = inspected.with_inspector(());
+                let gas_used = executed.as_ref().map_or(gas_limit, |it| it.result.tx_gas_used());
+                tracer.record(inspector, gas_limit, gas_used);
+                executed
+            }
+        };
         budget.crypto = crypto_max - evm.precompiles.crypto_gas;
         budget.spent += executed.as_ref().map_or(gas_limit, |it| it.result.gas().total_gas_spent());
         let database = &mut evm.ctx.journaled_state.database;

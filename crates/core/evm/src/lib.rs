@@ -20,10 +20,14 @@ mod precompile;
 pub mod predeploy;
 mod privacy;
 pub mod signature;
+mod tracer;
 mod transaction;
 
+pub use alloy_rpc_types_trace::geth::{CallConfig, CallFrame};
 pub use engine::{Environment, GasBudget, Message, Outcome};
 pub use host::{Fee, Host, Order, Transfer};
+pub use privacy::Privacy;
+pub use tracer::CallTracer;
 pub use transaction::{BASE_GAS, EthereumError, EthereumTransaction};
 
 use alloy_primitives::U256;

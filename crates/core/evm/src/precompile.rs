@@ -108,7 +108,9 @@ impl<'a> PrecompileProvider<Context<'a>> for Precompiles {
         context: &mut Context<'a>,
         inputs: &CallInputs,
     ) -> Result<Option<InterpreterResult>, FatalMessage> {
-        let result = if from_alloy(inputs.bytecode_address) == Address::LEDGER {
+        let result = if !crate::privacy::permits(context, inputs) {
+            Err(Abort(ResultCode::ReasonWithheld))
+        } else if from_alloy(inputs.bytecode_address) == Address::LEDGER {
             run_ledger(context, inputs)
         } else if self.ethereum.contains(&inputs.bytecode_address) {
             self.run_ethereum(context, inputs)

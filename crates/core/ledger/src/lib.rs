@@ -60,6 +60,7 @@ pub use admission::{
     decode, decode_light, prepare, prepare_value, verify, verify_one,
 };
 pub use execute::Ledger;
+pub use execute::calls::CallError;
 pub use execute::dry_run::DryRunOutcome;
 pub use execute::parallel::{PARALLEL_RUN_MAX, Parallelism, SubChainTask, SubChainThreads};
 pub use genesis::genesis_rows;

@@ -387,6 +387,11 @@ impl EvmReceiptRecord {
         parties.flatten().chain(self.logs().map(|log| log.address))
     }
 
+    /// Returns the wallets that made the calls of an ordinary transaction.
+    pub(crate) fn calling_wallets(&self) -> impl Iterator<Item = WalletId> {
+        self.calls.iter().filter_map(|call| call.from.after(WALLET_PREFIX).map(WalletId))
+    }
+
     /// Returns the events of all calls, in order.
     pub fn logs(&self) -> impl Iterator<Item = &EvmLog> {
         self.calls.iter().flat_map(|call| &call.logs)

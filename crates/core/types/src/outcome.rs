@@ -441,6 +441,8 @@ codes! {
         InvalidImport = 59, "invalid_import", "An import needs 1 to 20,000 entries.";
         InvalidInterbank = 60, "invalid_interbank", "The two banks' tokens and the settlement token must all differ, and a \
             limit is at most 2^106.";
+        HiddenBalance = 61, "hidden_balance", "A contract read another customer's balance or allowance, or made a payment that \
+            depends on one and did not complete. Without the scope read-all, such a call has no outcome.";
     }
 }
 

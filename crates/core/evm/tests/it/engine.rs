@@ -14,6 +14,10 @@ struct EmptyHost {
 }
 
 impl Host for EmptyHost {
+    fn privacy(&self) -> Option<&dyn kanjo_evm::Privacy> {
+        None
+    }
+
     fn read(&self, _: Table, _: RowKey) -> Option<&Record> {
         None
     }
@@ -59,7 +63,8 @@ impl Host for EmptyHost {
 fn deploy(code: &[u8], budget: &mut GasBudget) -> (Outcome, Vec<(u8, u8)>) {
     let (from, input, mut host) = (Address([7; 20]), code.to_vec().into(), EmptyHost::default());
     let environment = Environment::new(&ContractRules::open(9), 5, 12_999);
-    let outcome = environment.run(&mut host, Message { from, input, ..Message::default() }, budget);
+    let outcome =
+        environment.run(&mut host, Message { from, input, ..Message::default() }, budget, None);
     (outcome, host.storage_writes)
 }
 

@@ -95,7 +95,7 @@ impl Ledger {
             if self.is_block_full() || failed_author.is_some() {
                 break;
             }
-            admissions.push(self.attempt(block, next, transaction).map(|attempt| {
+            admissions.push(self.attempt(block, next, transaction, None).map(|attempt| {
                 self.state.add_to_batch(
                     &mut self.writes,
                     &mut batch,

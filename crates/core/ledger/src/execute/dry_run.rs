@@ -27,7 +27,7 @@ pub struct DryRunOutcome {
 
 /// Returns whether the rule of an operation looks at others' wallets only through `move_money`,
 /// and needs no proof that admission verifies.
-fn can_be_tried(operation: &Operation) -> bool {
+pub(super) fn can_be_tried(operation: &Operation) -> bool {
     matches!(
         operation,
         Operation::Parties { .. }

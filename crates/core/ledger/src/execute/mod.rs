@@ -7,6 +7,7 @@
 //! [contract call](crate::ops::contract) leaves other rows.
 
 mod batch;
+pub(crate) mod calls;
 mod checks;
 pub(crate) mod dry_run;
 mod idempotency;
@@ -18,10 +19,11 @@ mod timers;
 use crate::admission::VerifiedTransaction;
 use crate::state::{BlockContext, State};
 use crate::transaction::commit::TransactionParts;
+use crate::transaction::money::privacy::Restriction;
 use crate::transaction::relations::Violation;
 use crate::transaction::write_set::WriteSet;
 use kanjo_cache::Storage;
-use kanjo_types::outcome::ResultCode;
+use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Genesis, Hash};
@@ -55,6 +57,7 @@ pub struct Ledger {
     writes: WriteSet,
     /// The work of all transactions that were refused after they had run.
     refused_work: u64,
+    ethereum_height: Option<u64>,
 }
 
 impl std::ops::Deref for Ledger {
@@ -83,7 +86,8 @@ impl Ledger {
     /// and every later look-up [unwinds](Storage::guard) if the store fails.
     #[must_use]
     pub fn open(genesis: &Genesis, storage: &Arc<Storage>) -> Self {
-        Self { state: State::open(genesis, storage), writes: WriteSet::default(), refused_work: 0 }
+        let (state, writes) = (State::open(genesis, storage), WriteSet::default());
+        Self { state, writes, refused_work: 0, ethereum_height: None }
     }
 
     /// Executes a transaction at `position` in `block`. The caller must record the returned entry,
@@ -100,11 +104,34 @@ impl Ledger {
         position: u32,
         transaction: &VerifiedTransaction,
     ) -> Result<Entry, RefusalError> {
-        let Attempt { author_record, failure } = self.attempt(block, position, transaction)?;
+        self.execute_for(block, position, transaction, false)
+    }
+
+    /// Works like [`Ledger::execute`], for a transaction that a client has submitted.
+    ///
+    /// # Errors
+    /// If the client `is_customer`, and so may not read every wallet, also
+    /// [`Refusal::HiddenBalance`] for contract calls whose outcome would reveal one.
+    pub fn execute_for(
+        &mut self,
+        block: BlockContext,
+        position: u32,
+        transaction: &VerifiedTransaction,
+        is_customer: bool,
+    ) -> Result<Entry, RefusalError> {
+        let body = &transaction.prepared().transaction().body;
+        let is_restricted =
+            is_customer && body.operations.iter().any(|it| it.as_contract().is_some());
+        let signers = body.parties().iter().copied().chain([body.author]);
+        let restriction = is_restricted.then(|| Restriction::of_transaction(signers));
+        let Attempt { author_record, failure } =
+            self.attempt(block, position, transaction, restriction.as_ref())?;
+        if body.ethereum().is_some() {
+            self.ethereum_height = Some(block.height);
+        }
         let parts = TransactionParts::from_verified(transaction, author_record);
         let mut entry = self.state.conclude(&self.writes, block, position, &parts, failure);
-        let author = transaction.prepared().transaction().body.author;
-        self.state.charge_failure(block, &mut entry, author, self.writes.log_charge);
+        self.state.charge_failure(block, &mut entry, body.author, self.writes.log_charge);
         Ok(entry)
     }
 
@@ -117,12 +144,17 @@ impl Ledger {
         block: BlockContext,
         position: u32,
         transaction: &VerifiedTransaction,
+        restriction: Option<&Restriction>,
     ) -> Result<Attempt, RefusalError> {
         let author_record = self.admit(block, transaction)?;
-        let failure = self.state.run_operations(&mut self.writes, block, transaction);
+        let failure = self.state.run_operations(&mut self.writes, block, transaction, restriction);
         let work = self.transaction_work() + self.writes.gas_work;
         let sent = (&transaction.prepared().transaction().body, transaction.prepared().raw().len());
-        if let Err(refused) = self.check_log_budget(&self.writes, sent, block.time_ms, failure) {
+        let mut checked = self.check_log_budget(&self.writes, sent, block.time_ms, failure);
+        if restriction.is_some_and(|it| it.withholds(failure.is_some() || checked.is_err())) {
+            checked = Err(RefusalError::new(Refusal::HiddenBalance, "body.operations"));
+        }
+        if let Err(refused) = checked {
             self.refused_work += work;
             return Err(refused);
         }
@@ -140,7 +172,14 @@ impl Ledger {
         self.writes.work.spent()
     }
 
-    /// Returns the total work of the transactions that were refused for their log budget, in units.
+    /// Returns the height of the last Ethereum transaction that was executed since the ledger was
+    /// opened.
+    #[must_use]
+    pub fn ethereum_height(&self) -> Option<u64> {
+        self.ethereum_height
+    }
+
+    /// Returns the total work of the transactions that were refused after they had run, in units.
     /// No block contains it, but it has taken time.
     #[must_use]
     pub fn refused_work(&self) -> u64 {

@@ -243,7 +243,7 @@ impl State {
             .warm(transfers.iter().filter_map(|it| it.transaction.resolved_states()).flatten());
         let mut batch = TransferBatch::with_capacity(transfers.len());
         for &ScheduledTransfer { transaction, position, author_record, .. } in transfers {
-            let failure = self.run_operations(writes, block, transaction);
+            let failure = self.run_operations(writes, block, transaction, None);
             let charged = transfer_work(transaction.prepared());
             assert_eq!(writes.work.spent(), charged, "a transfer's work is known in advance");
             self.add_to_batch(

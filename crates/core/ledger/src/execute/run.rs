@@ -2,15 +2,15 @@
 
 use crate::admission::VerifiedTransaction;
 use crate::ops::apply_within_limits;
-use crate::ops::contract::{finish_calls, run_message};
+use crate::ops::contract::finish_calls;
 use crate::ops::tables::finish_relations;
 use crate::state::{BlockContext, State};
+use crate::transaction::money::privacy::Restriction;
 use crate::transaction::write_set::WriteSet;
 use crate::transaction::{Context, Transaction};
 use crate::work;
-use kanjo_evm::{Message, Outcome};
+use kanjo_types::Operation;
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::{Operation, TransactionId};
 
 /// Number of operations whose wallet states are looked up in one batch.
 const LOOK_AHEAD_MAX: usize = 32;
@@ -23,12 +23,14 @@ impl State {
         writes: &mut WriteSet,
         block: BlockContext,
         transaction: &VerifiedTransaction,
+        restriction: Option<&Restriction>,
     ) -> Option<(ResultCode, u32)> {
         let prepared = transaction.prepared();
         let body = &prepared.transaction().body;
         let (author, parties, headers) = (body.author, body.parties(), transaction.headers());
         let context = Context { block, id: prepared.id(), author, parties, headers };
         let mut tx = Transaction::begin(self, writes, context);
+        tx.restriction = restriction;
         tx.work().add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
         tx.use_resolved_reads(transaction.resolved(), &body.operations);
         let mut failure = None;
@@ -49,21 +51,12 @@ impl State {
         if let Some(trace) = tx.writes.trace.take() {
             failure = finish_calls(&mut tx, *trace, failure);
         }
+        if failure.is_some() {
+            tx.withhold_hidden_failure();
+        }
         tx.meter(&body.operations, prepared.raw().len(), failure.is_some());
         tx.finish();
         failure
-    }
-
-    /// Runs a message as if its caller had signed it, and discards the effects. Also returns the
-    /// gas that it spent before refunds.
-    #[must_use]
-    pub fn simulate(&self, block: BlockContext, message: Message) -> (Outcome, u64) {
-        let wallet = self.wallets().get(&message.from.wallet(self.chain()));
-        let author = wallet.map_or_else(|| message.from.user(self.chain()), |row| row.owner);
-        let context = Context { author, ..Context::system(block, TransactionId::default()) };
-        let mut writes = WriteSet::default();
-        let outcome = run_message(&mut Transaction::begin(self, &mut writes, context), message);
-        (outcome, writes.trace.map_or(0, |trace| trace.budget.spent()))
     }
 
     /// Loads the rows of the next operations into the CPU cache.

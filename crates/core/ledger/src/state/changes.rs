@@ -10,12 +10,9 @@ use crate::state::{BlockContext, State};
 use crate::work::{BLOCK_WEIGHT_MAX, BLOCK_WORK_MAX};
 use kanjo_proof::state::LeafUpdate;
 use kanjo_types::block::{SupplyChange, TokenAmount};
-use kanjo_types::invariant::narrow;
 use kanjo_types::record::{self, Record, WalletStateRecord};
-use kanjo_types::signature::KeyHint;
 use kanjo_types::stored::{Location, Row as StoredRow};
-use kanjo_types::zone::binding::is_zone_wallet_number;
-use kanjo_types::{Access, Amount, Hash, TokenId};
+use kanjo_types::{Amount, Hash, TokenId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The changes of a block, as input for the state trees and the header.
@@ -79,26 +76,14 @@ impl State {
         let undo = self.undo.as_mut().map(UndoLog::current);
         match record {
             Record::User(user) => {
-                let row = UserRow {
-                    id: user.id,
-                    access: user.access.clone(),
-                    hint: hint_of(&user.access),
-                    sponsor: user.sponsor,
-                    version: user.version,
-                    hash,
-                    at,
-                };
-                let change = self.users.put(row, placement);
+                let change = self.users.put(UserRow::new(user, hash, at), placement);
                 self.generation.renew_after(&change);
                 if let Some(undo) = undo {
                     undo.users.push(change);
                 }
             }
             Record::Wallet(wallet) => {
-                let (id, is_zone_wallet) = (wallet.id, is_zone_wallet_number(wallet.number));
-                let version = narrow(wallet.version, "a wallet has one version");
-                let row = WalletRow { id, owner: wallet.owner, is_zone_wallet, version, hash, at };
-                let change = self.wallets.put(row, placement);
+                let change = self.wallets.put(WalletRow::new(wallet, hash, at), placement);
                 self.generation.renew_after(&change);
                 if let Some(undo) = undo {
                     undo.wallets.push(change);
@@ -159,17 +144,7 @@ impl State {
         at: PackedLocation,
         placement: Placement,
     ) {
-        let row = StateRow {
-            wallet: state.wallet,
-            token: state.token,
-            balance: state.balance,
-            extra: state.extra.clone(),
-            version: state.version,
-            hash,
-            transaction: state.transaction,
-            at,
-        };
-        let change = self.states.put(row, placement);
+        let change = self.states.put(StateRow::new(state, hash, at), placement);
         let old = change.replaced().map(StateRow::worth);
         if old.is_none() {
             self.index_owner(state.wallet, state.token);
@@ -240,14 +215,5 @@ impl State {
     #[must_use]
     pub fn is_block_full(&self) -> bool {
         self.changes.work >= BLOCK_WORK_MAX || self.changes.weight >= BLOCK_WEIGHT_MAX
-    }
-}
-
-/// Returns the decompression hint of a single-key user. This is cheap for a new user, whose key was
-/// validated shortly before.
-fn hint_of(access: &Access) -> KeyHint {
-    match access {
-        Access::Single(key) => KeyHint::for_key(key),
-        Access::Shared { .. } => KeyHint::default(),
     }
 }

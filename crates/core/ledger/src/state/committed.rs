@@ -116,7 +116,10 @@ impl<'a> Committed<'a> {
 
     /// Returns a user's wallets that have a state in `token`, whose charter has limits per user.
     pub(crate) fn wallets_of(self, user: UserId, token: TokenId) -> impl Iterator<Item = WalletId> {
-        let wallets = self.0.indexes.wallets_of(user, token);
+        // The index loses no entry, so the current one serves an earlier state too.
+        let current = |state: &State| Vec::from_iter(state.indexes.wallets_of(user, token));
+        let past = self.0.archive.as_ref().map_or_else(Vec::new, |it| it.current(current));
+        let wallets = self.0.indexes.wallets_of(user, token).chain(past);
         wallets.filter(move |wallet| self.state_hash(*wallet, token).is_some())
     }
 

@@ -4,7 +4,7 @@ use crate::state::State;
 use kanjo_evm::{facade, predeploy};
 use kanjo_types::contract::EvmAccountRecord;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{Address, Hash, WalletId};
+use kanjo_types::{Address, Hash, UserId, WalletId};
 
 impl State {
     /// Returns the address of a wallet, or `None` if there is no such wallet.
@@ -12,6 +12,13 @@ impl State {
     pub fn address_of(&self, wallet: WalletId) -> Option<Address> {
         let owner = self.users.get(&self.wallets.get(&wallet)?.owner)?;
         Some(Address::of_owned(self.chain(), wallet, &owner.access))
+    }
+
+    /// Returns the user for whom an address acts, whether or not that user exists.
+    #[must_use]
+    pub fn user_of(&self, address: Address) -> UserId {
+        let wallet = self.wallets.get(&address.wallet(self.chain()));
+        wallet.map_or_else(|| address.user(self.chain()), |row| row.owner)
     }
 
     pub(crate) fn recorded_account(&self, address: Address) -> Option<&EvmAccountRecord> {

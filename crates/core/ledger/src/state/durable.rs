@@ -5,6 +5,7 @@
 
 use crate::state::State;
 use crate::state::indexes::{ENTRY_BYTES, Indexes};
+use crate::state::settings::Settings;
 use crate::state::table::{PartitionHead, Placement};
 use crate::state::windows::{Remembered, Windows};
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -28,7 +29,7 @@ struct Head {
 impl State {
     /// Opens the state as of the last flush to `storage`, or one without rows if there was none.
     pub(crate) fn open(genesis: &Genesis, storage: &Arc<Storage>) -> Self {
-        let mut state = Self::empty(genesis, storage.rows());
+        let mut state = Self::with_settings(Arc::new(Settings::new(genesis)), storage.rows());
         let Some(head) = storage.record_of::<Head>(Kind::LedgerHead) else { return state };
         state.tables_mut().zip(head.tables).for_each(|(table, it)| table.open_partitions(it));
         state.indexes = Indexes::new(&state.pool, head.indexes);

@@ -12,6 +12,7 @@ pub(crate) mod contracts;
 mod durable;
 pub(crate) mod indexes;
 mod membership;
+pub mod past;
 pub(crate) mod relation_index;
 pub(crate) mod relations;
 pub(crate) mod resolved;
@@ -25,6 +26,7 @@ pub mod windows;
 use crate::state::changes::BlockChanges;
 use crate::state::committed::Committed;
 use crate::state::indexes::Indexes;
+use crate::state::past::Archive;
 use crate::state::relation_index::RelationIndex;
 use crate::state::resolved::Generation;
 use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
@@ -38,7 +40,7 @@ use kanjo_types::invariant::guaranteed;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::auxiliary::ClosureRecord;
 use kanjo_types::record::{self, CoreTable, PARTITIONS, RowKey};
-use kanjo_types::{ChainId, Genesis, TokenId, UserId, WalletId};
+use kanjo_types::{ChainId, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -53,7 +55,7 @@ pub struct BlockContext {
 
 /// The complete state of a ledger.
 pub struct State {
-    pub(crate) settings: Settings,
+    pub(crate) settings: Arc<Settings>,
     users: Table<UserRow>,
     wallets: Table<WalletRow>,
     tokens: Table<TokenRow>,
@@ -80,12 +82,13 @@ pub struct State {
     pub(crate) changes: BlockChanges,
     /// The undo log, or `None` if this ledger never rolls blocks back.
     undo: Option<UndoLog>,
+    /// The source of the rows, if this is an [earlier state](past).
+    archive: Option<Arc<dyn Archive>>,
 }
 
 impl State {
     /// Creates a state without rows.
-    fn empty(genesis: &Genesis, pool: Pool) -> Self {
-        let settings = Settings::new(genesis);
+    fn with_settings(settings: Arc<Settings>, pool: Pool) -> Self {
         Self {
             membership: Arc::clone(&settings.genesis_membership),
             windows: Windows::new(&pool, &settings, None),
@@ -106,6 +109,7 @@ impl State {
             circulating: Vec::new(),
             changes: BlockChanges::default(),
             undo: None,
+            archive: None,
         }
     }
 

@@ -5,9 +5,12 @@ use crate::state::table::Row;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_cache::Value;
 use kanjo_types::invariant::{guaranteed, narrow};
-use kanjo_types::record::{Record, RowKey, StateExtra, TokenRecord};
+use kanjo_types::record::{
+    Record, RowKey, StateExtra, TokenRecord, UserRecord, WalletRecord, WalletStateRecord,
+};
 use kanjo_types::signature::KeyHint;
 use kanjo_types::stored::Location;
+use kanjo_types::zone::binding::is_zone_wallet_number;
 use kanjo_types::{Access, Amount, Hash, TokenId, UserId, WalletId, codec};
 
 /// The location of a record version, packed into 64 bits: the height, and the position in the low
@@ -58,6 +61,18 @@ pub struct UserRow {
     pub at: PackedLocation,
 }
 
+impl UserRow {
+    pub(super) fn new(user: &UserRecord, hash: Hash, at: PackedLocation) -> Self {
+        let UserRecord { id, sponsor, version, .. } = *user;
+        // This is cheap for a new user, whose key was validated shortly before.
+        let hint = match &user.access {
+            Access::Single(key) => KeyHint::for_key(key),
+            Access::Shared { .. } => KeyHint::default(),
+        };
+        Self { id, access: user.access.clone(), hint, sponsor, version, hash, at }
+    }
+}
+
 /// The latest version of a wallet.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct WalletRow {
@@ -73,6 +88,14 @@ pub struct WalletRow {
     pub hash: Hash,
     /// The location of this version in the block log.
     pub at: PackedLocation,
+}
+
+impl WalletRow {
+    pub(super) fn new(wallet: &WalletRecord, hash: Hash, at: PackedLocation) -> Self {
+        let (id, is_zone_wallet) = (wallet.id, is_zone_wallet_number(wallet.number));
+        let version = narrow(wallet.version, "a wallet has one version");
+        Self { id, owner: wallet.owner, is_zone_wallet, version, hash, at }
+    }
 }
 
 /// The latest version of a token.
@@ -108,6 +131,12 @@ pub struct StateRow {
 }
 
 impl StateRow {
+    #[inline]
+    pub(super) fn new(state: &WalletStateRecord, hash: Hash, at: PackedLocation) -> Self {
+        let WalletStateRecord { wallet, token, balance, version, transaction, .. } = *state;
+        Self { wallet, token, balance, extra: state.extra.clone(), version, hash, transaction, at }
+    }
+
     /// Returns the extra fields, or their defaults if none is set.
     #[must_use]
     pub fn extra(&self) -> StateExtra {

@@ -9,6 +9,7 @@
 //!   which it retires. Slot 0 is the lower bound, which sorts below every key.
 //! - `changed` ends with the current content of every leaf that changed since it was last taken.
 
+use crate::state::past::PastRows;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_cache::{Cache, Head, Kind, Link, OrderedMap, Pool, Prefetch, Space, Value, Visitor};
 use kanjo_proof::state::{Leaf, LeafUpdate};
@@ -222,12 +223,27 @@ pub struct Table<R: Row> {
     partitions: [Option<Box<Partition<R>>>; PARTITIONS],
     count: usize,
     changed: Vec<LeafUpdate>,
+    /// The rows of an [earlier state](super::past), which has no partitions.
+    past: Option<Box<PastRows<R>>>,
 }
 
 impl<R: Row> Table<R> {
     pub(crate) fn new(table: record::Table, pool: &Pool) -> Self {
         let partitions = [const { None }; PARTITIONS];
-        Self { table, pool: pool.clone(), partitions, count: 0, changed: Vec::new() }
+        Self { table, pool: pool.clone(), partitions, count: 0, changed: Vec::new(), past: None }
+    }
+
+    pub(super) fn table(&self) -> record::Table {
+        self.table
+    }
+
+    /// Makes this empty table that of an earlier state, which has at most `count` rows.
+    pub(super) fn load_from(&mut self, past: PastRows<R>, count: usize) {
+        (self.past, self.count) = (Some(Box::new(past)), count);
+    }
+
+    fn past_range(&self, partition: u16, first: RowKey, last: RowKey) -> Vec<&R> {
+        self.past.as_ref().map_or_else(Vec::new, |past| past.range(partition, first, last))
     }
 
     #[inline]
@@ -266,8 +282,15 @@ impl<R: Row> Table<R> {
     #[inline]
     #[must_use]
     pub fn get(&self, key: &R::Key) -> Option<&R> {
-        let key = R::row_key(key);
-        Some(&self.partition(key.partition())?.rows.get(&key.0.0)?.value.row)
+        self.row(R::row_key(key))
+    }
+
+    #[inline]
+    pub(super) fn row(&self, key: RowKey) -> Option<&R> {
+        match self.partition(key.partition()) {
+            Some(partition) => Some(&partition.rows.get(&key.0.0)?.value.row),
+            None => self.past.as_ref()?.get(key),
+        }
     }
 
     /// Returns whether a row has `key`.
@@ -311,7 +334,8 @@ impl<R: Row> Table<R> {
     /// Returns the rows of a partition in slot order. They stay in memory until the next trim, so
     /// use [`Table::scan`] unless their number is bounded.
     pub fn rows(&self, partition: u16) -> impl Iterator<Item = &R> {
-        (1..).map_while(move |slot| self.at(Slot { partition, slot }))
+        let own = (1..).map_while(move |slot| self.at(Slot { partition, slot }));
+        own.chain(self.past_range(partition, RowKey::MIN, RowKey::MAX))
     }
 
     /// Returns the rows with keys from `first` to `last` in key order, within the partition of
@@ -323,7 +347,8 @@ impl<R: Row> Table<R> {
     ) -> impl Iterator<Item = &'a R> + use<'a, R> {
         let (first, last) = (R::row_key(first), R::row_key(last));
         let partition = self.partition(first.partition()).into_iter();
-        partition.flat_map(move |it| it.rows.range(&first.0.0, last.0.0)).map(|it| &it.value.row)
+        let own = partition.flat_map(move |it| it.rows.range(&first.0.0, last.0.0));
+        own.map(|it| &it.value.row).chain(self.past_range(first.partition(), first, last))
     }
 
     /// Returns the heights at which the rows with keys from `first` to `last` were written, across

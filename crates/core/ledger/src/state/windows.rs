@@ -345,7 +345,8 @@ mod tests {
         #[test]
         fn an_authors_keys_are_counted_exactly(pauses in proptest::collection::vec(0..900u64, 1..90)) {
             let mut state = State::open(&TestLedger::genesis(&["bank"]), &kanjo_cache::Storage::in_memory());
-            (state.settings.replay_window_ms, state.settings.idempotency_window_ms) = (0, 700);
+            let settings = std::sync::Arc::get_mut(&mut state.settings).unwrap();
+            (settings.replay_window_ms, settings.idempotency_window_ms) = (0, 700);
             let (author, mut time_ms, mut recorded) = (UserId([1; 16]), 0, Vec::new());
             for (number, pause) in (0u8..).zip(pauses) {
                 // Mostly short pauses, and now and then one in which all keys expire.

@@ -27,8 +27,10 @@ use crate::state::{BlockContext, State};
 use crate::transaction::cost::WEIGHT_MAX;
 use crate::transaction::money::dry_run::DryRunNotes;
 use crate::transaction::money::limits::DeferredLimit;
+use crate::transaction::money::privacy::Restriction;
 use crate::transaction::write_set::WriteSet;
 use crate::work::ROW_SCANNED;
+use kanjo_evm::CallTracer;
 use kanjo_expression::WorkBudget;
 use kanjo_types::money::Grant;
 use kanjo_types::outcome::ResultCode;
@@ -77,6 +79,10 @@ pub(crate) struct Transaction<'a> {
     first_with_hidden_funds: Option<u32>,
     /// Present if the transaction is unsigned and will be discarded.
     pub dry_run: Option<&'a RefCell<DryRunNotes>>,
+    /// Present if the client that makes contract calls may not read every wallet.
+    pub restriction: Option<&'a Restriction>,
+    /// Present if the transaction is executed again for a trace.
+    pub tracer: Option<&'a RefCell<CallTracer>>,
     /// Borrowed, so that consecutive transactions reuse its allocations.
     pub writes: &'a mut WriteSet,
 }
@@ -96,6 +102,8 @@ impl<'a> Transaction<'a> {
             first_backdated_day: None,
             first_with_hidden_funds: None,
             dry_run: None,
+            restriction: None,
+            tracer: None,
             writes,
         }
     }

@@ -618,7 +618,7 @@ tables! {
             subjects: |it| { Address: it.addresses(), All: [()] },
             subjects_can_change: false,
             key_visibility: KeyVisibility::Content,
-            concerns: |_, _| false,
+            concerns: |it, who| it.calling_wallets().any(|wallet| who.owns(wallet)),
             is_also_shown_to: |_, _| false,
             retirement: Retirement::Item,
             is_finished: |_| true,

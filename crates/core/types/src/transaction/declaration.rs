@@ -23,8 +23,6 @@ pub enum Disclosure<'a> {
         /// The users, besides the signers, who must agree before the conditions are evaluated.
         agreeing: &'a [UserId],
     },
-    /// Its outcome can depend on any balance, as that of a contract does.
-    AnyBalance,
 }
 
 impl Disclosure<'_> {
@@ -33,7 +31,7 @@ impl Disclosure<'_> {
     pub fn is_through_outcome(self) -> bool {
         match self {
             Self::Nothing | Self::Rows(_) | Self::Evidence(_) => false,
-            Self::Selection(..) | Self::Conditions { .. } | Self::AnyBalance => true,
+            Self::Selection(..) | Self::Conditions { .. } => true,
         }
     }
 }

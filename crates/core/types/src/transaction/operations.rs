@@ -460,7 +460,7 @@ operations! {
 
     Self::Contract { operation } => {
         checks: [within("operation", operation.validate())],
-        names: |_| false, discloses: Disclosure::AnyBalance,
+        names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
         creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Expensive,
     }

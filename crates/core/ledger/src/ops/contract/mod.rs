@@ -23,6 +23,7 @@ use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey};
 use kanjo_types::{Address, ResultCode, codec};
+use std::cell::RefCell;
 
 /// The work of a unit of gas. A block takes no further transaction after about 4,000,000 gas.
 const GAS_WORK: u64 = 4;
@@ -116,8 +117,12 @@ pub(crate) fn run_message(tx: &mut Transaction<'_>, message: Message) -> Outcome
     let environment = Environment::new(rules, tx.block().height, tx.time_ms());
     let contract = message.contract(find_account(tx, message.from).map_or(0, |it| it.nonce));
     let mut budget = trace_of(tx).budget;
-    let outcome =
-        with_host(tx, (message.from, contract), |host| environment.run(host, message, &mut budget));
+    let mut tracer = tx.tracer.map(RefCell::borrow_mut);
+    let outcome = tx.watch_call(|tx| {
+        with_host(tx, (message.from, contract), |host| {
+            environment.run(host, message, &mut budget, tracer.as_deref_mut())
+        })
+    });
     let trace = trace_of(tx);
     trace.budget = budget;
     trace.bytes += codec::length(&outcome.logs) + outcome.output.len().min(OUTPUT_BYTES_MAX);

@@ -96,35 +96,41 @@ impl Transaction<'_> {
     /// Returns the rules of a movement, without those that a dry run must skip.
     pub(super) fn visible_rules(&self, movement: &Movement) -> Result<Rules, ResultCode> {
         let mut rules = movement.reason.rules();
-        let Posting { token, from, to, .. } = movement.posting;
-        let wallets = [from.wallet(), movement.beneficiary.or(to.wallet())];
-        let [hidden_payer, hidden_payee] = wallets.map(|wallet| self.is_hidden(wallet));
+        let hidden @ [hidden_payer, hidden_payee] = movement.parties().map(|it| self.is_hidden(it));
         let Some(notes) = self.dry_run.filter(|_| hidden_payer || hidden_payee) else {
             return Ok(rules);
         };
-        // Mirror tokens, the numbers of zone wallets and a freeze of the whole token are public.
+        // Mirror tokens and the numbers of zone wallets are public.
         let payee = movement.payee_under(rules.payee_open).map(|payee| payee.wallet);
-        self.check_not_zone_money(token, payee.as_slice())?;
-        if self.policy(token, self.time_ms()).is_some_and(|policy| policy.freezable) {
-            let payer = movement.payer_under(rules.payer_freeze).is_some();
-            self.check_token_freeze(
-                token,
-                payer,
-                movement.payee_under(rules.payee_freeze).is_some(),
-            )?;
-        }
-        let Rules { suspension, payer_open, payer_freeze, claims, payment_limits, terms, .. } =
-            &mut rules;
-        if hidden_payer {
-            let of_payer = [suspension, payer_open, payer_freeze, claims, payment_limits, terms];
-            notes.borrow_mut().has_skipped_rules |= skip(of_payer);
-        }
-        let Rules { payee_open, payee_freeze, allow_list, balance_limit, .. } = &mut rules;
-        if hidden_payee {
-            let of_payee = [payee_open, payee_freeze, allow_list, balance_limit];
-            notes.borrow_mut().has_skipped_rules |= skip(of_payee);
-        }
+        self.check_not_zone_money(movement.posting.token, payee.as_slice())?;
+        notes.borrow_mut().has_skipped_rules |= self
+            .skip_private_rules(movement, &mut rules, hidden)?
+            | (hidden_payer && skip([&mut rules.payer_open]))
+            | (hidden_payee && skip([&mut rules.payee_open]));
         Ok(rules)
+    }
+
+    /// Turns off the rules about the funds, terms and freezes of a hidden payer or payee, and
+    /// returns whether any of them applied. A freeze of the whole token is public, and is checked.
+    pub(super) fn skip_private_rules(
+        &self,
+        movement: &Movement,
+        rules: &mut Rules,
+        [hidden_payer, hidden_payee]: [bool; 2],
+    ) -> Result<bool, ResultCode> {
+        let token = movement.posting.token;
+        let is_freezable = self.policy(token, self.time_ms()).is_some_and(|it| it.freezable);
+        if is_freezable && (hidden_payer || hidden_payee) {
+            let leaves = movement.payer_under(rules.payer_freeze).is_some();
+            let enters = movement.payee_under(rules.payee_freeze).is_some();
+            self.check_token_freeze(token, leaves, enters)?;
+        }
+        let Rules { suspension, payer_freeze, claims, payment_limits, terms, .. } = rules;
+        let of_payer =
+            hidden_payer && skip([suspension, payer_freeze, claims, payment_limits, terms]);
+        let Rules { payee_freeze, allow_list, balance_limit, .. } = rules;
+        let of_payee = hidden_payee && skip([payee_freeze, allow_list, balance_limit]);
+        Ok(of_payer || of_payee)
     }
 }
 

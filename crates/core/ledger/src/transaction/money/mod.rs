@@ -15,6 +15,7 @@ mod contracts;
 pub(crate) mod dry_run;
 pub(crate) mod interbank;
 pub(super) mod limits;
+pub(crate) mod privacy;
 pub(crate) mod reason;
 mod value_date;
 
@@ -113,6 +114,11 @@ impl Movement {
         }
     }
 
+    /// Returns the wallets of the payer and the payee.
+    fn parties(&self) -> [Option<WalletId>; 2] {
+        [self.posting.from.wallet(), self.beneficiary.or(self.posting.to.wallet())]
+    }
+
     /// Returns the payer, if it is a wallet and `rule` applies.
     fn payer_under(&self, rule: Rule) -> Option<Actor> {
         let wallet = self.posting.from.wallet().filter(|_| rule.applies())?;
@@ -135,9 +141,17 @@ impl Transaction<'_> {
         if let Some(payee_token) = movement.payee_token {
             return self.move_between_banks(movement, payee_token);
         }
-        let Posting { token, from, to, amount, .. } = movement.posting;
+        if let Some(restriction) = self.restriction.filter(|it| it.is_in_call()) {
+            return self.move_restricted(restriction, movement);
+        }
         let rules =
             if self.dry_run.is_some() { self.plan(&movement)? } else { movement.reason.rules() };
+        self.move_under(movement, rules)
+    }
+
+    #[inline]
+    fn move_under(&mut self, movement: Movement, rules: Rules) -> Result<FeeCharge, ResultCode> {
+        let Posting { token, from, to, amount, .. } = movement.posting;
         self.check_suspension(&movement, rules)?;
         if let Some(date) = self.value_date {
             self.check_value_date(&movement.posting, date)?;

@@ -139,8 +139,9 @@ fn a_simulation_changes_nothing() {
     let (from, input) = (state.address("alice"), transfer_input(Address([9; 20]), 7).into());
     let block = BlockContext { height: 1, time_ms: state.time_ms };
     let ledger = &mut state.chain().ledger;
-    let (outcome, _) =
-        ledger.simulate(block, Message { from, to: Some(FACADE), input, ..Default::default() });
+    let (outcome, _) = ledger
+        .simulate(block, Message { from, to: Some(FACADE), input, ..Default::default() }, None)
+        .unwrap();
     assert_eq!((outcome.result, outcome.logs.len(), ledger.block_work()), (ResultCode::Ok, 1, 0));
     state.line("| | alice | pays 1000 JPY to bob | ok |");
     state.chain().compare();
