@@ -44,7 +44,7 @@ impl Member {
     /// Submits a client's transaction. Returns `None` if the member stops without a response.
     pub(crate) async fn submit(&self, raw: Bytes) -> Option<Outcome> {
         let raws = std::slice::from_ref(&raw);
-        let (submission, response) = Submission::new(self.caller.clone(), raws, Vec::new());
+        let (submission, response) = Submission::new(self.caller.clone(), false, raws, Vec::new());
         let admitted = self.guard(|| self.admit(raw))?;
         let (item, estimate_us) = admitted.unwrap_or_else(|why| (Item::Refused(why), 0));
         let items = vec![item].into_iter();

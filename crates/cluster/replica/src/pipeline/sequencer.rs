@@ -10,6 +10,9 @@
 //! While the [splitter](super::splitter) has split the chain, consecutive turns of transfers are
 //! executed together, on the threads of their sub-chains.
 //!
+//! Ethereum's tools wait for later blocks before they believe a receipt. An idle leader therefore
+//! follows an Ethereum transaction with empty blocks, until it has [`CONFIRMATIONS`] successors.
+//!
 //! Between two blocks it trims the cache, and begins a [flush](crate::storage::flush) if one is
 //! due. It waits if the next flush is due while the last is still being written.
 //!
@@ -57,6 +60,11 @@ const TIMER_POLL: Duration = Duration::from_millis(50);
 
 /// Interval at which an idle sequencer trims the cache, which readers fill too.
 const TRIM_POLL: Duration = Duration::from_millis(100);
+
+/// The number of blocks that follow an Ethereum transaction, also on an idle ledger.
+pub const CONFIRMATIONS: u64 = 32;
+/// The idle time before each of them that is empty.
+const CONFIRMATION_INTERVAL: Duration = TRIM_POLL;
 
 /// Maximum number of transactions in a block that closes early. More mean that the node is under
 /// load, where fewer and larger blocks leave more processor time for verification.
@@ -279,6 +287,10 @@ pub struct Sequencer<E: Environment> {
     last_time_ms: u64,
     /// The time of the earliest timer, as of the last block.
     due_ms: Option<u64>,
+    /// The height up to which empty blocks confirm the last Ethereum transaction.
+    confirms_to: u64,
+    /// The last height that was seen to need a successor, and since when.
+    idle_since: (u64, Instant),
     run_queue: RunQueue,
     splitter: Splitter,
     /// Whether the last block was produced here and is split.
@@ -386,6 +398,8 @@ impl<E: Environment> Sequencer<E> {
             is_last_split: false,
             flushed: (storage.store().height().unwrap_or(0), env.now()),
             flushes_at_stop: false,
+            confirms_to: 0,
+            idle_since: (0, env.now()),
             env,
             ledger,
             storage,
@@ -402,6 +416,11 @@ impl<E: Environment> Sequencer<E> {
             must_stop: false,
             actions: VecDeque::new(),
         }
+    }
+
+    /// Notes the height of an Ethereum transaction, which may still need its [`CONFIRMATIONS`].
+    pub fn confirm(&mut self, height: Option<u64>) {
+        self.confirms_to = height.map_or(self.confirms_to, |height| height + CONFIRMATIONS);
     }
 
     /// Gives jobs their turns until the driver has something to do, and returns that. Messages come
@@ -453,6 +472,7 @@ impl<E: Environment> Sequencer<E> {
     fn review_block(&mut self, after_timeout: bool) {
         if self.close_at.is_none() && self.open.is_empty() && !self.must_stop {
             self.join_if_idle();
+            self.confirm_if_idle();
         }
         if self.close_at.is_none() && !self.must_stop && self.is_due() {
             self.context();
@@ -532,11 +552,31 @@ impl<E: Environment> Sequencer<E> {
         }
         self.splitter.update(self.env.now());
         if !self.splitter.sub_chains().is_split() {
-            self.open.context = None;
-            let context = BlockContext { height: self.next_height, time_ms: self.last_time_ms };
-            let (entries, effects, sub_chains) = Default::default();
-            self.seal_alone(context, entries, effects, Origin::Local, sub_chains);
+            self.seal_empty();
         }
+    }
+
+    /// Makes an empty block if an Ethereum transaction needs one, and no other has come for a time.
+    fn confirm_if_idle(&mut self) {
+        let leads = self.stop_by.is_none() && self.production.mode() == Mode::Leading;
+        if !leads || self.next_height > self.confirms_to || self.is_last_split {
+            return;
+        }
+        let ((height, since), now) = (self.idle_since, self.env.now());
+        if height == self.next_height {
+            if now < since + CONFIRMATION_INTERVAL || !self.is_idle() {
+                return;
+            }
+            self.seal_empty();
+        }
+        self.idle_since = (self.next_height, now);
+    }
+
+    fn seal_empty(&mut self) {
+        self.open.context = None;
+        let context = BlockContext { height: self.next_height, time_ms: self.last_time_ms };
+        let (entries, effects, sub_chains) = Default::default();
+        self.seal_alone(context, entries, effects, Origin::Local, sub_chains);
     }
 
     /// Returns whether the open block may close early.
@@ -783,7 +823,10 @@ impl<E: Environment> Sequencer<E> {
         self.is_last_split = false;
         self.next_height = context.height + 1;
         self.last_time_ms = context.time_ms;
-        let membership = self.ledger.read().membership().clone();
+        let ledger = self.ledger.read();
+        let (membership, ethereum_height) = (ledger.membership().clone(), ledger.ethereum_height());
+        drop(ledger);
+        self.confirm(ethereum_height);
         let block = Some(UnsealedBlock {
             context,
             entries,
@@ -919,7 +962,7 @@ impl<E: Environment> Sequencer<E> {
                     let set = || self.set_headers(verified, context.height);
                     RwLockWriteGuard::unlocked(&mut ledger, set)?;
                 }
-                ledger.execute(context, position, verified)
+                ledger.execute_for(context, position, verified, job.submission.is_customer)
             });
             let first = || first_outcome(&ledger, verified.as_ref().ok()?);
             outcomes.push(self.open.record(entry, first));
@@ -949,7 +992,9 @@ impl<E: Environment> Sequencer<E> {
                 let effects = ledger.end_block();
                 self.due_ms = ledger.next_due_ms();
                 let membership = ledger.membership().clone();
+                let ethereum_height = ledger.ethereum_height();
                 drop(ledger);
+                self.confirm(ethereum_height);
                 self.next_height += 1;
                 self.last_time_ms = context.time_ms;
                 let (entries, origin) = (open.entries, Origin::Local);

@@ -25,6 +25,8 @@ pub struct Submission {
     pub count: usize,
     /// The client and connection that sent the request.
     pub caller: Caller,
+    /// Whether the client may read only its own users' wallets.
+    pub is_customer: bool,
     /// The total size of all frames. Transactions are slices of the request body, so each keeps all
     /// of it alive.
     bytes: usize,
@@ -43,6 +45,7 @@ impl Submission {
     /// Creates the submission of the transactions `raws`, and the receiver of its response.
     pub fn new(
         caller: Caller,
+        is_customer: bool,
         raws: &[Bytes],
         permits: Vec<Permit>,
     ) -> (Arc<Self>, oneshot::Receiver<Completion>) {
@@ -53,6 +56,7 @@ impl Submission {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             count,
             caller,
+            is_customer,
             bytes: raws.iter().map(|raw| size_of::<u32>() + raw.len()).sum(),
             outcomes: Mutex::new(vec![None; count]),
             remaining: AtomicUsize::new(count),
@@ -154,7 +158,7 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn submission(caller: &Caller, raws: &[Bytes]) -> Arc<Submission> {
-        Submission::new(caller.clone(), raws, Vec::new()).0
+        Submission::new(caller.clone(), false, raws, Vec::new()).0
     }
 
     #[test]
