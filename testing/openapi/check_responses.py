@@ -31,7 +31,7 @@ ZONE_PATHS = ("/v1/zones/", "/v1/relay/", "/v1/orders/", "/v1/proofs/orders/")
 
 schema = schemathesis.openapi.from_url(f"{sys.argv[1]}/v1/openapi.json")
 paths = schema.raw_schema["paths"]
-unread = {path for path, item in paths.items() if "get" in item and "/stream/" not in path}
+unread = {path for path, item in paths.items() if "get" in item and "/stream/" not in path} - {"/v1/eth"}
 key = os.environ.get("KANJO_API_KEY")
 headers = {"Authorization": f"Bearer {key}"} if key else {}
 

@@ -28,7 +28,7 @@ pub struct CredentialView {
     /// The name under which its client appears in logs and limits.
     #[schema(examples("shop"))]
     pub name: String,
-    /// `key` or `certificate`.
+    /// `key`, `url-token` or `certificate`.
     #[schema(examples("key"))]
     pub kind: String,
     /// `active`, `expired` or `revoked`.
@@ -101,6 +101,10 @@ pub struct CreateKeyRequest {
     #[serde(default)]
     #[schema(maximum = 253402300799999_u64)]
     pub expires_ms: Option<u64>,
+    /// Makes it a token for the URL `/v1/eth?token=…`, which the rest of the API refuses. It needs
+    /// the scope `read-own` or `read-all`, and can also have `submit`.
+    #[serde(default)]
+    pub url_token: bool,
 }
 
 /// A new API key.

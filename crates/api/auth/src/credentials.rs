@@ -169,6 +169,8 @@ pub enum Fingerprint {
     KeySha256(Hash),
     /// The SHA-256 of a client certificate in DER.
     CertificateSha256(Hash),
+    /// The SHA-256 of a [URL token](crate::url_token)'s text.
+    UrlTokenSha256(Hash),
 }
 
 /// A client's identity and rights.
@@ -309,6 +311,8 @@ impl Credential {
     pub(crate) fn check(&self) -> Result<(), AuthError> {
         let are_members = self.members.len() <= MEMBERS_MAX
             && self.members.iter().all(|name| name.len() <= MEMBERS_MAX);
+        let exceeds_url_token = matches!(self.fingerprint, Fingerprint::UrlTokenSha256(_))
+            && self.scopes.0 & !Scopes::of(&[Scope::Submit, Scope::ReadAll]).0 != 0;
         Err(self.invalid(if !is_name(&self.name) {
             "a name has 1 to 64 letters, digits, '-', '_', '.' and '@', and starts with a letter \
              or digit"
@@ -316,6 +320,8 @@ impl Credential {
             "names that start with 'local-' are reserved for a node's own keys"
         } else if client_of(&self.name) == PHONE_NAME {
             "the name 'passkey' is reserved for phones"
+        } else if exceeds_url_token {
+            "a URL token can have only the scopes submit, read-own and read-all"
         } else if !are_zones(&self.zones) {
             "it can have at most 16 zones, each given by its name"
         } else if self.users.len() > USERS_MAX {
@@ -432,8 +438,11 @@ impl Credentials {
     pub(crate) fn check_new(&self, new: &Credential) -> Result<(), AuthError> {
         new.check()?;
         let reads_own = new.scopes.has(Scope::ReadOwn) && !new.scopes.has(Scope::ReadAll);
+        let is_url_token = matches!(new.fingerprint, Fingerprint::UrlTokenSha256(_));
         Err(new.invalid(if new.scopes.0 == 0 {
             "it needs at least one scope"
+        } else if is_url_token && !new.scopes.has(Scope::ReadOwn) {
+            "a URL token needs the scope read-own or read-all"
         } else if reads_own && new.users.is_empty() && new.zones.is_empty() {
             "the scope read-own needs at least one user or zone"
         } else if self.named(&new.name).is_some() {

@@ -18,6 +18,12 @@ pub enum Denial {
     /// The key or certificate is not known.
     #[error("The API key or client certificate is not known to this server.")]
     UnknownCredential,
+    /// A URL token is used elsewhere, or the URL holds something else.
+    #[error(
+        "A URL token is accepted only at /v1/eth?token=TOKEN, without another credential. Create \
+        one with 'kanjo api-key create --url-token'."
+    )]
+    UrlToken,
     /// The credential with this name has expired or was revoked, as the second field says.
     #[error("The credential '{0}' is {1}.")]
     Inactive(String, &'static str),
@@ -60,6 +66,7 @@ impl Denial {
             Self::CrossSite => (StatusCode::FORBIDDEN, "cross_site", "origin"),
             Self::NoCredential
             | Self::UnknownCredential
+            | Self::UrlToken
             | Self::Inactive(..)
             | Self::NoSessions
             | Self::Session => (StatusCode::UNAUTHORIZED, "unauthenticated", "authorization"),

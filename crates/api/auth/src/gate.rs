@@ -23,7 +23,7 @@ use crate::session::{self, SIGN_IN_PATH, Session, Token};
 use crate::store::{CredentialStore, Index};
 use crate::tls::{ServerTls, certificate_fingerprint};
 use crate::{ApiKey, AuthDir, AuthError, ClientAuth, Denial, ON_BEHALF_OF_HEADER, Principal};
-use crate::{Scope, Scopes, origin};
+use crate::{Scope, Scopes, origin, url_token};
 use http::request::Parts;
 use http::{HeaderValue, header};
 use kanjo_limits::ClientId;
@@ -99,7 +99,11 @@ impl Claim {
             }
             Some(token) => {
                 let key = token.and_then(|token| token.parse::<ApiKey>().ok());
-                (Some(key.ok_or(Denial::UnknownCredential)?.fingerprint()), None)
+                let key = key.ok_or(Denial::UnknownCredential)?;
+                if key.is_url_token() && request.uri.path() != routes::ETHEREUM_PATH {
+                    return Err(Denial::UrlToken);
+                }
+                (Some(key.fingerprint()), None)
             }
             None if peer.certificate.is_none() && request.uri.path() == SIGN_IN_PATH => {
                 (None, Some(Token::default()))
@@ -493,8 +497,9 @@ impl Gate {
         let behind_proxy = |from| Peer { from, certificate: None, ..*peer };
         let peer =
             &self.proxies.client_address(peer.from, &request.headers).map_or(*peer, behind_proxy);
+        let moved = url_token::move_to_header(request);
         let (mut principal, line) = (Principal::anonymous(peer.from), request_line(request));
-        let (right, claim) = match self.decide(request, peer, &mut principal) {
+        let (right, claim) = match moved.and_then(|()| self.decide(request, peer, &mut principal)) {
             Ok(admitted) => admitted,
             Err(denial) => {
                 if !matches!(denial, Denial::Path | Denial::Method | Denial::SessionRoute) {

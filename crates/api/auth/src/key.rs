@@ -10,6 +10,8 @@ use std::path::Path;
 use zeroize::Zeroizing;
 
 pub(crate) const PREFIX: &str = "kanjo_sk_";
+/// The prefix of a [URL token](crate::url_token).
+pub(crate) const URL_PREFIX: &str = "kanjo_rpc_";
 const SECRET_BYTES: usize = 32;
 
 /// An API key. Its `Debug` form hides it, and its memory is zeroized on drop.
@@ -23,20 +25,28 @@ impl ApiKey {
     /// # Errors
     /// Returns [`AuthError::Randomness`].
     pub fn generate() -> Result<Self, AuthError> {
-        let mut secret = Zeroizing::new([0; SECRET_BYTES]);
-        getrandom::fill(secret.as_mut_slice()).map_err(|_| AuthError::Randomness)?;
-        Ok(Self::of(&secret))
+        Self::generate_for(false)
     }
 
-    fn of(secret: &[u8; SECRET_BYTES]) -> Self {
+    /// Generates a key or, if it `is_url_token`, one that only Ethereum's JSON-RPC accepts.
+    ///
+    /// # Errors
+    /// Returns [`AuthError::Randomness`].
+    pub fn generate_for(is_url_token: bool) -> Result<Self, AuthError> {
+        let mut secret = Zeroizing::new([0; SECRET_BYTES]);
+        getrandom::fill(secret.as_mut_slice()).map_err(|_| AuthError::Randomness)?;
+        Ok(Self::of(if is_url_token { URL_PREFIX } else { PREFIX }, &secret))
+    }
+
+    fn of(prefix: &str, secret: &[u8; SECRET_BYTES]) -> Self {
         let digits = Zeroizing::new(hex::encode(secret));
-        Self(Zeroizing::new([PREFIX, &digits].concat()))
+        Self(Zeroizing::new([prefix, &digits].concat()))
     }
 
     /// Derives the key of the credential `name` from a uniformly random `secret`.
     pub(crate) fn derive(secret: &[u8; SECRET_BYTES], name: &str) -> Self {
         let digest = Sha256::new().chain_update(name).chain_update(secret).finalize();
-        Self::of(&Zeroizing::new(digest.into()))
+        Self::of(PREFIX, &Zeroizing::new(digest.into()))
     }
 
     /// Reads a key from a file that only its owner can open.
@@ -83,7 +93,16 @@ impl ApiKey {
     /// Returns what a server stores. The key is too random to be guessed from a plain hash.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
-        Fingerprint::KeySha256(Hash(Sha256::digest(self.0.as_bytes()).into()))
+        let hash = Hash(Sha256::digest(self.0.as_bytes()).into());
+        if self.is_url_token() {
+            Fingerprint::UrlTokenSha256(hash)
+        } else {
+            Fingerprint::KeySha256(hash)
+        }
+    }
+
+    pub(crate) fn is_url_token(&self) -> bool {
+        self.0.starts_with(URL_PREFIX)
     }
 }
 
@@ -92,7 +111,8 @@ impl std::str::FromStr for ApiKey {
 
     fn from_str(text: &str) -> Result<Self, AuthError> {
         let text = text.trim();
-        let digits = text.strip_prefix(PREFIX).unwrap_or_default();
+        let digits =
+            text.strip_prefix(PREFIX).or(text.strip_prefix(URL_PREFIX)).unwrap_or_default();
         if digits.len() != 2 * SECRET_BYTES || !digits.bytes().all(|it| it.is_ascii_hexdigit()) {
             return Err(AuthError::NotAKey);
         }

@@ -39,6 +39,7 @@ pub mod routes;
 pub mod session;
 mod store;
 mod tls;
+pub mod url_token;
 
 pub use admin::AdminError;
 pub use client::{ClientAuth, LocalApi, PlannerAddress};

@@ -48,7 +48,10 @@ pub(crate) fn parse(origin: &str) -> Result<HeaderValue, AuthError> {
         rustls::pki_types::ServerName::try_from(bare(host)).is_ok()
             && rest == host.to_ascii_lowercase() + &suffix.unwrap_or_default()
     };
-    let is_valid = [("https://", 443), ("http://", 80)].into_iter().any(is_canonical);
+    // A wallet in a browser sends the origin of its extension.
+    let schemes =
+        [("https://", 443), ("http://", 80), ("chrome-extension://", 0), ("moz-extension://", 0)];
+    let is_valid = schemes.into_iter().any(is_canonical);
     let value = HeaderValue::from_str(origin).ok().filter(|_| is_valid);
     value.ok_or_else(|| AuthError::NotAnOrigin(origin.to_owned()))
 }

@@ -231,7 +231,7 @@ impl Viewer<'_> {
             Disclosure::Evidence(evidence) => {
                 evidence.iter().all(|evidence| self.may_read_evidence(rows, evidence))
             }
-            Disclosure::Nothing | Disclosure::AnyBalance => true,
+            Disclosure::Nothing => true,
         };
         let audience = ViewerAudience { viewer: self, rows };
         is_permitted && (self.reads_ledger() || is_signer() || operation.names(&audience))
@@ -285,7 +285,6 @@ impl Viewer<'_> {
                 let is_by_key = rows.iter().all(|selection| selection.single_keys().is_some());
                 is_hidden(relation, &users_with(&[]), is_by_key)
             }
-            Disclosure::AnyBalance => !self.reads_ledger(),
             Disclosure::Nothing | Disclosure::Rows(_) | Disclosure::Evidence(_) => false,
         })
     }

@@ -20,7 +20,8 @@ pub(crate) fn request_line(request: &http::request::Parts) -> String {
     let printable = |letter: char| if letter.is_control() { '?' } else { letter };
     let mut line: String = line.take(REQUEST_CHARS_MAX).map(printable).collect();
     // A client may put its key in the URL by mistake.
-    if let Some(start) = line.find(crate::key::PREFIX) {
+    let starts = [crate::key::PREFIX, crate::key::URL_PREFIX].map(|prefix| line.find(prefix));
+    if let Some(start) = starts.into_iter().flatten().min() {
         line.replace_range(start.., "[key]");
     }
     line

@@ -56,6 +56,9 @@ pub const ADMIN_PREFIX: &str = "/v1/admin/";
 /// The path at which gateways poll a node for changed credentials.
 pub const CREDENTIAL_CHANGES_PATH: &str = "/v1/cluster/credentials";
 
+/// The path of Ethereum's JSON-RPC.
+pub const ETHEREUM_PATH: &str = "/v1/eth";
+
 /// A route table: the method, path and right of every route.
 pub type Routes = &'static [(&'static str, &'static str, Right)];
 
@@ -118,8 +121,7 @@ route_table! {
         post "/v1/dry-runs" READ_OWN => dry_run::dry_run,
         post "/v1/sql/plan" SUBMIT => sql::plan,
         post "/v1/sql/query" READ_ALL => sql::query,
-        // A contract can read any balance.
-        post "/v1/eth" READ_ALL => eth::serve,
+        post "/v1/eth" READ_OWN => eth::serve,
         get "/v1/proposals" READ_ALL => proposals::proposals,
         // The evidence holds the balances of both sides of a payment.
         get "/v1/transactions/{id}/reversal-evidence" READ_ALL => record::evidence_of,
@@ -205,6 +207,7 @@ route_table! {
     /// The routes whose handlers are in `kanjo_gateway::access`, which nodes serve too.
     access_routes {
         get "/v1/identity" PUBLIC => identity,
+        get "/v1/eth" READ_OWN => websocket::open,
         get "/v1/admin/credentials" ADMINISTER => credentials,
         get "/v1/admin/audit" ADMINISTER => audit,
     }

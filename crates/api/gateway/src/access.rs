@@ -1,6 +1,8 @@
 //! The endpoints with which a node or gateway describes its own access control: a client's
 //! identity, its replica of the credentials, and its audit log. A gateway never passes them on.
+//! Their router also has the [WebSocket](crate::websocket), which each server terminates itself.
 
+use crate::websocket;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json, Router};
@@ -59,11 +61,15 @@ fn names(scopes: impl IntoIterator<Item = Scope>) -> Vec<String> {
 /// Returns what a client may see of a credential.
 #[must_use]
 pub fn view(credential: Credential) -> CredentialView {
-    let is_key = matches!(credential.fingerprint, Fingerprint::KeySha256(_));
+    let kind = match credential.fingerprint {
+        Fingerprint::KeySha256(_) => "key",
+        Fingerprint::UrlTokenSha256(_) => "url-token",
+        Fingerprint::CertificateSha256(_) => "certificate",
+    };
     CredentialView {
         status: credential.status(now_ms()).to_owned(),
         name: credential.name,
-        kind: if is_key { "key" } else { "certificate" }.to_owned(),
+        kind: kind.to_owned(),
         scopes: names(Vec::from(credential.scopes)),
         users: credential.users,
         zones: credential.zones,

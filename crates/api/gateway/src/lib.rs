@@ -34,6 +34,7 @@ mod server;
 mod submit;
 mod upstream;
 mod watch;
+mod websocket;
 
 pub use forward::{ForwardCounts, ForwardOptions, Forwarder, Reply};
 pub use kanjo_http::WebApp;

@@ -13,6 +13,7 @@ use kanjo_api::payee_name::PAYEE_NAMES_PATH;
 use kanjo_api::statistics::ACTIVITY_PATH;
 use kanjo_api::{AT_LEAST_HEADER, FORWARDED_HEADER};
 use kanjo_auth::Principal;
+use kanjo_auth::routes::ETHEREUM_PATH;
 use kanjo_auth::session::{SESSION_CHECK_PATH, SIGN_UP_PATH};
 use kanjo_http::ApiError;
 use kanjo_http::server::read_submission;
@@ -22,12 +23,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Ethereum's JSON-RPC. Its transactions are idempotent, so it can be repeated like a query.
-const ETHEREUM: &str = "/v1/eth";
 /// A query with a body. It changes nothing, so it can be repeated on another node.
 const SQL_QUERY: &str = "/v1/sql/query";
-/// The requests with a body that can be repeated on another node.
-const REPEATABLE: [&str; 4] = [ETHEREUM, SQL_QUERY, DRY_RUN_PATH, PAYEE_NAMES_PATH];
+/// The requests with a body that can be repeated on another node. Ethereum's transactions are
+/// idempotent.
+const REPEATABLE: [&str; 4] = [ETHEREUM_PATH, SQL_QUERY, DRY_RUN_PATH, PAYEE_NAMES_PATH];
 /// Timeout for receiving the response headers, across all nodes tried.
 const RESPONSE_HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval for checking that the node with the in-flight query still responds to polls.
@@ -76,7 +76,7 @@ pub(crate) async fn read(
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
     let mut headers = gateway.query_headers(&parts.headers);
     headers.insert(kanjo_auth::ON_BEHALF_OF_HEADER, client.on_behalf_of());
-    if parts.uri.path() == ETHEREUM {
+    if parts.uri.path() == ETHEREUM_PATH {
         headers.insert(FORWARDED_HEADER, HeaderValue::from_static("1"));
     }
     let deadline = Instant::now() + RESPONSE_HEADER_TIMEOUT;

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use kanjo_api::access::{CreateKeyRequest, CredentialRevocation, CredentialView};
 use kanjo_auth::audit::reader::{AuditEntry, AuditReader};
 use kanjo_auth::files::{BANK_LINK_FILE, CORE_BANK_FILE, WALLETS_MANAGER_FILE, write_private};
-use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes, now_ms, pki};
+use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes, now_ms, pki, url_token};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::read_genesis;
@@ -73,7 +73,8 @@ pub struct Location {
 #[command(after_help = "Example:\n  \
     kanjo api-key create till --scope submit --expires 90d --out till.key\n  \
     kanjo api-key create shop --data ./bank --scope submit,read-own --user shop --out shop.key\n  \
-    kanjo api-key create auditor --data ./bank --scope replicate --certificate auditor.crt\n\n\
+    kanjo api-key create auditor --data ./bank --scope replicate --certificate auditor.crt\n  \
+    kanjo api-key create carol --scope submit,read-own --user 0x70997970…79C8 --url-token\n\n\
     Scopes:\n  \
     submit      submit signed transactions\n  \
     read-own    read the users, wallets, transactions and events of --user\n  \
@@ -111,6 +112,10 @@ pub struct CreateArgs {
     /// credential expires no later than the certificate.
     #[arg(long, value_name = "FILE", conflicts_with = "out", requires = "Location")]
     certificate: Option<PathBuf>,
+    /// Create a token for a wallet that cannot set headers, and print its URL. Only Ethereum's
+    /// JSON-RPC accepts it.
+    #[arg(long, conflicts_with = "certificate")]
+    url_token: bool,
 }
 
 fn is_service(dir: &Path) -> bool {
@@ -269,6 +274,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         users: args.location.users(ctx, &args.users)?,
         zones: args.zones.clone(),
         expires_ms: args.expires.map(|when| when.ms(now_ms())),
+        url_token: args.url_token,
     };
     let (key, credential, files) = if args.location.is_api() {
         // The secret is shown only once, so a file that cannot be written must fail first.
@@ -285,12 +291,16 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         (key, view(credential), Some(files))
     };
     let (shown, updated) = (key.filter(|_| args.out.is_none()), files.as_ref().map(Files::paths));
-    let json =
-        json!({ "credential": credential, "key": shown, "file": args.out, "updated": updated });
+    let url =
+        shown.as_ref().filter(|_| args.url_token).map(|it| url_token::url(ctx.node_url(), it));
+    let json = json!({
+        "credential": credential, "key": shown, "url": url, "file": args.out, "updated": updated,
+    });
     ctx.output(&json, || {
         let scopes = credential.scopes.join(",");
         say!("Created credential {} with the scopes {scopes}.", bold(&args.name));
         shown.iter().for_each(|key| say!("  key      {}  (shown only once)", key.expose()));
+        url.iter().for_each(|url| say!("  url      {url}"));
         args.out.iter().for_each(|path| say!("  key      {}", path.display()));
         credential.expires_ms.iter().for_each(|at| say!("  expires  {}", utc(*at)));
         credential.created_by.iter().for_each(|name| say!("  creator  {name}"));
@@ -304,7 +314,8 @@ fn create_in_files(
 ) -> CliResult<(Option<ApiKey>, Credential, Files)> {
     let (key, fingerprint, certificate_expires_ms) = match &args.certificate {
         Some(path) => pki::inspect(path).map(|(it, expires_ms)| (None, it, Some(expires_ms)))?,
-        None => ApiKey::generate().map(|key| (Some(key.clone()), key.fingerprint(), None))?,
+        None => ApiKey::generate_for(args.url_token)
+            .map(|key| (Some(key.clone()), key.fingerprint(), None))?,
     };
     let credential = Credential {
         users: request.users,

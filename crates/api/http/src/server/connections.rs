@@ -13,6 +13,7 @@ use super::guard::{Guard, Handlers, guard};
 use super::write_timeout::WriteTimeout;
 use axum::http::{HeaderValue, Request, Version, header};
 use axum::routing::{MethodRouter, any};
+use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::service::Service as _;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -76,6 +77,8 @@ pub(crate) struct Connection {
     version: OnceLock<Version>,
     /// Whether a request or response has made progress since the last check for idleness.
     is_active: AtomicBool,
+    /// What runs on the socket once it has been upgraded.
+    session: Mutex<Option<BoxFuture<'static, ()>>>,
 }
 
 /// The limit that a connection counts against.
@@ -96,7 +99,7 @@ impl Connection {
         let lease = limiter.connections.admit(client, 1, evicted.clone());
         let slot = Mutex::new(Slot::Requests(lease));
         let number = RandomState::new().hash_one(from);
-        let (version, is_active) = Default::default();
+        let (version, is_active, session) = Default::default();
         Arc::new(Self {
             limiter: limiter.clone(),
             number,
@@ -105,15 +108,32 @@ impl Connection {
             slot,
             version,
             is_active,
+            session,
         })
     }
 
     /// Returns the stand-in for this connection that the requests of a submission stream have. It
     /// is never charged to their clients, so no client's excess closes the stream.
     pub(crate) fn for_streamed_requests(&self) -> Arc<Self> {
-        let (limiter, slot) = (self.limiter.clone(), Mutex::new(Slot::Streamed));
-        let (proxy, evicted, version, is_active) = Default::default();
-        Arc::new(Self { limiter, number: self.number, proxy, evicted, slot, version, is_active })
+        self.stand_in(Arc::default())
+    }
+
+    /// Returns the stand-in that the messages of a WebSocket have. They are all of one client, so
+    /// the eviction of their responses closes this connection.
+    pub(crate) fn for_messages(&self) -> Arc<Self> {
+        self.stand_in(self.evicted.clone())
+    }
+
+    fn stand_in(&self, evicted: Arc<Notify>) -> Arc<Self> {
+        let (limiter, number, slot) =
+            (self.limiter.clone(), self.number, Mutex::new(Slot::Streamed));
+        let (proxy, version, is_active, session) = Default::default();
+        Arc::new(Self { limiter, number, proxy, evicted, slot, version, is_active, session })
+    }
+
+    /// Sets what runs once the connection has been upgraded. It must not hold this connection.
+    pub(crate) fn continue_with(&self, session: BoxFuture<'static, ()>) {
+        *self.session.lock() = Some(session);
     }
 
     /// Notes a new request.
@@ -292,11 +312,22 @@ async fn serve(
         router.call(request)
     });
     let builder = builder();
-    let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
-    tokio::select! {
-        ended = &mut connection => return log_end(ended),
-        () = state.idle() => {}
-        _ = stopped.wait_for(|stopped| *stopped) => {}
+    let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
+    let mut connection = std::pin::pin!(connection);
+    let ended = tokio::select! {
+        ended = &mut connection => Some(ended),
+        () = state.idle() => None,
+        _ = stopped.wait_for(|stopped| *stopped) => None,
+    };
+    if let Some(ended) = ended {
+        let session = state.session.lock().take();
+        if let Some(session) = session {
+            tokio::select! {
+                () = session => {}
+                _ = stopped.wait_for(|stopped| *stopped) => {}
+            }
+        }
+        return log_end(ended);
     }
     connection.as_mut().graceful_shutdown();
     if let Ok(ended) = tokio::time::timeout(STOP_GRACE, connection).await {

@@ -3,6 +3,7 @@
 use super::demultiplexer::Demultiplexer;
 use super::limits::{enforce, is_submission, refuse_early, throttle_denial};
 use super::sessions::{SessionClaim, Sessions, Standing, Verdict};
+use super::upgrade::Upgrade;
 use crate::{ApiError, Withheld};
 use axum::Router;
 use axum::body::Body;
@@ -61,7 +62,7 @@ impl Handlers {
 /// A server's handlers, with what protects them.
 pub(crate) struct Guard {
     gate: Arc<Gate>,
-    handlers: Arc<Handlers>,
+    pub(super) handlers: Arc<Handlers>,
     sessions: Sessions,
 }
 
@@ -70,6 +71,7 @@ pub(crate) async fn guard(guard: Arc<Guard>, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
     let demultiplexer = Demultiplexer::of(&guard, &parts);
     let opens_stream = demultiplexer.map(|it| parts.extensions.insert(it)).is_some();
+    let upgrade = Upgrade::offer(&guard, &mut parts);
     // The accept loop adds the peer to every request.
     let peer = parts.extensions.remove::<Peer>().ok_or(Denial::NoCredential);
     let pass = match peer.and_then(|peer| guard.gate.admit(&mut parts, &peer)) {
@@ -88,6 +90,10 @@ pub(crate) async fn guard(guard: Arc<Guard>, request: Request) -> Response {
     };
     let response = enforce(Request::from_parts(parts, body), &guard.handlers).await;
     record(&mut pass, &response);
+    if let Some(cell) = upgrade {
+        cell.get_or_init(|| pass);
+        return response;
+    }
     let media_type = response.headers().get(header::CONTENT_TYPE);
     let has_events = media_type.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
     match has_events || (opens_stream && response.status().is_success()) {

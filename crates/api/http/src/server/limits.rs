@@ -24,6 +24,7 @@ use futures_util::StreamExt as _;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use kanjo_api::{Alert, CONNECTION_HEADER, PAGE_MAX, SUBMIT_BYTES_MAX};
 use kanjo_auth::Principal;
+use kanjo_auth::routes::ETHEREUM_PATH;
 use kanjo_limits::{Caller, ClientId, Lease, LimitError, Limiter, Permit, Reason, RequestKind};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
@@ -71,6 +72,7 @@ fn kind_of(request: &Request) -> RequestKind {
     match request.uri().path() {
         _ if is_submission(request) => RequestKind::Submit,
         path if path.starts_with("/v1/stream/") => RequestKind::Stream,
+        ETHEREUM_PATH if request.method() == Method::GET => RequestKind::Stream,
         _ => RequestKind::Query,
     }
 }
@@ -114,12 +116,14 @@ pub(crate) async fn enforce(mut request: Request, handlers: &Handlers) -> Respon
         Ok(permit) => (handlers.call(request).await, permit),
         Err(error) => (Box::pin(refuse(error, request.into_body().into_data_stream())).await, None),
     };
-    let mut permit =
-        permit.filter(|_| kind == RequestKind::Stream && response.status().is_success());
+    let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+    let is_open = is_upgrade || response.status().is_success();
+    let mut permit = permit.filter(|_| kind == RequestKind::Stream && is_open);
     note_refusal(&caller, kind, &response).await;
     if let Some(permit) = permit.take_if(|_| !connection.is_http2()) {
         connection.begin_stream(permit);
-        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        let option = HeaderValue::from_static(if is_upgrade { "upgrade" } else { "close" });
+        response.headers_mut().insert(header::CONNECTION, option);
         return response;
     }
     // Between requests, the connection of a gateway, a member or a proxy is its own.

@@ -19,6 +19,7 @@ mod limits;
 mod metrics;
 mod service;
 mod sessions;
+mod upgrade;
 mod write_timeout;
 
 pub use connections::serve_connections;
@@ -27,3 +28,4 @@ pub use guard::Handlers;
 pub use limits::{current_alerts, read_submission};
 pub use metrics::register_limit_metrics;
 pub use service::HttpService;
+pub use upgrade::{Dispatcher, Socket, Upgrade};
