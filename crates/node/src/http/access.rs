@@ -89,8 +89,7 @@ pub(super) async fn check_conditions(
         if let Some(operation) = operation {
             return Err(forbidden(&format!(
                 "Operation {operation} of transaction {index} has a condition on something that \
-                 neither the client nor a signer may read, or uses contracts without the scope \
-                 read-all. Nothing was submitted."
+                 neither the client nor a signer may read. Nothing was submitted."
             )));
         }
     }

@@ -87,7 +87,7 @@ pub(super) async fn create(
     Extension(client): Extension<Principal>,
     JsonBody(request): JsonBody<CreateKeyRequest>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let CreateKeyRequest { name, scopes, users, zones, expires_ms } = request;
+    let CreateKeyRequest { name, scopes, users, zones, expires_ms, url_token } = request;
     let scopes: Result<Vec<Scope>, _> = scopes.iter().map(|scope| scope.parse()).collect();
     let scopes =
         scopes.map_err(|error| ApiError::bad_request(format!("The scope {error}."), "scopes"))?;
@@ -96,7 +96,8 @@ pub(super) async fn create(
         return Err(ApiError::bad_request(message, "expires_ms"));
     }
     require_majority(&client, &exchange(&api, &[]).await, "Nothing was changed")?;
-    let (key, gate) = (ApiKey::generate().map_err(|it| problem(it.into()))?, api.gate.clone());
+    let (key, gate) =
+        (ApiKey::generate_for(url_token).map_err(|it| problem(it.into()))?, api.gate.clone());
     let new = Credential::new(&name, key.fingerprint(), Scopes::of(&scopes));
     let new = Credential { users, zones, expires_ms, ..new };
     let new = blocking(move || gate.create_credential(&client, new).map_err(problem)).await?;

@@ -140,7 +140,8 @@ async fn run(
     let caller = caller();
     let permits = permit.into_iter().chain([caller.take_transactions(raws.len())?]).collect();
     check_conditions(api, client, &raws).await?;
-    let (submission, outcomes) = Submission::new(caller, &raws, permits);
+    let is_customer = !client.viewer().reads_ledger();
+    let (submission, outcomes) = Submission::new(caller, is_customer, &raws, permits);
     let _in_flight = api
         .pipeline
         .admission

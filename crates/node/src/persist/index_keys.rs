@@ -48,7 +48,7 @@ const GAP: u8 = 255;
 /// subject has a second list, of the rows that its owner may read.
 const PARTLY_HIDDEN: [Table; 3] = [Table::Actions, Table::Reversals, Table::NettingLimits];
 
-/// The versions of a wallet state whose numbers are multiples of this are indexed.
+/// The versions of a row whose numbers are multiples of this are indexed, unless it can be retired.
 pub(crate) const VERSION_STRIDE: u64 = 64;
 
 /// A set of users or wallets that the index lists in order of their ids. A member stays after its
@@ -195,6 +195,27 @@ pub(crate) fn state_version_entry(
         let (table, position) = (Table::WalletStates as u8, by.position);
         IndexEntry::RowOfSubject { subject, table, key, position, row: 0, may_repeat: false }
     })
+}
+
+/// Returns the subject of an indexed version of any row but a wallet state.
+fn row_version(key: RowKey, version: u64) -> Subject {
+    subject(STATE_VERSION, &Sha256::digest(codec::to_bytes(&(key, version))))
+}
+
+/// Returns the location of an indexed version of a row.
+pub(crate) fn find_version(
+    index: &Index,
+    (table, key): (Table, RowKey),
+    version: u64,
+) -> Result<Option<Location>, IndexError> {
+    let subject = match (table, key.0.0.split_first_chunk()) {
+        (Table::WalletStates, Some((wallet, &[a, b, c, d, ..]))) => {
+            state_version((WalletId(*wallet), TokenId(u32::from_be_bytes([a, b, c, d]))), version)
+        }
+        _ => row_version(key, version),
+    };
+    let found = index.rows_of(&subject, table as u8, 1, None)?.pop();
+    Ok(found.map(|(at, _)| Location { height: at.height, position: at.position }))
 }
 
 /// Appends an entry for each schedule that a transaction created with an external id. It holds the
@@ -497,6 +518,17 @@ fn version_items(
     group_items(record, index_items);
     return_items(record, position, row, index_items);
     let Some((table, key)) = record.table_and_key() else { return };
+    if record.version().is_multiple_of(VERSION_STRIDE) && !table.retires_rows() && !is_first_seen {
+        let (subject, table, key) = (row_version(key, record.version()), table as u8, [0; 32]);
+        index_items.push(IndexEntry::RowOfSubject {
+            subject,
+            table,
+            key,
+            position,
+            row: 0,
+            may_repeat: false,
+        });
+    }
     let is_first = record.version() <= 1 || is_first_seen;
     if is_first && let Record::Mirror(it) = record {
         let group = Group::Mirrors(it.client).id();

@@ -41,6 +41,6 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn submission(caller: &Caller, raws: &[Bytes]) -> Arc<Submission> {
-        Submission::new(caller.clone(), raws, Vec::new()).0
+        Submission::new(caller.clone(), false, raws, Vec::new()).0
     }
 }

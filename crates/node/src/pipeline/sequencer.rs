@@ -4,6 +4,7 @@
 use crate::clock::NodeClock;
 use crate::health::HealthMonitor;
 use crate::metrics::{CpuClock, Metrics, Stage};
+use crate::persist::index_keys;
 use crate::persist::store::BlockStore;
 use crate::pipeline::sub_chains::SubChainPool;
 use crate::query::proofs::{ProofQuery, ResolvedQuery};
@@ -11,9 +12,11 @@ use crate::query::reversal_proof::HeaderSource;
 use crate::query::tables::TableQuery;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use kanjo_ledger::{Ledger, SubChainThreads};
-use kanjo_replica::pipeline::sequencer::{self, Action, Environment, Message, Sequencer};
-use kanjo_types::Hash;
+use kanjo_replica::pipeline::sequencer::{
+    self, Action, CONFIRMATIONS, Environment, Message, Sequencer,
+};
 use kanjo_types::transaction::RefusalError;
+use kanjo_types::{Hash, Table};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -97,10 +100,22 @@ impl Environment for SequencerHandles {
     }
 }
 
+/// Returns the height of the last contract call if it was an Ethereum transaction, whose
+/// confirmations a restart may have interrupted. After a crash, the index may not know of it yet.
+fn unconfirmed_height(store: &BlockStore) -> Option<u64> {
+    let newest = store.index.rows_of(&index_keys::all(), Table::EvmReceipts as u8, 1, None);
+    let (at, hash) =
+        newest.ok()?.pop().filter(|(at, _)| at.height + CONFIRMATIONS > store.tip().height)?;
+    let block = store.log.logs_only().read(at.height).ok()?;
+    // The receipt of any other transaction has its id.
+    (block.entries.get(at.position as usize)?.record.id.0.0 != hash).then_some(at.height)
+}
+
 /// Runs until the sequencer stops or one of its channels is closed.
 pub(crate) fn run(mut sequencer: Sequencer<SequencerHandles>) {
     let metrics = sequencer.env.metrics.clone();
     let cpu = metrics.thread(Stage::Execution);
+    sequencer.confirm(unconfirmed_height(&sequencer.env.store));
     loop {
         match sequencer.next_action() {
             Action::Seal(batch) => {

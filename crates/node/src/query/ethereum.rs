@@ -3,9 +3,12 @@
 //! Every transaction of a block appears, under its Ethereum hash if it has one and otherwise under
 //! its id.
 //!
-//! # Invariant
-//! A token's `Transfer` logs explain every change of a balance after the genesis. The facade emits
-//! those of payments in contracts, and all others are derived here from the postings.
+//! # Invariants
+//! - A token's `Transfer` logs explain every change of a balance after the genesis. The facade
+//!   emits those of payments in contracts, and all others are derived here from the postings.
+//! - A customer sees its own calls, the logs of facades that name one of its addresses, and the
+//!   logs of all other contracts. Of another's transaction with such a log, it sees the hash and
+//!   the place. Sums and bloom filters cover only what it sees.
 
 use crate::persist::blocks::HistoryError;
 use crate::query::reader::Reader;
@@ -15,7 +18,7 @@ use kanjo_types::contract::{ContractOperation, EvmCall, EvmLog};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Item};
 use kanjo_types::stored::{Block, Entry, decode_signed};
-use kanjo_types::{Address, Hash, WalletId};
+use kanjo_types::{Address, Hash, UserId, WalletId};
 use serde_json::{Value, json};
 
 /// The Keccak-256 of an empty RLP list.
@@ -23,7 +26,7 @@ const NO_UNCLES: &str = "0x1dcc4de8dec75d7aab85b567b6ccd41ad312451b948a7413f0a14
 
 /// Returns a block's hash for Ethereum tools: that of its header, with the height in place of the
 /// last eight bytes. A look-up by hash thus needs no index.
-fn block_hash(header: Hash, height: u64) -> B256 {
+pub(crate) fn block_hash(header: Hash, height: u64) -> B256 {
     B256::from_slice(&[header.0.split_at(24).0, &height.to_be_bytes()].concat())
 }
 
@@ -50,8 +53,8 @@ fn calls(entry: &Entry) -> &[EvmCall] {
     entry.evm_receipt().map_or(&[], |receipt| &receipt.calls)
 }
 
-fn gas_used(entry: &Entry) -> u64 {
-    calls(entry).iter().map(|call| call.gas_used).sum()
+fn gas_used(calls: &[EvmCall]) -> u64 {
+    calls.iter().map(|call| call.gas_used).sum()
 }
 
 fn transaction_hash(entry: &Entry) -> B256 {
@@ -74,8 +77,11 @@ fn merged(mut object: Value, more: Value) -> Value {
     object
 }
 
-/// Returns the logs of a transaction, in order of its operations.
-fn logs_of(entry: &Entry, address_of: impl Fn(WalletId) -> Address) -> Vec<EvmLog> {
+/// Returns the logs of a transaction in order of its operations, each with the sender of its call.
+fn logs_of(
+    entry: &Entry,
+    address_of: impl Fn(WalletId) -> Address,
+) -> Vec<(EvmLog, Option<Address>)> {
     let holder = |account| match account {
         Account::Balance(wallet) => address_of(wallet),
         Account::Issuance | Account::Interbank { .. } => Address::ZERO,
@@ -84,11 +90,14 @@ fn logs_of(entry: &Entry, address_of: impl Fn(WalletId) -> Address) -> Vec<EvmLo
     let postings = guaranteed(entry.postings().ok(), "a block that was read has valid entries");
     let outside = postings.iter().filter(|it| !matches!(it.item, Some(Item::Contract(_))));
     let derived = outside.map(|it| {
-        (it.operation, facade::transfer_log(it.token, holder(it.from), holder(it.to), it.amount))
+        (
+            it.operation,
+            (facade::transfer_log(it.token, holder(it.from), holder(it.to), it.amount), None),
+        )
     });
     let mut logs: Vec<_> = derived.collect();
     for call in calls(entry) {
-        logs.extend(call.logs.iter().map(|log| (call.operation, log.clone())));
+        logs.extend(call.logs.iter().map(|log| (call.operation, (log.clone(), Some(call.from)))));
     }
     logs.sort_by_key(|(operation, _)| *operation);
     logs.into_iter().map(|(_, log)| log).collect()
@@ -97,72 +106,134 @@ fn logs_of(entry: &Entry, address_of: impl Fn(WalletId) -> Address) -> Vec<EvmLo
 /// A log with its number in the block.
 pub(crate) type NumberedLog = (usize, EvmLog);
 
-/// A final block with its logs.
+/// Returns whether a log is a facade's, and names no address that `is_own` accepts.
+fn is_foreign(log: &EvmLog, is_own: impl Fn(Address) -> bool) -> bool {
+    let address = |topic: &Hash| Some(Address(topic.0.strip_prefix(&[0; 12])?.try_into().ok()?));
+    log.address.token().is_some() && !log.topics.iter().filter_map(address).any(is_own)
+}
+
+/// What a client sees of a transaction.
+struct Effects {
+    logs: Vec<NumberedLog>,
+    /// Whether it sees the calls too.
+    is_whole: bool,
+    /// The gas used in the block up to the transaction's end.
+    gas_so_far: u64,
+}
+
+/// A final block with its logs, as one client sees it.
 pub(crate) struct EthereumBlock {
     block: Block,
     pub hash: B256,
-    /// For each transaction, its logs and the gas used up to its end.
-    effects: Vec<(Vec<NumberedLog>, u64)>,
+    /// For each transaction; `None` if the client may not know of it.
+    effects: Vec<Option<Effects>>,
+    gas_used: u64,
 }
 
 impl EthereumBlock {
-    pub(crate) fn read(reader: &Reader, height: u64) -> Result<Self, HistoryError> {
+    /// Reads a block for a client, which is a `customer` with these users or reads everything.
+    pub(crate) fn read(
+        reader: &Reader,
+        height: u64,
+        customer: Option<&[UserId]>,
+    ) -> Result<Self, HistoryError> {
         let block = reader.store.log.read(height)?;
         let address_of = |wallet| {
             guaranteed(reader.ledger.read().address_of(wallet), "a final wallet is in the state")
         };
+        let is_own =
+            |address| customer.is_none_or(|it| it.contains(&reader.ledger.read().user_of(address)));
         let (mut count, mut gas, mut effects) = (0, 0, Vec::new());
         for entry in &block.entries {
-            let logs: Vec<_> = (count..).zip(logs_of(entry, address_of)).collect();
-            (count, gas) = (count + logs.len(), gas + gas_used(entry));
-            effects.push((logs, gas));
+            let (all, calls) = (logs_of(entry, address_of), calls(entry));
+            let numbers = count..;
+            count += all.len();
+            let is_seen = |(_, (log, sender)): &(usize, (EvmLog, Option<Address>))| {
+                sender.is_some_and(is_own) || !is_foreign(log, is_own)
+            };
+            let logs: Vec<_> =
+                numbers.zip(all).filter(is_seen).map(|(at, (log, _))| (at, log)).collect();
+            let is_whole =
+                customer.is_none() || (!calls.is_empty() && calls.iter().all(|it| is_own(it.from)));
+            gas += if is_whole { gas_used(calls) } else { 0 };
+            effects.push((is_whole || !logs.is_empty()).then_some(Effects {
+                logs,
+                is_whole,
+                gas_so_far: gas,
+            }));
         }
-        Ok(Self { hash: block_hash(block.header.hash(), height), block, effects })
+        Ok(Self { hash: block_hash(block.header.hash(), height), block, effects, gas_used: gas })
     }
 
     pub(crate) fn height(&self) -> u64 {
         self.block.header.height
     }
 
+    /// Returns the number of transactions, including those that the client does not see.
     pub(crate) fn transaction_count(&self) -> usize {
         self.effects.len()
     }
 
-    pub(crate) fn gas_used(&self) -> u64 {
-        self.effects.last().map_or(0, |(_, gas)| *gas)
+    /// Returns the transactions that the client may know of.
+    fn entries(&self) -> impl Iterator<Item = (&Entry, &Effects)> {
+        self.block
+            .entries
+            .iter()
+            .zip(&self.effects)
+            .filter_map(|(entry, it)| Some((entry, it.as_ref()?)))
+    }
+
+    /// Returns the transaction at `position`, with the calls that the client sees of it.
+    pub(crate) fn entry(&self, position: usize) -> Option<(&Entry, &[EvmCall])> {
+        let (entry, effects) =
+            (self.block.entries.get(position)?, self.effects.get(position)?.as_ref()?);
+        Some((entry, if effects.is_whole { calls(entry) } else { &[] }))
     }
 
     /// Returns all logs with their transactions.
     pub(crate) fn logs(&self) -> impl Iterator<Item = (&Entry, &NumberedLog)> {
-        let entries = self.block.entries.iter().zip(&self.effects);
-        entries.flat_map(|(entry, (logs, _))| logs.iter().map(move |log| (entry, log)))
+        self.entries().flat_map(|(entry, it)| it.logs.iter().map(move |log| (entry, log)))
     }
 
     /// Returns the block, with its transactions in full or as hashes.
     pub(crate) fn json(&self, gas_limit: u64, is_full: bool) -> Value {
-        let Block { header, entries, .. } = &self.block;
         let transactions: Vec<Value> = match is_full {
-            true => (0..).map_while(|position| self.transaction(position)).collect(),
-            false => entries.iter().map(|entry| json!(transaction_hash(entry))).collect(),
+            true => (0..self.transaction_count()).filter_map(|at| self.transaction(at)).collect(),
+            false => self.entries().map(|(entry, _)| json!(transaction_hash(entry))).collect(),
         };
-        let parent = header.parents.first().map(|parent| block_hash(*parent, header.height - 1));
+        let whole = self.entries().filter(|(_, it)| it.is_whole);
+        let size = U64::from(whole.map(|(entry, _)| entry.raw.len()).sum::<usize>());
+        merged(
+            self.header(gas_limit),
+            json!({ "size": size, "transactions": transactions, "uncles": [] }),
+        )
+    }
+
+    pub(crate) fn header(&self, gas_limit: u64) -> Value {
+        let header = &self.block.header;
         json!({
             "number": U64::from(header.height),
             "hash": self.hash,
-            "parentHash": parent.unwrap_or_default(),
-            "timestamp": U64::from(header.time_ms / 1_000),
+            "parentHash": self.parent_hash(),
+            "timestamp": self.timestamp(),
             "stateRoot": B256::new(header.state_root.0),
             "transactionsRoot": B256::new(header.transactions_root.0),
             "receiptsRoot": B256::new(header.receipts_root.0),
             "logsBloom": bloom(self.logs().map(|(_, (_, log))| log)),
             "gasLimit": U64::from(gas_limit),
-            "gasUsed": U64::from(self.gas_used()),
-            "size": U64::from(entries.iter().map(|entry| entry.raw.len()).sum::<usize>()),
-            "transactions": transactions,
+            "gasUsed": U64::from(self.gas_used),
             "baseFeePerGas": "0x0", "difficulty": "0x0", "extraData": "0x", "miner": Address::ZERO,
             "mixHash": B256::ZERO, "nonce": "0x0000000000000000", "sha3Uncles": NO_UNCLES,
-            "uncles": [],
         })
+    }
+
+    pub(crate) fn parent_hash(&self) -> B256 {
+        let parent = self.block.header.parents.first();
+        parent.map_or(B256::ZERO, |parent| block_hash(*parent, self.height() - 1))
+    }
+
+    fn timestamp(&self) -> U64 {
+        U64::from(self.block.header.time_ms / 1_000)
     }
 
     fn location(&self, entry: &Entry) -> Value {
@@ -177,16 +248,17 @@ impl EthereumBlock {
             "data": Bytes::copy_from_slice(&log.data),
             "logIndex": U64::from(*number),
             "transactionHash": transaction_hash(entry),
+            "blockTimestamp": self.timestamp(),
             "removed": false,
         });
         merged(own, self.location(entry))
     }
 
     /// Returns a transaction. One that is not Ethereum's shows its first call, without a signature;
-    /// if it made none, it goes from and to the precompile's address.
+    /// if the client sees none, it goes from and to the precompile's address.
     pub(crate) fn transaction(&self, position: usize) -> Option<Value> {
-        let entry = self.block.entries.get(position)?;
-        let (body, call) = (decode_signed(&entry.raw).ok()?.0.body, calls(entry).first());
+        let (entry, calls) = self.entry(position)?;
+        let (body, call) = (decode_signed(&entry.raw).ok()?.0.body, calls.first());
         let operation = call.and_then(|call| body.operations.get(call.operation as usize));
         let (input, signed) = match operation.and_then(|operation| operation.as_contract()) {
             Some(ContractOperation::Ethereum { raw, .. }) => {
@@ -201,7 +273,10 @@ impl EthereumBlock {
             "from": call.map_or(Address::LEDGER, |call| call.from),
             "to": call.map_or(Some(Address::LEDGER), |call| call.to),
             "nonce": U64::from(call.map_or(0, |call| call.nonce)),
-            "gas": U64::from(gas_used(entry)),
+            "gas": U64::from(gas_used(calls)),
+            "blockTimestamp": self.timestamp(),
+            "kanjoTransaction": entry.record.id,
+            "kanjoResult": entry.result,
             "input": Bytes::copy_from_slice(input),
             "type": "0x0", "value": "0x0", "gasPrice": "0x0", "r": "0x0", "s": "0x0", "v": "0x1b",
         });
@@ -209,22 +284,20 @@ impl EthereumBlock {
     }
 
     pub(crate) fn receipt(&self, position: usize) -> Option<Value> {
-        let (entry, transaction) = (self.block.entries.get(position)?, self.transaction(position)?);
-        let (logs, gas_so_far) = self.effects.get(position)?;
+        let ((entry, calls), transaction) = (self.entry(position)?, self.transaction(position)?);
+        let Effects { logs, gas_so_far, .. } = self.effects.get(position)?.as_ref()?;
         let own = json!({
             "transactionHash": transaction_hash(entry),
             "type": transaction.get("type"),
             "from": transaction.get("from"),
             "to": transaction.get("to"),
-            "contractAddress": calls(entry).first().and_then(|call| call.created),
+            "contractAddress": calls.first().and_then(|call| call.created),
             "status": U64::from(entry.result.is_ok()),
-            "gasUsed": U64::from(gas_used(entry)),
+            "gasUsed": U64::from(gas_used(calls)),
             "cumulativeGasUsed": U64::from(*gas_so_far),
             "effectiveGasPrice": "0x0",
             "logs": logs.iter().map(|log| self.log(entry, log)).collect::<Vec<_>>(),
             "logsBloom": bloom(logs.iter().map(|(_, log)| log)),
-            "kanjoTransaction": entry.record.id,
-            "kanjoResult": entry.result,
         });
         Some(merged(own, self.location(entry)))
     }

@@ -10,6 +10,7 @@ pub(crate) mod holders;
 pub(crate) mod journal;
 pub(crate) mod lost_rows;
 pub(crate) mod memberships;
+pub(crate) mod past_state;
 pub(crate) mod payee_names;
 pub(crate) mod payment_list;
 pub(crate) mod payments;

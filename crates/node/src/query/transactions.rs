@@ -4,7 +4,7 @@
 //! - Callers ask only for final blocks, so a cached block never changes.
 //! - One [`TransactionReader`] follows references for at most [`READ_BYTES_MAX`].
 
-use crate::persist::blocks::HistoryError;
+use crate::persist::blocks::{BlockReader, HistoryError};
 use crate::persist::index_keys::find_schedule;
 use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
@@ -34,6 +34,21 @@ pub(crate) struct IndexedBlockCache(Mutex<VecDeque<Arc<IndexedBlock>>>);
 impl IndexedBlockCache {
     fn get(&self, height: u64) -> Option<Arc<IndexedBlock>> {
         self.0.lock().iter().rfind(|it| it.header.height == height).cloned()
+    }
+
+    /// Returns a final block, from the cache or else from the log.
+    pub(super) fn read(
+        &self,
+        log: &BlockReader,
+        height: u64,
+    ) -> Result<Arc<IndexedBlock>, HistoryError> {
+        if let Some(block) = self.get(height) {
+            return Ok(block);
+        }
+        let block = IndexedBlock::new(log.read_encoded(height)?);
+        let block = Arc::new(block.map_err(|source| HistoryError::Decode { height, source })?);
+        self.insert(block.clone());
+        Ok(block)
     }
 
     fn insert(&self, block: Arc<IndexedBlock>) {
@@ -67,12 +82,8 @@ impl<'a> TransactionReader<'a> {
             return Ok(block);
         }
         self.read_bytes += BLOCK_BYTES_MIN;
-        let bytes = self.reader.store.log.read_encoded(height)?;
-        self.read_bytes += bytes.len().saturating_sub(BLOCK_BYTES_MIN);
-        let block =
-            IndexedBlock::new(bytes).map_err(|source| HistoryError::Decode { height, source });
-        let block = Arc::new(block?);
-        self.reader.indexed_blocks.insert(block.clone());
+        let block = self.reader.indexed_blocks.read(&self.reader.store.log, height)?;
+        self.read_bytes += block.size_bytes().saturating_sub(BLOCK_BYTES_MIN);
         Ok(block)
     }
 

@@ -807,6 +807,8 @@ fn the_openapi_document_and_the_router_agree() {
             let path = example_path(path, &ledger, &payment);
             let expected = match path.as_str() {
                 kanjo_auth::routes::CREDENTIAL_CHANGES_PATH => 403,
+                // It needs the handshake of a WebSocket.
+                kanjo_auth::routes::ETHEREUM_PATH => 400,
                 // An order needs a second ledger. There is no hold or request.
                 path if ["/orders/", "/holds/", "-requests/"]
                     .iter()

@@ -40,7 +40,8 @@ fn accepts(server: SocketAddr, key: &ApiKey) -> bool {
 fn try_create(creator: &Client, name: &str) -> Result<ApiKey, ClientError> {
     let (name, scopes) = (name.to_owned(), ["submit", "read-all", "administer"].map(Into::into));
     let (scopes, users, zones) = (scopes.into(), Vec::new(), Vec::new());
-    let request = CreateKeyRequest { name, scopes, users, zones, expires_ms: None };
+    let request =
+        CreateKeyRequest { name, scopes, users, zones, expires_ms: None, url_token: false };
     creator.create_api_key(&request).map(|created| created.key.parse().unwrap())
 }
 
@@ -57,7 +58,7 @@ fn create(creator: &Client, name: &str) -> ApiKey {
 }
 
 /// Gives the server in `dir` a key that only the server in `known_at` has been told of.
-fn enroll(dir: &Path, name: &str, known_at: &Path) -> ApiKey {
+pub fn enroll(dir: &Path, name: &str, known_at: &Path) -> ApiKey {
     let (key, path) =
         (ApiKey::generate().unwrap(), AuthDir::create(known_at).unwrap().credentials());
     let mut file = Credentials::read(&path).unwrap();

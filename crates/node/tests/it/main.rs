@@ -33,6 +33,7 @@ mod cluster_snapshots;
 mod common;
 mod conventions;
 mod dry_runs;
+mod ethereum;
 mod event_types;
 mod events;
 mod faults;

@@ -1,8 +1,13 @@
 //! JSON-RPC errors, with the codes of EIP-1474 and the phrases that tools recognise.
 
 use crate::http::error::ApiError;
+use crate::http::lookup::index_error;
+use crate::persist::blocks::HistoryError;
+use crate::query::past_state::PastError;
 use alloy_primitives::Bytes;
 use kanjo_evm::{EthereumError, Outcome, revert_reason};
+use kanjo_ledger::CallError;
+use kanjo_store::log::ReadError;
 use kanjo_types::ResultCode;
 use serde::Serialize;
 use std::fmt::Display;
@@ -38,6 +43,10 @@ impl RpcError {
 
     pub(super) fn unknown_method(name: &str) -> Self {
         Self::new(-32601, format_args!("the method {name} does not exist/is not available"))
+    }
+
+    pub(super) fn needs_socket() -> Self {
+        Self::new(-32601, "notifications not supported: send this call alone, over a WebSocket")
     }
 
     pub(super) fn invalid_params(why: impl Display) -> Self {
@@ -76,6 +85,28 @@ impl RpcError {
 impl From<EthereumError> for RpcError {
     fn from(error: EthereumError) -> Self {
         Self::refused(error)
+    }
+}
+
+impl From<CallError> for RpcError {
+    fn from(error: CallError) -> Self {
+        if error == CallError::TooLarge { Self::limit(error) } else { Self::refused(error) }
+    }
+}
+
+impl From<PastError> for RpcError {
+    fn from(error: PastError) -> Self {
+        match error {
+            PastError::History(HistoryError::Read(ReadError::Dropped { height })) => {
+                Self::refused(format_args!(
+                    "missing trie node: historical state is not available, because block {height} was pruned"
+                ))
+            }
+            PastError::History(error) => ApiError::from(error).into(),
+            PastError::Index(error) => index_error(&error).into(),
+            PastError::Timeout => Self::limit(error),
+            PastError::Interrupted => ApiError::stopped().into(),
+        }
     }
 }
 

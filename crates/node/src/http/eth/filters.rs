@@ -34,6 +34,16 @@ struct Installed {
 #[derive(Default)]
 pub(in crate::http) struct Filters(Mutex<HashMap<U128, Installed>>);
 
+/// Checks a filter for blocks that are still to come.
+pub(super) fn check_filter(filter: &Filter) -> RpcResult<()> {
+    let topics: usize = filter.topics.iter().map(|topic| topic.len()).sum();
+    if filter.get_block_hash().is_some() || filter.address.len() + topics > TERMS_MAX {
+        let why = "a filter has no blockHash, and at most 256 addresses and topics";
+        return Err(RpcError::invalid_params(why));
+    }
+    Ok(())
+}
+
 impl Rpc<'_> {
     fn client_name(&self) -> String {
         self.client.name().map_or_else(|| self.client.address().to_string(), str::to_owned)
@@ -42,11 +52,7 @@ impl Rpc<'_> {
     fn install(&self, logs: Option<Filter>) -> RpcResult {
         let mut next = self.api.reader.tip().height + 1;
         if let Some(filter) = &logs {
-            let topics: usize = filter.topics.iter().map(|topic| topic.len()).sum();
-            if filter.get_block_hash().is_some() || filter.address.len() + topics > TERMS_MAX {
-                let why = "a filter has no blockHash, and at most 256 addresses and topics";
-                return Err(RpcError::invalid_params(why));
-            }
+            check_filter(filter)?;
             next = next.max(filter.get_from_block().unwrap_or(0));
         }
         let mut id = [0; 16];

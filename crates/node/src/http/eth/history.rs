@@ -1,7 +1,7 @@
 //! The methods that read blocks: transactions, receipts and logs.
 
-use super::Rpc;
 use super::error::{RpcError, RpcResult};
+use super::{Customer, Rpc};
 use crate::http::coverage::end_of_gap;
 use crate::http::error::ApiError;
 use crate::http::limits::run_as_query;
@@ -15,7 +15,9 @@ use alloy_primitives::{B256, U64};
 use alloy_rpc_types_eth::{BlockId, BlockNumberOrTag, Filter, FilterBlockOption};
 use kanjo_evm::{from_alloy, to_alloy};
 use kanjo_store::index::RowLocation;
+use kanjo_types::contract::EvmLog;
 use kanjo_types::record::{RowKey, Table};
+use kanjo_types::stored::Location;
 use kanjo_types::{Address, Hash, TransactionId};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -25,7 +27,7 @@ use std::sync::Arc;
 /// Maximum number of blocks that one call of `eth_getLogs` reads.
 const BLOCKS_MAX: usize = 10_000;
 /// The number of transactions and logs after which it reads no further block.
-const SCANNED_MAX: usize = 200_000;
+pub(super) const SCANNED_MAX: usize = 200_000;
 /// Maximum number of logs, transactions or receipts in a result.
 const ITEMS_MAX: usize = 10_000;
 /// Maximum size of the data of the logs in a result, in bytes.
@@ -62,7 +64,17 @@ fn candidates(
     Ok(heights)
 }
 
-fn scan(reader: &Reader, filter: &Filter, range: RangeInclusive<u64>) -> RpcResult {
+pub(super) fn matches(filter: &Filter, log: &EvmLog) -> bool {
+    let topics: Vec<_> = log.topics.iter().map(|topic| B256::new(topic.0)).collect();
+    filter.matches_address(to_alloy(log.address)) && filter.matches_topics(&topics)
+}
+
+fn scan(
+    reader: &Reader,
+    customer: &Customer,
+    filter: &Filter,
+    range: RangeInclusive<u64>,
+) -> RpcResult {
     let addresses: Vec<_> = filter.address.iter().copied().map(from_alloy).collect();
     let heights = candidates(reader, &addresses, range)?;
     if heights.len() > BLOCKS_MAX {
@@ -79,12 +91,12 @@ fn scan(reader: &Reader, filter: &Filter, range: RangeInclusive<u64>) -> RpcResu
         if scanned > SCANNED_MAX {
             return Err(too_much());
         }
-        let block = EthereumBlock::read(reader, height).map_err(ApiError::from)?;
+        let block =
+            EthereumBlock::read(reader, height, customer.as_deref()).map_err(ApiError::from)?;
         scanned += block.transaction_count();
         for (entry, numbered @ (_, log)) in block.logs() {
             scanned += 1 + log.data.len() / 1_024;
-            let topics: Vec<_> = log.topics.iter().map(|topic| B256::new(topic.0)).collect();
-            if filter.matches_address(to_alloy(log.address)) && filter.matches_topics(&topics) {
+            if matches(filter, log) {
                 bytes += log.data.len();
                 logs.push(block.log(entry, numbered));
             }
@@ -105,7 +117,7 @@ fn check_size(block: &EthereumBlock) -> RpcResult<()> {
 }
 
 impl Rpc<'_> {
-    fn height_of(&self, tag: BlockNumberOrTag) -> u64 {
+    pub(super) fn height_of(&self, tag: BlockNumberOrTag) -> u64 {
         match tag {
             BlockNumberOrTag::Number(number) => number,
             BlockNumberOrTag::Earliest => 0,
@@ -125,8 +137,9 @@ impl Rpc<'_> {
             return Ok(None);
         }
         if self.block.as_ref().is_none_or(|block| block.height() != height) {
-            let reader = self.api.reader.clone();
-            let read = move || Ok(Arc::new(EthereumBlock::read(&reader, height)?));
+            let (reader, customer) = (self.api.reader.clone(), self.customer.clone());
+            let read =
+                move || Ok(Arc::new(EthereumBlock::read(&reader, height, customer.as_deref())?));
             self.block = Some(run_as_query(&READERS, read).await?);
         }
         Ok(self.block.clone().filter(|it| id.as_block_hash().is_none_or(|hash| hash == it.hash)))
@@ -160,10 +173,21 @@ impl Rpc<'_> {
 
     pub(super) async fn block_receipts(&mut self, (id,): (BlockId,)) -> RpcResult {
         let view = |block: &EthereumBlock| {
-            check_size(block)
-                .map(|()| (0..).map_while(|position| block.receipt(position)).collect())
+            check_size(block).map(|()| {
+                (0..block.transaction_count()).filter_map(|at| block.receipt(at)).collect()
+            })
         };
         self.view(id, view).await
+    }
+
+    /// Returns the location of the transaction with this Ethereum hash or id.
+    pub(super) async fn locate(&self, hash: B256) -> RpcResult<Option<Location>> {
+        let hash = Hash(hash.0);
+        let receipt = newest_locations(self.api, Table::EvmReceipts, &[RowKey(hash)]).await?.pop();
+        Ok(match receipt.flatten() {
+            None => find_location(self.api, TransactionId(hash)).await?,
+            found => found,
+        })
     }
 
     pub(super) async fn by_hash(
@@ -171,13 +195,7 @@ impl Rpc<'_> {
         (hash,): (B256,),
         view: fn(&EthereumBlock, usize) -> Option<Value>,
     ) -> RpcResult {
-        let hash = Hash(hash.0);
-        let receipt = newest_locations(self.api, Table::EvmReceipts, &[RowKey(hash)]).await?.pop();
-        let at = match receipt.flatten() {
-            None => find_location(self.api, TransactionId(hash)).await?,
-            found => found,
-        };
-        let Some(at) = at else { return Ok(Value::Null) };
+        let Some(at) = self.locate(hash).await? else { return Ok(Value::Null) };
         self.view(at.height.into(), move |block| Ok(view(block, at.position as usize).into())).await
     }
 
@@ -198,7 +216,8 @@ impl Rpc<'_> {
             return Err(RpcError::invalid_params(why));
         }
         wait_indexed_up_to(self.api, to).await?;
-        run_as_query(&READERS, move || Ok(scan(&reader, &filter, from..=to))).await?
+        let customer = self.customer.clone();
+        run_as_query(&READERS, move || Ok(scan(&reader, &customer, &filter, from..=to))).await?
     }
 
     /// Returns fees of zero. There is no fee market, so no block counts as used.

@@ -3,6 +3,8 @@
 //! # Invariants
 //! - Every answer is final, so `latest`, `safe`, `finalized` and `pending` are the same.
 //! - Only filters are kept between requests, and a gateway does not offer them.
+//! - A *customer*, which is a client without the scope `read-all`, learns no balance but its own
+//!   and those of contracts.
 //! - Each call of a batch counts against the client's rate.
 
 mod error;
@@ -10,6 +12,8 @@ mod filters;
 mod history;
 mod send;
 mod state;
+mod subscriptions;
+mod trace;
 
 pub(super) use filters::Filters;
 
@@ -26,8 +30,8 @@ use error::{RpcError, RpcResult};
 use kanjo_api::{AT_LEAST_HEADER, FORWARDED_HEADER};
 use kanjo_auth::Principal;
 use kanjo_limits::RequestKind;
-use kanjo_types::ResultCode;
 use kanjo_types::contract::ContractRules;
+use kanjo_types::{ResultCode, UserId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -99,11 +103,15 @@ struct JsonRpcMessage {
     method: Option<String>,
 }
 
+/// The users of a client that may not read every wallet.
+type Customer = Option<Arc<[UserId]>>;
+
 /// The state of one request.
 struct Rpc<'a> {
     api: &'a Arc<Api>,
     client: &'a Principal,
     rules: &'a ContractRules,
+    customer: Customer,
     is_from_gateway: bool,
     /// The block that was read last. The calls of a batch often concern the same one.
     block: Option<Arc<EthereumBlock>>,
@@ -111,7 +119,7 @@ struct Rpc<'a> {
 
 /// Serves Ethereum's JSON-RPC 2.0: one call, or a batch of up to 100. An error of a call has status
 /// 200. `eth_sendRawTransaction` also needs the scope `submit`, and responds once the transaction
-/// is final.
+/// is final. A client that cannot set headers can append `?token=` and a URL token to the path.
 #[utoipa::path(post, path = "/v1/eth", tag = "contracts", operation_id = "call_ethereum",
     request_body(content = JsonRpcBody, example = json!({ "jsonrpc": "2.0", "id": 1, "method": "eth_chainId" })),
     responses(
@@ -136,7 +144,9 @@ pub(super) async fn serve(
         Err(error) => response(RawValue::NULL, Err(error)),
         Ok((calls, is_batch)) => {
             let is_from_gateway = parts.headers.contains_key(FORWARDED_HEADER);
-            let rpc = Rpc { api: &api, client: &client, rules, is_from_gateway, block: None };
+            let customer = (!client.viewer().reads_ledger()).then(|| client.users().into());
+            let rpc =
+                Rpc { api: &api, client: &client, rules, customer, is_from_gateway, block: None };
             match rpc.answer_all(&calls).await.join(",") {
                 answers if answers.is_empty() => return Ok(StatusCode::NO_CONTENT.into_response()),
                 answers if is_batch => format!("[{answers}]"),
@@ -237,6 +247,9 @@ impl Rpc<'_> {
                 self.by_hash(call.params(1)?, EthereumBlock::receipt).await
             }
             "eth_getLogs" => self.logs(call.params(1)?).await,
+            "debug_traceTransaction" => self.trace(call.params(2)?).await,
+            "kanjo_poll" => self.poll(call.params(1)?).await,
+            "eth_subscribe" | "eth_unsubscribe" => Err(RpcError::needs_socket()),
             other if self.is_from_gateway => Err(RpcError::unknown_method(other)),
             _ => self.answer_filter(call).await,
         }

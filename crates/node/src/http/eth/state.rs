@@ -1,27 +1,28 @@
-//! The methods that read the current state, or simulate a call on it.
+//! The methods that read the state after a final block, or simulate a call on it.
 //!
-//! A simulation runs the ledger's own rules, which need its write lock. One runs at a time, and
-//! together they hold the lock for at most a quarter of the time.
+//! They run on [their own view](past_state) of it, at the priority of queries. Calls and look-ups
+//! take turns separately, so a long call delays no wallet's nonce.
 
 use super::Rpc;
 use super::error::{RpcError, RpcResult};
-use crate::http::limits::run_blocking;
-use crate::http::lookup::wait_final;
+use crate::http::limits::{CancelOnDrop, run_as_query};
+use crate::http::lookup::READERS;
+use crate::query::ethereum::{block_hash, height_in};
+use crate::query::past_state::{self, PastError};
 use alloy_primitives::{B256, Bytes, U64, U256};
-use alloy_rpc_types_eth::{AccessList, BlockId, BlockNumberOrTag, TransactionInput};
-use kanjo_evm::{EthereumError, Message, Outcome, word};
-use kanjo_ledger::{BlockContext, Ledger};
+use alloy_rpc_types_eth::{AccessList, BlockId, TransactionInput};
+use kanjo_evm::{EthereumError, Message, word};
+use kanjo_ledger::{BlockContext, State};
 use kanjo_limits::FairSemaphore;
 use kanjo_types::contract::INPUT_BYTES_MAX;
+use kanjo_types::stored::Location;
 use kanjo_types::{Address, ResultCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::LazyLock;
-use std::time::Instant;
 
-static SIMULATIONS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
-/// After a simulation, the next one waits this many times as long as it took.
-const PAUSE_FACTOR: u32 = 3;
+pub(super) static SIMULATIONS: LazyLock<FairSemaphore> =
+    LazyLock::new(|| FairSemaphore::per_four_cores(1));
 
 /// The call of `eth_call`. Unlike alloy's type, it refuses the fields that it does not support.
 #[derive(Deserialize)]
@@ -43,55 +44,79 @@ pub(super) struct CallRequest {
     r#type: Option<U64>,
 }
 
-pub(super) fn ether(_: &Ledger, _: Address) -> Value {
+pub(super) fn ether(_: &State, _: Address) -> Value {
     json!("0x0")
 }
 
-pub(super) fn code(ledger: &Ledger, address: Address) -> Value {
-    json!(Bytes::from(ledger.code(address)))
+pub(super) fn code(state: &State, address: Address) -> Value {
+    json!(Bytes::from(state.code(address)))
 }
 
-pub(super) fn nonce(ledger: &Ledger, address: Address) -> Value {
-    json!(U64::from(ledger.nonce(address)))
+pub(super) fn nonce(state: &State, address: Address) -> Value {
+    json!(U64::from(state.nonce(address)))
 }
 
 impl Rpc<'_> {
-    /// Waits until the state at `height`, which was read, is final, and checks that it was `asked`.
-    async fn confirm(&mut self, asked: Option<BlockId>, height: u64) -> RpcResult<()> {
-        wait_final(self.api, height).await?;
-        let asked = match asked {
-            Some(BlockId::Number(BlockNumberOrTag::Earliest)) => Some(0),
-            Some(BlockId::Number(BlockNumberOrTag::Number(number))) => Some(number),
-            Some(id @ BlockId::Hash(_)) => self.find_block(id).await?.map(|block| block.height()),
-            _ => return Ok(()),
+    /// Runs `query` on the state after a block, by default the latest. The query gets that block's
+    /// height and time; for a tag such as `latest`, the time is the present.
+    async fn on_state(
+        &self,
+        permits: &FairSemaphore,
+        id: Option<BlockId>,
+        query: impl FnOnce(&State, BlockContext) -> RpcResult + Send + 'static,
+    ) -> RpcResult {
+        let id = id.unwrap_or_default();
+        let (height, is_pinned) = match id {
+            BlockId::Hash(hash) => (height_in(hash.block_hash), true),
+            BlockId::Number(tag) => (self.height_of(tag), tag.is_number() || tag.is_earliest()),
         };
-        if asked == Some(height) {
-            return Ok(());
+        let unknown = RpcError::refused(if id.is_hash() {
+            "header for hash not found"
+        } else {
+            "header not found"
+        });
+        if height > self.api.reader.tip().height {
+            return Err(unknown);
         }
-        Err(RpcError::refused(format_args!(
-            "only the latest state is available, which is that of block {height}; read older rows \
-             with SQL or /v1/records"
-        )))
+        let (reader, running) = (self.api.reader.clone(), CancelOnDrop::default());
+        let cancellation = running.0.clone();
+        let run = move || {
+            let mut time_ms = reader.time_ms();
+            if is_pinned {
+                let header =
+                    reader.store.log.signed_header(height).map_err(PastError::from)?.header;
+                if id.as_block_hash().is_some_and(|hash| hash != block_hash(header.hash(), height))
+                {
+                    return Err(unknown);
+                }
+                time_ms = header.time_ms;
+            }
+            let (block, bound) =
+                (BlockContext { height, time_ms }, Location { height: height + 1, position: 0 });
+            past_state::read(&reader, bound, cancellation, |state| query(state, block))?
+        };
+        run_as_query(permits, move || Ok(run())).await?
     }
 
     pub(super) async fn account(
-        &mut self,
+        &self,
         (address, block): (Address, Option<BlockId>),
-        read: impl FnOnce(&Ledger, Address) -> Value,
+        read: impl FnOnce(&State, Address) -> Value + Send + 'static,
     ) -> RpcResult {
-        let (value, height) = {
-            let ledger = self.api.reader.ledger.read();
-            (read(&ledger, address), ledger.executed_height().max(self.api.reader.tip().height))
-        };
-        self.confirm(block, height).await.map(|()| value)
+        self.on_state(&READERS, block, move |state, _| Ok(read(state, address))).await
     }
 
     pub(super) async fn storage(
-        &mut self,
+        &self,
         (address, slot, block): (Address, U256, Option<BlockId>),
     ) -> RpcResult {
+        if self.customer.is_some() && (address == Address::LEDGER || address.token().is_some()) {
+            return Err(RpcError::refused(
+                "a token's storage holds other customers' allowances, and needs the scope read-all",
+            ));
+        }
         let read =
-            |ledger: &Ledger, address| json!(B256::new(ledger.storage(address, word(slot)).0));
+            move |state: &State, address| json!(B256::new(state.storage(address, word(slot)).0));
         self.account((address, block), read).await
     }
 
@@ -112,63 +137,51 @@ impl Rpc<'_> {
         Ok(Message { from, to, input, gas_limit: gas.map(|gas| gas.to()), access_list })
     }
 
-    /// Runs a message in the latest block plus `ahead`. Also returns the gas spent before refunds.
-    async fn simulate(
-        &mut self,
-        message: Message,
-        block: Option<BlockId>,
-        ahead: u64,
-    ) -> RpcResult<(Outcome, u64)> {
-        let reader = self.api.reader.clone();
-        let simulate = move || {
-            let (time_ms, ledger) = (reader.time_ms(), reader.ledger.read());
-            let (start, height) =
-                (Instant::now(), ledger.executed_height().max(reader.tip().height));
-            let result = ledger.simulate(BlockContext { height: height + ahead, time_ms }, message);
-            drop(ledger);
-            std::thread::sleep(start.elapsed() * PAUSE_FACTOR);
-            Ok((result, height))
+    pub(super) async fn call(&self, (request, id): (CallRequest, Option<BlockId>)) -> RpcResult {
+        let (message, customer) = (self.message(request)?, self.customer.clone());
+        let call = move |state: &State, block| match state.simulate(
+            block,
+            message,
+            customer.as_deref(),
+        )? {
+            (outcome, _) if outcome.result.is_ok() => Ok(json!(outcome.output)),
+            (outcome, _) => Err(RpcError::failed(outcome)),
         };
-        let (result, height) = run_blocking(&SIMULATIONS, simulate).await?;
-        self.confirm(block, height).await.map(|()| result)
+        self.on_state(&SIMULATIONS, id, call).await
     }
 
-    pub(super) async fn call(
-        &mut self,
-        (request, block): (CallRequest, Option<BlockId>),
-    ) -> RpcResult {
-        let (outcome, _) = self.simulate(self.message(request)?, block, 0).await?;
-        if outcome.result.is_ok() {
-            Ok(json!(outcome.output))
-        } else {
-            Err(RpcError::failed(outcome))
-        }
-    }
-
-    /// Returns a gas limit with which the call does the same as with the highest. Gas is free, so a
-    /// margin is better than a search for the least.
+    /// Returns a gas limit with which the call does the same in the next block as with the highest.
+    /// Gas is free, so a margin is better than a search for the least.
     pub(super) async fn estimate_gas(
-        &mut self,
-        (request, block): (CallRequest, Option<BlockId>),
+        &self,
+        (request, id): (CallRequest, Option<BlockId>),
     ) -> RpcResult {
-        let message = self.message(request)?;
-        if message.to.is_none() && !self.api.reader.ledger.read().may_deploy(message.from) {
-            return Err(RpcError::refused(ResultCode::NotPermitted));
-        }
+        let (message, customer) = (self.message(request)?, self.customer.clone());
         let highest = message.gas_limit.unwrap_or(u64::MAX).min(self.rules.gas_limit);
-        let (best, spent) = self.simulate(message.clone(), block, 1).await?;
-        if !best.result.is_ok() {
-            return Err(RpcError::failed(best));
-        }
-        let mut gas = (spent + spent.saturating_sub(kanjo_evm::BASE_GAS) / 4).max(best.gas_used);
-        while gas < highest {
-            let limited = Message { gas_limit: Some(gas), ..message.clone() };
-            let (outcome, _) = self.simulate(limited, block, 1).await?;
-            if outcome.result.is_ok() && outcome.gas_used == best.gas_used {
-                break;
+        let estimate = move |state: &State, block: BlockContext| {
+            let next = BlockContext { height: block.height + 1, ..block };
+            let simulate = |gas| {
+                let limited = Message { gas_limit: Some(gas), ..message.clone() };
+                state.simulate(next, limited, customer.as_deref())
+            };
+            let (best, spent) = simulate(highest)?;
+            if message.to.is_none() && !state.may_deploy(message.from) {
+                return Err(RpcError::refused(ResultCode::NotPermitted));
             }
-            gas *= 2;
-        }
-        Ok(json!(U64::from(gas.min(highest))))
+            if !best.result.is_ok() {
+                return Err(RpcError::failed(best));
+            }
+            let mut gas =
+                (spent + spent.saturating_sub(kanjo_evm::BASE_GAS) / 4).max(best.gas_used);
+            while gas < highest {
+                let (outcome, _) = simulate(gas)?;
+                if outcome.result.is_ok() && outcome.gas_used == best.gas_used {
+                    break;
+                }
+                gas *= 2;
+            }
+            Ok(json!(U64::from(gas.min(highest))))
+        };
+        self.on_state(&SIMULATIONS, id, estimate).await
     }
 }

@@ -145,8 +145,11 @@ impl TestLedger {
 
     /// Creates a ledger whose chain id differs from those with other names.
     pub fn named(name: &str, accounts: u64) -> Self {
+        Self::of(genesis(name, accounts, VOTE_SECRET))
+    }
+
+    pub fn of(genesis: Genesis) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let genesis = genesis(name, accounts, VOTE_SECRET);
         kanjo_node::persist::data::create(&dir.path().join("data"), &genesis, VOTE_SECRET)
             .expect("a new ledger");
         // `Genesis::user_id` would hash the whole genesis again for each account.
