@@ -17,7 +17,7 @@ export const artifact = (name) => ({ abi: abi(name), code: read(`artifacts/${nam
 export const fixtures = () => compile("test/Fixtures.sol");
 export const range = (length) => [...Array(length).keys()];
 export const randomHex = (bytes) => hexlify(randomBytes(bytes));
-export const newWallet = (provider) => new Wallet(randomHex(32), provider);
+export const newWallet = (provider, key = randomHex(32)) => new Wallet(key, provider);
 export const connect = (url) =>
   new JsonRpcProvider(url, undefined, {
     staticNetwork: true,

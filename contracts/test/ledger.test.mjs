@@ -27,6 +27,7 @@ import {
   ledgerEnvironment,
   mined,
   newWallet,
+  poll,
   randomHex,
   range,
   results,
@@ -110,9 +111,21 @@ test("logs are filtered by address, topic and block", async () => {
   assert.deepEqual(await amounts({ blockHash: third.blockHash, topics: topics(a) }), [3]);
 });
 
-test("state at an old height is an error", async () => {
-  const { blockNumber } = await mined(sample.transfer(newAddress(), 1));
-  await assert.rejects(sample.balanceOf(owner, { blockTag: blockNumber - 1 }));
+test("ethers waits for confirmations on an idle ledger, and reads at an old block", async () => {
+  const to = newAddress();
+  const { blockNumber } = await (await sample.transfer(to, 1)).wait(5, 60_000);
+  const balanceAt = (blockTag) => sample.balanceOf(to, { blockTag });
+  assert.deepEqual([await balanceAt(blockNumber - 1), await balanceAt(blockNumber)], [0n, 1n]);
+});
+
+test("ethers receives an event over a WebSocket", async (t) => {
+  const [socket, to] = [new WebSocketProvider(url.replace("http", "ws")), newAddress()];
+  t.after(() => socket.destroy());
+  const amounts = [];
+  await sample.connect(socket).on(sample.filters.Transfer(null, to), ({ args }) => amounts.push(args.value));
+  // ethers does not tell when its subscription has begun.
+  await poll(async () => (await mined(sample.transfer(to, 2))) && amounts.length > 0);
+  assert.equal(amounts[0], 2n);
 });
 
 test("viem deploys, calls, decodes errors and polls a filter", async () => {

@@ -3,7 +3,7 @@
 //! Only these steps use the network. Their output is under `target/sdks` or ignored by git.
 
 use crate::process::run;
-use crate::tools::{install_packages, unless_installed};
+use crate::tools::{install_conda_package, install_packages, unless_installed};
 use anyhow::Result;
 use std::process::Command;
 
@@ -41,9 +41,12 @@ fn install_typescript() -> Result<()> {
     install_npm_packages("examples/typescript")
 }
 
-/// Installs a browser and a serverless runtime, for the slow tests of the TypeScript SDK.
+/// Installs a browser and a serverless runtime, for the slow tests of the TypeScript SDK, and
+/// Ethereum's larger tools with the Node.js that they need.
 pub fn install_javascript_runtimes() -> Result<()> {
     install_packages(&[("chromium", "chromium")])?;
+    install_conda_package("node", "nodejs=22")?;
+    install_npm_packages("contracts/tools")?;
     install_npm_packages("sdk/typescript/test/runtimes")
 }
 

@@ -91,7 +91,8 @@ fn prefix(package: &str) -> Result<PathBuf> {
     Ok(std::path::absolute("target/tools")?.join(package.replace('=', "-")))
 }
 
-fn install_conda_package(binary: &str, package: &str) -> Result<PathBuf> {
+/// Like [`conda_tool`], for a program of which the `PATH` may have another version.
+pub fn install_conda_package(binary: &str, package: &str) -> Result<PathBuf> {
     let path = prefix(package)?.join("bin").join(binary);
     if !path.is_file() {
         let mut create = Command::new("micromamba");
