@@ -229,6 +229,9 @@ export const ResultCodeMessages = {
   invalid_settlement: "The settled total must be above the last confirmed one, and at most the total received.",
   zone_wallet_not_empty: "The zone wallet holds money; recall it before binding another home wallet.",
   interbank_unfunded: "The payer's bank has lent out its token, and its supply does not cover the payment. The bank must first issue against its own or borrowed funds.",
+  fee_refuses_contracts: "The token has a fee, and cannot be paid to a contract until its governor chooses how the fee treats contracts.",
+  zone_contract_limit: "The token's issuer lets no further contract of this zone hold it.",
+  zone_in_use: "A contract's money can be recalled only while its zone is frozen, expired or disallowed.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -296,6 +299,7 @@ export const RefusalMessages = {
   no_value_date: "A value date must be followed by transfers, splits, issuances, redemptions or interest payments, and by nothing else but their labels and conditions.",
   invalid_import: "An import needs 1 to 20,000 entries.",
   invalid_interbank: "The two banks' tokens and the settlement token must all differ, and a limit is at most 2^106.",
+  hidden_balance: "A contract read another customer's balance or allowance, or made a payment that depends on one and did not complete. Without the scope read-all, such a call has no outcome.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -337,9 +341,13 @@ export const ReversalRule: c.Codec<ReversalRule> = c.strict({ window_ms: c.u64, 
 export type WalletId = string;
 export const WalletId: c.Codec<WalletId> = c.id("kjw");
 
+/** How a token's fee treats contracts. A contract never pays a fee on top of what it sends, and none is due between two contracts. Variants are ordered from most lenient to strictest. */
+export type ContractFeePolicy = "exempt" | "deduct" | "refuse";
+export const ContractFeePolicy: c.Codec<ContractFeePolicy> = c.union(["exempt", null], ["deduct", null], ["refuse", null]);
+
 /** The fee that the payer pays on top of the amount. */
-export type Fee = { flat: Amount; basis_points: number; receiver: WalletId };
-export const Fee: c.Codec<Fee> = c.strict({ flat: Amount, basis_points: c.u16, receiver: WalletId });
+export type Fee = { flat: Amount; basis_points: number; receiver: WalletId; contracts?: ContractFeePolicy };
+export const Fee: c.Codec<Fee> = c.strict({ flat: Amount, basis_points: c.u16, receiver: WalletId, contracts: c.or(ContractFeePolicy, "refuse") });
 
 /** The limits of one wallet class. `None` means no limit. */
 export type ClassLimits = { max_balance?: Amount | null; max_payment?: Amount | null; max_day?: Amount | null };
@@ -938,8 +946,8 @@ export type PacketReceipt = { packet: Packet; slot: number; links: Links; acknow
 export const PacketReceipt: c.Codec<PacketReceipt> = c.struct({ packet: Packet, slot: c.u32, links: Links, acknowledgement: Acknowledgement, commitment: Hash, received_height: c.u64, received_ms: c.u64 });
 
 /** An issuer's permission to use its token in a business zone. A row of the financial zone. */
-export type ZonePermitRecord = { client: ClientId; token: TokenId; links: Links; allowed: boolean };
-export const ZonePermitRecord: c.Codec<ZonePermitRecord> = c.struct({ client: ClientId, token: TokenId, links: Links, allowed: c.bool });
+export type ZonePermitRecord = { client: ClientId; token: TokenId; links: Links; allowed: boolean; custodian: WalletId | null; contracts: number; contracts_max: number };
+export const ZonePermitRecord: c.Codec<ZonePermitRecord> = c.struct({ client: ClientId, token: TokenId, links: Links, allowed: c.bool, custodian: c.option(WalletId), contracts: c.u32, contracts_max: c.u32 });
 
 /** All that entered and left a zone wallet other than by its zone's orders. Both sums are modulo 2¹²⁸, so that they can never stop a recall. */
 export type ZoneTotals = { put_in: Amount; taken_out: Amount };
@@ -949,9 +957,13 @@ export const ZoneTotals: c.Codec<ZoneTotals> = c.struct({ put_in: Amount, taken_
 export type SyncStatus = { due: number } | { sent: number } | "synced";
 export const SyncStatus: c.Codec<SyncStatus> = c.union(["due", c.u64], ["sent", c.u64], ["synced", null]);
 
+/** An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55. */
+export type Address = string;
+export const Address: c.Codec<Address> = c.address;
+
 /** A zone wallet in one token. A row of the financial zone. */
-export type BindingRecord = { client: ClientId; owner: UserId; token: TokenId; links: Links; wallet: WalletId; home: WalletId; totals: ZoneTotals; status: SyncStatus; failures: number; error: ResultCode | null; is_bound: boolean };
-export const BindingRecord: c.Codec<BindingRecord> = c.struct({ client: ClientId, owner: UserId, token: TokenId, links: Links, wallet: WalletId, home: WalletId, totals: ZoneTotals, status: SyncStatus, failures: c.u8, error: c.option(ResultCode), is_bound: c.bool });
+export type BindingRecord = { client: ClientId; owner: UserId; token: TokenId; links: Links; wallet: WalletId; home: WalletId; totals: ZoneTotals; status: SyncStatus; failures: number; error: ResultCode | null; is_bound: boolean; contract: Address | null };
+export const BindingRecord: c.Codec<BindingRecord> = c.struct({ client: ClientId, owner: UserId, token: TokenId, links: Links, wallet: WalletId, home: WalletId, totals: ZoneTotals, status: SyncStatus, failures: c.u8, error: c.option(ResultCode), is_bound: c.bool, contract: c.option(Address) });
 
 /** Marks a token as the mirror of a financial zone's token. A row of the business zone. */
 export type MirrorTokenRecord = { token: TokenId; links: Links; client: ClientId; origin: TokenId; wallets: number; wallets_max: number };
@@ -964,10 +976,6 @@ export const MirrorBalance: c.Codec<MirrorBalance> = c.struct({ token: TokenId, 
 /** A mirror user. A row of the business zone. */
 export type MirrorRecord = { user: UserId; links: Links; client: ClientId; owner: UserId; wallet: WalletId; suspended: boolean; balances: MirrorBalance[]; revocations: number };
 export const MirrorRecord: c.Codec<MirrorRecord> = c.struct({ user: UserId, links: Links, client: ClientId, owner: UserId, wallet: WalletId, suspended: c.bool, balances: c.list(MirrorBalance), revocations: c.u64 });
-
-/** An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55. */
-export type Address = string;
-export const Address: c.Codec<Address> = c.address;
 
 /** An account of the EVM: a contract, or an address that has called one. */
 export type EvmAccountRecord = { address: Address; links: Links; nonce: number; code_hash: Hash | null; ether: Hash | null };
@@ -1330,7 +1338,8 @@ export type ZoneOperation =
   | { type: "sync"; client: ClientId; bindings: BindingId[] }
   | { type: "mirror_token"; client: ClientId; origin: TokenId; symbol: string; name: string; decimals: number; wallets_max: number }
   | { type: "order"; token: TokenId; payer: UserId; payee: Payee; amount: Amount; max_fee?: Amount; reference?: string; goods?: Leg[]; payee_token?: TokenId | null }
-  | { type: "unbind"; client: ClientId; token: TokenId; owner: UserId };
+  | { type: "unbind"; client: ClientId; token: TokenId; owner: UserId }
+  | { type: "allow_contracts"; client: ClientId; token: TokenId; custodian: WalletId; contracts_max: number };
 export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
   ["allow", c.strict({ client: ClientId, token: TokenId, allowed: c.bool })],
   ["bind", c.strict({ client: ClientId, token: TokenId, home: WalletId })],
@@ -1339,7 +1348,8 @@ export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
   ["sync", c.strict({ client: ClientId, bindings: c.list(BindingId) })],
   ["mirror_token", c.strict({ client: ClientId, origin: TokenId, symbol: c.string, name: c.string, decimals: c.u8, wallets_max: c.u32 })],
   ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount: Amount, max_fee: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []), payee_token: c.option(TokenId) })],
-  ["unbind", c.strict({ client: ClientId, token: TokenId, owner: UserId })]);
+  ["unbind", c.strict({ client: ClientId, token: TokenId, owner: UserId })],
+  ["allow_contracts", c.strict({ client: ClientId, token: TokenId, custodian: WalletId, contracts_max: c.u32 })]);
 
 /** An operation on contracts. */
 export type ContractOperation =
@@ -3463,8 +3473,12 @@ export type ZoneToken = {
   role: ZoneTokenRole;
   /** Token id in the financial zone. */
   origin: TokenId;
+  /** In the financial zone: the home wallet of the zone's contracts, if they can hold the token. */
+  custodian: WalletId | null;
+  /** In the financial zone: how many more contracts can get a zone wallet in the token. */
+  contracts_left: number;
 };
-export const ZoneToken: c.Codec<ZoneToken> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, role: ZoneTokenRole, origin: TokenId });
+export const ZoneToken: c.Codec<ZoneToken> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, role: ZoneTokenRole, origin: TokenId, custodian: c.option(WalletId), contracts_left: c.u32 });
 
 /** Another zone, as this ledger's light client knows it. */
 export type ZoneView = {
@@ -3562,8 +3576,10 @@ export type BindingView = {
   synced: boolean | null;
   /** In the financial zone: why the last attempt to inform the business zone failed. */
   sync_error: ResultCode | null;
+  /** In the financial zone: the address of the business zone's contract whose money this is. */
+  contract: Address | null;
 };
-export const BindingView: c.Codec<BindingView> = c.struct({ owner: UserId, user: UserId, wallet: WalletId, home: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: Amount, shortfall: Amount, is_bound: c.bool, synced: c.option(c.bool), sync_error: c.option(ResultCode) });
+export const BindingView: c.Codec<BindingView> = c.struct({ owner: UserId, user: UserId, wallet: WalletId, home: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: Amount, shortfall: Amount, is_bound: c.bool, synced: c.option(c.bool), sync_error: c.option(ResultCode), contract: c.option(Address) });
 
 /** A page of bindings. */
 export type BindingPage = {
@@ -3596,7 +3612,7 @@ export type Order = {
   token: TokenId;
   /** The token of the payee's bank, if that is another one, by its id in the financial zone. */
   payee_token: TokenId | null;
-  /** Amount in the token's smallest unit. */
+  /** Amount in the token's smallest unit. The fee of a contract's order is deducted from it once that is known. */
   amount: Amount;
   /** The greatest fee that the payer accepts. */
   max_fee: Amount;
@@ -3633,7 +3649,7 @@ export type OrderView = {
   token: TokenId;
   /** The token of the payee's bank, if that is another one, by its id in the financial zone. */
   payee_token: TokenId | null;
-  /** Amount in the token's smallest unit. */
+  /** Amount in the token's smallest unit. The fee of a contract's order is deducted from it once that is known. */
   amount: Amount;
   /** The greatest fee that the payer accepts. */
   max_fee: Amount;
@@ -3694,7 +3710,7 @@ export const Identity: c.Codec<Identity> = c.struct({ name: c.option(c.string), 
 export type CredentialView = {
   /** The name under which its client appears in logs and limits. */
   name: string;
-  /** `key` or `certificate`. */
+  /** `key`, `url-token` or `certificate`. */
   kind: string;
   /** `active`, `expired` or `revoked`. */
   status: string;

@@ -14,9 +14,9 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "not_approver", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "not_approver", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use"]  # Result of a recorded transaction.
 
-Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
+Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank", "hidden_balance"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
 ChainId: TypeAlias = Hash  # The digest of a genesis. It binds everything that is signed to one ledger.
 UserId: TypeAlias = str  # The id of a user: a person or company with keys and roles. Text form `kju1…`.
@@ -45,12 +45,15 @@ class ReversalRule:
     clawback: ClawbackPolicy  # The handling of funds that were already spent.
 WalletId: TypeAlias = str  # The id of a wallet, which holds one balance per token. Text form `kjw1…`.
 
+ContractFeePolicy: TypeAlias = Literal["exempt", "deduct", "refuse"]  # How a token's fee treats contracts. A contract never pays a fee on top of what it sends, and none is due between two contracts. Variants are ordered from most lenient to strictest.
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Fee:
     "The fee that the payer pays on top of the amount."
     flat: Amount  # Fixed part, in the token's smallest unit.
     basis_points: int  # Proportional part, in 1/10,000 of the amount, rounded down to the smallest unit.
     receiver: WalletId  # The wallet that receives the fee.
+    contracts: ContractFeePolicy = 'refuse'  # How the fee treats contracts.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClassLimits:
@@ -1432,6 +1435,9 @@ class ZonePermitRecord:
     token: TokenId  # The token.
     links: Links  # Version and hash links.
     allowed: bool  # Whether holders may bind, charge and order. They can always recall.
+    custodian: WalletId | None = None  # The home wallet of the zone's contracts; absent if they were never allowed.
+    contracts: int  # Number of contracts that have a zone wallet in this token.
+    contracts_max: int  # No further contract gets one once there are this many.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ZoneTotals:
@@ -1450,12 +1456,13 @@ class SyncStatusSent:
     value: int
 
 SyncStatus: TypeAlias = Literal["synced"] | SyncStatusDue | SyncStatusSent  # How far a business zone is informed of a binding's latest change.
+Address: TypeAlias = str  # An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BindingRecord:
     "A zone wallet in one token. A row of the financial zone."
     client: ClientId  # The client of the business zone.
-    owner: UserId  # The owner of both wallets.
+    owner: UserId  # The owner of the zone wallet.
     token: TokenId  # The token.
     links: Links  # Version and hash links.
     wallet: WalletId  # The zone wallet.
@@ -1465,6 +1472,7 @@ class BindingRecord:
     failures: int  # Number of consecutive syncs that failed.
     error: ResultCode | None = None  # Why the last of them failed.
     is_bound: bool  # False if the owner has unbound it. Money that still arrives, such as a refund, can only be recalled.
+    contract: Address | None = None  # The business zone's contract for which the owner stands. The home wallet is then that of the custodian.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MirrorTokenRecord:
@@ -1489,15 +1497,14 @@ class MirrorBalance:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MirrorRecord:
     "A mirror user. A row of the business zone."
-    user: UserId  # The mirror user.
+    user: UserId  # The mirror user. For a contract, this is only the key of the row.
     links: Links  # Version and hash links.
     client: ClientId  # The client of the financial zone.
     owner: UserId  # The user's id in the financial zone.
-    wallet: WalletId  # The mirror wallet.
+    wallet: WalletId  # The mirror wallet. That of a contract is the wallet at its address.
     suspended: bool  # Whether the user is suspended in the financial zone.
     balances: List[MirrorBalance]  # One entry per bound token, in order of first sync.
     revocations: int  # How often the user has revoked its standing authority in the financial zone.
-Address: TypeAlias = str  # An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EvmAccountRecord:
@@ -2139,7 +2146,7 @@ class ZoneOperationCharge:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ZoneOperationRecall:
-    "Moves money back to the home wallet, without a fee or the business zone's consent. Signed by the owner."
+    "Moves money back to the home wallet, without a fee or the business zone's consent. Signed by the owner. A contract's money is recalled by its custodian, once the zone is out of use."
     client: ClientId  # The client of the business zone.
     token: TokenId  # The token.
     owner: UserId  # The owner of both wallets.
@@ -2180,7 +2187,15 @@ class ZoneOperationUnbind:
     token: TokenId  # The token.
     owner: UserId  # The owner of both wallets.
 
-ZoneOperation: TypeAlias = ZoneOperationAllow | ZoneOperationBind | ZoneOperationCharge | ZoneOperationRecall | ZoneOperationSync | ZoneOperationMirrorToken | ZoneOperationOrder | ZoneOperationUnbind  # An operation on zone money. `mirror_token` and `order` are for a business zone, the others for the financial zone.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneOperationAllowContracts:
+    "Lets the contracts of a business zone hold a token that was allowed there. Signed by the issuer and by the owner of the custodian wallet."
+    client: ClientId  # The client of the business zone.
+    token: TokenId  # The token.
+    custodian: WalletId  # The home wallet of all those contracts. Its freezes, approval and limits apply to them, and their money is recalled to it if the zone fails.
+    contracts_max: int  # Maximum number of contracts. Those that hold the token already are not affected.
+
+ZoneOperation: TypeAlias = ZoneOperationAllow | ZoneOperationBind | ZoneOperationCharge | ZoneOperationRecall | ZoneOperationSync | ZoneOperationMirrorToken | ZoneOperationOrder | ZoneOperationUnbind | ZoneOperationAllowContracts  # An operation on zone money. `mirror_token` and `order` are for a business zone, the others for the financial zone.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ContractOperationDeploy:
@@ -4251,6 +4266,8 @@ class ZoneToken:
     decimals: int  # Decimal places of the token.
     role: ZoneTokenRole  # How it is used.
     origin: TokenId  # Token id in the financial zone.
+    custodian: WalletId | None = None  # In the financial zone: the home wallet of the zone's contracts, if they can hold the token.
+    contracts_left: int  # In the financial zone: how many more contracts can get a zone wallet in the token.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ZoneView:
@@ -4308,6 +4325,7 @@ class BindingView:
     is_bound: bool  # False if the owner has unbound it. Orders then neither pay from it nor to it.
     synced: bool | None = None  # In the financial zone: whether the business zone has confirmed the latest change.
     sync_error: ResultCode | None = None  # In the financial zone: why the last attempt to inform the business zone failed.
+    contract: Address | None = None  # In the financial zone: the address of the business zone's contract whose money this is.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BindingPage:
@@ -4328,7 +4346,7 @@ class Order:
     payee: Payee  # The receiver, by its id in the financial zone.
     token: TokenId  # Token id in this ledger.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one, by its id in the financial zone.
-    amount: Amount  # Amount in the token's smallest unit.
+    amount: Amount  # Amount in the token's smallest unit. The fee of a contract's order is deducted from it once that is known.
     max_fee: Amount  # The greatest fee that the payer accepts.
     fee: Amount | None = None  # The fee that the financial zone charged, once it is known to have paid.
     reference: str  # Payment reference.
@@ -4348,7 +4366,7 @@ class OrderView:
     payee: Payee  # The receiver, by its id in the financial zone.
     token: TokenId  # Token id in this ledger.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one, by its id in the financial zone.
-    amount: Amount  # Amount in the token's smallest unit.
+    amount: Amount  # Amount in the token's smallest unit. The fee of a contract's order is deducted from it once that is known.
     max_fee: Amount  # The greatest fee that the payer accepts.
     fee: Amount | None = None  # The fee that the financial zone charged, once it is known to have paid.
     reference: str  # Payment reference.
@@ -4383,7 +4401,7 @@ class Identity:
 class CredentialView:
     "A credential, without its secret."
     name: str  # The name under which its client appears in logs and limits.
-    kind: str  # `key` or `certificate`.
+    kind: str  # `key`, `url-token` or `certificate`.
     status: str  # `active`, `expired` or `revoked`.
     scopes: List[str]  # The granted scopes, without those that another one implies.
     users: List[UserId]  # The ledger users for whom it reads.
