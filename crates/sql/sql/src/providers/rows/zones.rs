@@ -1,5 +1,6 @@
 //! The tables of zones: clients, packets and their receipts, permits, bindings and mirrors.
 
+use super::super::evm_logs::prefixed;
 use super::super::keys::{KeyEncoding, KeyPart};
 use super::super::values::{Kind, Value};
 use super::{Cell, Column, RowTable, column, optional, table_mismatch, with_links};
@@ -113,6 +114,13 @@ fn permits() -> RowTable {
         column("client", Kind::Text, of!(ZonePermit, it => Value::text(it.client))),
         column("token", Kind::Bigint, of!(ZonePermit, it => number(it.token.0))),
         column("allowed", Kind::Boolean, of!(ZonePermit, it => Value::Boolean(it.allowed))),
+        optional(
+            "custodian",
+            Kind::Text,
+            of!(ZonePermit, it => Value::option(it.custodian, Value::text)),
+        ),
+        column("contracts", Kind::Bigint, of!(ZonePermit, it => number(it.contracts))),
+        column("contracts_max", Kind::Bigint, of!(ZonePermit, it => number(it.contracts_max))),
     ];
     table(("zone_permits", Table::ZonePermits), &[CLIENT, TOKEN], columns)
 }
@@ -136,6 +144,11 @@ fn bindings() -> RowTable {
             "error",
             Kind::Text,
             of!(Binding, it => Value::option(it.error.as_ref(), Value::name)),
+        ),
+        optional(
+            "contract",
+            Kind::Text,
+            of!(Binding, it => Value::option(it.contract, |address| prefixed(&address.0))),
         ),
     ];
     let key = &[
