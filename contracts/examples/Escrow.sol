@@ -57,8 +57,7 @@ contract Escrow is IERC223Recipient {
         return status == OrderStatus.Settled ? State.Funded : State.Open;
     }
 
-    /// @notice Takes the amount from the buyer. In a business zone, the allowance must also cover
-    /// the bank's fee.
+    /// @notice Takes the amount from the buyer, who pays any fee on top.
     function fund() external {
         _checkUnfunded(msg.sender);
         if (token.isMirror()) {
@@ -118,12 +117,14 @@ contract Escrow is IERC223Recipient {
         emit Funded();
     }
 
-    /// @dev Returns how far the buyer's allowance exceeds the amount. An unlimited one must not put
-    /// the buyer's whole balance on hold.
+    /// @dev Returns how far the buyer's allowance exceeds the amount. An exact or unlimited one
+    /// says nothing about the fee, which may then be as large as the amount.
     function _feeCovered() private view returns (uint256) {
         uint256 covered = token.allowance(buyer, address(this));
         uint256 balance = token.balanceOf(buyer);
-        if (covered > balance) covered = balance < 2 * amount ? balance : 2 * amount;
+        if (covered == amount || covered > balance) {
+            covered = balance < 2 * amount ? balance : 2 * amount;
+        }
         return covered > amount ? covered - amount : 0;
     }
 

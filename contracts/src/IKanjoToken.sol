@@ -71,7 +71,8 @@ interface IKanjoToken {
     function isMirror() external view returns (bool);
 
     /// @notice Orders a payment. Unless the caller is `from`, it spends `amount + maxFee` of its
-    /// allowance, which a refusal does not restore. A refusal returns the money to `from`.
+    /// allowance, which a refusal does not restore. A refusal returns the money to `from`. If `to`
+    /// is a contract and `maxFee` is at most `amount`, the allowance needs to cover only `amount`.
     function orderFrom(
         address from,
         address to,
@@ -99,4 +100,8 @@ interface IKanjoToken {
     /// @notice Orders a payout again that the bank has refused. Anyone may call it. A payout is the
     /// order that a contract's `transfer` makes; its money stays on hold for the payee.
     function retryPayout(bytes16 id) external returns (bytes16 retry);
+
+    /// @notice Orders a part of a refused payout again, such as one that exceeds a limit. Only its
+    /// payee may call it. The rest stays under `id`.
+    function claimPayout(bytes16 id, uint256 amount) external returns (bytes16 part);
 }

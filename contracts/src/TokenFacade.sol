@@ -115,11 +115,7 @@ contract TokenFacade is ERC20("", "") {
     function transferFrom(address from, address to, uint256 value) public override returns (bool) {
         _spendAllowance(from, msg.sender, value);
         (uint256 fee, bool toContract) = _pay(from, to, value);
-        if (fee == 0) return true;
-        // Applications approve exactly what they deposit. A fee that the rest does not cover ends
-        // the allowance, so the owner loses at most one fee more than it approved.
-        uint256 left = toContract ? allowance(from, msg.sender) : fee;
-        _spendAllowance(from, msg.sender, fee < left ? fee : left);
+        _spendFee(from, fee, toContract);
         return true;
     }
 
@@ -186,7 +182,11 @@ contract TokenFacade is ERC20("", "") {
         uint256 maxFee,
         string calldata memo
     ) external returns (bytes16) {
-        if (from != msg.sender) _spendAllowance(from, msg.sender, amount + maxFee);
+        if (from != msg.sender) {
+            _spendAllowance(from, msg.sender, amount);
+            // The greatest fee goes on hold, so a small allowance must not permit a large one.
+            _spendFee(from, maxFee, to.code.length > 0 && maxFee <= amount);
+        }
         return _order(
             ILedger.Order(
                 ILedger.OrderKind.Payment, tx.origin, msg.sender, from, to, amount, maxFee, memo
@@ -222,10 +222,13 @@ contract TokenFacade is ERC20("", "") {
     }
 
     function retryPayout(bytes16 id) external returns (bytes16) {
-        Payout memory payout = _payouts[id];
-        require(payout.amount != 0 && _status(id) == OrderStatus.Refused, "no refused payout");
-        _payouts[id].amount = 0;
-        return _payOut(ILedger.OrderKind.HeldPayout, payout);
+        return _retry(id, _payouts[id].amount);
+    }
+
+    /// @dev Each part can cost a fee, so nobody else may split a payout.
+    function claimPayout(bytes16 id, uint256 amount) external returns (bytes16) {
+        require(msg.sender == _payouts[id].to, "only the payee can claim a payout");
+        return _retry(id, amount);
     }
 
     function _approve(address owner, address spender, uint256 value, bool emitEvent)
@@ -243,6 +246,14 @@ contract TokenFacade is ERC20("", "") {
 
     function _describe() private view returns (string memory, string memory, uint8, uint256) {
         return LEDGER.describe();
+    }
+
+    /// @dev Applications approve exactly what they deposit. A deposit's fee that the rest does not
+    /// cover ends the allowance, so the owner loses at most one fee more than it approved.
+    function _spendFee(address from, uint256 fee, bool isDeposit) private {
+        if (fee == 0) return;
+        uint256 left = isDeposit ? allowance(from, msg.sender) : fee;
+        _spendAllowance(from, msg.sender, fee < left ? fee : left);
     }
 
     /// @dev Returns the fee that `from` has paid on top, and whether `to` is a contract.
@@ -267,6 +278,15 @@ contract TokenFacade is ERC20("", "") {
     }
 
     /// @dev A retry keeps the first caller and spender, so that nobody can replace a frozen one.
+    function _retry(bytes16 id, uint256 amount) private returns (bytes16) {
+        Payout memory payout = _payouts[id];
+        require(payout.amount != 0 && _status(id) == OrderStatus.Refused, "no refused payout");
+        require(amount != 0 && amount <= payout.amount, "not a part of the payout");
+        _payouts[id].amount -= amount;
+        payout.amount = amount;
+        return _payOut(ILedger.OrderKind.HeldPayout, payout);
+    }
+
     function _payOut(ILedger.OrderKind kind, Payout memory it) private returns (bytes16 id) {
         id = _order(
             ILedger.Order(kind, it.caller, it.spender, it.from, it.to, it.amount, it.amount, "")

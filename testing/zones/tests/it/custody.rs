@@ -2,13 +2,13 @@
 //! knows only ERC-20.
 
 use crate::banks::two_banks;
-use crate::contracts::{call, run, wallet};
+use crate::contracts::{call, orderFromCall, run, wallet};
 use crate::economy::{
     Economy, FUNDS, Financial, MAKER, PLAIN, YEN, action, freeze, mirror_of, partial_reversal,
     policy, state, terms, zone,
 };
 use alloy_primitives::{FixedBytes, U256, hex};
-use alloy_sol_types::{SolCall, SolValue as _, sol};
+use alloy_sol_types::{Revert, SolCall, SolError as _, SolValue as _, sol};
 use kanjo_evm::facade::IKanjoToken::{approveCall, transferCall, transferFromCall};
 use kanjo_evm::to_alloy;
 use kanjo_types::contract::{ContractOperation, EvmCall};
@@ -29,6 +29,7 @@ sol! {
     function prepay(address to, uint256 amount, uint256 maxFee);
     function reclaim(address to);
     function retryPayout(bytes16 id);
+    function claimPayout(bytes16 id, uint256 amount);
 }
 
 fn address(zones: &Economy, name: &str) -> alloy_primitives::Address {
@@ -80,8 +81,9 @@ fn ok(zones: &mut Economy, name: &str, to: Address, input: impl SolCall) -> EvmC
     made
 }
 
+/// Ann approves only the amount, as she would on any other ledger.
 fn order_funding(zones: &mut Economy, escrow: Address) {
-    ok(zones, "ann", TOKEN, approveCall { spender: to_alloy(escrow), value: U256::from(105) });
+    ok(zones, "ann", TOKEN, approveCall { spender: to_alloy(escrow), value: U256::from(100) });
     ok(zones, "ann", escrow, fundCall {});
 }
 
@@ -228,10 +230,70 @@ fn an_erc20_contract_takes_only_what_the_bank_has_settled() {
     let frozen = FreezeTarget::Wallet(at_bank(zones, vault).1);
     zones.ok(Financial, &[GOVERNOR], freeze(YEN, frozen, Direction::Outgoing));
     let (amount, memo) = (U256::from(10), String::new());
-    let order =
-        crate::contracts::orderFromCall { from: ann, to: bob, amount, maxFee: amount, memo };
+    let order = orderFromCall { from: ann, to: bob, amount, maxFee: amount, memo };
     ok(zones, MAKER, vault, order);
     assert_eq!(zones.settle(), ResultCode::DelegateFrozen);
+}
+
+#[test]
+fn an_order_to_a_contract_holds_at_most_twice_its_allowance() {
+    let zones = &mut zones_with(ContractFeePolicy::Exempt);
+    let (vault, [from, bob]) = (deploy_proxy(zones), ["ann", "bob"].map(|it| address(zones, it)));
+    let spender = to_alloy(vault);
+    ok(zones, "ann", TOKEN, approveCall { spender, value: U256::from(10) });
+    let results = [(bob, 2_u8), (spender, 11), (spender, 10), (spender, 0)].map(|(to, max_fee)| {
+        let (amount, max_fee, memo) = (U256::from(10), U256::from(max_fee), String::new());
+        call(zones, MAKER, vault, orderFromCall { from, to, amount, maxFee: max_fee, memo }).0
+    });
+    assert_eq!(results.map(|it| it == ResultCode::Ok), [false, false, true, false]);
+    assert_eq!((zones.settle(), holdings(zones, vault)), (ResultCode::Ok, [10, 10, 0]));
+}
+
+#[test]
+fn the_payee_takes_a_payout_above_a_limit_in_parts() {
+    let zones = &mut zones_with(ContractFeePolicy::Exempt);
+    let (vault, value) = (deploy_proxy(zones), U256::from(250));
+    let (to, bob) = (to_alloy(vault), address(zones, "bob"));
+    ok(zones, "ann", TOKEN, prepayCall { to, amount: value, maxFee: value });
+    assert_eq!(zones.settle(), ResultCode::Ok);
+    ok(zones, "ann", TOKEN, transferCall { to, value });
+    zones.ok(Financial, &[GOVERNOR], terms(YEN, zones.fz.wallet(CUSTODIAN), false, 1));
+    let rest = retry_of(&ok(zones, "ann", vault, transferCall { to: bob, value }));
+    let part = |amount: u8| claimPayoutCall { id: rest.id, amount: U256::from(amount) };
+    assert_eq!(call(zones, "bob", TOKEN, part(200)).0, ResultCode::Reverted);
+    assert_eq!(zones.settle(), ResultCode::PaymentLimit);
+    for (name, amount) in [("ann", 200), ("bob", 251), ("bob", 0)] {
+        assert_eq!(call(zones, name, TOKEN, part(amount)).0, ResultCode::Reverted);
+    }
+    ok(zones, "bob", TOKEN, part(200));
+    assert_eq!((zones.settle(), holdings(zones, vault)), (ResultCode::Ok, [50, 0, 50]));
+    ok(zones, MAKER, TOKEN, rest.clone());
+    assert_eq!((zones.settle(), holdings(zones, vault)), (ResultCode::Ok, [0; 3]));
+    assert_eq!(call(zones, "bob", TOKEN, part(1)).0, ResultCode::Reverted);
+    assert_eq!(zones.balances("bob", YEN), [FUNDS, 250, 250]);
+}
+
+#[test]
+fn a_contract_takes_no_deposit_that_its_shortfall_would_consume() {
+    let zones = &mut zones_with(ContractFeePolicy::Exempt);
+    let (vault, value) = (deploy_proxy(zones), U256::from(100));
+    let (from, to) = (address(zones, "ann"), to_alloy(vault));
+    let prepay = prepayCall { to, amount: value, maxFee: value };
+    ok(zones, "ann", TOKEN, prepay.clone());
+    let settlement = zones.fz.relay_from(&zones.bz);
+    assert_eq!(zones.finish(), ResultCode::Ok);
+    zones.ok(Financial, &[GOVERNOR], partial_reversal(&zones.fz, &settlement, 0, 30));
+    zones.sync();
+    let deposit = transferCall { to, value };
+    for (_, made) in [call(zones, "ann", TOKEN, deposit.clone()), call(zones, "ann", TOKEN, prepay)]
+    {
+        assert_eq!(made.output, Revert::from("claim_open").abi_encode());
+    }
+    let (amount, memo) = (U256::from(30), String::new());
+    ok(zones, "ann", TOKEN, orderFromCall { from, to, amount, maxFee: amount, memo });
+    assert_eq!(zones.settle(), ResultCode::Ok);
+    ok(zones, "ann", TOKEN, deposit);
+    assert_eq!(holdings(zones, vault), [100, 100, 0]);
 }
 
 #[test]

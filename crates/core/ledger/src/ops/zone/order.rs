@@ -136,6 +136,7 @@ fn prepare_order(
     let financial = find_client(tx, client)?.peer;
     let (payer_contract, payee_contract) =
         request.map_or((None, None), |it| (it.payer_contract, it.payee_contract));
+    let kind = request.map_or(OrderKind::Payment, |it| it.kind);
     let mirror_of = |owner| find_mirror(tx, mirror_user(financial, owner));
     let from = mirror_of(payer).filter(|it| it.balance(token).is_some_and(|it| it.is_bound));
     let user = from.ok_or(ResultCode::NotBound)?.user;
@@ -144,6 +145,9 @@ fn prepare_order(
             let is_new = mirror_of(payee).is_none_or(|it| it.balance(token).is_none());
             if is_new && mirror.wallets >= mirror.wallets_max {
                 return Err(ResultCode::MirrorLimit);
+            }
+            if let Some(contract) = mirror_of(payee).filter(|_| kind == OrderKind::Prepayment) {
+                check_not_short(contract, token)?;
             }
             (Some(mirror_user(financial, payee)), None)
         }
@@ -181,7 +185,6 @@ fn prepare_order(
         spender_contract: request.and_then(|it| it.spender_contract),
     };
     let (accepted_ms, goods) = (tx.time_ms(), Vec::new());
-    let kind = request.map_or(OrderKind::Payment, |it| it.kind);
     Ok((order, OrderReservation { token, payer: user, payee: receiver, accepted_ms, goods, kind }))
 }
 
@@ -194,10 +197,16 @@ pub(crate) fn release_prepayment(
 ) -> OperationResult {
     let zone = find_client(tx, tx.mirror_token(token).ok_or(ResultCode::NotMirrored)?.client)?;
     let user = mirror_user(zone.peer, contract_user(zone.peer, zone.counterparty, contract));
-    let wallet = find_mirror(tx, user).ok_or(ResultCode::PayeeNotBound)?.wallet;
-    tx.move_money(Entry { order, token, reference: "" }.release(wallet, amount))?;
-    cover_shortfall(tx, user, token);
-    Ok(())
+    let mirror = find_mirror(tx, user).ok_or(ResultCode::PayeeNotBound)?;
+    check_not_short(mirror, token)?;
+    let release = Entry { order, token, reference: "" }.release(mirror.wallet, amount);
+    tx.move_money(release).map(drop)
+}
+
+/// Checks that a contract has no shortfall, which would take a deposit that it then accounts for.
+fn check_not_short(contract: &MirrorRecord, token: TokenId) -> OperationResult {
+    let is_short = contract.balance(token).is_some_and(|it| it.shortfall > Amount::ZERO);
+    if is_short { Err(ResultCode::ClaimOpen) } else { Ok(()) }
 }
 
 /// Returns the token in which a user is paid: the one that the order names, or else the payer's, or
