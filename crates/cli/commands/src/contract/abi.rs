@@ -2,12 +2,12 @@
 
 use alloy_dyn_abi::{DynSolType, DynSolValue, JsonAbiExt as _, Specifier as _};
 use alloy_json_abi::{Function, Param};
-use alloy_primitives::hex;
+use alloy_primitives::{B256, hex};
 use kanjo_cli_kit::context::Session;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_evm::to_alloy;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{Address, WalletId};
+use kanjo_types::{Address, OrderId, WalletId};
 use serde_json::{Value, json};
 
 fn address_of_wallet(session: &Session, wallet: WalletId) -> CliResult<Address> {
@@ -53,6 +53,9 @@ fn contains_address(value: &DynSolValue, address: alloy_primitives::Address) -> 
 
 /// Parses a value, and checks the EIP-55 checksums of the addresses in it, which alloy ignores.
 fn parse_value(kind: &DynSolType, text: &str) -> CliResult<DynSolValue> {
+    if let (DynSolType::FixedBytes(16), Ok(order)) = (kind, text.parse::<OrderId>()) {
+        return Ok(DynSolValue::FixedBytes(B256::right_padding_from(&order.0), 16));
+    }
     let value =
         kind.coerce_str(text).map_err(|_| CliError::usage(format!("'{text}' is not a {kind}")))?;
     for digits in text.split(|it: char| !it.is_ascii_hexdigit()) {
@@ -104,6 +107,13 @@ pub(super) fn to_json(value: &DynSolValue) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_order_id_is_a_bytes16() {
+        let (kind, order) = (DynSolType::FixedBytes(16), OrderId([7; 16]));
+        let [named, raw] = [order.to_string(), hex::encode_prefixed(order.0)];
+        assert_eq!(parse_value(&kind, &named).ok(), Some(kind.coerce_str(&raw).unwrap()));
+    }
 
     #[test]
     fn nested_addresses_need_a_right_checksum_but_bytes_do_not() {

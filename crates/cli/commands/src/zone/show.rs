@@ -2,9 +2,7 @@
 
 use super::order::{party_names, reason_suffix, returns, user_name};
 use clap::Args;
-use kanjo_api::zones::{
-    BindingPage, BindingView, OrderPage, OrderView, ZoneToken, ZoneTokenRole, ZoneView,
-};
+use kanjo_api::zones::{BindingPage, OrderPage, OrderView, ZoneToken, ZoneTokenRole, ZoneView};
 use kanjo_cli_kit::connect::Connection;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
@@ -149,10 +147,12 @@ pub fn show(ctx: &Context, args: &ShowArgs) -> CliResult {
         false => error.into(),
     })?;
     let is_business = zone.tokens.iter().any(|token| token.role == ZoneTokenRole::Mirror);
-    let names = ctx.home.book(if is_business { zone.peer } else { session.status.chain })?;
+    let mut names = ctx.home.book(if is_business { zone.peer } else { session.status.chain })?;
     let owner = args.user.as_deref().map(|user| names.user(user)).transpose()?;
     let (client, cursor) = (&session.client, args.cursor.as_deref());
     let bindings = unless_forbidden(client.bindings(zone.id, owner, cursor, args.limit.into()))?;
+    let listed = bindings.iter().flat_map(|page| &page.bindings);
+    names.users.extend(listed.filter_map(|it| Some((it.contract?.to_string(), it.owner))));
     let orders = match owner.is_some() || cursor.is_some() {
         true => None,
         false => unless_forbidden(client.orders(zone.id, None, ORDERS_SHOWN))?,
@@ -204,10 +204,8 @@ fn print_bindings(session: &Session, names: &AddressBook, page: &BindingPage) {
     let labels = Labels::of(session);
     let columns = [("owner", Align::Left), ("wallet", Align::Left), ("balance", Align::Right)];
     let mut table = Table::new(&[&columns[..], &[("state", Align::Left)]].concat());
-    let owner_name = |it: &BindingView| {
-        it.contract.map_or_else(|| user_name(names, it.owner), |contract| contract.to_string())
-    };
-    let mut rows: Vec<_> = page.bindings.iter().map(|it| (owner_name(it), it)).collect();
+    let mut rows: Vec<_> =
+        page.bindings.iter().map(|it| (user_name(names, it.owner), it)).collect();
     rows.sort_by(|(a, _), (b, _)| a.cmp(b));
     for (owner, binding) in rows {
         let money = |amount| labels.money(binding.token, amount);
