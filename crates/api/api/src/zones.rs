@@ -242,6 +242,8 @@ pub struct Order {
     /// The payer's id in the financial zone.
     #[schema(value_type = schema::UserId)]
     pub payer: UserId,
+    /// Whether the payer stands for a contract.
+    pub is_from_contract: bool,
     /// The receiver, by its id in the financial zone.
     #[schema(value_type = schema::Payee)]
     pub payee: Payee,
@@ -333,6 +335,7 @@ impl Order {
             result,
             timeout_ms: packet.timeout_s.saturating_mul(1_000),
             payer,
+            is_from_contract: order.is_from_contract,
             payee,
             token,
             payee_token,

@@ -129,13 +129,18 @@ pub(super) fn user_name(names: &AddressBook, user: UserId) -> String {
 fn unpaid_error(order: &Order) -> CliError {
     let id = order.id;
     let state = match order.status {
+        _ if order.is_from_contract => {
+            "Nothing was paid. A contract's payout stays on hold for its payee, until someone calls \
+             the token's retryPayout or claimPayout."
+        }
         OrderStatus::Returned => "Nothing was paid, and the money and the goods are back.",
         _ => "Nothing was paid, and the money and the goods will be returned.",
     };
     let Some(result) = order.result.filter(|result| *result != ResultCode::PacketTimedOut) else {
         let message = format!("Order {id} did not reach the financial zone in time. {state}");
+        let next = if order.is_from_contract { "retry the payout" } else { "pay again" };
         return CliError::new(ResultCode::PacketTimedOut.code(), message)
-            .hint("check the relayers, and pay again");
+            .hint(format!("check the relayers, and {next}"));
     };
     let message = format!("The bank refused order {id}: {} {state}", result.message());
     let hint = hint_for_code(result.code()).map(|hint| format!("in the financial zone, {hint}"));
