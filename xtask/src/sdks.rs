@@ -45,20 +45,23 @@ fn install_typescript() -> Result<()> {
 /// Ethereum's larger tools with the Node.js that they need.
 pub fn install_javascript_runtimes() -> Result<()> {
     install_packages(&[("chromium", "chromium")])?;
-    install_conda_package("node", "nodejs=22")?;
-    install_npm_packages("contracts/tools")?;
+    // On an older Node.js, npm silently omits Hardhat's native library, which is optional.
+    let node = install_conda_package("node", "nodejs=22")?;
+    clean_install(Command::new(&node).arg(node.with_file_name("npm")), "contracts/tools")?;
     install_npm_packages("sdk/typescript/test/runtimes")
 }
 
 /// Installs exactly the packages of a project's lock file.
 pub fn install_npm_packages(project: &str) -> Result<()> {
+    clean_install(&mut Command::new("npm"), project)
+}
+
+fn clean_install(npm: &mut Command, project: &str) -> Result<()> {
+    npm.args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"]).current_dir(project);
     unless_installed(
         &format!("{project}/package-lock.json"),
         &format!("{project}/node_modules"),
-        || {
-            let clean_install = ["ci", "--no-audit", "--no-fund", "--ignore-scripts"];
-            run(Command::new("npm").args(clean_install).current_dir(project))
-        },
+        || run(npm),
     )
 }
 
