@@ -51,6 +51,12 @@ pub fn word(number: U256) -> Hash {
     Hash(number.to_be_bytes())
 }
 
+/// Returns the revert data of `Error(reason)`.
+#[must_use]
+pub fn revert_data(reason: &str) -> Vec<u8> {
+    alloy_sol_types::SolError::abi_encode(&alloy_sol_types::Revert::from(reason))
+}
+
 /// Returns the message in the revert data of `Error(string)` or `Panic(uint256)`.
 #[must_use]
 pub fn revert_reason(output: &[u8]) -> Option<String> {

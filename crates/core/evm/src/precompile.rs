@@ -6,10 +6,10 @@
 
 use crate::database::{Abort, Database};
 use crate::facade::{self, IKanjoToken::ERC20InsufficientBalance};
-use crate::{Fee, Host, Order, Transfer, from_alloy, to_alloy};
+use crate::{Fee, Host, Order, Transfer, from_alloy, revert_data, to_alloy};
 use ILedger::ILedgerCalls as Call;
 use alloy_primitives::{Address as EvmAddress, Bytes, U256};
-use alloy_sol_types::{Revert, SolCall as _, SolError as _, SolInterface as _, SolValue as _, sol};
+use alloy_sol_types::{SolCall as _, SolError as _, SolInterface as _, SolValue as _, sol};
 use kanjo_types::zone::order::OrderKind;
 use kanjo_types::{Address, Amount, OrderId, ResultCode, TokenId};
 use revm::context::{BlockEnv, CfgEnv, JournalTr as _, TxEnv};
@@ -115,7 +115,7 @@ impl<'a> PrecompileProvider<Context<'a>> for Precompiles {
         } else if self.ethereum.contains(&inputs.bytecode_address) {
             self.run_ethereum(context, inputs)
         } else if is_forbidden_deployment(context, inputs) {
-            let reason = Revert::from(ResultCode::NotPermitted.code()).abi_encode();
+            let reason = revert_data(ResultCode::NotPermitted.code());
             Ok(answer(inputs, InstructionResult::Revert, reason.into(), 0))
         } else {
             return Ok(None);
@@ -185,7 +185,7 @@ fn run_ledger(context: &mut Context<'_>, inputs: &CallInputs) -> Result<Interpre
     }
     let revert = |data: Vec<u8>| Ok(answer(inputs, InstructionResult::Revert, data.into(), gas));
     let Some((token, call)) = authorized else {
-        return revert(Revert::from(ResultCode::NotPermitted.code()).abi_encode());
+        return revert(revert_data(ResultCode::NotPermitted.code()));
     };
     let (journal, own) = (&mut context.journaled_state, inputs.bytecode_address);
     let count: usize = journal.sload(own, SAVEPOINTS)?.data.saturating_to();
@@ -216,7 +216,7 @@ fn run_ledger(context: &mut Context<'_>, inputs: &CallInputs) -> Result<Interpre
             let (sender, needed) = (pay.from, pay.amount);
             revert(ERC20InsufficientBalance { sender, balance, needed }.abi_encode())
         }
-        (Err(code), _) => revert(Revert::from(code.code()).abi_encode()),
+        (Err(code), _) => revert(revert_data(code.code())),
     }
 }
 
@@ -270,6 +270,9 @@ fn dispatch(
             let is_signer = database.0.signs_for(signer, owner);
             if is_signer {
                 database.0.check_allowance(token, owner, spender)?;
+            } else if let Some(privacy) = database.0.privacy() {
+                // The facade's error has the signer, from which the owner's nonce can be found.
+                privacy.reveal(owner);
             }
             is_signer.abi_encode()
         }

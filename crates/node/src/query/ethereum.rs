@@ -128,6 +128,8 @@ pub(crate) struct EthereumBlock {
     /// For each transaction; `None` if the client may not know of it.
     effects: Vec<Option<Effects>>,
     gas_used: u64,
+    /// The number of transactions and logs, including those that the client does not see.
+    pub items: usize,
 }
 
 impl EthereumBlock {
@@ -162,7 +164,8 @@ impl EthereumBlock {
                 gas_so_far: gas,
             }));
         }
-        Ok(Self { hash: block_hash(block.header.hash(), height), block, effects, gas_used: gas })
+        let (hash, items) = (block_hash(block.header.hash(), height), effects.len() + count);
+        Ok(Self { block, hash, effects, gas_used: gas, items })
     }
 
     pub(crate) fn height(&self) -> u64 {

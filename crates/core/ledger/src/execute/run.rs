@@ -48,11 +48,9 @@ impl State {
             failure = finish_relations(&mut tx).err();
         }
         failure = tx.disclosed_failure(&body.operations, failure);
+        tx.note_private_operations();
         if let Some(trace) = tx.writes.trace.take() {
             failure = finish_calls(&mut tx, *trace, failure);
-        }
-        if failure.is_some() {
-            tx.withhold_hidden_failure();
         }
         tx.meter(&body.operations, prepared.raw().len(), failure.is_some());
         tx.finish();

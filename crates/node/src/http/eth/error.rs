@@ -5,7 +5,7 @@ use crate::http::lookup::index_error;
 use crate::persist::blocks::HistoryError;
 use crate::query::past_state::PastError;
 use alloy_primitives::Bytes;
-use kanjo_evm::{EthereumError, Outcome, revert_reason};
+use kanjo_evm::{EthereumError, Outcome, revert_data, revert_reason};
 use kanjo_ledger::CallError;
 use kanjo_store::log::ReadError;
 use kanjo_types::ResultCode;
@@ -64,6 +64,13 @@ impl RpcError {
     /// Returns the error of a valid call that the ledger does not accept.
     pub(super) fn refused(why: impl Display) -> Self {
         Self::new(-32000, why)
+    }
+
+    /// Returns the error of a simulation that a customer may not make. It is a revert, because
+    /// ethers replaces the message of any other error with "missing revert data".
+    pub(super) fn withheld(error: CallError) -> Self {
+        let output = revert_data(&error.to_string()).into();
+        Self::failed(Outcome { output, ..Outcome::failure(ResultCode::Reverted, 0) })
     }
 
     /// Returns the error of a simulation that failed.

@@ -93,9 +93,9 @@ fn scan(
         }
         let block =
             EthereumBlock::read(reader, height, customer.as_deref()).map_err(ApiError::from)?;
-        scanned += block.transaction_count();
+        scanned += block.items;
         for (entry, numbered @ (_, log)) in block.logs() {
-            scanned += 1 + log.data.len() / 1_024;
+            scanned += log.data.len() / 1_024;
             if matches(filter, log) {
                 bytes += log.data.len();
                 logs.push(block.log(entry, numbered));

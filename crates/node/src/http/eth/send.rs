@@ -12,6 +12,7 @@ use alloy_primitives::{B256, Bytes};
 use kanjo_api::SubmitOutcome;
 use kanjo_auth::Scope;
 use kanjo_evm::EthereumTransaction;
+use kanjo_ledger::CallError;
 use kanjo_limits::{FairSemaphore, RequestKind};
 use kanjo_types::contract::ContractRules;
 use kanjo_types::{Address, ChainId, Refusal, SignedTransaction, TransactionBody, codec};
@@ -66,8 +67,18 @@ impl Rpc<'_> {
             return Err(forbidden("Sending a transaction needs the scope submit.").into());
         }
         charge(RequestKind::Submit)?;
-        let (chain, rules) = (self.api.reader.chain(), self.rules.clone());
-        let all = move || Ok(raws.into_iter().map(|raw| wrap(chain, &rules, raw?)).collect());
+        let (reader, rules, customer) =
+            (self.api.reader.clone(), self.rules.clone(), self.customer.clone());
+        let one = move |raw: RpcResult<Bytes>| -> RpcResult<Envelope> {
+            let envelope = wrap(reader.chain(), &rules, raw?)?;
+            // A customer would never see the receipt, and might pay again.
+            let sender = || reader.ledger.read().user_of(envelope.sender);
+            if customer.as_ref().is_some_and(|users| !users.contains(&sender())) {
+                return Err(CallError::Sender.into());
+            }
+            Ok(envelope)
+        };
+        let all = move || Ok(raws.into_iter().map(one).collect());
         Ok(run_as_query(&RECOVERIES, all).await?)
     }
 

@@ -139,13 +139,14 @@ impl Rpc<'_> {
 
     pub(super) async fn call(&self, (request, id): (CallRequest, Option<BlockId>)) -> RpcResult {
         let (message, customer) = (self.message(request)?, self.customer.clone());
-        let call = move |state: &State, block| match state.simulate(
-            block,
-            message,
-            customer.as_deref(),
-        )? {
-            (outcome, _) if outcome.result.is_ok() => Ok(json!(outcome.output)),
-            (outcome, _) => Err(RpcError::failed(outcome)),
+        let call = move |state: &State, block| {
+            let simulated = state.simulate(block, message, customer.as_deref());
+            let (outcome, _) = simulated.map_err(RpcError::withheld)?;
+            if outcome.result.is_ok() {
+                Ok(json!(outcome.output))
+            } else {
+                Err(RpcError::failed(outcome))
+            }
         };
         self.on_state(&SIMULATIONS, id, call).await
     }
@@ -162,7 +163,7 @@ impl Rpc<'_> {
             let next = BlockContext { height: block.height + 1, ..block };
             let simulate = |gas| {
                 let limited = Message { gas_limit: Some(gas), ..message.clone() };
-                state.simulate(next, limited, customer.as_deref())
+                state.simulate(next, limited, customer.as_deref()).map_err(RpcError::withheld)
             };
             let (best, spent) = simulate(highest)?;
             if message.to.is_none() && !state.may_deploy(message.from) {

@@ -77,7 +77,7 @@ fn page(
     for height in height + 1..=reader.tip().height.min(height + PAGE_BLOCKS) {
         let block =
             EthereumBlock::read(reader, height, customer.as_deref()).map_err(ApiError::from)?;
-        scanned += block.transaction_count();
+        scanned += block.items;
         let behind =
             subscriptions.iter_mut().enumerate().filter(|(_, it)| height_in(it.after) < height);
         for (index, subscription) in behind {

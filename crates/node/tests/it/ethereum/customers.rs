@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::common::GENESIS_BALANCE;
+use alloy_primitives::B256;
 use kanjo_api::SubmitOutcome;
 use kanjo_auth::Scope;
 use kanjo_evm::facade::IKanjoToken::{allowanceCall, approveCall, transferFromCall};
@@ -12,6 +13,10 @@ use kanjo_types::{Amount, Policy, TokenId};
 use std::sync::Arc;
 
 const HIDDEN: &str = "hidden_balance";
+
+sol! {
+    function permit(address owner, address spender, uint256 value, uint256 deadline, uint8 v, bytes32 r, bytes32 s);
+}
 
 /// A ledger on which user 1 is a customer, who also has an Ethereum key.
 struct Branch {
@@ -157,6 +162,29 @@ fn no_call_or_transaction_of_a_customer_reads_anothers_balance_or_allowance() {
     let mut spoofed = call_of(YEN, transfer(spender, u128::MAX));
     spoofed["from"] = json!(victim);
     rpc.assert_refused("eth_call", json!([spoofed]), "the sender must be");
+    let foreign = raw_call(&ethereum_key(2), 0, YEN, transfer(spender, 0));
+    rpc.assert_refused("eth_sendRawTransaction", json!([foreign]), "the sender must be");
+    // The error of a permit with any signature would give away the owner's nonce.
+    let (value, deadline, (r, s)) =
+        (U256::ZERO, U256::MAX, (B256::with_last_byte(1), B256::with_last_byte(1)));
+    let permit = |owner| {
+        permitCall {
+            owner: to_alloy(owner),
+            spender: to_alloy(spender),
+            value,
+            deadline,
+            v: 27,
+            r,
+            s,
+        }
+        .abi_encode()
+    };
+    assert_eq!(it.simulate(YEN, permit(bank.address(1))).unwrap_err(), "execution reverted");
+    assert!(
+        it.simulate(YEN, permit(victim))
+            .unwrap_err()
+            .starts_with("execution reverted: hidden_balance")
+    );
     rpc.assert_refused("eth_getStorageAt", json!([YEN, "0x0"]), "read-all");
     assert!(it.simulate(YEN, allowance(bank.address(1))).is_ok());
     // Staff may send the same call for a customer, whose trace would then show the balance.
@@ -199,6 +227,15 @@ fn a_customer_learns_whether_a_payment_fits_anothers_funds_or_limit_only_by_maki
             HIDDEN
         );
         assert!(it.simulate(euro, pay()).is_ok());
+        let (from, to) = (bank.ledger.wallets[1], bank.ledger.wallets[2]);
+        let plain = Operation::Transfer {
+            token,
+            from,
+            to,
+            amount: Amount(amount),
+            reference: String::new(),
+        };
+        assert_eq!(it.submit(vec![plain, bank.call(1, probe, balance_of(own))]), HIDDEN);
     }
     assert_eq!(
         [701, 101, 100].map(|amount| it.call(euro, transfer(victim, amount))),

@@ -36,6 +36,8 @@ pub(crate) struct Restriction {
     created: RefCell<BTreeSet<Address>>,
     /// The number of postings up to the last payment that depended on a hidden wallet.
     private_postings: Cell<usize>,
+    /// Whether an operation other than a call depended on a hidden wallet.
+    has_private_operation: Cell<bool>,
     is_withheld: Cell<bool>,
 }
 
@@ -59,7 +61,8 @@ impl Restriction {
     /// Returns whether the outcome must be withheld. `has_failed` tells whether the transaction's
     /// payments are not made.
     pub(crate) fn withholds(&self, has_failed: bool) -> bool {
-        self.is_withheld.get() || (has_failed && self.private_postings.get() > 0)
+        let is_private = self.private_postings.get() > 0 || self.has_private_operation.get();
+        self.is_withheld.get() || (has_failed && is_private)
     }
 }
 
@@ -106,11 +109,15 @@ impl Transaction<'_> {
         result
     }
 
-    /// Withholds a failure after an operation on the funds of a user who did not sign. Whether a
-    /// later call has run would show whether that user could pay.
-    pub(crate) fn withhold_hidden_failure(&self) {
-        let restriction = self.restriction.filter(|_| self.first_with_hidden_funds.is_some());
-        restriction.inspect(|it| it.withhold());
+    /// Notes whether the other operations depended on the funds or the balance limit of a user who
+    /// did not sign. A failure is then withheld: whether a later call has run, or its receipt has
+    /// exceeded a limit, would show whether they had passed.
+    pub(crate) fn note_private_operations(&self) {
+        if let Some(restriction) = self.restriction {
+            let is_private =
+                self.first_with_hidden_funds.is_some() || self.deferred_limit.is_some();
+            restriction.has_private_operation.set(is_private);
+        }
     }
 
     /// Only a movement adds postings, so a check before each and at the end finds every rollback.
