@@ -3606,6 +3606,8 @@ export type Order = {
   timeout_ms: number;
   /** The payer's id in the financial zone. */
   payer: UserId;
+  /** Whether the payer stands for a contract. */
+  is_from_contract: boolean;
   /** The receiver, by its id in the financial zone. */
   payee: Payee;
   /** Token id in this ledger. */
@@ -3625,7 +3627,7 @@ export type Order = {
   /** In the business zone: when it accepted the order, in milliseconds since 1970-01-01 UTC. */
   accepted_ms: number | null;
 };
-export const Order: c.Codec<Order> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, payee: Payee, token: TokenId, payee_token: c.option(TokenId), amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64) });
+export const Order: c.Codec<Order> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, is_from_contract: c.bool, payee: Payee, token: TokenId, payee_token: c.option(TokenId), amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64) });
 
 /** An order, and the transaction that gave it its status. */
 export type OrderView = {
@@ -3643,6 +3645,8 @@ export type OrderView = {
   timeout_ms: number;
   /** The payer's id in the financial zone. */
   payer: UserId;
+  /** Whether the payer stands for a contract. */
+  is_from_contract: boolean;
   /** The receiver, by its id in the financial zone. */
   payee: Payee;
   /** Token id in this ledger. */
@@ -3682,7 +3686,7 @@ export type OrderView = {
   /** Time of that block, in milliseconds since 1970-01-01 UTC. */
   time_ms: number;
 };
-export const OrderView: c.Codec<OrderView> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, payee: Payee, token: TokenId, payee_token: c.option(TokenId), amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64), zone: c.string, symbol: c.option(c.string), decimals: c.u8, payee_symbol: c.option(c.string), payment: c.option(PaymentId), refunded: c.option(Amount), reversed: c.option(Amount), transaction_id: TransactionId, height: c.u64, time_ms: c.u64 });
+export const OrderView: c.Codec<OrderView> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, is_from_contract: c.bool, payee: Payee, token: TokenId, payee_token: c.option(TokenId), amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64), zone: c.string, symbol: c.option(c.string), decimals: c.u8, payee_symbol: c.option(c.string), payment: c.option(PaymentId), refunded: c.option(Amount), reversed: c.option(Amount), transaction_id: TransactionId, height: c.u64, time_ms: c.u64 });
 
 /** A page of the orders exchanged with a zone, newest first. */
 export type OrderPage = {

@@ -4343,6 +4343,7 @@ class Order:
     result: ResultCode | None = None  # `ok`, why the financial zone refused, or `packet_timed_out`. Absent until it is known.
     timeout_ms: int  # The financial zone's ledger time from which it no longer takes the order.
     payer: UserId  # The payer's id in the financial zone.
+    is_from_contract: bool  # Whether the payer stands for a contract.
     payee: Payee  # The receiver, by its id in the financial zone.
     token: TokenId  # Token id in this ledger.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one, by its id in the financial zone.
@@ -4363,6 +4364,7 @@ class OrderView:
     result: ResultCode | None = None  # `ok`, why the financial zone refused, or `packet_timed_out`. Absent until it is known.
     timeout_ms: int  # The financial zone's ledger time from which it no longer takes the order.
     payer: UserId  # The payer's id in the financial zone.
+    is_from_contract: bool  # Whether the payer stands for a contract.
     payee: Payee  # The receiver, by its id in the financial zone.
     token: TokenId  # Token id in this ledger.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one, by its id in the financial zone.
