@@ -75,7 +75,7 @@ def check_operations():
                     defects.append(f"{place} {parameter['name']}: no description")
             check_message(f"{place} request", operation.get("requestBody", {}))
             for status, response in operation["responses"].items():
-                if not resolve(response).get("description") or not (status == "204" or resolve(response).get("content")):
+                if not resolve(response).get("description") or not (status in ("101", "204") or resolve(response).get("content")):
                     defects.append(f"{place} {status}: no description or no body")
                 if "$ref" not in response:
                     check_message(f"{place} {status}", response)
