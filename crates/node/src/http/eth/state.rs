@@ -172,6 +172,14 @@ impl Rpc<'_> {
             if !best.result.is_ok() {
                 return Err(RpcError::failed(best));
             }
+            // The transaction may run in a later second, and then do more. A Uniswap pair, for
+            // example, updates its price oracle once a second.
+            let later = BlockContext { time_ms: next.time_ms.saturating_add(1_000), ..next };
+            let unlimited = Message { gas_limit: Some(highest), ..message.clone() };
+            let spent = match state.simulate(later, unlimited, customer.as_deref()) {
+                Ok((outcome, spent_later)) if outcome.result.is_ok() => spent.max(spent_later),
+                Ok(_) | Err(_) => spent,
+            };
             let mut gas =
                 (spent + spent.saturating_sub(kanjo_evm::BASE_GAS) / 4).max(best.gas_used);
             while gas < highest {

@@ -172,3 +172,15 @@ fn an_idle_ledger_confirms_an_ethereum_transaction_with_a_bounded_number_of_real
     bank.node.stop().unwrap();
     bank.ledger.assert_audit_clean(Arc::new(RealDisk));
 }
+
+#[test]
+fn an_estimate_covers_what_a_call_does_only_in_a_later_second() {
+    let bank = Bank::of(new_ledger());
+    let rpc = bank.staff();
+    let block = rpc.get("eth_getBlockByNumber", json!(["latest", false]));
+    // Creation code that fills three storage slots, unless it runs at that block's time.
+    let time = number(&block["timestamp"]);
+    let code = format!("0x4267{time:016x}14601d576001600155600160025560016003555b00");
+    let gas = rpc.get("eth_estimateGas", json!([{ "data": code }, block["number"]]));
+    assert!(number(&gas) > 53_000 + 3 * 22_100, "{gas}");
+}
