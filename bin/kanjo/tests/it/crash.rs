@@ -287,7 +287,13 @@ fn assert_replayed(client: &Client, transaction: &SignedTransaction, first: &Sub
 }
 
 fn look_up(client: &Client, id: TransactionId) -> Option<SubmitOutcome> {
-    match client.transaction(id) {
+    let mut answer = None;
+    // After a kill, the node indexes its newest blocks again in the background.
+    wait("the index has caught up", || {
+        let answer = answer.insert(client.transaction(id));
+        answer.as_ref().err().is_none_or(|error| error.code() != Some("index_behind"))
+    });
+    match answer.expect("an answer") {
         Ok(view) => Some(view.outcome()),
         Err(error) if error.is_not_found() => None,
         Err(error) => panic!("looking up {id}: {error}"),
