@@ -1,6 +1,7 @@
 //! `kanjo trial-balance`: the balances of all accounts of a token, as of a date or a height.
 
 use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
 use kanjo_api::books::{TrialBalance, TrialBalanceQuery};
 use kanjo_api::journal::AccountKind;
 use kanjo_api::{TokenRef, spreadsheet};
@@ -11,6 +12,7 @@ use kanjo_cli_kit::say;
 use kanjo_types::books::CATEGORY_SEPARATOR;
 use kanjo_types::journal::Side;
 use kanjo_types::{Amount, Date, SignedAmount};
+use std::time::Duration;
 
 /// Options of `kanjo trial-balance`.
 #[derive(Debug, Args)]
@@ -122,6 +124,16 @@ fn to_csv(trial: &TrialBalance, decimals: u8) -> String {
     )
 }
 
+/// Shows the elapsed time on a terminal. The node answers once, so the share that is done is
+/// unknown.
+fn spinner() -> ProgressBar {
+    let style = ProgressStyle::with_template("{spinner} the node is adding up accounts, {elapsed}");
+    let spinner = ProgressBar::new_spinner()
+        .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+    spinner.enable_steady_tick(Duration::from_millis(100));
+    spinner
+}
+
 /// Runs `kanjo trial-balance`.
 pub fn trial_balance(ctx: &Context, args: &TrialBalanceArgs) -> CliResult {
     let session = ctx.session()?;
@@ -133,7 +145,10 @@ pub fn trial_balance(ctx: &Context, args: &TrialBalanceArgs) -> CliResult {
         books => books.is_ok(),
     };
     let query = TrialBalanceQuery { token: number, date, time_zone, height };
-    let trial = session.client.trial_balance(&query)?;
+    let spinner = spinner();
+    let trial = session.client.trial_balance(&query);
+    spinner.finish_and_clear();
+    let trial = trial?;
     if args.csv {
         write_file(to_csv(&trial, token.decimals).as_bytes())?;
     } else {
