@@ -21,9 +21,14 @@ use kanjo_types::row::{Value, sort_key};
 
 impl Store<'_> {
     /// Locks a row by the values of its key. Returns false if it is to be skipped.
-    pub(crate) fn lock_row(self, table: &Relation, key: &[Datum], lock: RowLock) -> Result<bool> {
-        let enums = EnumColumns::of(table.table()?, &self.scope.catalog);
-        let (session, key) = (&self.context.session, Store::key_of(table, &enums, key)?);
+    pub(crate) fn lock_row(
+        self,
+        table: &Relation,
+        enums: &EnumColumns,
+        key: &[Datum],
+        lock: RowLock,
+    ) -> Result<bool> {
+        let (session, key) = (&self.context.session, Store::key_of(table, enums, key)?);
         let is_locked = !session.lock_table(table, Mode::RowShare, true)?
             || session.lock_row(Key::Row(key), lock, &table.record.name)?;
         // Such a search records nothing itself, and the lock may be weak or released early.

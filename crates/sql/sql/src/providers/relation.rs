@@ -278,7 +278,7 @@ impl Table for UserTable {
     }
 
     fn lock_row(&self, key: &[Datum], lock: RowLock, env: &dyn Environment) -> Result<bool> {
-        dml::Store::of(env)?.lock_row(&self.relation, key, lock)
+        dml::Store::of(env)?.lock_row(&self.relation, &self.enums, key, lock)
     }
 
     fn writer(&self, env: &dyn Environment) -> Result<Box<dyn TableWriter>> {

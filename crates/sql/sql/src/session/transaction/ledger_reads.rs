@@ -11,7 +11,7 @@ use kanjo_mvcc::Snapshot;
 use kanjo_types::money::{Condition, UNCHANGED_ROWS_MAX};
 use kanjo_types::record::Table;
 use kanjo_types::{Amount, TokenId, WalletId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 /// Maximum number of key ranges. Each is an operation of the ledger transaction.
@@ -21,7 +21,7 @@ const RANGES_MAX: usize = 4_096;
 #[derive(Debug, Default, Clone)]
 pub(crate) struct LedgerReads {
     /// For each table, its name in SQL and the key ranges.
-    ranges: BTreeMap<Table, (String, BTreeSet<Range>)>,
+    ranges: BTreeMap<Table, (String, imbl::OrdSet<Range>)>,
     count: usize,
     /// The largest payment from each wallet that the transaction has seen to cost no fee.
     free_payments: BTreeMap<(WalletId, TokenId), Amount>,
@@ -56,10 +56,11 @@ fn newest_height(snapshot: &Snapshot, table: Table, (from, to): Range) -> Result
 impl LedgerReads {
     /// Records that rows of `table`, which SQL calls `name`, were searched in these key ranges.
     pub(crate) fn add(&mut self, (table, name): (Table, &str), ranges: &[Range]) {
-        let (_, known) = self.ranges.entry(table).or_insert_with(|| (name.to_owned(), [].into()));
+        let (_, known) =
+            self.ranges.entry(table).or_insert_with(|| (name.to_owned(), imbl::OrdSet::new()));
         for range in ranges {
             if self.count < RANGES_MAX {
-                self.count += usize::from(known.insert(*range));
+                self.count += usize::from(known.insert(*range).is_none());
             } else if !known.contains(range) {
                 return self.refuse(name, &format!("it searches more than {RANGES_MAX} keys"));
             }
