@@ -161,11 +161,11 @@ impl Rpc<'_> {
         let highest = message.gas_limit.unwrap_or(u64::MAX).min(self.rules.gas_limit);
         let estimate = move |state: &State, block: BlockContext| {
             let next = BlockContext { height: block.height + 1, ..block };
-            let simulate = |gas| {
+            let simulate = |block, gas| {
                 let limited = Message { gas_limit: Some(gas), ..message.clone() };
-                state.simulate(next, limited, customer.as_deref()).map_err(RpcError::withheld)
+                state.simulate(block, limited, customer.as_deref()).map_err(RpcError::withheld)
             };
-            let (best, spent) = simulate(highest)?;
+            let (best, spent) = simulate(next, highest)?;
             if message.to.is_none() && !state.may_deploy(message.from) {
                 return Err(RpcError::refused(ResultCode::NotPermitted));
             }
@@ -175,15 +175,14 @@ impl Rpc<'_> {
             // The transaction may run in a later second, and then do more. A Uniswap pair, for
             // example, updates its price oracle once a second.
             let later = BlockContext { time_ms: next.time_ms.saturating_add(1_000), ..next };
-            let unlimited = Message { gas_limit: Some(highest), ..message.clone() };
-            let spent = match state.simulate(later, unlimited, customer.as_deref()) {
+            let spent = match simulate(later, highest) {
                 Ok((outcome, spent_later)) if outcome.result.is_ok() => spent.max(spent_later),
                 Ok(_) | Err(_) => spent,
             };
             let mut gas =
                 (spent + spent.saturating_sub(kanjo_evm::BASE_GAS) / 4).max(best.gas_used);
             while gas < highest {
-                let (outcome, _) = simulate(gas)?;
+                let (outcome, _) = simulate(next, gas)?;
                 if outcome.result.is_ok() && outcome.gas_used == best.gas_used {
                     break;
                 }
