@@ -339,6 +339,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
                 None => {
                     trees.update(&ledger.take_leaves());
                     ledger.trim();
+                    trees.trim();
                 }
             }
             Ok::<(), RestoreError<B::Error>>(())
