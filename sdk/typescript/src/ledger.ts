@@ -232,6 +232,9 @@ export const ResultCodeMessages = {
   fee_refuses_contracts: "The token has a fee, and cannot be paid to a contract until its governor chooses how the fee treats contracts.",
   zone_contract_limit: "The token's issuer lets no further contract of this zone hold it.",
   zone_in_use: "A contract's money can be recalled only while its zone is frozen, expired or disallowed.",
+  upgrade_in_progress: "An upgrade holds the lock; it must be finished, rolled back or unlocked first.",
+  unknown_upgrade: "This upgrade does not hold the lock.",
+  protocol_unavailable: "The protocol version must be newer than the active one, and every member must support it.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -239,7 +242,7 @@ export const ResultCode: c.Codec<ResultCode> = c.code(ResultCodeMessages);
 
 export const RefusalMessages = {
   malformed: "The request is not a valid binary or JSON encoding of a signed transaction.",
-  unsupported_version: "This node supports only transaction version 1.",
+  unsupported_version: "The transaction's version is unknown, or needs a protocol version that is not active.",
   wrong_chain: "The transaction was signed for another ledger (chain id differs).",
   too_large: "The transaction or request exceeds the size limit; split it.",
   no_operations: "A transaction must have 1 to 8,190 operations.",
@@ -662,8 +665,8 @@ export type MemberStatus = "voting" | "standby" | "left" | "ejected" | "quaranti
 export const MemberStatus: c.Codec<MemberStatus> = c.union(["voting", null], ["standby", null], ["left", null], ["ejected", null], ["quarantined", null], ["removed", null]);
 
 /** A member and its status. */
-export type Member = { certificate: NodeCertificate; status: MemberStatus; since_epoch: number; reason: string };
-export const Member: c.Codec<Member> = c.struct({ certificate: NodeCertificate, status: MemberStatus, since_epoch: c.u64, reason: c.string });
+export type Member = { certificate: NodeCertificate; status: MemberStatus; since_epoch: number; reason: string; protocol: number };
+export const Member: c.Codec<Member> = c.struct({ certificate: NodeCertificate, status: MemberStatus, since_epoch: c.u64, reason: c.string, protocol: c.u8 });
 
 /** A binary that nodes may run. */
 export type Measurement = { binary_hash: Hash; note: string };
@@ -681,9 +684,13 @@ export const Quorum: c.Codec<Quorum> = c.strict({ signers: c.u16, executors: c.u
 export type QuorumRules = { finality: FinalityMode; floor: Quorum; base?: Quorum | null };
 export const QuorumRules: c.Codec<QuorumRules> = c.strict({ finality: FinalityMode, floor: Quorum, base: c.option(Quorum) });
 
+/** The lock of an upgrade in progress. While it is held, no other upgrade can begin, and neither the allowed binaries nor the protocol version can change. */
+export type UpgradeLock = { binary_hash: Hash; holder: string };
+export const UpgradeLock: c.Codec<UpgradeLock> = c.strict({ binary_hash: Hash, holder: c.string });
+
 /** The membership of one epoch. */
-export type Membership = { epoch: number; links: Links; height: number; members: Member[]; measurements: Measurement[]; rules: QuorumRules };
-export const Membership: c.Codec<Membership> = c.struct({ epoch: c.u64, links: Links, height: c.u64, members: c.list(Member), measurements: c.list(Measurement), rules: QuorumRules });
+export type Membership = { epoch: number; links: Links; height: number; members: Member[]; measurements: Measurement[]; rules: QuorumRules; protocol: number; upgrade: UpgradeLock | null };
+export const Membership: c.Codec<Membership> = c.struct({ epoch: c.u64, links: Links, height: c.u64, members: c.list(Member), measurements: c.list(Measurement), rules: QuorumRules, protocol: c.u8, upgrade: c.option(UpgradeLock) });
 
 /** The declared precision and scale of a `numeric`. */
 export type NumericBounds = { precision: number; scale: number };
@@ -1258,14 +1265,20 @@ export type MembershipChange =
   | { type: "readmit"; member: number; reason: string }
   | { type: "allow"; measurement: Measurement }
   | { type: "disallow"; binary_hash: Hash }
-  | { type: "set_floor"; floor?: Quorum | null; reason: string };
+  | { type: "set_floor"; floor?: Quorum | null; reason: string }
+  | { type: "begin_upgrade"; lock: UpgradeLock }
+  | { type: "end_upgrade"; lock: UpgradeLock }
+  | { type: "activate_protocol"; version: number };
 export const MembershipChange: c.Codec<MembershipChange> = c.tagged("type",
   ["admit", c.strict({ certificate: NodeCertificate })],
   ["remove", c.strict({ member: c.u16, reason: c.string })],
   ["readmit", c.strict({ member: c.u16, reason: c.string })],
   ["allow", c.strict({ measurement: Measurement })],
   ["disallow", c.strict({ binary_hash: Hash })],
-  ["set_floor", c.strict({ floor: c.option(Quorum), reason: c.string })]);
+  ["set_floor", c.strict({ floor: c.option(Quorum), reason: c.string })],
+  ["begin_upgrade", c.strict({ lock: UpgradeLock })],
+  ["end_upgrade", c.strict({ lock: UpgradeLock })],
+  ["activate_protocol", c.strict({ version: c.u8 })]);
 
 /** A voter's signature over a header, with its response to the block's integrity challenge. */
 export type Vote = { voter: number; answer: Hash; signature: string };
@@ -1281,13 +1294,15 @@ export type Notice =
   | { type: "rejoin"; member: number }
   | { type: "eject"; members: number[] }
   | { type: "quarantine"; height: number; voted: Hash; vote: Vote; certified: Hash; certificate: Certificate }
-  | { type: "recover"; keep: number[]; admit: NodeCertificate[]; floor?: Quorum | null; reason: string };
+  | { type: "recover"; keep: number[]; admit: NodeCertificate[]; floor?: Quorum | null; reason: string }
+  | { type: "support"; member: number; protocol: number };
 export const Notice: c.Codec<Notice> = c.tagged("type",
   ["leave", c.strict({ member: c.u16 })],
   ["rejoin", c.strict({ member: c.u16 })],
   ["eject", c.strict({ members: c.list(c.u16) })],
   ["quarantine", c.strict({ height: c.u64, voted: Hash, vote: Vote, certified: Hash, certificate: Certificate })],
-  ["recover", c.strict({ keep: c.list(c.u16), admit: c.list(NodeCertificate), floor: c.option(Quorum), reason: c.string })]);
+  ["recover", c.strict({ keep: c.list(c.u16), admit: c.list(NodeCertificate), floor: c.option(Quorum), reason: c.string })],
+  ["support", c.strict({ member: c.u16, protocol: c.u8 })]);
 
 /** A member's signature on a notice. */
 export type NoticeSignature = { member: number; signature: string };
@@ -3245,6 +3260,8 @@ export type NodeView = {
   since_epoch: number;
   /** The reason for the status; may be empty. */
   reason: string;
+  /** The newest protocol version that the member supports, according to the ledger. */
+  protocol: number;
   /** URL of the member's HTTP API. */
   api: string;
   /** `host:port` for connections from other members. */
@@ -3274,7 +3291,7 @@ export type NodeView = {
   /** Whether that binary is allowed. Votes from a binary that is not allowed never count, whatever the member reports. */
   allowed: boolean | null;
 };
-export const NodeView: c.Codec<NodeView> = c.struct({ number: c.u16, name: c.string, kind: MemberKind, status: MemberStatus, since_epoch: c.u64, reason: c.string, api: c.string, address: c.string, recovering: c.option(c.bool), connected: c.option(c.bool), disconnect_reason: c.option(c.string), round_trip_us: c.option(c.u64), height: c.option(c.u64), lag: c.option(c.u64), verifications_per_s: c.option(c.u64), disk_free: c.option(c.u64), on_time_permille: c.option(c.u16), attestation: c.option(AttestationView), binary_hash: c.option(Hash), allowed: c.option(c.bool) });
+export const NodeView: c.Codec<NodeView> = c.struct({ number: c.u16, name: c.string, kind: MemberKind, status: MemberStatus, since_epoch: c.u64, reason: c.string, protocol: c.u8, api: c.string, address: c.string, recovering: c.option(c.bool), connected: c.option(c.bool), disconnect_reason: c.option(c.string), round_trip_us: c.option(c.u64), height: c.option(c.u64), lag: c.option(c.u64), verifications_per_s: c.option(c.u64), disk_free: c.option(c.u64), on_time_permille: c.option(c.u16), attestation: c.option(AttestationView), binary_hash: c.option(Hash), allowed: c.option(c.bool) });
 
 /** The status of a sentinel, the process that signs for a node. */
 export type SentinelView = {
@@ -3427,6 +3444,10 @@ export type ClusterStatus = {
   sentinel: SentinelView;
   /** The binaries that nodes may run. If empty, binaries are not checked. */
   measurements: Measurement[];
+  /** The active protocol version. */
+  protocol: number;
+  /** The upgrade that holds the ledger's lock, if there is one. */
+  upgrade: UpgradeLock | null;
   /** Suspected misbehaviour of other members that this node has observed. */
   suspicions: SuspicionView[];
   /** Role assignments, which this node computes from the telemetry of all members. */
@@ -3436,7 +3457,7 @@ export type ClusterStatus = {
   /** The holders of the old blocks. Absent if the history is not sharded. */
   shards: ShardsView | null;
 };
-export const ClusterStatus: c.Codec<ClusterStatus> = c.struct({ ledger: c.string, chain: ChainId, member: c.u16, name: c.string, role: RaftRole, stopped: c.option(c.string), recovery: c.option(RecoveryView), not_ready: c.option(Problem), clock: ClockStatus, term: c.u64, leader: c.option(c.u16), epoch: c.u64, epoch_height: c.u64, quorum: c.u64, quorum_executors: c.u64, quorum_rules: QuorumRules, heights: Heights, raft_voters: c.list(c.list(c.u16)), learners: c.list(c.u16), nodes: c.list(NodeView), sentinel: SentinelView, measurements: c.list(Measurement), suspicions: c.list(SuspicionView), roles: c.list(RoleView), history: c.option(HistoryStatus), shards: c.option(ShardsView) });
+export const ClusterStatus: c.Codec<ClusterStatus> = c.struct({ ledger: c.string, chain: ChainId, member: c.u16, name: c.string, role: RaftRole, stopped: c.option(c.string), recovery: c.option(RecoveryView), not_ready: c.option(Problem), clock: ClockStatus, term: c.u64, leader: c.option(c.u16), epoch: c.u64, epoch_height: c.u64, quorum: c.u64, quorum_executors: c.u64, quorum_rules: QuorumRules, heights: Heights, raft_voters: c.list(c.list(c.u16)), learners: c.list(c.u16), nodes: c.list(NodeView), sentinel: SentinelView, measurements: c.list(Measurement), protocol: c.u8, upgrade: c.option(UpgradeLock), suspicions: c.list(SuspicionView), roles: c.list(RoleView), history: c.option(HistoryStatus), shards: c.option(ShardsView) });
 
 /** A client that a server is refusing repeatedly. */
 export type Alert = {

@@ -691,6 +691,15 @@ fn change_text(change: &MembershipChange, labels: &Labels<'_>) -> String {
         MembershipChange::SetFloor { floor: None, reason } => {
             format!("restore the quorum floor of the genesis{}", why(reason))
         }
+        MembershipChange::BeginUpgrade { lock } => {
+            format!("let {:?} lock the upgrade to binary {}", lock.holder, lock.binary_hash)
+        }
+        MembershipChange::EndUpgrade { lock } => {
+            format!("unlock the upgrade to binary {} by {:?}", lock.binary_hash, lock.holder)
+        }
+        MembershipChange::ActivateProtocol { version } => {
+            format!("permanently activate protocol version {version}")
+        }
     }
 }
 
@@ -712,6 +721,9 @@ fn notice_text(notice: &Notice) -> String {
     match notice {
         Notice::Leave { member } => format!("member {member} leaves"),
         Notice::Rejoin { member } => format!("member {member} votes again"),
+        Notice::Support { member, protocol } => {
+            format!("member {member} supports protocol versions up to {protocol}")
+        }
         Notice::Eject { members } => {
             let members: Vec<String> = members.iter().map(u16::to_string).collect();
             format!("members {} are ejected: they could not be reached", members.join(", "))

@@ -252,6 +252,10 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
         "log_budget_exceeded" | "evidence_too_large" => {
             "an operator can raise the budget: kanjo user quota USER --set log_bytes=BYTES"
         }
+        "upgrade_in_progress" => {
+            "finish or roll back that upgrade; if it was abandoned: kanjo cluster unlock"
+        }
+        "unknown_upgrade" | "protocol_unavailable" => "see: kanjo cluster status",
         "user_changed" => "check the current keys: kanjo user show USER",
         "work_limit" => "split the transaction; reverse or seize a smaller amount at a time",
         "policy_forbids" => "see what the token permits: kanjo token show SYMBOL",

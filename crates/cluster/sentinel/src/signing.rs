@@ -141,7 +141,7 @@ impl GuardedKey {
         self.guard.enter_epoch(epoch)
     }
 
-    /// Signs a notice: this member's own leave or return, or the ejection of other members.
+    /// Signs a notice: one about this member itself, or the ejection of other members.
     ///
     /// # Errors
     /// Fails with [`Refusal::Notice`] for any other notice, with [`Refusal::StaleEpoch`], or if the
@@ -157,7 +157,11 @@ impl GuardedKey {
         self.guard.state().check_epoch(epoch)?;
         let refused = |why: &str| Refusal::Notice { member, why: why.to_owned() };
         match notice {
-            Notice::Leave { member: who } | Notice::Rejoin { member: who } if *who != member => {
+            Notice::Leave { member: who }
+            | Notice::Rejoin { member: who }
+            | Notice::Support { member: who, .. }
+                if *who != member =>
+            {
                 return Err(refused("it is about another member").into());
             }
             Notice::Eject { members } if members.contains(&member) => {
@@ -167,7 +171,10 @@ impl GuardedKey {
                 return Err(refused("quarantine notices carry a proof and are not signed").into());
             }
             Notice::Recover { .. } => return Err(refused("governors sign a recovery").into()),
-            Notice::Leave { .. } | Notice::Rejoin { .. } | Notice::Eject { .. } => {}
+            Notice::Leave { .. }
+            | Notice::Rejoin { .. }
+            | Notice::Support { .. }
+            | Notice::Eject { .. } => {}
         }
         Ok(NoticeSignature { member, signature: self.sign(&notice_digest(chain, epoch, notice)) })
     }

@@ -509,6 +509,8 @@ fn write_membership(f: &mut Formatter<'_>, membership: &Membership) -> fmt::Resu
             format!("{binaries} {word} allowed")
         }),
         Some(format!("floor {}", membership.rules.floor)),
+        Some(format!("protocol version {}", membership.protocol)),
+        membership.upgrade.as_ref().map(|lock| format!("upgrading to {}", lock.binary_hash)),
         Some(format!("created in block {}", membership.height)),
     ];
     write_phrases(f, &phrases)

@@ -534,6 +534,7 @@ impl Membership {
             status: MemberStatus::Voting,
             since_epoch: 0,
             reason: String::new(),
+            protocol: crate::protocol::FIRST,
         });
         let members: Vec<Member> = members.collect();
         let (finality, size) = (genesis.cluster.finality, Quorum::of(&members));
@@ -545,6 +546,8 @@ impl Membership {
             members,
             measurements: genesis.cluster.measurements.clone(),
             rules: QuorumRules::new(finality, floor, size),
+            protocol: crate::protocol::FIRST,
+            upgrade: None,
         }
     }
 }

@@ -23,7 +23,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `invariant`, `fast_path`, `erased_serde`, `wide_integer`, `json` | helpers |
-//! | `outcome`, `sqlstate` | result and refusal codes |
+//! | `outcome`, `sqlstate`, `protocol` | result and refusal codes, and protocol versions |
 //! | `codec`, `hash`, `amount` | the canonical encoding, digests and amounts |
 //! | `date` | calendar dates |
 //! | `access` + `signature` + `passkey` | keys; each signature scheme uses the one key type |
@@ -83,6 +83,7 @@ pub mod outcome;
 pub mod passkey;
 pub mod policy;
 mod posting;
+pub mod protocol;
 pub mod quorum;
 pub mod quota;
 pub mod record;

@@ -202,6 +202,8 @@ pub struct Member {
     pub since_epoch: u64,
     /// The reason for the status; may be empty.
     pub reason: String,
+    /// The newest protocol version that the member supports, as it last announced.
+    pub protocol: u8,
 }
 
 impl Member {
@@ -245,6 +247,17 @@ impl Measurement {
     }
 }
 
+/// The lock of an upgrade in progress. While it is held, no other upgrade can begin, and neither
+/// the allowed binaries nor the protocol version can change.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UpgradeLock {
+    /// SHA-256 of the executable file that is being rolled out, or rolled back.
+    pub binary_hash: Hash,
+    /// Who restarts the members, such as the name of the operator's machine.
+    pub holder: String,
+}
+
 /// The membership of one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self")]
@@ -261,6 +274,10 @@ pub struct Membership {
     pub measurements: Vec<Measurement>,
     /// The finality mode and the quorum floor.
     pub rules: QuorumRules,
+    /// The protocol version of the blocks above.
+    pub protocol: u8,
+    /// The upgrade in progress, if there is one.
+    pub upgrade: Option<UpgradeLock>,
 }
 
 crate::compiled_once!(Membership);
@@ -422,6 +439,13 @@ impl Membership {
             || self.measurements.iter().any(|measurement| measurement.binary_hash == *program)
     }
 
+    /// Returns the newest protocol version that every member supports, other than removed ones.
+    #[must_use]
+    pub fn common_protocol(&self) -> u8 {
+        let present = self.members.iter().filter(|member| member.status != MemberStatus::Removed);
+        present.map(|member| member.protocol).min().unwrap_or(self.protocol)
+    }
+
     /// Verifies that a vote for a header comes from a voter and is correctly signed.
     ///
     /// # Errors
@@ -524,6 +548,21 @@ pub enum MembershipChange {
         /// The reason for the change.
         reason: String,
     },
+    /// Takes the upgrade lock.
+    BeginUpgrade {
+        /// The lock.
+        lock: UpgradeLock,
+    },
+    /// Releases the upgrade lock.
+    EndUpgrade {
+        /// The lock that must be held, so that a late transaction cannot end another upgrade.
+        lock: UpgradeLock,
+    },
+    /// Activates a newer protocol version, which every member must support. It cannot be undone.
+    ActivateProtocol {
+        /// The version.
+        version: u8,
+    },
 }
 
 impl MembershipChange {
@@ -541,7 +580,10 @@ impl MembershipChange {
             | Self::Readmit { reason, .. }
             | Self::SetFloor { reason, .. } => check_text(reason, "reason"),
             Self::Allow { measurement } => measurement.check(),
-            Self::Disallow { .. } => Ok(()),
+            Self::BeginUpgrade { lock } | Self::EndUpgrade { lock } => {
+                check_text(&lock.holder, "holder")
+            }
+            Self::Disallow { .. } | Self::ActivateProtocol { .. } => Ok(()),
         }
     }
 }
@@ -600,6 +642,14 @@ pub enum Notice {
         floor: Option<Quorum>,
         /// The reason for the recovery.
         reason: String,
+    },
+    /// A member was upgraded or rolled back, and supports other protocol versions than before.
+    /// Signed by that member.
+    Support {
+        /// Member number.
+        member: u16,
+        /// The newest version that its binary supports.
+        protocol: u8,
     },
 }
 

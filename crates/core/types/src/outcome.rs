@@ -345,6 +345,11 @@ codes! {
             governor chooses how the fee treats contracts.";
         ZoneContractLimit = 227, "zone_contract_limit", "The token's issuer lets no further contract of this zone hold it.";
         ZoneInUse = 228, "zone_in_use", "A contract's money can be recalled only while its zone is frozen, expired or disallowed.";
+        UpgradeInProgress = 229, "upgrade_in_progress", "An upgrade holds the lock; it must be finished, rolled back or unlocked \
+            first.";
+        UnknownUpgrade = 230, "unknown_upgrade", "This upgrade does not hold the lock.";
+        ProtocolUnavailable = 231, "protocol_unavailable", "The protocol version must be newer than the active one, and every member \
+            must support it.";
     }
 }
 
@@ -353,7 +358,8 @@ codes! {
     /// may be submitted.
     Refusal {
         Malformed = 0, "malformed", "The request is not a valid binary or JSON encoding of a signed transaction.";
-        UnsupportedVersion = 1, "unsupported_version", "This node supports only transaction version 1.";
+        UnsupportedVersion = 1, "unsupported_version", "The transaction's version is unknown, or needs a protocol version \
+            that is not active.";
         WrongChain = 2, "wrong_chain", "The transaction was signed for another ledger (chain id differs).";
         TooLarge = 3, "too_large", "The transaction or request exceeds the size limit; split it.";
         NoOperations = 4, "no_operations", "A transaction must have 1 to 8,190 operations.";

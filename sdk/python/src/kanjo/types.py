@@ -14,7 +14,7 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "not_approver", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "not_approver", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use", "upgrade_in_progress", "unknown_upgrade", "protocol_unavailable"]  # Result of a recorded transaction.
 
 Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank", "hidden_balance"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
@@ -727,6 +727,7 @@ class Member:
     status: MemberStatus  # The member's status.
     since_epoch: int  # The epoch since which the member has had this status.
     reason: str  # The reason for the status; may be empty.
+    protocol: int  # The newest protocol version that the member supports, as it last announced.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Measurement:
@@ -750,6 +751,12 @@ class QuorumRules:
     base: Quorum | None = None  # The value at which the floor was last set, if it follows the size of the cluster; removals do not take it lower. `None` for a fixed floor.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class UpgradeLock:
+    "The lock of an upgrade in progress. While it is held, no other upgrade can begin, and neither the allowed binaries nor the protocol version can change."
+    binary_hash: Hash  # SHA-256 of the executable file that is being rolled out, or rolled back.
+    holder: str  # Who restarts the members, such as the name of the operator's machine.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Membership:
     "The membership of one epoch."
     epoch: int  # The epoch; 0 is the genesis membership.
@@ -758,6 +765,8 @@ class Membership:
     members: List[Member]  # All current and former members, indexed by member number.
     measurements: List[Measurement]  # The binaries that nodes may run. If empty, binaries are not checked.
     rules: QuorumRules  # The finality mode and the quorum floor.
+    protocol: int  # The protocol version of the blocks above.
+    upgrade: UpgradeLock | None = None  # The upgrade in progress, if there is one.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NumericBounds:
@@ -1925,7 +1934,22 @@ class MembershipChangeSetFloor:
     floor: Quorum | None = None  # The new floor. `None` restores the rule of the genesis.
     reason: str  # The reason for the change.
 
-MembershipChange: TypeAlias = MembershipChangeAdmit | MembershipChangeRemove | MembershipChangeReadmit | MembershipChangeAllow | MembershipChangeDisallow | MembershipChangeSetFloor  # A membership change that the governors order.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeBeginUpgrade:
+    "Takes the upgrade lock."
+    lock: UpgradeLock  # The lock.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeEndUpgrade:
+    "Releases the upgrade lock."
+    lock: UpgradeLock  # The lock that must be held, so that a late transaction cannot end another upgrade.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeActivateProtocol:
+    "Activates a newer protocol version, which every member must support. It cannot be undone."
+    version: int  # The version.
+
+MembershipChange: TypeAlias = MembershipChangeAdmit | MembershipChangeRemove | MembershipChangeReadmit | MembershipChangeAllow | MembershipChangeDisallow | MembershipChangeSetFloor | MembershipChangeBeginUpgrade | MembershipChangeEndUpgrade | MembershipChangeActivateProtocol  # A membership change that the governors order.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Vote:
@@ -1972,7 +1996,13 @@ class NoticeRecover:
     floor: Quorum | None = None  # The new quorum floor. Without it, the floor follows the size of the cluster.
     reason: str  # The reason for the recovery.
 
-Notice: TypeAlias = NoticeLeave | NoticeRejoin | NoticeEject | NoticeQuarantine | NoticeRecover  # A status change that members request for themselves or for others. The ledger verifies their signatures.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeSupport:
+    "A member was upgraded or rolled back, and supports other protocol versions than before. Signed by that member."
+    member: int  # Member number.
+    protocol: int  # The newest version that its binary supports.
+
+Notice: TypeAlias = NoticeLeave | NoticeRejoin | NoticeEject | NoticeQuarantine | NoticeRecover | NoticeSupport  # A status change that members request for themselves or for others. The ledger verifies their signatures.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NoticeSignature:
@@ -2859,7 +2889,7 @@ Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCr
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TransactionBody:
     "The signed part of a transaction."
-    version: int  # `BODY_VERSION`.
+    version: int  # The first protocol version that has everything in this transaction. A ledger refuses the transaction until that version is active.
     chain: ChainId  # Chain id of the ledger.
     author: UserId  # The user who signs.
     valid_until_ms: int  # Last ledger time at which the transaction can be accepted, in milliseconds since 1970-01-01 UTC.
@@ -4137,6 +4167,7 @@ class NodeView:
     status: MemberStatus  # The member's status according to the ledger.
     since_epoch: int  # The epoch since which the member has had this status.
     reason: str  # The reason for the status; may be empty.
+    protocol: int  # The newest protocol version that the member supports, according to the ledger.
     api: str  # URL of the member's HTTP API.
     address: str  # `host:port` for connections from other members.
     recovering: bool | None = None  # Whether the member reports that it is recovering. Absent if it has not answered.
@@ -4240,6 +4271,8 @@ class ClusterStatus:
     nodes: List[NodeView]  # All current and former members, ordered by member number.
     sentinel: SentinelView  # Status of the sentinel, the process that signs for this node.
     measurements: List[Measurement]  # The binaries that nodes may run. If empty, binaries are not checked.
+    protocol: int  # The active protocol version.
+    upgrade: UpgradeLock | None = None  # The upgrade that holds the ledger's lock, if there is one.
     suspicions: List[SuspicionView]  # Suspected misbehaviour of other members that this node has observed.
     roles: List[RoleView]  # Role assignments, which this node computes from the telemetry of all members.
     history: HistoryStatus | None = None  # The copies of the final blocks. Absent on a standalone node, and just after a start.

@@ -75,7 +75,7 @@ function firstMembership({ version, voters, cluster }: Genesis): Membership {
   const members = voters.map(({ name, kind, key, endpoint }): Member => {
     const { key: transport_key = ZERO, address = "", api = "", attestor = null } = endpoint ?? {};
     const certificate = { name, kind, vote_key: key, transport_key, address, api, attestor };
-    return { certificate, status: "voting", since_epoch: 0, reason: "" };
+    return { certificate, status: "voting", since_epoch: 0, reason: "", protocol: 1 };
   });
   const [size, finality] = [count(members), cluster.finality];
   const floor = cluster.floor ?? defaultFloor(finality, size);
@@ -91,7 +91,8 @@ function firstMembership({ version, voters, cluster }: Genesis): Membership {
   );
   ensure(isValidFloor && (finality === "majority" || base), "genesis", "the quorum floor does not fit the voters");
   const links = { version: 0, previous: ZERO, transaction: ZERO };
-  return { epoch: 0, links, height: 0, members, measurements: cluster.measurements, rules: { finality, floor, base } };
+  const rules = { finality, floor, base };
+  return { epoch: 0, links, height: 0, members, measurements: cluster.measurements, rules, protocol: 1, upgrade: null };
 }
 
 function checkOrder(votes: Vote[]): void {

@@ -54,6 +54,7 @@ fn membership(kinds: &[MemberKind], measured: bool) -> Arc<Membership> {
             status: MemberStatus::Voting,
             since_epoch: 0,
             reason: String::new(),
+            protocol: 1,
         }
     };
     let allowed = Measurement { binary_hash: PROGRAM, note: String::new() };
@@ -64,6 +65,8 @@ fn membership(kinds: &[MemberKind], measured: bool) -> Arc<Membership> {
         members: (0..).zip(kinds).map(member).collect(),
         measurements: if measured { vec![allowed] } else { Vec::new() },
         rules: QuorumRules { finality: FinalityMode::Majority, floor: Quorum::ONE, base: None },
+        protocol: 1,
+        upgrade: None,
     })
 }
 

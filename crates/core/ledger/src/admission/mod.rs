@@ -304,7 +304,7 @@ fn decode_unhashed(
     if raw.len() > TRANSACTION_BYTES_MAX && body.evidence_count() == 0 {
         return Err(too_large());
     }
-    if body.version == kanjo_types::transaction::BODY_VERSION && body.chain != chain {
+    if kanjo_types::protocol::check(body.version).is_ok() && body.chain != chain {
         return Err(refuse(Refusal::WrongChain, "body.chain"));
     }
     let (id, witness) = (TransactionId::default(), Hash::ZERO);

@@ -10,7 +10,7 @@ use crate::state::{BlockContext, State};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::quota::Resource;
 use kanjo_types::transaction::{RefusalError, TRANSACTION_BYTES_MAX};
-use kanjo_types::{Hash, TransactionBody, UserId};
+use kanjo_types::{Hash, TransactionBody, UserId, protocol};
 
 impl State {
     /// Runs every check that can refuse the transaction before its operations run. Returns the hash
@@ -49,6 +49,10 @@ impl State {
         let body = &prepared.transaction().body;
         if body.chain != self.chain() {
             return Err(RefusalError::new(Refusal::WrongChain, "body.chain"));
+        }
+        // Members that are not upgraded yet could not read the block.
+        if body.version > protocol::FIRST && body.version > self.committed().protocol(block) {
+            return Err(RefusalError::new(Refusal::UnsupportedVersion, "body.version"));
         }
         self.check_not_repeated(transaction, block.time_ms)?;
         self.check_validity(prepared, block.time_ms)?;

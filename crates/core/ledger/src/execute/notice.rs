@@ -91,6 +91,15 @@ impl State {
                 let genesis = self.settings.genesis_membership.rules;
                 recover(&mut next, (keep, admit), (*floor, reason), genesis)?;
             }
+            Notice::Support { member, protocol } => {
+                use MemberStatus::{Ejected, Left, Standby, Voting};
+                self.check_status(*member, &[Voting, Standby, Left, Ejected])?;
+                self.check_self_signed(*member, notice, statements)?;
+                let is_news = |it: &&mut Member| it.protocol != *protocol;
+                let own = next.members.get_mut(usize::from(*member)).filter(is_news);
+                let own = own.filter(|_| *protocol >= self.membership().protocol);
+                own.ok_or(NoticeError::Protocol(*protocol))?.protocol = *protocol;
+            }
         }
         if !has_executing_voter(&next) {
             return Err(NoticeError::LastVoter);

@@ -190,4 +190,10 @@ impl<'a> Committed<'a> {
     pub(crate) fn membership_changed(self, block: BlockContext) -> bool {
         self.0.membership.height >= block.height
     }
+
+    /// Returns the protocol version whose rules apply in `block`. An activation earlier in the
+    /// same block does not count yet.
+    pub(crate) fn protocol(self, block: BlockContext) -> u8 {
+        self.0.membership_at(block.height).protocol
+    }
 }

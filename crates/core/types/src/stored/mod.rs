@@ -469,8 +469,8 @@ fn read_head(input: &mut &[u8]) -> ReadResult<(Header, Certificate)> {
     let format = take_value::<u8>(input)?;
     if format != BLOCK_FORMAT {
         return Err(invalid(format!(
-            "unsupported block format {format}; this software supports format \
-                {BLOCK_FORMAT}, so use the build that wrote the block"
+            "unsupported block format {format}; this release supports format {BLOCK_FORMAT}, so \
+                the block is damaged or needs a newer release"
         )));
     }
     Ok((take_value::<Header>(input)?, take_value::<Certificate>(input)?))

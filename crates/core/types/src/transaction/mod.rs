@@ -45,7 +45,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The current version of the transaction body.
+/// The version of a transaction that every ledger accepts.
 pub const BODY_VERSION: u8 = 1;
 /// Maximum number of operations in one transaction.
 pub const OPERATIONS_MAX: usize = 8_190;
@@ -838,7 +838,8 @@ pub const LEDGER: UserId = UserId([0; 16]);
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TransactionBody {
-    /// [`BODY_VERSION`].
+    /// The first protocol version that has everything in this transaction. A ledger refuses the
+    /// transaction until that version is active.
     pub version: u8,
     /// Chain id of the ledger.
     pub chain: ChainId,

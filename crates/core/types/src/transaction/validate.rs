@@ -25,7 +25,7 @@ use crate::relation::StagingStep;
 use crate::row::RowSelection;
 use crate::signature;
 use crate::transaction::{
-    BODY_VERSION, KEYS_MAX, OPERATIONS_MAX, Operation, TRANSACTION_BYTES_MAX, TransactionBody,
+    KEYS_MAX, OPERATIONS_MAX, Operation, TRANSACTION_BYTES_MAX, TransactionBody,
 };
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ impl TransactionBody {
     /// Returns the first violation and its field. Within an operation, violations are reported in
     /// the order of [`Refusal`].
     pub fn validate(&self) -> Result<(), RefusalError> {
-        if self.version != BODY_VERSION {
+        if crate::protocol::check(self.version).is_err() {
             return Err(RefusalError::new(Refusal::UnsupportedVersion, "version"));
         }
         if self.operations.is_empty() {

@@ -563,7 +563,7 @@ fn an_unknown_format_is_named() {
     bytes[0] = 1;
     for error in [decode_block(&bytes, CHAIN).err(), decode_head(&bytes).err()] {
         let text = error.expect("must refuse").to_string();
-        assert!(text.contains("block format 1; this software supports format 2"), "{text}");
+        assert!(text.contains("block format 1; this release supports format 2"), "{text}");
     }
 }
 

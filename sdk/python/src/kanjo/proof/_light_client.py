@@ -76,7 +76,7 @@ def _founder(voter: t.Voter) -> t.Member:
         api=endpoint.api,
         attestor=endpoint.attestor,
     )
-    return t.Member(certificate=certificate, status="voting", since_epoch=0, reason="")
+    return t.Member(certificate=certificate, status="voting", since_epoch=0, reason="", protocol=1)
 
 
 def _first_membership(genesis: t.Genesis) -> t.Membership:
@@ -98,6 +98,8 @@ def _first_membership(genesis: t.Genesis) -> t.Membership:
         members=members,
         measurements=genesis.cluster.measurements,
         rules=t.QuorumRules(finality=finality, floor=floor, base=base),
+        protocol=1,
+        upgrade=None,
     )
 
 

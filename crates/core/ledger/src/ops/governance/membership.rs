@@ -2,9 +2,9 @@
 //! signed notices.
 //!
 //! ```text
-//!  governors ──ChangeMembership──┐  admit, remove, readmit, allow, disallow, set floor
+//!  governors ──ChangeMembership──┐  admit, remove, allow, lock an upgrade, activate a protocol, …
 //!                                ├──► row of epoch e + 1 ──► in force from the next block
-//!  members ──notices, ApplyNotice─┘  leave, return, eject, quarantine
+//!  members ──notices, ApplyNotice─┘  leave, rejoin, eject, quarantine, announce support
 //! ```
 //! # Invariants
 //! - The voters of every epoch can meet its [quorum floor](kanjo_types::quorum). No notice lowers
@@ -17,12 +17,13 @@
 //! - A `Recover` notice is the exception: the ledger cannot authorise it, because the governors
 //!   sign the header that results from it. Whoever accepts a block must check that with
 //!   [`is_recovery`].
+//! - Every member that is not removed supports the active [protocol](kanjo_types::protocol), as
+//!   far as it has announced.
 //! - An ejection must lower the quorum, so it happens only where it helps. A quorum of the voters
 //!   must sign it, so two halves of a cluster cannot eject each other.
 
 use crate::state::BlockContext;
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::Operation;
 use kanjo_types::membership::{
     CertificateError, MEASUREMENTS_MAX, MEMBERS_MAX, Member, MemberStatus, Membership,
     MembershipChange, NodeCertificate, Notice, NoticeSignature,
@@ -33,6 +34,7 @@ use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::{Entry, decode_signed};
 use kanjo_types::transaction::LEDGER;
+use kanjo_types::{Operation, protocol};
 
 /// The reason why a notice was rejected. The ledger is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -120,6 +122,9 @@ pub enum NoticeError {
     /// The vote or the certificate is invalid.
     #[error("invalid proof of a wrong vote: {0}")]
     Evidence(#[from] CertificateError),
+    /// The announced protocol version is already recorded, or is below the active one.
+    #[error("protocol version {0} is already recorded for the member, or is below the active one")]
+    Protocol(u8),
     /// A recovery keeps every member.
     #[error("a recovery must remove at least one member")]
     NobodyLost,
@@ -192,7 +197,7 @@ fn status_of(membership: &Membership, member: u16) -> Result<MemberStatus, Resul
     membership.member(member).map(|member| member.status).ok_or(ResultCode::UnknownMember)
 }
 
-/// Checks that the member or measurement that the change refers to exists.
+/// Checks that the member, measurement or upgrade that the change refers to exists.
 fn check_references(membership: &Membership, change: &MembershipChange) -> OperationResult {
     match change {
         MembershipChange::Remove { member, .. } | MembershipChange::Readmit { member, .. } => {
@@ -203,9 +208,15 @@ fn check_references(membership: &Membership, change: &MembershipChange) -> Opera
             let exists = allowed.any(|allowed| allowed.binary_hash == *binary_hash);
             if exists { Ok(()) } else { Err(ResultCode::UnknownMeasurement) }
         }
+        MembershipChange::EndUpgrade { lock } => {
+            let is_held = membership.upgrade.as_ref() == Some(lock);
+            if is_held { Ok(()) } else { Err(ResultCode::UnknownUpgrade) }
+        }
         MembershipChange::Admit { .. }
         | MembershipChange::Allow { .. }
-        | MembershipChange::SetFloor { .. } => Ok(()),
+        | MembershipChange::SetFloor { .. }
+        | MembershipChange::BeginUpgrade { .. }
+        | MembershipChange::ActivateProtocol { .. } => Ok(()),
     }
 }
 
@@ -227,6 +238,7 @@ fn admit(next: &mut Membership, certificate: &NodeCertificate) -> OperationResul
         status: MemberStatus::Standby,
         since_epoch: next.epoch,
         reason: String::new(),
+        protocol: next.protocol,
     });
     Ok(())
 }
@@ -249,6 +261,31 @@ fn change(
     genesis: QuorumRules,
 ) -> OperationResult {
     match change {
+        // Each of these could take the votes of upgraded members, or make a rollback impossible.
+        // Members can still be replaced, because an upgrade may need that to go on.
+        MembershipChange::Allow { .. }
+        | MembershipChange::Disallow { .. }
+        | MembershipChange::BeginUpgrade { .. }
+        | MembershipChange::ActivateProtocol { .. }
+            if next.upgrade.is_some() =>
+        {
+            Err(ResultCode::UpgradeInProgress)
+        }
+        MembershipChange::BeginUpgrade { lock } => {
+            next.upgrade = Some(lock.clone());
+            Ok(())
+        }
+        MembershipChange::EndUpgrade { .. } => {
+            next.upgrade = None;
+            Ok(())
+        }
+        MembershipChange::ActivateProtocol { version } => {
+            if *version <= next.protocol || *version > next.common_protocol() {
+                return Err(ResultCode::ProtocolUnavailable);
+            }
+            next.protocol = *version;
+            Ok(())
+        }
         MembershipChange::SetFloor { floor, .. } => set_floor(next, *floor, genesis),
         MembershipChange::Admit { certificate } => admit(next, certificate),
         MembershipChange::Remove { member, reason } => match status_of(next, *member)? {
@@ -367,6 +404,11 @@ pub(crate) fn change_membership(
     check_governors(tx)?;
     if tx.committed().membership_changed(tx.block()) {
         return Err(ResultCode::MembershipChanged);
+    }
+    let lacks_note =
+        matches!(by, MembershipChange::Allow { measurement } if measurement.note.is_empty());
+    if lacks_note && tx.committed().protocol(tx.block()) == protocol::TEST {
+        return Err(ResultCode::NotPermitted);
     }
     change(&mut next, by, tx.settings().genesis_membership.rules)?;
     if !has_executing_voter(&next) {

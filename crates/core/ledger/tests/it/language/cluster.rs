@@ -4,7 +4,7 @@ use super::state::ScenarioState;
 use super::words::Words;
 use crate::common::cluster::{genesis_voters, node, sign_notice, wrong_vote_notice};
 use kanjo_types::membership::{
-    Measurement, MemberKind, MemberStatus, MembershipChange, Notice, NoticeSignature,
+    Measurement, MemberKind, MemberStatus, MembershipChange, Notice, NoticeSignature, UpgradeLock,
 };
 use kanjo_types::quorum::{FinalityMode, Quorum};
 use kanjo_types::{Hash, Operation};
@@ -18,6 +18,10 @@ fn binary_hash(name: &str) -> Hash {
 
 fn measurement(name: &str) -> Measurement {
     Measurement { binary_hash: binary_hash(name), note: name.to_owned() }
+}
+
+fn lock(name: &str, holder: &str) -> UpgradeLock {
+    UpgradeLock { binary_hash: binary_hash(name), holder: holder.to_owned() }
 }
 
 /// Parses `2/1`: signers and executors.
@@ -62,7 +66,8 @@ impl ScenarioState {
     }
 
     /// Parses `admits 7`, `admits witness 7 called node-1 with vote key of 2`, `removes 1`,
-    /// `readmits 1`, `allows p`, `disallows p`, `floors 2/1` or `floors default`.
+    /// `readmits 1`, `allows p`, `disallows p`, `floors 2/1`, `floors default`,
+    /// `locks p for HOLDER`, `unlocks p for HOLDER` or `activates 2`.
     pub fn change_membership(&mut self, text: &str) -> Operation {
         let mut words = Words::new(text);
         let witness = words.flag("witness");
@@ -94,6 +99,18 @@ impl ScenarioState {
             ["floors", text] => MembershipChange::SetFloor { floor: Some(floor(text)), reason },
             ["allows", name] => MembershipChange::Allow { measurement: measurement(name) },
             ["disallows", name] => MembershipChange::Disallow { binary_hash: binary_hash(name) },
+            ["allows", name, "silently"] => MembershipChange::Allow {
+                measurement: Measurement { note: String::new(), ..measurement(name) },
+            },
+            ["locks", name, "for", holder] => {
+                MembershipChange::BeginUpgrade { lock: lock(name, holder) }
+            }
+            ["unlocks", name, "for", holder] => {
+                MembershipChange::EndUpgrade { lock: lock(name, holder) }
+            }
+            ["activates", version] => {
+                MembershipChange::ActivateProtocol { version: version.parse().unwrap() }
+            }
             _ => panic!("{}: '{text}' is not understood", self.location),
         };
         Operation::ChangeMembership { change }
@@ -105,6 +122,10 @@ impl ScenarioState {
         let notice = match text.split_whitespace().collect::<Vec<_>>()[..] {
             [member, "leaves"] => Notice::Leave { member: member.parse().unwrap() },
             [member, "rejoins"] => Notice::Rejoin { member: member.parse().unwrap() },
+            [member, "supports", protocol] => Notice::Support {
+                member: member.parse().unwrap(),
+                protocol: protocol.parse().unwrap(),
+            },
             [ref members @ .., "ejected"] => Notice::Eject { members: numbers(members) },
             [member, "voted", "wrongly", "at", height] => {
                 let (height, member) = (height.parse().unwrap(), member.parse().unwrap());

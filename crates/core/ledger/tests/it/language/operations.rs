@@ -58,9 +58,8 @@ impl ScenarioState {
             "requires" => Operation::Require { condition: self.condition(&text[9..]) },
             "schedules" | "cancels" | "runs" => self.schedule(who, text),
             "nets" | "limits" => self.netting(who, text),
-            "admits" | "removes" | "readmits" | "allows" | "disallows" | "floors" => {
-                self.change_membership(text)
-            }
+            "admits" | "removes" | "readmits" | "allows" | "disallows" | "floors" | "locks"
+            | "unlocks" | "activates" => self.change_membership(text),
             "commits" | "erases" | "settles" => self.other(text),
             _ => self.action_operation(who, text),
         };

@@ -4,7 +4,7 @@ use super::{bytes, certificate, hash, text, vote};
 use kanjo_types::genesis::{Cluster, VoterEndpoint};
 use kanjo_types::membership::{
     Attestor, Measurement, Member, MemberKind, MemberStatus, Membership, MembershipChange,
-    NodeCertificate, Notice, NoticeSignature, Register,
+    NodeCertificate, Notice, NoticeSignature, Register, UpgradeLock,
 };
 use kanjo_types::quorum::{FinalityMode, Quorum, QuorumRules};
 use kanjo_types::record::auxiliary::Links;
@@ -85,24 +85,31 @@ fn status() -> impl Strategy<Value = MemberStatus> {
     ])
 }
 
+fn lock() -> impl Strategy<Value = UpgradeLock> {
+    (hash(), text(8)).prop_map(|(binary_hash, holder)| UpgradeLock { binary_hash, holder })
+}
+
 pub fn membership() -> impl Strategy<Value = Membership> {
-    let member = (node(), status(), any::<u64>(), text(8)).prop_map(
-        |(certificate, status, since_epoch, reason)| Member {
+    let member = (node(), status(), any::<(u64, u8)>(), text(8)).prop_map(
+        |(certificate, status, (since_epoch, protocol), reason)| Member {
             certificate,
             status,
             since_epoch,
             reason,
+            protocol,
         },
     );
-    let links = (hash(), hash());
-    (any::<(u64, u64)>(), links, vec(member, 0..4), vec(measurement(), 0..3), rules()).prop_map(
-        |((epoch, height), (previous, transaction), members, measurements, rules)| Membership {
+    let (links, lists) = ((hash(), hash()), (vec(member, 0..4), vec(measurement(), 0..3)));
+    (any::<(u64, u64, u8)>(), links, lists, rules(), proptest::option::of(lock())).prop_map(
+        |((epoch, height, protocol), (previous, transaction), lists, rules, upgrade)| Membership {
             epoch,
             links: Links { version: 1, previous, transaction },
             height,
-            members,
-            measurements,
+            members: lists.0,
+            measurements: lists.1,
             rules,
+            protocol,
+            upgrade,
         },
     )
 }
@@ -118,6 +125,9 @@ fn change() -> impl Strategy<Value = MembershipChange> {
         hash().prop_map(|binary_hash| MembershipChange::Disallow { binary_hash }),
         (proptest::option::of(quorum()), text(8))
             .prop_map(|(floor, reason)| MembershipChange::SetFloor { floor, reason }),
+        lock().prop_map(|lock| MembershipChange::BeginUpgrade { lock }),
+        lock().prop_map(|lock| MembershipChange::EndUpgrade { lock }),
+        any::<u8>().prop_map(|version| MembershipChange::ActivateProtocol { version }),
     ]
 }
 
@@ -125,6 +135,7 @@ fn notice() -> impl Strategy<Value = Notice> {
     prop_oneof![
         any::<u16>().prop_map(|member| Notice::Leave { member }),
         any::<u16>().prop_map(|member| Notice::Rejoin { member }),
+        any::<(u16, u8)>().prop_map(|(member, protocol)| Notice::Support { member, protocol }),
         vec(any::<u16>(), 0..4).prop_map(|members| Notice::Eject { members }),
         (any::<u64>(), hash(), vote(), hash(), certificate()).prop_map(
             |(height, voted, vote, certified, certificate)| Notice::Quarantine {

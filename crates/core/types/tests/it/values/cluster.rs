@@ -4,7 +4,7 @@ use super::{certificate, filled, genesis, header, secret};
 use kanjo_types::block::{Vote, vote_digest};
 use kanjo_types::membership::{
     Attestor, Measurement, Member, MemberKind, MemberStatus, Membership, MembershipChange,
-    NodeCertificate, Notice, NoticeSignature, Register, notice_digest,
+    NodeCertificate, Notice, NoticeSignature, Register, UpgradeLock, notice_digest,
 };
 use kanjo_types::quorum::Quorum;
 use kanjo_types::record::auxiliary::Links;
@@ -59,8 +59,14 @@ pub fn membership() -> Membership {
         status: MemberStatus::Standby,
         since_epoch: 1,
         reason: String::new(),
+        protocol: 2,
     });
+    membership.upgrade = Some(lock());
     membership
+}
+
+fn lock() -> UpgradeLock {
+    UpgradeLock { binary_hash: filled(0xe1), holder: "ops-1/5f0c2a9d".to_owned() }
 }
 
 pub fn records() -> Vec<(&'static str, Record)> {
@@ -98,6 +104,15 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
                 reason: reason(),
             }),
         ),
+        (
+            "change_membership: begin_upgrade",
+            change(MembershipChange::BeginUpgrade { lock: lock() }),
+        ),
+        ("change_membership: end_upgrade", change(MembershipChange::EndUpgrade { lock: lock() })),
+        (
+            "change_membership: activate_protocol",
+            change(MembershipChange::ActivateProtocol { version: 2 }),
+        ),
     ]
 }
 
@@ -130,5 +145,6 @@ pub fn notices() -> Vec<(&'static str, Operation)> {
         ("apply_notice: eject", take(Notice::Eject { members: vec![2] }, &[0, 1])),
         ("apply_notice: quarantine", take(doubt, &[])),
         ("apply_notice: recover", take(recover, &[])),
+        ("apply_notice: support", take(Notice::Support { member: 1, protocol: 2 }, &[1])),
     ]
 }

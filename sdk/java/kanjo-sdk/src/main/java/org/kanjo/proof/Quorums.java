@@ -27,7 +27,7 @@ final class Quorums {
     check(voters.stream().map(Voter::name).distinct().count() == voters.size(), "genesis", "two voters have the same name");
     check(voters.stream().allMatch(voter -> Ed25519.validatePublicKeyPartial(voter.key().toArray(), 0)), "genesis",
         "a voter's key is weak");
-    List<Member> members = voters.stream().map(voter -> new Member(certificate(voter), MemberStatus.VOTING, 0, "")).toList();
+    List<Member> members = voters.stream().map(voter -> new Member(certificate(voter), MemberStatus.VOTING, 0, "", 1)).toList();
     Cluster cluster = genesis.cluster();
     Quorum size = count(members.stream());
     Quorum usual = defaultFloor(cluster.finality(), size);
@@ -36,7 +36,7 @@ final class Quorums {
     boolean isValid = 1 <= floor.executors() && floor.executors() <= floor.signers() && meets(size, floor);
     check(isValid && (base != null || cluster.finality() == FinalityMode.MAJORITY), "genesis", "the quorum floor is invalid");
     var rules = new QuorumRules(cluster.finality(), floor, base);
-    return new Membership(0, new Links(0, Hash.ZERO, Hash.ZERO), 0, members, cluster.measurements(), rules);
+    return new Membership(0, new Links(0, Hash.ZERO, Hash.ZERO), 0, members, cluster.measurements(), rules, 1, null);
   }
 
   /** Returns the votes that a certificate of this membership needs. */
