@@ -50,11 +50,16 @@ use kanjo_cli_operate::tls::TlsCommand;
 use kanjo_cli_operate::upgrade::UpgradeArgs;
 use kanjo_cli_operate::verify::VerifyArgs;
 
+/// What `--version` prints after the name. `cargo xtask dist` reads the protocol version from it.
+static VERSION: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+    format!("{} (protocol version {})", env!("CARGO_PKG_VERSION"), kanjo_types::protocol::newest())
+});
+
 /// A relational ledger for digital money: signed payments, hash-linked records, proofs.
 #[derive(Debug, Parser)]
 #[command(
     name = "kanjo",
-    version,
+    version = VERSION.as_str(),
     subcommand_required = true,
     arg_required_else_help = true,
     max_term_width = 100,

@@ -43,6 +43,10 @@ pub enum ClusterCommand {
     Allow(govern::AllowArgs),
     /// Remove a binary from the allow list.
     Disallow(govern::DisallowArgs),
+    /// Activate a protocol version that all members support: its formats and rules then apply.
+    Activate(govern::ActivateArgs),
+    /// Release the lock of an upgrade that was abandoned.
+    Unlock(govern::UnlockArgs),
 }
 
 /// Runs `kanjo cluster`.
@@ -63,5 +67,7 @@ pub fn cluster(ctx: &Context, command: &ClusterCommand) -> CliResult {
         ClusterCommand::Floor(args) => floor::run(ctx, args),
         ClusterCommand::Allow(args) => govern::allow(ctx, args),
         ClusterCommand::Disallow(args) => govern::disallow(ctx, args),
+        ClusterCommand::Activate(args) => govern::activate(ctx, args),
+        ClusterCommand::Unlock(args) => govern::unlock(ctx, args),
     }
 }

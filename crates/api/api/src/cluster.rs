@@ -5,7 +5,7 @@
 //! the epoch) are marked as such.
 
 use crate::schema;
-use kanjo_types::membership::{Measurement, MemberKind, MemberStatus};
+use kanjo_types::membership::{Measurement, MemberKind, MemberStatus, UpgradeLock};
 use kanjo_types::quorum::QuorumRules;
 use kanjo_types::{ChainId, Hash, Table};
 use serde::{Deserialize, Serialize};
@@ -64,6 +64,11 @@ pub struct ClusterStatus {
     /// The binaries that nodes may run. If empty, binaries are not checked.
     #[schema(value_type = Vec<schema::Measurement>)]
     pub measurements: Vec<Measurement>,
+    /// The active protocol version.
+    pub protocol: u8,
+    /// The upgrade that holds the ledger's lock, if there is one.
+    #[schema(value_type = Option<schema::UpgradeLock>)]
+    pub upgrade: Option<UpgradeLock>,
     /// Suspected misbehaviour of other members that this node has observed.
     pub suspicions: Vec<SuspicionView>,
     /// Role assignments, which this node computes from the telemetry of all members.
@@ -137,6 +142,14 @@ pub struct HolderView {
 }
 
 impl ClusterStatus {
+    /// Returns the protocol version that governors can activate, if every member supports a newer
+    /// one than the active.
+    #[must_use]
+    pub fn next_protocol(&self) -> Option<u8> {
+        let present = self.nodes.iter().filter(|node| node.status != MemberStatus::Removed);
+        present.map(|node| node.protocol).min().filter(|common| *common > self.protocol)
+    }
+
     /// Returns whether the member votes on blocks according to the ledger, and whether it is a Raft
     /// voter.
     #[must_use]
@@ -221,6 +234,8 @@ pub struct NodeView {
     pub since_epoch: u64,
     /// The reason for the status; may be empty.
     pub reason: String,
+    /// The newest protocol version that the member supports, according to the ledger.
+    pub protocol: u8,
     /// URL of the member's HTTP API.
     pub api: String,
     /// `host:port` for connections from other members.

@@ -49,6 +49,8 @@ pub struct FeedTip {
     /// The hash of the block's header.
     #[schema(value_type = schema::Hash)]
     pub header_hash: Hash,
+    /// The active protocol version. A follower that does not support it must stop.
+    pub protocol: u8,
 }
 
 /// A page of current rows, encoded with Borsh.
@@ -100,6 +102,8 @@ pub enum RowContent {
 pub struct BlockBatch {
     /// The ledger's chain id.
     pub chain: ChainId,
+    /// The active protocol version, which is at least that of every block.
+    pub protocol: u8,
     /// The blocks with their certificates, for [`kanjo_types::stored::decode_block`].
     pub blocks: Vec<Vec<u8>>,
 }

@@ -31,7 +31,7 @@ stand_ins! {
     SuspensionRecord Table TokenAmount TokenId TransactionBody TransactionId UserId WalletId
     ClientId ClientStatus ClientTrust Leg OrderId Payee SubBlock
     Reason ScheduleStatus PaymentRequestId PaymentRequestStatus
-    Date DayCount Rounding InterestTerms InterbankTerms InterbankFlow
+    Date DayCount Rounding InterestTerms InterbankTerms InterbankFlow UpgradeLock
 }
 
 /// Binary data.

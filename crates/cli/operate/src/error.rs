@@ -3,6 +3,7 @@
 use kanjo_cli_kit::error::CliError;
 use kanjo_node::StartError;
 use kanjo_node::member::{MemberError, OperatorError};
+use kanjo_node::persist::data::DataError;
 use std::path::Path;
 
 const FORK_HINT: &str = "back up every member's directory and decide which history stands; see \
@@ -39,6 +40,7 @@ pub fn member_error(error: MemberError) -> CliError {
             new("sentinel").hint(format!("start it: {command}"))
         }
         MemberError::TransportKey(_) => new("key"),
+        MemberError::Data(DataError::Protocol(_)) => new("unsupported_protocol"),
         MemberError::Data(_) => new("data"),
         MemberError::Access(error) => error.into(),
         MemberError::Genesis(_) => new("genesis"),

@@ -14,6 +14,7 @@ use kanjo_cli_kit::output::{format, print_json};
 use kanjo_cli_kit::say;
 use kanjo_ethereum::anchor::{self, Anchored};
 use kanjo_node::audit::{self, AuditError, Finding, Progress, Report, Workspace};
+use kanjo_node::persist::data::DataError;
 use kanjo_types::Address;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -73,6 +74,9 @@ fn audit(
         audit::verify_in(backup::required(args.data.as_ref(), "--data")?, &workspace, progress);
     report.map(|report| (report, None)).map_err(|error| {
         let hint = match error {
+            AuditError::Protocol(_) | AuditError::Data(DataError::Protocol(_)) => {
+                return CliError::new("unsupported_protocol", error);
+            }
             AuditError::Data(_) => "pass a node's data directory: kanjo verify --data DIR",
             AuditError::Archive(_) => "verify again once the archive is available",
             AuditError::Scratch(_) => "choose a directory with more space: --scratch DIR",

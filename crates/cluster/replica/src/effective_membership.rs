@@ -82,7 +82,7 @@ mod tests {
             api: String::new(),
             attestor: None,
         };
-        Member { certificate, status, since_epoch: 0, reason: String::new() }
+        Member { certificate, status, since_epoch: 0, reason: String::new(), protocol: 1 }
     }
 
     fn membership(names: &[&str], status: MemberStatus) -> Membership {
@@ -93,6 +93,8 @@ mod tests {
             members: names.iter().map(|name| member(name, status)).collect(),
             measurements: Vec::new(),
             rules: QuorumRules { finality: FinalityMode::Majority, floor: Quorum::ONE, base: None },
+            protocol: 1,
+            upgrade: None,
         }
     }
 

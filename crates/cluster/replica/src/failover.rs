@@ -174,7 +174,10 @@ pub fn check_notice(
     let member = match notice {
         Notice::Leave { member } => member,
         Notice::Recover { .. } => return Err(Objection::Recovery),
-        Notice::Rejoin { .. } | Notice::Eject { .. } | Notice::Quarantine { .. } => return Ok(()),
+        Notice::Rejoin { .. }
+        | Notice::Eject { .. }
+        | Notice::Quarantine { .. }
+        | Notice::Support { .. } => return Ok(()),
     };
     if membership.has_quorum_without(*member, |number| number == me || reachable.contains(&number))
     {

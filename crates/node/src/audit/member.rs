@@ -53,8 +53,8 @@ impl MemberLogs {
         report: &mut Report,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<BlockReader, Finding> {
-        let wrong = |error: SnapshotError| finding_for("snapshot", error.to_string());
-        let (newest, first) = (files.newest().map_err(wrong)?, self.first_heights());
+        let mut wrong = |error: SnapshotError| auditor.snapshot_finding(&error);
+        let (newest, first) = (files.newest().map_err(&mut wrong)?, self.first_heights());
         let (base, blocks) =
             Snapshot::complete_log(newest.as_ref(), genesis, self.blocks().clone(), first)
                 .map_err(wrong)?;
@@ -68,7 +68,8 @@ impl MemberLogs {
         if Heights::from(0..first.0.max(first.1)).without(&held).is_empty() {
             return Ok(blocks.with_history(history));
         }
-        report.snapshot = Some(auditor.start_from(base, genesis, progress).map_err(wrong)?);
+        let started = auditor.start_from(base, genesis, progress);
+        report.snapshot = Some(started.map_err(|error| auditor.snapshot_finding(&error))?);
         history.add_memberships(&base.manifest.memberships);
         for height in held.within(0..base.height()).ranges().flatten() {
             let checked = match history.ranges.read(height) {

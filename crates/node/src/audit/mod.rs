@@ -36,6 +36,7 @@ use kanjo_store::state::TemporaryStore;
 use kanjo_types::block::{HEADER_VERSION, Header};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::membership::Membership;
+use kanjo_types::protocol::{self, UnsupportedProtocol};
 use kanjo_types::stored::{Block, Entry, decode_block};
 use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::{LEDGER, RefusalError};
@@ -173,6 +174,9 @@ pub enum AuditError {
     /// The directory holds no ledger or no valid genesis.
     #[error(transparent)]
     Data(#[from] DataError),
+    /// The ledger needs a newer release, which says nothing about whether it is right.
+    #[error(transparent)]
+    Protocol(#[from] UnsupportedProtocol),
     /// The log is in use or can't be opened at all.
     #[error("block log: {0}")]
     Log(OpenError),
@@ -315,6 +319,7 @@ fn audit_with(
         check_blocks(&reader, (&files, &genesis), end, &mut auditor, &mut report, progress);
         reader.next_height()
     };
+    auditor.unsupported.map_or(Ok(()), Err)?;
     if let Some(height) = report.first_error.as_ref().and_then(|finding| finding.height)
         && let Err(error @ ReadError::ArchiveUnavailable { .. }) = log.read(height)
     {
@@ -426,7 +431,7 @@ fn check_blocks(
         });
         match base.and_then(|base| base.map(start).transpose()) {
             Ok(snapshot) => report.snapshot = snapshot,
-            Err(error) => return report.fail(None, finding_for("snapshot", error.to_string())),
+            Err(error) => return report.fail(None, auditor.snapshot_finding(&error)),
         }
     }
     let first = report.snapshot.map_or(0, |snapshot| snapshot.height + 1);
@@ -519,6 +524,8 @@ pub(crate) struct Auditor {
     history: HistoryTree,
     last: Option<(Hash, Header)>,
     recoveries: Vec<VerifiedHeader>,
+    /// The protocol version at which the audit had to stop.
+    unsupported: Option<UnsupportedProtocol>,
 }
 
 impl Auditor {
@@ -531,6 +538,7 @@ impl Auditor {
             history: HistoryTree::open(storage, 0),
             last: None,
             recoveries: Vec::new(),
+            unsupported: None,
         }
     }
 
@@ -645,7 +653,8 @@ impl Auditor {
             let learnt = self.light_client.add_trusted(Arc::clone(newest));
             learnt.map_err(|error| finding_for("membership", error.to_string()))?;
         }
-        Ok(())
+        self.unsupported = protocol::check(newest.protocol).err();
+        self.unsupported.map_or(Ok(()), |error| Err(finding_for("protocol", error.to_string())))
     }
 
     fn execute(&mut self, block: &Block) -> Result<(), Finding> {

@@ -1,12 +1,20 @@
 //! Offline audit of the snapshot that stands in for a node's oldest blocks.
 
-use crate::audit::{Auditor, Progress, SnapshotReport};
+use crate::audit::{Auditor, Finding, Progress, SnapshotReport, finding_for};
 use crate::persist::snapshot::format::HISTORY_CHUNK_LEN;
 use crate::persist::snapshot::{InvalidSnapshot, Snapshot, SnapshotError};
 use kanjo_replica::storage::flush::settle;
 use kanjo_types::{Genesis, Hash};
 
 impl Auditor {
+    /// Returns the finding for a snapshot that cannot be used.
+    pub(super) fn snapshot_finding(&mut self, error: &SnapshotError) -> Finding {
+        if let SnapshotError::Invalid(InvalidSnapshot::Protocol(unsupported)) = error {
+            self.unsupported = Some(*unsupported);
+        }
+        finding_for("snapshot", error.to_string())
+    }
+
     /// Verifies every chunk of `snapshot` from the genesis, and continues from its state.
     pub(super) fn start_from(
         &mut self,

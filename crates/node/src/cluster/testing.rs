@@ -20,7 +20,7 @@ pub(crate) fn member(name: &str, kind: MemberKind, status: MemberStatus) -> Memb
         api: "http://a:2".to_owned(),
         attestor: None,
     };
-    Member { certificate, status, since_epoch: 0, reason: String::new() }
+    Member { certificate, status, since_epoch: 0, reason: String::new(), protocol: 1 }
 }
 
 /// Returns the epoch 0 membership of `members`.
@@ -32,6 +32,8 @@ pub(crate) fn membership(members: impl IntoIterator<Item = Member>) -> Membershi
         members: members.into_iter().collect(),
         measurements: Vec::new(),
         rules: QuorumRules { finality: FinalityMode::Majority, floor: Quorum::ONE, base: None },
+        protocol: 1,
+        upgrade: None,
     }
 }
 

@@ -56,6 +56,7 @@ pub(super) async fn tip(State(api): State<Arc<Api>>) -> ApiResult<FeedTip> {
         chain: api.reader.chain(),
         height: tip.height,
         header_hash: tip.header_hash,
+        protocol: api.reader.protocol.get(),
     }))
 }
 
@@ -185,7 +186,8 @@ pub(super) async fn blocks(
                 break;
             }
         }
-        Ok(codec::to_bytes(&BlockBatch { chain: reader.chain(), blocks }))
+        let (chain, protocol) = (reader.chain(), reader.protocol.get());
+        Ok(codec::to_bytes(&BlockBatch { chain, protocol, blocks }))
     });
     Ok(binary(bytes.await?))
 }

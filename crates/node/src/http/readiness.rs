@@ -10,6 +10,9 @@
 //! | a new submission | 503 `no_leader`: nothing was accepted |
 //! | a submission in flight | 503 `outcome_unknown` |
 //!
+//! A member that has no vote is not ready either, so that a rollout does not go on to the next
+//! one. Its data is current, so it serves all requests.
+//!
 //! Until a member has learned what was revoked while it was down, it gives the holder of a
 //! replicated credential nothing but its own status and administration.
 //!
@@ -19,6 +22,7 @@ use super::error::ApiError;
 use super::extract::JsonBody;
 use super::{Api, ApiResult};
 use crate::backup_status::{BackupStatus, BackupView};
+use crate::cluster::{ClusterState, SentinelState};
 use crate::health::Health;
 use axum::Json;
 use axum::body::Body;
@@ -31,7 +35,9 @@ use kanjo_api::health::{
     ALLOW_STALE_HEADER, ClockStatus, ConfirmClockRequest, Problem, STALE_HEADER,
 };
 use kanjo_auth::Principal;
+use kanjo_consensus::raft::RaftNode;
 use kanjo_replica::watchdog::NotReady;
+use kanjo_types::membership::Member;
 use kanjo_types::outcome::Refusal;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -80,8 +86,9 @@ pub(super) fn not_ready(api: &Api) -> Option<Problem> {
                 let message = format!("{}; waiting for {}", view.reason, view.waiting_for);
                 return Some(Problem::new(&view.state, message));
             }
-            let reason = staleness(api, Duration::ZERO).or_else(|| outage(api))?;
-            Some(Problem::new(reason.code(), reason))
+            let reason = staleness(api, Duration::ZERO).or_else(|| outage(api));
+            let reason = reason.map(|reason| Problem::new(reason.code(), reason));
+            reason.or_else(|| lacks_vote(api.cluster.as_deref()?))
         }
         Health::StorageFull => Some(Problem::new("storage_full", "the disk is full")),
         Health::Stopping => Some(Problem::new("stopping", "the node is shutting down")),
@@ -89,6 +96,29 @@ pub(super) fn not_ready(api: &Api) -> Option<Problem> {
             Some(Problem::new(health.name(), reason))
         }
     }
+}
+
+/// Returns why a member does not count towards the quorum, if it does not.
+fn lacks_vote(cluster: &ClusterState) -> Option<Problem> {
+    let (membership, binary) = (cluster.membership(), cluster.binary_hash());
+    let is_raft_voter =
+        |raft: &RaftNode<_>| raft.status().voters.iter().all(|set| set.contains(&cluster.me));
+    let (code, reason) = match cluster.sentinel() {
+        _ if !membership.allows(&binary) => (
+            "binary_not_allowed",
+            format!("the cluster does not allow its binary: kanjo cluster allow {binary}"),
+        ),
+        SentinelState::Unreachable(why) => ("no_sentinel", format!("its sentinel fails: {why}")),
+        _ if !membership.member(cluster.me).is_some_and(Member::votes)
+            || !cluster.raft().is_some_and(is_raft_voter) =>
+        {
+            ("not_a_voter", "it is not among the voters: kanjo cluster status".to_owned())
+        }
+        SentinelState::Unknown | SentinelState::Available | SentinelState::Refusing(_) => {
+            return None;
+        }
+    };
+    Some(Problem::new(code, format!("this node has no vote, because {reason}")))
 }
 
 /// Returns a problem while an executor indexes old blocks. It is only for the probe: a gateway
@@ -101,8 +131,8 @@ fn indexing(api: &Api) -> Option<Problem> {
         .then(|| Problem::new("index_behind", "this node is indexing old blocks"))
 }
 
-/// Readiness probe: 200 if the node serves current data and transactions can become final,
-/// otherwise 503 with a code and the reason.
+/// Readiness probe: 200 if the node serves current data, has a vote, and transactions can become
+/// final; otherwise 503 with a code and the reason.
 #[utoipa::path(get, path = "/health/ready", tag = "operation", operation_id = "check_readiness",
     responses(
         (status = 200, body = String, description = "The node is ready."),

@@ -16,7 +16,7 @@ use crate::member::discovery::MembershipDiscovery;
 use crate::member::fencing::{self, Fence};
 use crate::member::{MemberError, MemberFile, directory};
 use crate::node::{Carryover, Repair, RunningNode, StartError, StopReason, start_member};
-use crate::persist::data;
+use crate::persist::{data, protocol};
 use kanjo_auth::{AuthDir, ClientAuth};
 use kanjo_backup::archive::WithObjectStore;
 use kanjo_proof::LightClient;
@@ -83,6 +83,8 @@ impl Supervisor {
         let dir = config.data.clone();
         let genesis = data::load_genesis(&dir)?;
         let membership = file.membership(&dir, &genesis)?;
+        let active = membership.as_ref().map(|it| kanjo_types::protocol::check(it.protocol));
+        active.transpose().map_err(data::DataError::from)?;
         let options = MemberOptions { membership, ..MemberOptions::default() };
         let (chain, contact) = (genesis.chain_id(), file.contact.clone());
         let environment = Environment {
@@ -196,7 +198,8 @@ impl Supervisor {
                     false if fencing::evidence_path(&self.config.data).exists() => {
                         MemberError::Fenced(reason)
                     }
-                    false => failure(&node, reason),
+                    false => protocol::check(&self.config.data)
+                        .map_or_else(MemberError::from, |()| failure(&node, reason)),
                 };
                 // Stopping a failed node only reports the same failure again.
                 let _ = node.stop();

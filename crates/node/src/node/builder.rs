@@ -11,10 +11,11 @@ use crate::node::member::MemberThreads;
 use crate::node::threads::{Group, Threads};
 use crate::node::{RunningNode, StartError};
 use crate::persist::archive::Archiver;
-use crate::persist::data::{DataError, disk_free};
+use crate::persist::data::{self, DataError, disk_free};
 use crate::persist::flusher::Flusher;
 use crate::persist::indexer::Indexer;
 use crate::persist::pacing::{Pacing, Unpaced};
+use crate::persist::protocol::ActiveProtocol;
 use crate::persist::recovery::{OpenLedgerError, RecoveredLedger};
 use crate::persist::snapshot::{SnapshotFiles, window};
 use crate::persist::store::BlockStore;
@@ -41,6 +42,8 @@ use kanjo_replica::pipeline::STAGE_QUEUE;
 use kanjo_replica::pipeline::sealer::Sealer;
 use kanjo_replica::pipeline::sequencer::{BlockLimits, Sequencer};
 use kanjo_store::log::{BlockLog, Preparer};
+use kanjo_types::membership::Notice;
+use kanjo_types::protocol;
 use parking_lot::RwLock;
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -97,6 +100,9 @@ impl NodeBuilder {
         let membership = cluster.as_ref().map(|cluster| cluster.membership());
         let voters = membership.map_or(1, |membership| membership.voters().count());
         let clock = Arc::new(NodeClock::open(&config, clock, &opened.last.header, voters));
+        let protocol = Arc::new(ActiveProtocol::new(&config.data));
+        let active = protocol.advance(opened.membership.protocol);
+        active.map_err(|error| OpenLedgerError::Data(error.into()))?;
         let RecoveredLedger { genesis, mut ledger, trees, history, blocks, index, tip, .. } =
             opened;
         if cluster.as_ref().is_some_and(|cluster| !cluster.is_witness) {
@@ -124,6 +130,7 @@ impl NodeBuilder {
                 (opened.store, opened.storage.clone()),
                 tip,
             )),
+            protocol,
             clock,
             memberships: MembershipProofCache::default(),
         });
@@ -354,6 +361,28 @@ impl NodeBuilder {
         })
     }
 
+    /// Starts a thread that announces the protocol versions of a standalone node's binary, if the
+    /// ledger records others. It repeats that, because no block is made while the clock is wrong.
+    pub(super) fn announce_protocol(&mut self) -> Result<(), StartError> {
+        let voter = data::load_voter(&self.config.data, &self.reader.genesis);
+        let voter = voter.map_err(OpenLedgerError::from)?;
+        let (member, protocol) = (voter.position, protocol::newest());
+        let (reader, health) = (self.reader.clone(), self.health.clone());
+        let sequencer = self.pipeline.sequencer.clone();
+        self.threads.spawn(Group::Background, "protocol", move || {
+            while !health.stopping() {
+                let membership = reader.ledger.read().membership().clone();
+                if membership.member(member).is_none_or(|it| it.protocol == protocol) {
+                    return;
+                }
+                let notice = Notice::Support { member, protocol };
+                let signature = voter.sign(reader.chain(), membership.epoch, &notice);
+                let _ = sequencer.try_send(ToSequencer::Notice(notice, vec![signature]));
+                health.sleep(Duration::from_secs(1));
+            }
+        })
+    }
+
     /// Starts a thread that preallocates the next segment of a log.
     pub(super) fn prepare_segments_of(&mut self, preparer: Preparer) -> Result<(), StartError> {
         let (pacing, health, metrics) =
@@ -368,6 +397,8 @@ impl NodeBuilder {
             store: self.reader.store.clone(),
             streams: self.pipeline.streams.clone(),
             metrics: self.metrics.clone(),
+            protocol: self.reader.protocol.clone(),
+            health: self.health.clone(),
             write_behind,
         }
     }

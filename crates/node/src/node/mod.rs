@@ -175,6 +175,7 @@ pub fn start_with(
     builder.check_snapshot(files.clone())?;
     let queues = builder.start_write_behind(&log, files)?;
     builder.start_watermark(watermark)?;
+    builder.announce_protocol()?;
     let writer = Writer {
         log,
         sealed,

@@ -6,6 +6,7 @@
 //! DIR/log/           the block log: the source of truth
 //! DIR/watermark/     shows that the directory is not a copy or rolled back; see `watermark`
 //! DIR/clock          the time at which the node last ran; see `clock`
+//! DIR/protocol       the active protocol version; see `protocol`
 //! DIR/state/         the state store, rebuilt from a snapshot and the log when damaged
 //! DIR/index/         secondary index, rebuilt from the log when damaged
 //! DIR/auth/          credentials, certificates and logs of the API ([`kanjo_auth::files`])
@@ -18,6 +19,7 @@ use kanjo_files::Readers;
 use kanjo_transport::keys::TransportKey;
 use kanjo_types::block::{Certificate, Header, Vote, challenge, integrity_answer, vote_digest};
 use kanjo_types::genesis::GenesisError;
+use kanjo_types::membership::{Notice, NoticeSignature, notice_digest};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{ChainId, Genesis, Hash};
 use std::fs;
@@ -65,6 +67,9 @@ pub enum DataError {
         /// The violated rule.
         source: GenesisError,
     },
+    /// The ledger needs a newer release.
+    #[error(transparent)]
+    Protocol(#[from] kanjo_types::protocol::UnsupportedProtocol),
     /// The vote key does not belong to a voter of the genesis.
     #[error(
         "the vote key in {0} belongs to no voter of the genesis; use the key that was created \
@@ -189,15 +194,17 @@ fn write_durably(path: &Path, bytes: &[u8], readers: Readers) -> Result<(), Data
     kanjo_files::replace(path, bytes, readers).map_err(io_error(path))
 }
 
-/// Reads and validates the genesis of the ledger in `dir`.
+/// Reads and validates the genesis of the ledger in `dir`. Everything that opens a data directory
+/// begins with this.
 ///
 /// # Errors
-/// Returns [`DataError`] if the genesis is missing or invalid.
+/// Returns [`DataError`] if the genesis is missing or invalid, or the ledger needs a newer release.
 pub fn load_genesis(dir: &Path) -> Result<Genesis, DataError> {
     let path = genesis_path(dir);
     if !path.exists() {
         return Err(DataError::NoLedger(dir.to_owned()));
     }
+    super::protocol::check(dir)?;
     read_genesis(&path)
 }
 
@@ -248,6 +255,12 @@ pub(crate) struct Voter {
 }
 
 impl Voter {
+    /// Signs a notice of `epoch`, as a member's sentinel would.
+    pub(crate) fn sign(&self, chain: ChainId, epoch: u64, notice: &Notice) -> NoticeSignature {
+        let signature = self.key.sign(&notice_digest(chain, epoch, notice));
+        NoticeSignature { member: self.position, signature }
+    }
+
     /// Returns the certificate of a ledger's only voter for `header`. There is no proposal
     /// signature, and the integrity answer is computed in-process for the running binary.
     pub(crate) fn certify(&self, measurement: &Hash, epoch: u64, header: &Header) -> Certificate {

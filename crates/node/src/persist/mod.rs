@@ -12,6 +12,7 @@ pub(crate) mod index_pruning;
 pub(crate) mod indexer;
 pub(crate) mod operator;
 pub(crate) mod pacing;
+pub(crate) mod protocol;
 pub(crate) mod read_only;
 pub(crate) mod recovery;
 pub(crate) mod reindex;

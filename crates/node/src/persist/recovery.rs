@@ -99,6 +99,7 @@ impl OpenLedgerError {
         use SnapshotError::{History, Invalid, Missing, Open, Read};
         let of_snapshot = |error: &SnapshotError| {
             let is_damaged = matches!(error, Missing(_) | Invalid(_))
+                && !matches!(error, Invalid(super::InvalidSnapshot::Protocol(_)))
                 || matches!(error, Read(error) if error.damaged_height().is_some());
             is_damaged.then_some(Damage::Snapshot)
         };

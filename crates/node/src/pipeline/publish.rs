@@ -1,8 +1,10 @@
 //! Post-commit publishing: once a block is final, sends the replies, advances the tip, and feeds
 //! streams, the index and the state store.
 
+use crate::health::HealthMonitor;
 use crate::metrics::Metrics;
 use crate::persist::indexer::IndexJob;
+use crate::persist::protocol::ActiveProtocol;
 use crate::persist::store::BlockStore;
 use crate::pipeline::sealer::{SealedBatch, SealedBlock, SealedSummary};
 use crate::pipeline::submission::Reply;
@@ -26,6 +28,8 @@ pub(crate) struct Publisher {
     pub store: Arc<BlockStore>,
     pub streams: BlockStreams,
     pub metrics: Arc<Metrics>,
+    pub protocol: Arc<ActiveProtocol>,
+    pub health: HealthMonitor,
     pub write_behind: WriteBehind,
 }
 
@@ -69,12 +73,20 @@ impl Publisher {
         witness_membership: Option<Arc<Membership>>,
     ) {
         let header = &signed.header;
+        witness_membership.iter().for_each(|membership| self.follow_protocol(membership));
         self.store.advance_tip(header, header.hash());
         self.metrics.sub_blocks.store(header.sub_blocks.len() as u64, Ordering::Relaxed);
         let is_empty = header.transactions == 0 && header.height > 0;
         let index = is_empty.then(|| (header.height, SealedSummary::default()));
         let flush = witness_membership.map(|it| FlushJob::Witness(self.store.tip(), it));
         self.persist(PersistJob { signed: Some(signed.clone()), index, flush });
+    }
+
+    /// Records the protocol version of a final membership, and stops a node that lacks it.
+    fn follow_protocol(&self, membership: &Membership) {
+        if let Err(error) = self.protocol.advance(membership.protocol) {
+            self.health.fail(error.to_string());
+        }
     }
 
     fn persist(&self, job: PersistJob) {
@@ -88,7 +100,8 @@ impl Publisher {
     }
 
     fn publish_block(&self, block: SealedBlock) -> (u64, SealedSummary) {
-        let SealedBlock { header, hash, summary, .. } = block;
+        let SealedBlock { header, hash, summary, membership, .. } = block;
+        self.follow_protocol(&membership);
         let metrics = &self.metrics;
         metrics.blocks.fetch_add(1, Ordering::Relaxed);
         metrics.sub_blocks.store(header.sub_blocks.len() as u64, Ordering::Relaxed);

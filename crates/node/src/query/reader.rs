@@ -2,6 +2,7 @@
 
 use crate::clock::NodeClock;
 use crate::persist::blocks::HistoryError;
+use crate::persist::protocol::ActiveProtocol;
 use crate::persist::store::{BlockStore, Tip};
 use crate::query::history::BlockCursor;
 use crate::query::memberships::MembershipProofCache;
@@ -25,6 +26,7 @@ pub(crate) struct Reader {
     /// The tree over all header hashes, including sealed headers that are not final yet.
     pub history: Arc<RwLock<HistoryTree>>,
     pub store: Arc<BlockStore>,
+    pub protocol: Arc<ActiveProtocol>,
     pub clock: Arc<NodeClock>,
     pub memberships: MembershipProofCache,
     pub indexed_blocks: IndexedBlockCache,

@@ -165,6 +165,12 @@ function Overview({ cluster, staleSinceMs }: ViewProps) {
         <Stat label={t("cluster.height")} note={t("cluster.epoch", { epoch: cluster.epoch })}>
           {formatNumber(cluster.heights.certified)}
         </Stat>
+        <Stat
+          label={t("cluster.protocol")}
+          note={cluster.upgrade ? t("cluster.upgrading", { holder: cluster.upgrade.holder }) : undefined}
+        >
+          {cluster.protocol}
+        </Stat>
       </Columns>
       <div className="split">
         <Panel

@@ -13,9 +13,9 @@ use kanjo_cli_kit::submit::{
 };
 use kanjo_sentinel::measure::hash_binary;
 use kanjo_types::membership::{
-    Measurement, MemberKind, MemberStatus, MembershipChange, NodeCertificate,
+    Measurement, Member, MemberKind, MemberStatus, Membership, MembershipChange, NodeCertificate,
 };
-use kanjo_types::{Hash, Operation};
+use kanjo_types::{Hash, Operation, protocol};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -74,6 +74,30 @@ pub struct DisallowArgs {
     govern: GovernArgs,
 }
 
+/// Options of `kanjo cluster activate`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo cluster activate 2\n\n\
+    This cannot be undone. Afterwards, every node, SQL server and mirror that does not support\n\
+    the version stops, so upgrade them all first, and take a backup.")]
+pub struct ActivateArgs {
+    /// The protocol version. 'kanjo cluster status' shows the one that all members support.
+    // Not named `version`, which would clash with the option.
+    #[arg(value_name = "VERSION")]
+    protocol: u8,
+    #[command(flatten)]
+    govern: GovernArgs,
+}
+
+/// Options of `kanjo cluster unlock`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo cluster unlock\n\n\
+    If that upgrade is still running, it stops before its next restart. The members keep the\n\
+    binaries that they have, so run 'kanjo upgrade' again to continue, or add --rollback.")]
+pub struct UnlockArgs {
+    #[command(flatten)]
+    govern: GovernArgs,
+}
+
 /// Reads a certificate that `kanjo node join` has written.
 pub(crate) fn read_certificate(path: &Path) -> CliResult<NodeCertificate> {
     let text = read_text(path, SETTINGS_BYTES_MAX)?;
@@ -120,6 +144,44 @@ pub fn disallow(ctx: &Context, args: &DisallowArgs) -> CliResult {
     change_membership(ctx, MembershipChange::Disallow { binary_hash: program }, &args.govern, &done)
 }
 
+/// Runs `kanjo cluster activate`.
+pub fn activate(ctx: &Context, args: &ActivateArgs) -> CliResult {
+    let (version, membership) = (args.protocol, proven_membership(ctx)?);
+    let refuse = |what: String| CliError::new("protocol_unavailable", what);
+    if version <= membership.protocol {
+        return Err(refuse(format!("protocol version {} is already active", membership.protocol)));
+    }
+    let lacks = |it: &&Member| it.status != MemberStatus::Removed && it.protocol < version;
+    let names: Vec<_> =
+        membership.members.iter().filter(lacks).map(|it| &*it.certificate.name).collect();
+    if !names.is_empty() {
+        let what = format!("protocol version {version} is not supported by {}", names.join(", "));
+        return Err(refuse(what).hint("upgrade or remove them first: kanjo upgrade --help"));
+    }
+    // Without the version, this program could not even read the outcome.
+    protocol::check(version).map_err(|_| {
+        refuse(format!("this program does not support protocol version {version}"))
+            .hint("run the command with the release that the members have")
+    })?;
+    let done = format!("Protocol version {version} is active");
+    change_membership(ctx, MembershipChange::ActivateProtocol { version }, &args.govern, &done)
+}
+
+/// Runs `kanjo cluster unlock`.
+pub fn unlock(ctx: &Context, args: &UnlockArgs) -> CliResult {
+    let lock = proven_membership(ctx)?.upgrade;
+    let lock = lock.ok_or_else(|| CliError::new("unknown_upgrade", "no upgrade holds the lock"))?;
+    let done = format!("The upgrade by {:?} no longer holds the lock", lock.holder);
+    change_membership(ctx, MembershipChange::EndUpgrade { lock }, &args.govern, &done)
+}
+
+/// Returns the newest membership. It decides what governors sign, so it must not be the node's to
+/// choose.
+pub(crate) fn proven_membership(ctx: &Context) -> CliResult<Membership> {
+    let session = ctx.session()?;
+    session.proven.membership(session.client.cluster()?.epoch)
+}
+
 /// Checks that a quorum of voters would still run allowed binaries. Otherwise nothing could become
 /// final, not even a transaction that allows the binary again.
 fn check_quorum_remains(status: &ClusterStatus, program: &Hash) -> CliResult {
@@ -154,9 +216,7 @@ fn check_quorum_remains(status: &ClusterStatus, program: &Hash) -> CliResult {
 }
 
 pub(super) fn member_number(ctx: &Context, name: &str) -> CliResult<u16> {
-    // The number is what the governors sign, so it must not be the node's to choose.
-    let session = ctx.session()?;
-    let membership = session.proven.membership(session.client.cluster()?.epoch)?;
+    let membership = proven_membership(ctx)?;
     membership.number_of(name).ok_or_else(|| {
         let names: Vec<&str> =
             membership.members.iter().map(|one| one.certificate.name.as_str()).collect();

@@ -366,6 +366,13 @@ fn print_roles(status: &ClusterStatus, why: bool) {
 
 fn print_binaries(status: &ClusterStatus) {
     say!();
+    say!("  protocol   version {}", status.protocol);
+    if let Some(next) = status.next_protocol() {
+        say!("             all members support version {next}: kanjo cluster activate {next}");
+    }
+    if let Some(lock) = &status.upgrade {
+        say!("  upgrade    to {}, locked by {:?}", lock.binary_hash, lock.holder);
+    }
     if status.measurements.is_empty() {
         return say!("  binaries   any (not checked)");
     }

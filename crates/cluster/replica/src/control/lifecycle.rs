@@ -4,6 +4,7 @@
 //! | status | condition | action |
 //! |---|---|---|
 //! | standby, left, ejected | caught up, binary allowed | sign `Rejoin`, send it to the leader |
+//! | any other than quarantined | binary supports another protocol than recorded | sign `Support` |
 //! | voting | binary not allowed, others continue | sign `Leave` |
 //! | voting | shutting down | see [`crate::departure`] |
 //! | removed | | end the epoch at the sentinel, report it and stop |
@@ -15,6 +16,7 @@ use crate::departure::{self, Departure, LeaveStep};
 use crate::failover;
 use kanjo_consensus::raft::RaftStatus;
 use kanjo_types::membership::{MemberStatus, Membership, Notice};
+use kanjo_types::protocol;
 use kanjo_types::quorum::Quorum;
 use tokio::sync::oneshot;
 
@@ -45,7 +47,14 @@ impl<H: Host> Manager<H> {
         if me.status == MemberStatus::Removed {
             return self.stop_if_removal_is_final(&membership, &me.reason).await;
         }
-        if !membership.allows(&self.host.binary_hash()) {
+        let (number, newest) = (self.state().me, protocol::newest());
+        let is_allowed = membership.allows(&self.host.binary_hash());
+        // A binary that is not allowed must not enable an activation, but it may prevent one.
+        let has_news = newest < me.protocol || (newest > me.protocol && is_allowed);
+        if has_news && newest >= membership.protocol && me.status != MemberStatus::Quarantined {
+            self.announce(&membership, Notice::Support { member: number, protocol: newest }).await;
+        }
+        if !is_allowed {
             return self.handle_disallowed_binary(raft, &membership).await;
         }
         if std::mem::take(&mut self.logged_disallowed_binary) {
@@ -53,7 +62,7 @@ impl<H: Host> Manager<H> {
         }
         let next = self.host.next_final();
         if !self.leaving && failover::may_rejoin(me.status, raft.committed, next) {
-            self.rejoin(&membership).await;
+            self.announce(&membership, Notice::Rejoin { member: number }).await;
         }
     }
 
@@ -112,17 +121,17 @@ impl<H: Host> Manager<H> {
         }
     }
 
-    async fn rejoin(&mut self, membership: &Membership) {
+    /// Signs a notice about this member and sends it to the leader, unless it has just sent one.
+    async fn announce(&mut self, membership: &Membership, notice: Notice) {
         if self.state().leader_if_live(&self.raft.status()).is_none()
             || self.now() < self.next_attempt
         {
             return;
         }
         self.next_attempt = self.now() + self.timeouts.request;
-        let notice = Notice::Rejoin { member: self.state().me };
         match self.sign(membership.epoch, &notice).await {
             Ok(statement) => self.submit_notice(notice, vec![statement]).await,
-            Err(error) => tracing::warn!(%error, "the sentinel did not sign the return notice"),
+            Err(error) => tracing::warn!(%error, ?notice, "the sentinel did not sign a notice"),
         }
     }
 

@@ -7,7 +7,7 @@ use crate::witness;
 use kanjo_consensus::aggregator::{Event, Expectation};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_types::membership::Membership;
-use kanjo_types::{Certificate, Hash};
+use kanjo_types::{Certificate, Hash, protocol};
 use std::sync::Arc;
 
 impl<B: Batch, P> Finality<B, P> {
@@ -22,7 +22,9 @@ impl<B: Batch, P> Finality<B, P> {
     /// Starts collecting votes for `height` and requests this node's own vote. Returns `false` if
     /// the height is not ready yet.
     fn try_request_vote(&mut self, height: u64) -> bool {
-        let Some(membership) = self.membership_at(height).cloned() else { return false };
+        let membership = self.membership_at(height);
+        let membership = membership.filter(|it| protocol::check(it.protocol).is_ok());
+        let Some(membership) = membership.cloned() else { return false };
         // If the previous block changed the membership, it must be final and on disk first, because
         // a sentinel keeps little history across epochs.
         let persisted_to = self.context.persisted_to;

@@ -23,6 +23,8 @@
 //! - Only the sequencer modifies the ledger, and batches leave it in height order.
 //! - A reply is in the batch of its block or in a later one, never in an earlier one.
 //! - After [`Action::Rollback`], nothing more is executed.
+//! - Nor is anything after a block that activates a protocol version that this build lacks. The
+//!   node stops once that block is final.
 //! - A local read error never changes a result and never makes a block void.
 
 use crate::pipeline::entry_pool::{Entries, EntryPool};
@@ -42,13 +44,13 @@ use kanjo_ledger::{
     BlockContext, BlockEffects, FirstOutcome, Ledger, PARALLEL_RUN_MAX, Parallelism,
     SubChainThreads, VerifiedTransaction,
 };
-use kanjo_types::Hash;
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::membership::{Membership, Notice, NoticeSignature};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
 use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::RefusalError;
+use kanjo_types::{Hash, protocol};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -572,8 +574,16 @@ impl<E: Environment> Sequencer<E> {
         self.idle_since = (self.next_height, now);
     }
 
+    /// Returns whether this build knows the rules of the next block. No block may be open.
+    fn supports_protocol(&self) -> bool {
+        protocol::check(self.ledger.read().membership().protocol).is_ok()
+    }
+
     fn seal_empty(&mut self) {
         self.open.context = None;
+        if !self.supports_protocol() {
+            return;
+        }
         let context = BlockContext { height: self.next_height, time_ms: self.last_time_ms };
         let (entries, effects, sub_chains) = Default::default();
         self.seal_alone(context, entries, effects, Origin::Local, sub_chains);
@@ -783,6 +793,9 @@ impl<E: Environment> Sequencer<E> {
     fn execute_committed(&mut self, committed: CommittedBlock) {
         let CommittedBlock { assigned, block, leads_after } = committed;
         let height = assigned.header.height;
+        if self.open.entries.is_empty() && !self.supports_protocol() {
+            return;
+        }
         if self.production.mode() == Mode::Leading && self.open.entries.is_empty() {
             self.production.leads = false;
         }
@@ -889,12 +902,13 @@ impl<E: Environment> Sequencer<E> {
     }
 
     /// Returns the context of the open block. If none is open, opens one and runs the system
-    /// transactions that are due. Returns `None` if no block can be dated.
+    /// transactions that are due. Returns `None` if no block can be dated or executed.
     fn context(&mut self) -> Option<BlockContext> {
         if self.open.context.is_some() {
             return self.open.context;
         }
-        let context = BlockContext { height: self.next_height, time_ms: self.now_ms()? };
+        let time_ms = self.now_ms().filter(|_| self.supports_protocol())?;
+        let context = BlockContext { height: self.next_height, time_ms };
         self.open.context = Some(context);
         self.splitter.update(self.env.now());
         if self.due_ms.is_some_and(|due_ms| due_ms <= context.time_ms) {

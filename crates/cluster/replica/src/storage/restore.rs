@@ -6,6 +6,7 @@
 //!
 //! # Invariants
 //! - An executor's state is returned only if its root equals that of the last header.
+//! - No block or snapshot is read whose protocol version this build does not support.
 //! - Each way falls back on the next, and all of them stay within the budget of the cache.
 
 use crate::storage::Tip;
@@ -18,6 +19,7 @@ use kanjo_ledger::block::genesis_block;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::{HistoryTree, StateTree, Subtrees as _};
 use kanjo_types::membership::Membership;
+use kanjo_types::protocol::{self, UnsupportedProtocol};
 use kanjo_types::record::Record;
 use kanjo_types::signature::cache_keys;
 use kanjo_types::stored::Block;
@@ -39,6 +41,9 @@ pub enum RestoreError<E> {
     /// A witness found a block whose membership row does not match its header.
     #[error(transparent)]
     Membership(#[from] RowsMismatch),
+    /// The ledger needs a newer release.
+    #[error(transparent)]
+    Protocol(#[from] UnsupportedProtocol),
     /// The state store cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -295,6 +300,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             (Ledger::open(self.genesis, storage), StateTree::open(storage));
         let tip = match (self.base)().map_err(RestoreError::Block)? {
             Some(base) => {
+                base.membership().map_or(Ok(()), |it| protocol::check(it.protocol))?;
                 let mut settle = |ledger: &mut Ledger| {
                     settle((ledger, &mut trees), None, None).unwrap_or_else(|it| storage.fail(it));
                 };
@@ -323,6 +329,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         let mut can_flush = true;
         let read = |height| read_and_cache_keys(blocks, height);
         self.workers.read_ahead(heights.clone(), &read, |height, block| {
+            protocol::check(ledger.membership().protocol)?;
             let (block, before) = (block.map_err(RestoreError::Block)?, tip.transactions);
             ledger.redo(&block);
             tip.advance(&block.header, block.header.hash());
@@ -355,6 +362,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         transactions: u64,
         source: Source,
     ) -> Restored<RecoveredState, B> {
+        protocol::check(ledger.membership().protocol)?;
         let (last, storage) = (self.last()?, ledger.backing().clone());
         let (height, found, expected) = (last.header.height, trees.root(), last.header.state_root);
         if found != expected {
@@ -373,10 +381,12 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         source: Source,
     ) -> Restored<RecoveredState, B> {
         let mut membership = Arc::new(membership);
+        protocol::check(membership.protocol)?;
         for height in height + 1..self.blocks.next_height() {
             let block = self.blocks.read(height).map_err(RestoreError::Block)?;
             transactions += u64::from(block.header.transactions);
             membership = membership_created_by(&block)?.unwrap_or(membership);
+            protocol::check(membership.protocol)?;
         }
         let (last, (_, ledger, trees)) = (self.last()?, genesis_block(self.genesis));
         let (history, tip) =

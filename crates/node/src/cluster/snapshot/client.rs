@@ -236,6 +236,10 @@ impl SnapshotClient {
                 tracing::info!(height, peer, bytes = transfer.bytes, "fetched a snapshot");
                 return true;
             };
+            if let TransferError::Invalid(InvalidSnapshot::Protocol(error)) = error {
+                self.health.fail(error.to_string());
+                return false;
+            }
             tracing::warn!(height, peer, %error, "a snapshot transfer failed");
             let reason = format!("the snapshot of block {height} from {peer} failed: {error}");
             self.cluster.snapshot.show(reason, "a peer that has a valid snapshot".to_owned());

@@ -42,6 +42,9 @@ pub enum InvalidSnapshot {
     /// The manifest has an unknown version.
     #[error("it has snapshot format {0}, but this version reads format {FORMAT}")]
     Format(u8),
+    /// It needs a newer release.
+    #[error(transparent)]
+    Protocol(#[from] kanjo_types::protocol::UnsupportedProtocol),
     /// A message or a file does not decode.
     #[error("it does not decode: {0}")]
     Decode(#[from] DecodeError),
@@ -219,6 +222,7 @@ impl Manifest {
                 && light_client.epoch() == self.memberships.len() as u64,
             "its memberships do not end with the one that the header names",
         )?;
+        newest.map_or(Ok(()), |it| kanjo_types::protocol::check(it.protocol))?;
         ensure(
             header.height > 0
                 && self.history.len() as u64 == header.height.div_ceil(HISTORY_CHUNK_LEN)

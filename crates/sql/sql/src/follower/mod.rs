@@ -10,7 +10,7 @@
 //! - The store holds only final data, so a node's restart or rollback never invalidates it. The
 //!   follower reconnects and continues at the next height.
 //! - Every block applied names the previous one as its parent. A node of another ledger, or with
-//!   another history or timeline, stops the follower for good.
+//!   another history, timeline or an unknown protocol version, stops the follower for good.
 //! - Read-your-writes: each statement asks the node for its tip and waits until the store has
 //!   reached it. If the node is unreachable the statement fails; stale rows are never served.
 //! - Rows that exceed their [memory limit](RowMemory) stop the follower for good.
@@ -24,6 +24,7 @@ use kanjo_api::feed::{BATCH_BLOCKS_MAX, FeedRow, FeedTip, RowContent};
 use kanjo_client::{Client, ClientAuth, ClientError};
 use kanjo_mvcc::{Content, LogSource, MvccStore, Version};
 use kanjo_types::codec::DecodeError;
+use kanjo_types::protocol::{self, UnsupportedProtocol};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::{Block, Location, decode_block};
 use kanjo_types::{ChainId, Hash};
@@ -56,6 +57,9 @@ pub enum FollowError {
     /// The node's history is not the one that was followed so far.
     #[error("the node's history differs at height {0}; was it restored from a backup?")]
     Diverged(u64),
+    /// The ledger needs a newer release.
+    #[error(transparent)]
+    Protocol(#[from] UnsupportedProtocol),
     /// The node sent a block that cannot be decoded.
     #[error("the node sent an invalid block {height}: {source}")]
     InvalidBlock {
@@ -178,6 +182,7 @@ impl Feed {
     fn tip(&self) -> Result<FeedTip, FollowError> {
         let tip = self.client.feed_tip()?;
         self.check_chain(tip.chain)?;
+        protocol::check(tip.protocol)?;
         Ok(tip)
     }
 
@@ -296,6 +301,7 @@ pub(crate) fn fetch_blocks(
     if batch.chain != chain {
         return Err(FollowError::OtherChain { expected: chain, found: batch.chain });
     }
+    protocol::check(batch.protocol)?;
     let decode = |(bytes, height): (&Vec<u8>, u64)| match decode_block(bytes, chain) {
         Ok(block) if block.header.height == height => Ok(block),
         Ok(_) => Err(FollowError::Diverged(height)),

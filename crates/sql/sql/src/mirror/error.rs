@@ -92,6 +92,7 @@ impl MirrorError {
         match self {
             Self::Feed(FollowError::OtherChain { .. }) => "wrong_chain",
             Self::Feed(FollowError::Diverged(_)) => "diverged",
+            Self::Feed(FollowError::Protocol(_)) => "unsupported_protocol",
             Self::Feed(_) => "node",
             Self::Restored { .. } => LEDGER_RESTORED,
             Self::Dropped(_) => "dropped",

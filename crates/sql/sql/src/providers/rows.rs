@@ -725,6 +725,7 @@ fn memberships() -> RowTable {
             }),
         ),
         column("rules", Kind::Text, of!(Membership, membership => Value::json(&membership.rules))),
+        column("protocol", Kind::Bigint, of!(Membership, it => Value::Bigint(it.protocol.into()))),
     ];
     RowTable {
         name: "memberships",
