@@ -43,20 +43,27 @@ pub struct Options {
     /// Where to write the archive, the images, the SBOM and SHA256SUMS.
     #[arg(long, value_name = "DIR", default_value = "target/dist")]
     out: PathBuf,
+    /// Only lay out the archive's contents, in the directory of --out.
+    #[arg(long, requires = "binaries")]
+    unpacked: bool,
 }
 
 /// Builds and packages a release.
 pub fn dist(options: &Options) -> Result<()> {
-    let syft = tools::conda_tool("syft", "syft=1.44.0")?;
-    tools::install_packages(&[("umoci", "umoci")])?;
-    let commit_time_s = output(Command::new("git").args(["log", "-1", "--format=%ct"]))?;
+    let commit_time_s = || output(Command::new("git").args(["log", "-1", "--format=%ct"]));
     let (binaries, web) = match &options.binaries {
         Some(dir) => (dir.clone(), dir.join("web")),
-        None => (build(&commit_time_s)?, PathBuf::from(web::OUTPUT)),
+        None => (build(&commit_time_s()?)?, PathBuf::from(web::OUTPUT)),
     };
     for file in BINARIES.map(|name| binaries.join(name)).iter().chain([&web.join("index.html")]) {
         ensure!(file.is_file(), "{} is missing: build it, or omit --binaries", file.display());
     }
+    if options.unpacked {
+        return stage(&binaries, &web, &options.out);
+    }
+    let commit_time_s = commit_time_s()?;
+    let syft = tools::conda_tool("syft", "syft=1.44.0")?;
+    tools::install_packages(&[("umoci", "umoci")])?;
     let name = format!("kanjo-{VERSION}-linux-{}", env::consts::ARCH);
     let (archive, sbom_file) = (format!("{name}.tar.gz"), format!("{name}.cdx.json"));
     fs::create_dir_all(&options.out)?;
@@ -139,8 +146,11 @@ fn stage(binaries: &Path, web: &Path, root: &Path) -> Result<()> {
     output(
         Command::new("cp").args(["--recursive", "--dereference"]).arg(web).arg(bin.join("web")),
     )?;
-    // Only tracked files, so that no key or scratch file ships.
-    let tracked = output(Command::new("git").args(["ls-files", "-z"]).args(SOURCES))?;
+    // Only tracked files, so that no key or scratch file ships. The tests also run without Git.
+    let tracked = match Path::new(".git").exists() {
+        true => output(Command::new("git").args(["ls-files", "-z"]).args(SOURCES))?,
+        false => output(Command::new("find").args(SOURCES).args(["-type", "f", "-print0"]))?,
+    };
     output(Command::new("cp").arg("--parents").args(tracked.split_terminator('\0')).arg(root))?;
 
     let kanjo = || Command::new(bin.join("kanjo"));
@@ -150,7 +160,23 @@ fn stage(binaries: &Path, web: &Path, root: &Path) -> Result<()> {
         fs::create_dir_all(file.parent().context("the directory of a completion script")?)?;
         fs::write(file, output(kanjo().args(["completions", shell]))? + "\n")?;
     }
-    Ok(())
+    write_manifest(root, &output(kanjo().arg("--version"))?)
+}
+
+/// Writes `MANIFEST`: the protocol version, and the entries of `root` and its `bin`.
+/// `kanjo upgrade` replaces an installation only if it holds nothing else.
+fn write_manifest(root: &Path, version: &str) -> Result<()> {
+    let protocol = version.rsplit_once("protocol version ").and_then(|it| it.1.strip_suffix(')'));
+    let protocol = protocol.context("`kanjo --version` names no protocol version")?;
+    let mut entries = BTreeSet::from([PathBuf::from("MANIFEST")]);
+    for entry in fs::read_dir(root)?.chain(fs::read_dir(root.join("bin"))?) {
+        entries.insert(entry?.path().strip_prefix(root)?.to_owned());
+    }
+    let lines = entries.iter().map(|entry| format!("{}\n", entry.display()));
+    Ok(fs::write(
+        root.join("MANIFEST"),
+        format!("protocol {protocol}\n{}", String::from_iter(lines)),
+    )?)
 }
 
 /// Returns the CycloneDX document of the release. `scratch` is created for Syft's input.

@@ -19,7 +19,7 @@ pub enum Suite {
     Crash,
     /// Clusters of real processes: catch-up, growth, rolling upgrade, several machines.
     Cluster,
-    /// `kanjo upgrade` under load, from the debug build to the release build.
+    /// `kanjo upgrade` under load, from the release build to a test-only next protocol version.
     Upgrade,
     /// Backups to a real S3 server, a site rebuilt from its backup, and the other runbooks.
     Recovery,
@@ -148,9 +148,9 @@ impl Suite {
                 results,
             ),
             Self::Upgrade => {
-                let old_build = Profile::Dev.build(&["kanjo", "kanjo-sentinel"])?;
+                let next_build = Profile::Dev.build(&["kanjo", "kanjo-sentinel"])?;
                 nextest::run(
-                    self.slow_tests_except("none()")?.env("KANJO_OLD_BUILD", old_build),
+                    self.slow_tests_except("none()")?.env("KANJO_NEXT_BUILD", next_build),
                     results,
                 )
             }

@@ -7,7 +7,8 @@ use kanjo_cli_kit::error::CliResult;
 use kanjo_client::{Client, ClientError, Limits, TransactionBuilder};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
-    Amount, ChainId, Genesis, Operation, SignedTransaction, TokenId, UserId, WalletId, codec,
+    Amount, ChainId, Genesis, Operation, SignedTransaction, TokenId, TransactionBody, UserId,
+    WalletId, codec,
 };
 use serde_json::Value;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -94,6 +95,15 @@ impl Load {
         // It may wait in a queue while a broker restarts.
         let draft = draft.valid_for(Duration::from_secs(600));
         draft.body_with_salt(self.salt.fetch_add(1, Ordering::Relaxed)).sign(&self.key)
+    }
+
+    /// Submits a payment of one base unit whose body has the given version.
+    pub fn submit_in_version(&self, version: u8) -> SubmitOutcome {
+        let body = TransactionBody { version, ..self.payment(1).body };
+        let outcome = self.client.submit(&body.sign(&self.key)).expect("a response");
+        let is_paid = matches!(&outcome, SubmitOutcome::Recorded { result, .. } if result.is_ok());
+        self.paid.fetch_add(is_paid.into(), Ordering::Relaxed);
+        outcome
     }
 
     fn frame(&self) -> Vec<u8> {

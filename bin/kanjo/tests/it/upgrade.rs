@@ -1,9 +1,11 @@
-//! `kanjo upgrade` on plain hosts, which are directories here. The suites `deploy` and `kubernetes`
-//! run it under systemd and through Helm.
+//! `kanjo upgrade` on plain hosts, which are directories here, and the activation of a protocol
+//! version. The suites `deploy` and `kubernetes` run the command under systemd and through Helm.
 
+use kanjo_api::SubmitOutcome;
 use kanjo_harness::load::Load;
 use kanjo_harness::{Harness, RunningProcess, program, sentinel, wait};
 use kanjo_sentinel::measure::hash_binary;
+use kanjo_types::{Refusal, protocol};
 use serde_json::{Value, json};
 use std::process::Command;
 use std::sync::atomic::Ordering;
@@ -17,6 +19,7 @@ const RESTART: &str = r#"
 flock $1.lock rm -f $1.pid
 echo $1 >> restarts
 if [ -e fatal ] && cmp -s $1/bin/kanjo new/kanjo/bin/kanjo; then mkdir started || exit 0; fi
+if grep -sqx 'protocol 255' $1/MANIFEST; then export KANJO_TEST_PROTOCOL=1; fi
 flock $1.lock sh -c "echo \$\$ > $1.pid; exec $1/bin/kanjo node --data data/$1" >> $1.log 2>&1 &
 "#;
 
@@ -49,9 +52,10 @@ impl Site {
     }
 
     fn command(&self, release: &str, args: &[&str]) -> Command {
-        let upgrade = ["upgrade", release, "--release-key=kanjo.pub", "--soak=2s", "--shell=sh -c"];
+        let upgrade = ["upgrade", release, "--release-key=kanjo.pub", "--shell=sh -c"];
         let mut command = self.harness.command_to(&self.harness.apis.join(","), &upgrade);
         command.args(args).arg("--restart=sh -e restart {name}").current_dir(&self.dir);
+        command.args((!args.concat().contains("--soak")).then_some("--soak=2s"));
         command.arg("--install-dir").arg(self.dir.path().join("{name}"));
         command
     }
@@ -66,6 +70,32 @@ impl Site {
             true => json["state"].as_str().unwrap().to_owned(),
             false => format!("error {}", json["error"]["code"].as_str().unwrap()),
         }
+    }
+
+    /// Starts members that are installed from `old/kanjo`, and returns alice's wallet.
+    fn start(&mut self, names: &[&str]) -> Value {
+        std::fs::write(self.dir.path().join("restart"), RESTART).unwrap();
+        self.harness.init(&self.dir.path().join("old/kanjo/bin/kanjo"), names);
+        for name in names {
+            self.sh(&format!("cp -r old/kanjo {name}; sh -e restart {name}; : > restarts"));
+        }
+        let listens = |at| self.harness.try_cli(at, &["cluster", "status"]).0;
+        wait("the nodes listen", || (0..names.len()).all(listens));
+        self.harness.found("a")
+    }
+
+    /// Runs a command of the new release, and returns its output.
+    fn next_release(&self, args: &[&str]) -> Value {
+        let old = self.harness.command_to(&self.harness.apis.join(","), args);
+        let mut command = Command::new(self.dir.path().join("new/kanjo/bin/kanjo"));
+        let output = command.args(old.get_args()).env(protocol::TEST_VARIABLE, "1").output();
+        serde_json::from_slice(&output.unwrap().stdout).unwrap()
+    }
+
+    /// Returns the status code and the body of a member's readiness probe.
+    fn probe(&self, at: usize) -> String {
+        let url = &self.harness.apis[at];
+        self.sh(&format!("curl -s -w ' %{{http_code}}' {url}/health/ready || true"))
     }
 
     /// Asserts that all members run the release, and that no other binary is allowed.
@@ -106,14 +136,147 @@ fn only_a_release_that_the_given_key_has_signed_is_accepted() {
     }
 }
 
+#[test]
+fn an_installation_from_the_release_archive_can_be_upgraded_by_one_operator_at_a_time() {
+    let mut site = Site::new();
+    site.sh("mkdir -p built/web; ln -s $KANJO $SENTINEL built
+        touch built/{kanjo-services,kanjo-sql,web/index.html}
+        $(dirname $KANJO)/../debug/xtask dist --binaries $PWD/built --unpacked --out $PWD/old/kanjo
+        mkdir -p new/kanjo; cd old/kanjo; cp -r --attributes-only . ../../new/kanjo; cd ../..
+        cp {old,new}/kanjo/MANIFEST; echo 'exit 0' > new/kanjo/bin/kanjo; $SIGN new 9.0.0");
+    site.start(&["a"]);
+    let check = |args: &[&str]| site.upgrade("new", &[args, &["--allow-downtime"]].concat());
+    assert_eq!(check(&["--dry-run"]), "checked");
+    site.sh("rm -r new/kanjo/contracts; mkdir new/kanjo/more; $SIGN new 9.0.0");
+    assert_eq!(check(&["--dry-run"]), "checked", "a release may have other files than the last");
+    site.sh("touch a/bin/other");
+    assert_eq!(check(&["--dry-run"]), "error command", "it would be lost");
+    site.sh("rm a/bin/other; mv restart start; echo 'touch begun; flock gate true' > restart");
+
+    // The first upgrade waits in its restart command.
+    let gate = std::fs::File::create(site.dir.path().join("gate")).unwrap();
+    gate.lock().unwrap();
+    let first = RunningProcess::spawn(site.command("new", &["--allow-downtime"]));
+    wait("it restarts the member", || site.dir.path().join("begun").exists());
+    assert_eq!(check(&["--rollback"]), "error upgrade_in_progress");
+    first.kill();
+    drop(gate);
+    let disallow = ["cluster", "disallow", "--force", &program().display().to_string()];
+    assert_eq!(site.harness.try_cli(0, &disallow).1["error"]["code"], "upgrade_in_progress");
+    // Without its id, this home directory is that of another operator.
+    site.sh("rm home/ledgers/*.upgrade; echo > restart");
+    assert_eq!(check(&["--rollback"]), "error upgrade_in_progress");
+    site.harness.cli(0, &["cluster", "unlock"]);
+    assert_eq!(check(&["--rollback"]), "rolled_back");
+    let status = site.harness.status(0);
+    assert!(status["upgrade"].is_null() && status["measurements"][1].is_null(), "{status}");
+}
+
+#[test]
+fn a_member_is_ready_only_while_its_vote_counts() {
+    let mut site = Site::new();
+    site.sh("mkdir -p old/kanjo/bin; ln -s $KANJO $SENTINEL old/kanjo/bin");
+    site.start(&NAMES);
+    wait("it is ready", || site.probe(2).ends_with("200"));
+    site.sh("{ cat $KANJO; echo; } > other; chmod +x other; mv other c/bin/kanjo; sh -e restart c");
+    let is_refused = || {
+        let probe = site.probe(2);
+        assert!(!probe.ends_with("200"), "a rollout would go on to the next member");
+        probe.starts_with("binary_not_allowed")
+    };
+    wait("it has caught up", is_refused);
+    site.harness.pay(0, "1");
+    site.harness.wait_for_status(0, "c", "left");
+    wait("it still serves current data", || is_refused() && site.harness.balance(2) == "1000000");
+    site.harness
+        .cli(0, &["cluster", "allow", &site.dir.path().join("c/bin/kanjo").display().to_string()]);
+    wait("it is ready", || site.probe(2).ends_with("200"));
+    assert_eq!(site.harness.status(2)["nodes"][2]["status"], "voting");
+}
+
+/// Submits a payment in the format of the test version, and returns whether it was accepted.
+fn pay_in_next_format(load: &Load) -> bool {
+    match load.submit_in_version(protocol::TEST) {
+        SubmitOutcome::Refused { refusal: Refusal::UnsupportedVersion, .. } => false,
+        SubmitOutcome::Recorded { result, .. } if result.is_ok() => true,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Asserts that a shell command fails because the ledger needs a newer release.
+fn assert_too_old(site: &Site, command: &str) {
+    let output = site.sh(&format!("if timeout 80 {command} 2>&1; then exit 1; fi"));
+    let expected = "this ledger has activated protocol version 255";
+    assert!(output.contains(expected) && !output.contains("first error"), "{command}: {output}");
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn an_old_binary_reads_nothing_of_a_standalone_ledger_after_an_activation() {
+    let mut site = Site::new();
+    let listen = format!("127.0.0.1:{}", kanjo_testing::free_port());
+    site.harness.apis = vec![format!("http://{listen}")];
+    site.sh("mkdir -p new/kanjo/bin; ln -s $KANJO new/kanjo/bin
+        $KANJO --home home init data --no-passphrase; $KANJO backup keygen keys");
+    let start = |is_next: bool| {
+        let mut node = site.harness.command(&["node", "--data=data", "--listen", &listen]);
+        node.current_dir(&site.dir).envs(is_next.then_some((protocol::TEST_VARIABLE, "1")));
+        let (node, newest) = (RunningProcess::start(node), if is_next { 255 } else { 1 });
+        wait("it is announced", || site.harness.status(0)["nodes"][0]["protocol"] == newest);
+        node
+    };
+    let activate = || site.next_release(&["cluster", "activate", "255"])["error"]["code"].take();
+    // Until the activation, the way back is open.
+    start(true).terminate();
+    let node = start(false);
+    assert_eq!(activate(), "protocol_unavailable");
+    node.terminate();
+
+    let node = start(true);
+    site.harness.cli(0, &["key", "new", "alice", "--no-passphrase"]);
+    let alice =
+        site.harness.cli(0, &["user", "create", "alice", "--key", "alice", "--with-wallet"]);
+    let load = Load::new(&site.harness, &site.harness.apis[0], &alice["wallet"]);
+    assert!(!pay_in_next_format(&load));
+    assert_eq!(activate(), Value::Null);
+    assert!(pay_in_next_format(&load));
+    // A checker of the old release still accepts the proofs.
+    let proof = site.dir.path().join("alice.proof").display().to_string();
+    site.harness.cli(0, &["proof", "wallet", "alice", "--out", &proof]);
+    site.sh("$KANJO proof check alice.proof --genesis data/genesis.json");
+    node.terminate();
+
+    site.sh("export KANJO_TEST_PROTOCOL=1; $KANJO verify --data data
+        $KANJO backup --data data --to backup --key keys/backup.key");
+    let node = format!("$KANJO node --data data --listen {listen}");
+    let fingerprint = || site.sh("find data -type f | sort | xargs sha256sum");
+    let before = fingerprint();
+    assert_too_old(&site, &node);
+    assert_too_old(&site, "$KANJO verify --data data");
+    assert_eq!(fingerprint(), before);
+    assert_too_old(&site, "$KANJO verify --backup backup --key keys/restore.key");
+    assert_too_old(&site, "$KANJO restore --from backup --key keys/restore.key --data restored");
+    // The ledger decides, with or without a state store.
+    for lost in ["protocol", "state"] {
+        site.sh(&format!("rm -r data/{lost}"));
+        assert_too_old(&site, &node);
+        assert_too_old(&site, "$KANJO verify --data data");
+    }
+    let _node = start(true);
+    assert_eq!(site.harness.balance(0), "1");
+}
+
 fn new_services_are_installed_without_a_restart(site: &Site) {
     site.sh("cp -r old fix; echo 'exit 1' > fix/kanjo/bin/kanjo-services");
     site.sh("chmod +x fix/kanjo/bin/kanjo-services; $SIGN fix 9.0.0");
     assert_eq!(site.upgrade("fix", &[]), "error command", "they cannot run");
     site.sh("cmp {a,old/kanjo}/bin/kanjo-services");
-    site.sh("echo 'exit 0' > fix/kanjo/bin/kanjo-services; $SIGN fix 9.0.0");
+    site.sh(
+        "cd fix/kanjo/bin; echo 'exit 0' | tee kanjo-{services,sql} web/new; chmod +x kanjo-sql",
+    );
+    site.sh("$SIGN fix 9.0.0");
     assert_eq!(site.upgrade("fix", &[]), "upgraded");
-    site.sh("for name in a b c; do cmp {$name,fix/kanjo}/bin/kanjo-services; done");
+    site.sh("for name in a b c; do diff -r {$name,fix/kanjo}/bin; done");
     assert!(site.restarts().is_empty());
     site.assert_runs("old");
 }
@@ -158,29 +321,65 @@ fn an_interrupted_upgrade_continues(site: &Site) {
     assert_eq!(site.restarts().len(), 3, "each member restarts once");
 }
 
+fn an_upgrade_stops_when_it_loses_the_lock(site: &Site) {
+    let mut upgrade = RunningProcess::spawn(site.command("new", &["--soak=8s"]));
+    wait("a member restarts", || !site.sh("cat restarts").is_empty());
+    site.harness.cli_at(&site.harness.apis.join(","), &["cluster", "unlock"]);
+    assert!(!upgrade.wait_for_exit());
+    assert_eq!(site.restarts().len(), 1);
+    let refusal = site.next_release(&["cluster", "activate", "255"])["error"]["code"].take();
+    assert_eq!(refusal, "protocol_unavailable", "two members run the old release");
+    assert_eq!(site.upgrade("new", &["--rollback"]), "rolled_back");
+    assert_eq!(site.restarts().len(), 1);
+    site.assert_runs("old");
+}
+
+fn the_next_protocol_version_is_activated(site: &Site, load: &Load) {
+    let all = site.harness.apis.join(",");
+    let allow =
+        |digit: &str| site.harness.try_cli_at(&all, &["cluster", "allow", &digit.repeat(64)]).0;
+    let nodes = || site.harness.status(0)["nodes"].take();
+    wait("all have announced it", || (0..3).all(|at| nodes()[at]["protocol"] == 255));
+    assert!(!pay_in_next_format(load) && allow("1"), "the old format and rule still apply");
+    site.sh("kill $(cat c.pid); flock c.lock true");
+    assert_eq!(site.next_release(&["cluster", "activate", "255"])["error"], Value::Null);
+    assert!(pay_in_next_format(load) && !allow("2"));
+    // The member that missed the activation returns with the old binary. It stops at that block,
+    // and from then on at its start.
+    for _ in 0..2 {
+        assert_too_old(site, "old/kanjo/bin/kanjo node --data data/c");
+    }
+    site.sh("sh -e restart c; $SIGN old 9.0.0");
+    wait("it has rejoined", || site.probe(2).ends_with("200"));
+    assert_eq!(site.upgrade("old", &["--allow-downgrade"]), "error unsupported_protocol");
+    assert_eq!(site.upgrade("new", &["--rollback"]), "error retired");
+    assert_eq!(site.harness.status(0)["suspicions"].to_string().matches("vote at").count(), 0);
+}
+
 #[test]
 #[ignore = "slow: cargo xtask e2e upgrade"]
-fn no_payment_fails_during_an_upgrade_or_its_rollback() {
+fn no_payment_fails_during_an_upgrade_to_the_next_protocol_version_or_its_rollback() {
     let mut site = Site::new();
-    std::fs::write(site.dir.path().join("restart"), RESTART).unwrap();
-    site.sh("mkdir -p {old,new}/kanjo/bin
-        cp $KANJO_OLD_BUILD/kanjo{,-sentinel} old/kanjo/bin
-        cp $KANJO $SENTINEL new/kanjo/bin
-        strip {old,new}/kanjo/bin/*
-        touch {old,new}/kanjo/bin/kanjo-services
+    site.sh("mkdir -p {old,new}/kanjo/bin/web
+        cp $KANJO $SENTINEL old/kanjo/bin
+        cp $KANJO_NEXT_BUILD/kanjo{,-sentinel} new/kanjo/bin
+        strip {old,new}/kanjo/bin/kanjo*
+        echo >> new/kanjo/bin/kanjo
+        touch {old,new}/kanjo/bin/kanjo-{services,sql}
+        printf 'protocol 255\nMANIFEST\n' > new/kanjo/MANIFEST
         $SIGN new $($KANJO --version | cut -d ' ' -f 2)");
-    site.harness.init(&site.dir.path().join("old/kanjo/bin/kanjo"), &NAMES);
-    site.sh("for name in a b c; do cp -r old/kanjo $name; sh -e restart $name; done; : > restarts");
+    let alice = site.start(&NAMES);
     let harness = &site.harness;
-    wait("the nodes listen", || (0..3).all(|at| harness.try_cli(at, &["cluster", "status"]).0));
-    let load = Load::new(harness, &harness.apis.join(","), &harness.found("a")).with_batch(1);
+    let load = Load::new(harness, &harness.apis.join(","), &alice).with_batch(1);
 
     std::thread::scope(|scope| {
         let operator = scope.spawn(|| {
             new_services_are_installed_without_a_restart(&site);
             refusals_restart_nothing(&site);
             a_member_that_does_not_rejoin_causes_a_rollback(&site);
+            an_upgrade_stops_when_it_loses_the_lock(&site);
             an_interrupted_upgrade_continues(&site);
+            the_next_protocol_version_is_activated(&site, &load);
         });
         load.run(|| {
             // At full speed, the unoptimised build would never catch up.
@@ -192,4 +391,7 @@ fn no_payment_fails_during_an_upgrade_or_its_rollback() {
     eprintln!("{paid} payments");
     wait("no payment is lost or doubled", || (0..3).all(|at| harness.balance(at) == paid));
     harness.assert_identical(0, 3);
+    // The audit executes each block under the rules of its own time.
+    let data = harness.dir.join("c").display().to_string();
+    assert_eq!(site.next_release(&["verify", "--data", &data])["ok"], true);
 }

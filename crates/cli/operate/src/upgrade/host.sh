@@ -2,7 +2,7 @@
 # One step of `kanjo upgrade` on a host. The installation is a link to DIR.releases/HASH, where HASH
 # is that of bin/kanjo, and DIR.releases/HASH.previous is a link to the release before it.
 set -eu
-step=$1 dir=$2 new=$3 sentinel=$4 services=$5 archive=$6 restart=$7
+step=$1 dir=$2 new=$3 sentinel=$4 archive=$5 restart=$6 entries=$7
 releases=$dir.releases previous=$dir.releases/$new.previous
 umask 022
 fail() { echo "$1" >&2; exit 1; }
@@ -27,11 +27,11 @@ current=$(hash_of "$dir/bin/kanjo")
 case $step in
 check)
     # The whole directory is replaced, so it must hold no data and no other programs.
+    # The installed release lists its own entries, of which the new one may lack some.
+    [ ! -f "$dir/MANIFEST" ] || entries=$(echo "$entries"; cat "$dir/MANIFEST")
     for entry in "$dir"/* "$dir"/.[!.]* "$dir"/bin/*; do
-        case ${entry#"$dir"/} in
-            bin | bin/kanjo* | bin/web | contracts | deploy | docs | share | spec | LICENSE | *.md) ;;
-            *) [ ! -e "$entry" ] || fail "$entry is not part of a release" ;;
-        esac
+        [ ! -e "$entry" ] || echo "$entries" | grep -qxF -e "${entry#"$dir"/}" ||
+            fail "$entry is not part of a release"
     done
     [ "$current" != "$new" ] || [ "$(hash_of "$dir/bin/kanjo-sentinel")" = "$sentinel" ] ||
         fail "only the sentinel differs, but releases are told apart by bin/kanjo: build a new version"
@@ -50,19 +50,29 @@ stage)
     sync -f "$releases"
     ;;
 services)
-    # No member runs this program, so a release with the same bin/kanjo needs no restart.
-    file=$dir/bin/kanjo-services
+    # No member runs the other programs, so a release with the same bin/kanjo needs no restart.
     [ "$current" = "$new" ] || fail "$dir/bin/kanjo is not that of the release"
-    [ ! -f "$file" ] || [ "$(hash_of "$file")" != "$services" ] || exit 0
     unpack
-    "$work/$new/bin/kanjo-services" --version >&2 ||
-        fail "the new bin/kanjo-services does not run on this host"
-    mv "$work/$new/bin/kanjo-services" "$file.new"
-    sync -f "$file.new"
-    mv -T "$file.new" "$file"
-    [ ! -e /sys/fs/selinux/enforce ] || restorecon "$file"
-    sync -f "$file"
-    echo replaced
+    cd "$work/$new/bin"
+    for name in *; do
+        if [ ! -e "$dir/bin/$name" ] || diff -r "$name" "$dir/bin/$name" > /dev/null; then
+            rm -r "./$name"
+        elif [ -f "$name" ]; then
+            "./$name" --version >&2 || fail "the new bin/$name does not run on this host"
+        fi
+    done
+    for name in *; do
+        [ -e "$name" ] || continue
+        # Within one file system, so that the last step is atomic.
+        rm -rf "$dir/bin/.new"
+        mv "./$name" "$dir/bin/.new"
+        sync -f "$dir/bin"
+        [ ! -d "$dir/bin/$name" ] || rm -r "${dir:?}/bin/$name"
+        mv -T "$dir/bin/.new" "$dir/bin/$name"
+        [ ! -e /sys/fs/selinux/enforce ] || restorecon -R "$dir/bin/$name"
+        sync -f "$dir/bin"
+        echo "replaced $name"
+    done
     ;;
 install | restore)
     # A lost connection must not leave the node stopped, and a timed-out step may still be running.

@@ -50,11 +50,12 @@ impl Hosts<'_> {
         let HostArgs { shell, install_dir, restart } = self.args;
         let [shell, dir, restart] = [shell, install_dir, restart]
             .map(|text| text.replace("{host}", &target.host).replace("{name}", &target.name));
-        let Release { binary_hash, sentinel_hash, services_hash, archive_hash, .. } = self.release;
-        let hashes = format!("{binary_hash} {sentinel_hash} {services_hash} {archive_hash}");
-        let [script, dir, restart] =
-            [include_str!("host.sh"), dir.trim_end_matches('/'), &restart].map(shell_quote);
-        let remote = format!("sh -c {script} sh {step} {dir} {hashes} {restart}");
+        let Release { binary_hash, sentinel_hash, archive_hash, entries, .. } = self.release;
+        let hashes = format!("{binary_hash} {sentinel_hash} {archive_hash}");
+        let [script, dir, restart, entries] =
+            [include_str!("host.sh"), dir.trim_end_matches('/'), &restart, entries]
+                .map(shell_quote);
+        let remote = format!("sh -c {script} sh {step} {dir} {hashes} {restart} {entries}");
         let mut command = Command::new("sh");
         command.args(["-c", &format!("exec {shell} \"$1\""), "sh", &remote]).stdin(input);
         let verb = if step == "services" { "install the services of" } else { step };
@@ -87,11 +88,9 @@ impl Platform for Hosts<'_> {
     }
 
     fn install_services(&self, target: &Target) -> CliResult {
-        if self.step("services", target, self.archive()?)?.ends_with("replaced") {
-            note(&format!(
-                "replaced kanjo-services on {}: restart the services there",
-                target.name
-            ));
+        let output = self.step("services", target, self.archive()?)?;
+        for name in output.lines().filter_map(|line| line.strip_prefix("replaced ")) {
+            note(&format!("replaced {name} on {}: restart the services there", target.name));
         }
         Ok(())
     }

@@ -1,23 +1,25 @@
 //! `kanjo upgrade`: rolls a signed release out to a cluster's members.
 //!
 //! ```text
-//!  verify ─▶ check health ─▶ stage ─▶ allow ─▶ each member: restart, watch ─▶ retire the old one
-//!                                                 └─ on failure: restore, and disallow the new one
+//!  verify ─▶ check health ─▶ stage ─▶ allow, lock ─▶ each member: restart, watch ─▶ unlock, retire
+//!                                                      └─ on failure: restore, unlock, disallow
 //! ```
 //!
 //! # Invariants
 //! - Nothing of a release is unpacked or run before its signature has been verified.
 //! - A healthy member is restarted only while all members are healthy.
+//! - Only the run that holds the [lock] restarts members.
 //! - Progress is read from the cluster and its hosts, so a second run continues an interrupted one.
 
 mod health;
 mod helm;
 mod hosts;
+mod lock;
 mod platform;
 mod release;
 mod rollout;
 
-use crate::cluster::govern::send_changes;
+use crate::cluster::govern::{proven_membership, send_changes};
 use clap::Args;
 use kanjo_api::cluster::RaftRole;
 use kanjo_cli_kit::context::Context;
@@ -28,6 +30,7 @@ use kanjo_cli_kit::output::text::{bold, note, parse_duration};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::SendOutcome;
 use kanjo_types::membership::{Measurement, Membership, MembershipChange};
+use lock::Claim;
 use platform::{Platform, Target};
 use release::Release;
 use rollout::Rollout;
@@ -41,10 +44,10 @@ use std::time::Duration;
     kanjo upgrade ./release --release-key kanjo.pub --dry-run\n  \
     kanjo upgrade ./release --release-key kanjo.pub --shell 'ssh root@{host}'\n  \
     kanjo upgrade ./release --release-key kanjo.pub --helm bank\n\n\
-    Governors allow the new binary, members restart one at a time, and governors disallow all\n\
-    other binaries. If a member does not rejoin, all return to their previous release.\n\
-    Point --node at a gateway, or at several members. After an interruption, run the command\n\
-    again to continue, or add --rollback.")]
+    Governors allow the new binary and lock the upgrade, members restart one at a time, and\n\
+    governors disallow all other binaries. If a member does not rejoin, all return to their\n\
+    previous release. Point --node at a gateway, or at several members. After an interruption,\n\
+    run the command again on the same machine to continue, or add --rollback.")]
 pub struct UpgradeArgs {
     /// Directory with the release's archive, SHA256SUMS and SHA256SUMS.minisig.
     #[arg(value_name = "DIR")]
@@ -108,23 +111,19 @@ pub fn upgrade(ctx: &Context, args: &UpgradeArgs) -> CliResult {
         Some(name) => &helm::Helm::new(name, args.namespace.as_deref(), &release, timeout)?,
         None => &hosts::Hosts { args: &args.hosts, release: &release, timeout },
     };
-    let (client, membership) = (ctx.client()?, membership(ctx)?);
-    let (targets, binary) = (Target::all(&membership)?, release.binary_hash);
-    let rollout = Rollout { client, platform, targets, binary, timeout, soak: args.soak };
-    let upgrade = Upgrade { ctx, args, release: &release, rollout };
-    if args.rollback { upgrade.undo(&membership) } else { upgrade.run(&membership) }
-}
-
-/// Returns the proven membership. It decides which hosts are contacted and what governors sign, so
-/// it must not be a node's to choose.
-fn membership(ctx: &Context) -> CliResult<Membership> {
-    let session = ctx.session()?;
-    let status = session.client.cluster()?;
+    let client = ctx.client()?;
+    let status = client.cluster()?;
     if status.role == RaftRole::Standalone {
         return Err(CliError::new("not_a_cluster", "this ledger has one standalone node")
             .hint("stop it, install the release, and start it again"));
     }
-    session.proven.membership(status.epoch)
+    // It also decides which hosts are contacted.
+    let membership = proven_membership(ctx)?;
+    let (targets, binary, soak) = (Target::all(&membership)?, release.binary_hash, args.soak);
+    let claim = Claim::new(ctx, status.chain, binary, &membership)?;
+    let rollout = Rollout { client, platform, claim, targets, binary, timeout, soak };
+    let upgrade = Upgrade { ctx, args, release: &release, rollout };
+    if args.rollback { upgrade.undo(&membership) } else { upgrade.run(&membership) }
 }
 
 struct Upgrade<'a> {
@@ -144,28 +143,48 @@ impl Upgrade<'_> {
             return self.report("checked", &text, None);
         }
         pending.iter().try_for_each(|target| rollout.platform.stage(target))?;
+        let measurement =
+            Measurement { binary_hash, note: format!("kanjo {}", self.release.version) };
         // An empty list allows every binary; its first entry would exclude the running one.
-        if !before.allows(&binary_hash) {
-            let note = format!("kanjo {}", self.release.version);
-            let allow = MembershipChange::Allow { measurement: Measurement { binary_hash, note } };
-            if let drafted @ Some(SendOutcome::Drafted { .. }) = self.govern(&[allow])? {
-                let text = "Have governors allow the binary, then run this command again";
-                return self.report("awaiting_governors", text, drafted);
-            }
+        let allow =
+            (!before.allows(&binary_hash)).then_some(MembershipChange::Allow { measurement });
+        if !pending.is_empty() && !self.lock(allow, before)? {
+            return Ok(());
         }
         if let Err(failure) = rollout.roll_forward() {
-            return Err(self.abort(&failure, before));
+            return Err(self.abort(failure, before));
         }
         rollout.platform.finish()?;
-        rollout.targets.iter().try_for_each(|target| rollout.platform.install_services(target))?;
+        let mut unchanged = rollout.targets.iter().filter(|it| !pending.contains(it));
+        unchanged.try_for_each(|target| rollout.platform.install_services(target))?;
         let others = before.measurements.iter().map(|it| it.binary_hash);
         let others = others.filter(|it| *it != binary_hash && !self.args.keep_old);
-        let retire: Vec<_> =
-            others.map(|it| MembershipChange::Disallow { binary_hash: it }).collect();
-        let sent = self.govern(&retire).map_err(|error| {
-            error.hint("all members are upgraded; run the command again to retire the old binary")
+        let retire = others.map(|it| MembershipChange::Disallow { binary_hash: it });
+        let sent = self.govern(rollout.claim.end().into_iter().chain(retire)).map_err(|error| {
+            error.hint("all members are upgraded; run the command again to finish")
         })?;
-        self.report("upgraded", &format!("All members run kanjo {}", self.release.version), sent)
+        self.report("upgraded", &format!("All members run kanjo {}", self.release.version), sent)?;
+        if self.release.protocol > before.protocol {
+            let version = self.release.protocol;
+            note(&format!(
+                "once the services are upgraded too, and no rollback is needed any more, activate \
+                 the new protocol version: kanjo cluster activate {version}"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Takes the lock, in one transaction with `allow`. Returns `false` if that was only drafted.
+    fn lock(&self, allow: Option<MembershipChange>, before: &Membership) -> CliResult<bool> {
+        let claim = &self.rollout.claim;
+        if let drafted @ Some(SendOutcome::Drafted { .. }) =
+            self.govern(allow.into_iter().chain(claim.begin()))?
+        {
+            let text = "Have governors sign the draft, submit it, and run this command again";
+            return self.report("awaiting_governors", text, drafted).map(|()| false);
+        }
+        claim.began(before);
+        Ok(true)
     }
 
     /// Refuses an upgrade that is unsafe whatever the members' health.
@@ -175,6 +194,14 @@ impl Upgrade<'_> {
         if !is_current && !self.args.allow_downgrade {
             let what = format!("the cluster runs kanjo {running}, but the release is {new}");
             return Err(CliError::new("downgrade", what).hint("to proceed: --allow-downgrade"));
+        }
+        if self.release.protocol < membership.protocol {
+            let (active, newest) = (membership.protocol, self.release.protocol);
+            let what = format!(
+                "the ledger has activated protocol version {active}, but kanjo {new} supports \
+                 versions up to {newest}"
+            );
+            return Err(CliError::new("unsupported_protocol", what).hint("use a newer release"));
         }
         let targets = &self.rollout.targets;
         let is_needed = |it: &&Target| !membership.is_quorum(|voter| voter != it.number);
@@ -196,12 +223,17 @@ impl Upgrade<'_> {
     }
 
     /// Rolls back after `failure`, and returns the command's error.
-    fn abort(&self, failure: &rollout::Failure<'_>, before: &Membership) -> CliError {
+    fn abort(&self, failure: rollout::Failure<'_>, before: &Membership) -> CliError {
+        if failure.error.code == lock::LOCK_LOST {
+            return *failure.error;
+        }
         let cause = &failure.error.message;
         note(&format!("rolling back: {cause}"));
-        match self.roll_back(failure.restarted, before) {
+        match self.check_rollback(before).and_then(|()| self.roll_back(failure.restarted)) {
             Ok(sent) => {
-                sent.inspect(|it| note(&format!("disallowing the new binary: {}", it.summary())));
+                sent.inspect(|it| {
+                    note(&format!("unlocking, and disallowing the new binary: {}", it.summary()))
+                });
                 CliError::new("rolled_back", format!("the upgrade was rolled back: {cause}"))
                     .hint("see the log of that member")
             }
@@ -213,28 +245,49 @@ impl Upgrade<'_> {
     }
 
     fn undo(&self, membership: &Membership) -> CliResult {
-        let sent = self.roll_back(None, membership)?;
+        self.check_rollback(membership)?;
+        if !self.lock(None, membership)? {
+            return Ok(());
+        }
+        let sent = self.roll_back(None)?;
         self.report("rolled_back", "No member runs this release", sent)
     }
 
-    fn roll_back(
-        &self,
-        restarted: Option<&Target>,
-        before: &Membership,
-    ) -> CliResult<Option<SendOutcome>> {
-        let binary_hash = self.release.binary_hash;
-        if matches!(&*before.measurements, [only] if only.binary_hash == binary_hash) {
-            return Err(CliError::new("retired", "the previous binary is no longer allowed")
+    /// Refuses a rollback to binaries that could not vote, or could not start.
+    fn check_rollback(&self, before: &Membership) -> CliResult {
+        let Release { binary_hash, protocol, .. } = self.release;
+        let refuse = |what| CliError::new("retired", what);
+        if matches!(&*before.measurements, [only] if only.binary_hash == *binary_hash) {
+            return Err(refuse("the previous binary is no longer allowed")
                 .hint("upgrade to the previous release, with --allow-downgrade"));
         }
+        // Without the lock, the version may have been activated since this release was installed.
+        if before.upgrade.is_none()
+            && self.args.rollback
+            && before.protocol == *protocol
+            && *protocol > kanjo_types::protocol::FIRST
+        {
+            return Err(refuse("the previous release may lack the active protocol version")
+                .hint("upgrade to that release with --allow-downgrade, which checks it"));
+        }
+        Ok(())
+    }
+
+    fn roll_back(&self, restarted: Option<&Target>) -> CliResult<Option<SendOutcome>> {
+        let binary_hash = self.release.binary_hash;
         self.rollout.roll_back(restarted)?;
         let allowed = self.rollout.client.cluster()?.measurements;
         let is_listed = allowed.iter().any(|it| it.binary_hash == binary_hash);
-        self.govern(is_listed.then_some(MembershipChange::Disallow { binary_hash }).as_slice())
+        let disallow = is_listed.then_some(MembershipChange::Disallow { binary_hash });
+        self.govern(self.rollout.claim.end().into_iter().chain(disallow))
     }
 
-    fn govern(&self, changes: &[MembershipChange]) -> CliResult<Option<SendOutcome>> {
-        let send = || send_changes(self.ctx, changes, &self.args.govern);
+    fn govern(
+        &self,
+        changes: impl Iterator<Item = MembershipChange>,
+    ) -> CliResult<Option<SendOutcome>> {
+        let changes: Vec<_> = changes.collect();
+        let send = || send_changes(self.ctx, &changes, &self.args.govern);
         let sent = (!changes.is_empty()).then(send).transpose()?;
         // Unlike a payment, this command is safe to repeat after a later error.
         self.ctx.progress.end(None);
@@ -246,7 +299,7 @@ impl Upgrade<'_> {
         let json = json!({ "state": state, "version": version, "binary_hash": hash, "sent": sent });
         self.ctx.output(&json, || {
             say!("{}.", bold(text));
-            sent.inspect(|it| say!("  Change of the allowed binaries: {}", it.summary()));
+            sent.inspect(|it| say!("  The governors' transaction: {}", it.summary()));
         })
     }
 }

@@ -62,8 +62,8 @@ pub(super) trait Platform {
     /// Restarts a member with the new release.
     fn install(&self, target: &Target) -> CliResult;
 
-    /// Replaces `kanjo-services` beside a member that already runs the release's `kanjo`, if it
-    /// differs. Restarts nothing.
+    /// Replaces the other programs beside a member that already runs the release's `kanjo`, if
+    /// they differ. Restarts nothing.
     fn install_services(&self, _target: &Target) -> CliResult {
         Ok(())
     }

@@ -27,7 +27,10 @@ pub(super) struct Release {
     /// SHA-256 of `bin/kanjo`.
     pub binary_hash: Hash,
     pub sentinel_hash: Hash,
-    pub services_hash: Hash,
+    /// The newest protocol version that it supports.
+    pub protocol: u8,
+    /// What it has at its root and in `bin`, one path on each line.
+    pub entries: String,
     pub dir: TempDir,
 }
 
@@ -54,6 +57,17 @@ fn archive_entry<'a>(line: &'a str, wanted: Option<&str>) -> Option<(Hash, &'a s
     let stem = name.strip_prefix("kanjo-")?.strip_suffix(".tar.gz")?;
     let (version, arch) = stem.rsplit_once("-linux-")?;
     wanted.is_none_or(|it| it == arch).then_some((hash.parse().ok()?, name, version.parse().ok()?))
+}
+
+/// Reads the line `protocol VERSION` with which `cargo xtask dist` begins a manifest. An archive
+/// that was packed without a manifest promises only the first version.
+fn protocol_of(manifest: &Path) -> CliResult<u8> {
+    if !manifest.exists() {
+        return Ok(kanjo_types::protocol::FIRST);
+    }
+    let text = read_text(manifest, SETTINGS_BYTES_MAX)?;
+    let version = text.lines().next().and_then(|it| it.strip_prefix("protocol ")?.parse().ok());
+    version.ok_or_else(|| untrusted(Path::new("MANIFEST"), "it names no protocol version"))
 }
 
 impl Release {
@@ -86,8 +100,11 @@ impl Release {
         }
         let binary_hash = hash(&root.join("bin/kanjo"))?;
         let sentinel_hash = hash(&root.join("bin/kanjo-sentinel"))?;
-        let services_hash = hash(&root.join("bin/kanjo-services"))?;
-        Ok(Self { version, archive_hash, binary_hash, sentinel_hash, services_hash, dir })
+        let protocol = protocol_of(&root.join("MANIFEST"))?;
+        let mut list = Command::new("sh");
+        list.args(["-c", "ls -A; ls -Ad bin/*"]).current_dir(&root);
+        let entries = run("list the release", &mut list, UNPACK_TIMEOUT)?;
+        Ok(Self { version, archive_hash, binary_hash, sentinel_hash, protocol, entries, dir })
     }
 
     pub(super) fn archive(&self) -> PathBuf {

@@ -1,6 +1,7 @@
 //! The order of restarts, and the watch that follows each.
 
 use super::health::{self, Expected, Problem};
+use super::lock::Claim;
 use super::platform::{Platform, Target};
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -25,6 +26,7 @@ pub(super) struct Failure<'a> {
 pub(super) struct Rollout<'a> {
     pub client: Client,
     pub platform: &'a dyn Platform,
+    pub claim: Claim,
     pub targets: Vec<Target>,
     /// The new binary.
     pub binary: Hash,
@@ -52,6 +54,7 @@ impl Rollout<'_> {
         let mut status = watch(None, SOAK_MIN).map_err(failed(None))?;
         // Each member once, so that one that keeps reverting cannot make this endless.
         for target in self.remaining(&status, expected) {
+            self.claim.check(&status).map_err(failed(None))?;
             note(&format!("upgrading {}", target.name));
             self.platform.install(target).map_err(failed(Some(target)))?;
             status = watch(Some((target, expected)), self.soak).map_err(failed(Some(target)))?;
@@ -63,10 +66,14 @@ impl Rollout<'_> {
     /// for a quorum, and then the others one at a time.
     pub(super) fn roll_back(&self, restarted: Option<&Target>) -> CliResult {
         let expected = Expected::IsNot(self.binary);
+        // The members that are needed for an answer may be the ones to restore.
+        let check_lock = || self.client.cluster().map_or(Ok(()), |it| self.claim.check(&it));
         let restore = |target: &Target| {
+            check_lock()?;
             note(&format!("restoring {}", target.name));
             self.platform.restore(target)
         };
+        check_lock()?;
         self.platform.revert()?;
         let broken = self.broken(restarted);
         broken.iter().copied().try_for_each(restore)?;
