@@ -3,7 +3,6 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use kanjo_api::feed::{BlockBatch, FeedTip, HeightAtTime, RetirementPage, RowPage, SearchPage};
-use kanjo_types::codec;
 use kanjo_types::record::{RowKey, Table};
 use std::time::Duration;
 
@@ -43,8 +42,7 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`].
     pub fn feed_rows(&self, cursor: u64) -> Result<RowPage, ClientError> {
-        let bytes = self.transport.get(&format!("/v1/feed/rows?cursor={cursor}"))?;
-        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+        self.transport.get_borsh(&format!("/v1/feed/rows?cursor={cursor}"))
     }
 
     /// Fetches a page of the retirements of a table's rows, from a key and height up to the key
@@ -60,8 +58,7 @@ impl Client {
     ) -> Result<RetirementPage, ClientError> {
         let (table, from, to) = (table.name(), from.0, to.0);
         let query = format!("table={table}&from={from}&from_height={height}&to={to}");
-        let bytes = self.transport.get(&format!("/v1/feed/retirements?{query}"))?;
-        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+        self.transport.get_borsh(&format!("/v1/feed/retirements?{query}"))
     }
 
     /// Fetches up to `limit` consecutive final blocks, starting at height `from`. If that block is
@@ -71,9 +68,8 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`]; the code is `dropped` if the node no longer has the first block.
     pub fn feed_blocks(&self, from: u64, limit: usize) -> Result<BlockBatch, ClientError> {
-        let bytes = self.transport.get(&format!("/v1/feed/blocks?from={from}&limit={limit}"))?;
-        let batch: BlockBatch = codec::from_bytes(&bytes)
-            .map_err(|error| self.transport.bad_response(&error.to_string()))?;
+        let batch: BlockBatch =
+            self.transport.get_borsh(&format!("/v1/feed/blocks?from={from}&limit={limit}"))?;
         if let Some(last) = (batch.blocks.len() as u64).checked_sub(1) {
             self.transport.note_height(from.saturating_add(last));
         }
@@ -86,8 +82,7 @@ impl Client {
     /// # Errors
     /// Fails like [`Client::feed_blocks`].
     pub fn feed_blocks_at(&self, heights: &[u64]) -> Result<BlockBatch, ClientError> {
-        let bytes = self.transport.get(&format!("/v1/feed/blocks?heights={}", list(heights)))?;
-        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+        self.transport.get_borsh(&format!("/v1/feed/blocks?heights={}", list(heights)))
     }
 
     /// Fetches a page of the transactions that have one of the terms with these
@@ -102,8 +97,7 @@ impl Client {
         is_descending: bool,
     ) -> Result<SearchPage, ClientError> {
         let query = format!("terms={}&from={from}&to={to}&descending={is_descending}", list(terms));
-        let bytes = self.transport.get(&format!("/v1/feed/search?{query}"))?;
-        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+        self.transport.get_borsh(&format!("/v1/feed/search?{query}"))
     }
 
     /// Fetches the height of the first final block whose time is at least `time_ms`.
@@ -111,8 +105,7 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`].
     pub fn feed_height(&self, time_ms: u64) -> Result<HeightAtTime, ClientError> {
-        let bytes = self.transport.get(&format!("/v1/feed/height?time_ms={time_ms}"))?;
-        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+        self.transport.get_borsh(&format!("/v1/feed/height?time_ms={time_ms}"))
     }
 }
 

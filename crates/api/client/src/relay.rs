@@ -5,7 +5,7 @@ use crate::error::ClientError;
 use crate::transport::Limits;
 use kanjo_api::relay::{Backlog, SlotRuns, SlotVersions};
 use kanjo_proof::evidence::PacketEvidence;
-use kanjo_types::{ClientId, codec};
+use kanjo_types::ClientId;
 use std::sync::Arc;
 
 /// The rows that evidence shows.
@@ -45,9 +45,8 @@ impl Client {
     /// Any [`ClientError`]; `unknown_zone` if there is no such client.
     pub fn backlog(&self, client: ClientId, after: Option<u64>) -> Result<Backlog, ClientError> {
         let query = after.map_or_else(String::new, |after| format!("?after={after}"));
-        let bytes = self.transport.get(&format!("/v1/relay/{client}/backlog{query}"))?;
         let backlog: Backlog =
-            codec::from_bytes(&bytes).map_err(|it| self.transport.bad_response(&it.to_string()))?;
+            self.transport.get_borsh(&format!("/v1/relay/{client}/backlog{query}"))?;
         self.transport.note_height(backlog.height);
         Ok(backlog)
     }
@@ -68,9 +67,7 @@ impl Client {
             EvidenceOf::Packets(slots) => format!("&packets={slots}"),
             EvidenceOf::Receipts(slots) => format!("&receipts={slots}"),
         };
-        let bytes =
-            self.transport.get(&format!("/v1/relay/{client}/evidence?epoch={epoch}{rows}"))?;
-        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+        self.transport.get_borsh(&format!("/v1/relay/{client}/evidence?epoch={epoch}{rows}"))
     }
 
     /// Fetches the versions of the slots of `client` from the block at height `last` downwards, to
@@ -84,7 +81,6 @@ impl Client {
         (first, last): (u64, u64),
     ) -> Result<SlotVersions, ClientError> {
         let path = format!("/v1/relay/{client}/versions?first={first}&last={last}");
-        let bytes = self.transport.get(&path)?;
-        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+        self.transport.get_borsh(&path)
     }
 }

@@ -391,6 +391,14 @@ impl Transport {
         self.parse_json(&bytes)
     }
 
+    pub(crate) fn get_borsh<T: borsh::BorshDeserialize>(
+        &self,
+        path: &str,
+    ) -> Result<T, ClientError> {
+        let decoded = kanjo_types::codec::from_bytes(&self.get(path)?);
+        decoded.map_err(|error| self.bad_response(&error.to_string()))
+    }
+
     /// Sends a JSON request once, and parses the response.
     pub(crate) fn post_json<T: DeserializeOwned>(
         &self,
