@@ -33,15 +33,6 @@ fn dependence_error() -> SqlError {
     SqlError::not_supported("a permanent relation cannot refer to a temporary one")
 }
 
-/// Returns whether a stored expression has the OID of a temporary relation as a `regclass`.
-fn names_temporary(text: &str) -> bool {
-    let mut before_casts = text.split("'::regclass").take(text.matches("'::regclass").count());
-    before_casts.any(|before| {
-        let literal = before.rsplit('\'').next().unwrap_or_default();
-        literal.split(['{', ',', '}']).any(|it| it.parse().is_ok_and(oid::is_temporary))
-    })
-}
-
 /// Checks that the foreign keys of a table stay on its side, and that the expressions of a
 /// permanent one name nothing temporary.
 pub(super) fn check_references(kind: &RelationKind, is_own_temporary: bool) -> Result<()> {
@@ -62,7 +53,8 @@ pub(super) fn check_references(kind: &RelationKind, is_own_temporary: bool) -> R
     let indexes = table.indexes.iter().flat_map(|index| {
         index.keys.iter().filter_map(|key| key.expression.as_ref()).chain(&index.predicate)
     });
-    match !is_own_temporary && defaults.chain(indexes).any(|text| names_temporary(text)) {
+    let mut named = defaults.chain(indexes).flat_map(|text| oid::regclasses(text));
+    match !is_own_temporary && named.any(oid::is_temporary) {
         true => Err(dependence_error()),
         false => Ok(()),
     }

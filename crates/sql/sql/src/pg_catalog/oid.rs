@@ -149,3 +149,53 @@ pub(super) fn part(relation: u32, part: Part, position: usize) -> u32 {
     };
     relation + first + u32::try_from(position).unwrap_or(0)
 }
+
+/// Replaces each OID that a stored expression names as a `regclass`, as in
+/// `nextval('1052672'::regclass)` or `'{1052672,1056768}'::regclass[]`.
+pub(crate) fn map_regclasses(expression: &str, mut map: impl FnMut(u32) -> u32) -> String {
+    const CAST: &str = "'::regclass";
+    const SEPARATORS: [char; 3] = ['{', ',', '}'];
+    let mut mapped = String::with_capacity(expression.len());
+    for part in expression.split_inclusive(CAST) {
+        let Some((start, literal)) = part.strip_suffix(CAST).and_then(|it| it.rsplit_once('\''))
+        else {
+            mapped += part;
+            continue;
+        };
+        mapped.extend([start, "'"]);
+        for element in literal.split_inclusive(SEPARATORS) {
+            let digits = element.trim_end_matches(SEPARATORS);
+            match digits.parse() {
+                Ok(oid) => mapped += &element.replacen(digits, &map(oid).to_string(), 1),
+                Err(_) => mapped += element,
+            }
+        }
+        mapped += CAST;
+    }
+    mapped
+}
+
+/// Returns the OIDs that [`map_regclasses`] would replace.
+pub(crate) fn regclasses(expression: &str) -> Vec<u32> {
+    let mut oids = Vec::new();
+    map_regclasses(expression, |oid| {
+        oids.push(oid);
+        oid
+    });
+    oids
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_oids_in_regclass_literals_are_replaced() {
+        let text = "f('7', '7'::regclass, '{{7,NULL},{8,9}}'::regclass[], 'a'::regclass) || '7'";
+        assert_eq!(regclasses(text), [7, 7, 8, 9]);
+        assert_eq!(
+            map_regclasses(text, |oid| oid * 10),
+            "f('7', '70'::regclass, '{{70,NULL},{80,90}}'::regclass[], 'a'::regclass) || '7'"
+        );
+    }
+}

@@ -99,10 +99,7 @@ fn table_parts(context: &Context<'_>, class: &Class, rows: &mut Rows) {
             this,
             &[column.number],
         );
-        // A stored expression names a sequence by its OID, as in `nextval('1052672'::regclass)`.
-        let named =
-            text.split("'::regclass").filter_map(|before| before.rsplit_once('\'')?.1.parse().ok());
-        for sequence in named.filter_map(|oid| context.class(oid)) {
+        for sequence in oid::regclasses(text).into_iter().filter_map(|oid| context.class(oid)) {
             add(rows, default, "n", (PG_CLASS, sequence.oid), &[]);
         }
     }

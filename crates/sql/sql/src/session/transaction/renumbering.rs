@@ -15,9 +15,6 @@ use kanjo_types::{Hash, RelationId};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// How a stored expression ends a relation's OID.
-const REGCLASS: &str = "'::regclass";
-
 struct Shift {
     numbers: RangeInclusive<RelationId>,
     distance: u32,
@@ -28,32 +25,20 @@ impl Shift {
         RelationId(number.0 + if self.numbers.contains(&number) { self.distance } else { 0 })
     }
 
-    /// Returns the relation whose OID a text is, if it moves.
-    fn named_by(&self, text: &str) -> Option<RelationId> {
-        oid::relation_id(text.parse().ok()?).filter(|number| self.numbers.contains(number))
+    /// Returns the new OID of a relation, if it moves.
+    fn moved(&self, oid: u32) -> Option<u32> {
+        let number = oid::relation_id(oid).filter(|number| self.numbers.contains(number))?;
+        Some(oid::relation(self.number(number)))
     }
 
     fn expression(&self, text: &str) -> String {
-        let shifted = |part: &str| {
-            let (start, digits) = part.strip_suffix(REGCLASS)?.rsplit_once('\'')?;
-            Some(format!(
-                "{start}'{}{REGCLASS}",
-                oid::relation(self.number(self.named_by(digits)?))
-            ))
-        };
-        let parts = text.split_inclusive(REGCLASS);
-        let text: String =
-            parts.map(|part| shifted(part).unwrap_or_else(|| part.to_owned())).collect();
-        self.type_names(&text)
+        self.type_names(&oid::map_regclasses(text, |oid| self.moved(oid).unwrap_or(oid)))
     }
 
     /// Moves the OIDs in the pinned names of enums.
     fn type_names(&self, text: &str) -> String {
-        let shifted = |part: &str| {
-            let number =
-                oid::relation_id(pinned_oid(part)?).filter(|it| self.numbers.contains(it))?;
-            Some(pinned_schema(oid::relation(self.number(number))).replace('"', ""))
-        };
+        let shifted =
+            |part: &str| Some(pinned_schema(self.moved(pinned_oid(part)?)?).replace('"', ""));
         let parts = text.split('"').map(|part| shifted(part).unwrap_or_else(|| part.to_owned()));
         parts.collect::<Vec<_>>().join("\"")
     }
@@ -91,7 +76,8 @@ impl Shift {
                 }
             }
             RelationKind::View(view) => {
-                if view.query.split('\'').any(|part| self.named_by(part).is_some()) {
+                let mut parts = view.query.split(['\'', '{', ',', '}']);
+                if parts.any(|part| part.parse().is_ok_and(|oid| self.moved(oid).is_some())) {
                     return None;
                 }
                 view.query = self.type_names(&view.query);
