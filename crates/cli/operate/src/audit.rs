@@ -37,3 +37,8 @@ pub(crate) fn bar() -> ProgressBar {
         .unwrap_or_else(|_| ProgressStyle::default_bar());
     ProgressBar::new(0).with_style(style.progress_chars("█▉▊▋▌▍▎▏ "))
 }
+
+/// Returns the error for a ledger that needs a newer release. It is no finding about the data.
+pub(crate) fn unsupported_protocol(error: kanjo_types::protocol::UnsupportedProtocol) -> CliError {
+    CliError::new("unsupported_protocol", error)
+}

@@ -1,6 +1,6 @@
 //! `kanjo backup` and `kanjo restore`, and the backup options of `kanjo node`.
 
-use crate::audit::{bar, verification_error};
+use crate::audit::{bar, unsupported_protocol, verification_error};
 use clap::{ArgGroup, Args, Subcommand};
 use indicatif::ProgressBar;
 use kanjo_auth::files::{private_dir, read_private, write_private};
@@ -11,7 +11,7 @@ use kanjo_cli_kit::output::format;
 use kanjo_cli_kit::output::text::{dim, green, grouped, note, parse_duration, parse_time, utc};
 use kanjo_cli_kit::say;
 use kanjo_node::Config;
-use kanjo_node::audit::Progress;
+use kanjo_node::audit::{AuditError, Progress};
 use kanjo_node::backup::{
     self, ContinuousBackup, Destination, Error, RestoreOptions, RestorePoint, RestoreReport,
 };
@@ -219,6 +219,10 @@ pub(crate) fn backup_error(error: Error) -> CliError {
     match &error {
         Error::Invalid(report) => verification_error(report, false)
             .hint("restore to a --height below that block, or use another backup"),
+        Error::Audit(AuditError::Protocol(error))
+        | Error::Data(kanjo_node::persist::data::DataError::Protocol(error)) => {
+            unsupported_protocol(*error)
+        }
         Error::AfterEnd(tip) => CliError::new("after_end", &error)
             .hint(format!("it is from {}; omit --height and --time", utc(tip.time_ms))),
         Error::Expired(after_ms) => CliError::new("backup_expired", &error)

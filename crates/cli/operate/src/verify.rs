@@ -1,6 +1,6 @@
 //! `kanjo verify`: re-executes and verifies a whole ledger from its genesis.
 
-use crate::audit::{bar, verification_error};
+use crate::audit::{bar, unsupported_protocol, verification_error};
 use crate::backup::{self, backup_error, read_key, repository_error};
 use clap::Args;
 use indicatif::ProgressBar;
@@ -74,8 +74,8 @@ fn audit(
         audit::verify_in(backup::required(args.data.as_ref(), "--data")?, &workspace, progress);
     report.map(|report| (report, None)).map_err(|error| {
         let hint = match error {
-            AuditError::Protocol(_) | AuditError::Data(DataError::Protocol(_)) => {
-                return CliError::new("unsupported_protocol", error);
+            AuditError::Protocol(error) | AuditError::Data(DataError::Protocol(error)) => {
+                return unsupported_protocol(error);
             }
             AuditError::Data(_) => "pass a node's data directory: kanjo verify --data DIR",
             AuditError::Archive(_) => "verify again once the archive is available",

@@ -2,12 +2,12 @@
 
 mod audit;
 
-use crate::audit::{bar, location};
+use crate::audit::{bar, location, unsupported_protocol};
 use audit::{BooksAudit, Discrepancy};
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
 use kanjo_api::TokenRef;
-use kanjo_api::feed::BATCH_BLOCKS_MAX;
+use kanjo_api::feed::{BATCH_BLOCKS_MAX, BlockBatch};
 use kanjo_cli_commands::books::BookkeepingCommand;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
@@ -69,7 +69,8 @@ fn audit_blocks(
         let from = verifier.next_height();
         let batch = session.client.feed_blocks(from, BATCH_BLOCKS_MAX).map_err(CliError::from);
         let hint = "use a node that has all blocks, and an API key with the scope 'replicate'";
-        let blocks = batch.map_err(|error| error.hint(hint))?.blocks;
+        let BlockBatch { protocol, blocks, .. } = batch.map_err(|error| error.hint(hint))?;
+        kanjo_types::protocol::check(protocol).map_err(unsupported_protocol)?;
         if blocks.is_empty() {
             return Err(untrusted(format!("the node withholds block {from}")));
         }

@@ -24,6 +24,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::{AccessArgs, LimitArgs, log_to_stderr};
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::sql::{ServeArgs, Sql};
+use kanjo_node::persist::data::DataError;
 use kanjo_node::{Config, OpenLedgerError, RunningNode, StartError, StopReason};
 use kanjo_settings::ConfigArg;
 use kanjo_store::log::OpenError;
@@ -290,6 +291,9 @@ pub fn start(config: Config, sql: &mut Sql) -> CliResult<RunningNode> {
     let node = kanjo_node::start(config).map_err(|error| {
         let next = match error {
             StartError::Access(error) => return error.into(),
+            StartError::Open(OpenLedgerError::Data(DataError::Protocol(error))) => {
+                return crate::audit::unsupported_protocol(error);
+            }
             StartError::UnconfirmedCopy { .. } | StartError::Watermark(_) => format!(
                 "stop the original for good, then: kanjo restore confirm --data {data} \
                 --original-height HEIGHT"

@@ -76,7 +76,6 @@ pub(super) fn step(
 fn restart(database: &Database, ledger: &Ledger, cursor: &mut Cursor) -> Result<()> {
     tracing::warn!("the snapshot starts again, because the node has pruned blocks since it began");
     let tip = ledger.client.feed_tip()?;
-    kanjo_types::protocol::check(tip.protocol).map_err(crate::follower::FollowError::from)?;
     (cursor.height, cursor.header_hash) = (tip.height, tip.header_hash);
     (cursor.snapshot_page, cursor.snapshot_height) = (Some(0), Some(tip.height));
     database.run(&format!("TRUNCATE {RECORDS}"))
