@@ -98,12 +98,15 @@ impl Load {
     }
 
     /// Submits a payment of one base unit whose body has the given version.
-    pub fn submit_in_version(&self, version: u8) -> SubmitOutcome {
+    ///
+    /// # Errors
+    /// Fails if it is refused.
+    pub fn submit_in_version(&self, version: u8) -> Result<SubmitOutcome, ClientError> {
         let body = TransactionBody { version, ..self.payment(1).body };
-        let outcome = self.client.submit(&body.sign(&self.key)).expect("a response");
+        let outcome = self.client.submit(&body.sign(&self.key))?;
         let is_paid = matches!(&outcome, SubmitOutcome::Recorded { result, .. } if result.is_ok());
         self.paid.fetch_add(is_paid.into(), Ordering::Relaxed);
-        outcome
+        Ok(outcome)
     }
 
     fn frame(&self) -> Vec<u8> {

@@ -30,7 +30,7 @@ pub struct HaltArgs {
 pub(super) fn halt(ctx: &Context, args: &HaltArgs) -> CliResult {
     let (session, bridge) = find(ctx, &args.bridge)?;
     let operation = BridgeOperation::Halt { bridge: bridge.id };
-    let sent = args.govern.send_as_zone_governors(ctx, &session, operation.into())?;
+    let sent = args.govern.send_as_governors(ctx, &session, operation.into())?;
     let next = "The contract refuses deposits once a relayer has told it.";
     print_sent(ctx, json!({ "bridge": bridge.name }), &sent, "The bridge is halted.", next)
 }
@@ -71,7 +71,7 @@ pub(super) fn rewind(ctx: &Context, args: &RecoverArgs) -> CliResult {
         return ctx.output(&json, || say!("Both sides have the same history: nothing to rewind."));
     }
     let operation = BridgeOperation::Rewind { bridge: bridge.id, received, finished };
-    let sent = args.govern.send_as_zone_governors(ctx, &session, operation.into())?;
+    let sent = args.govern.send_as_governors(ctx, &session, operation.into())?;
     let done = format!("Rewound {inbound} inbound and {outbound} outbound transfers.");
     let next = match is_complete {
         true => format!("See the shortfall before you resume: kanjo bridge show {}", bridge.name),
@@ -88,7 +88,7 @@ pub(super) fn resume(ctx: &Context, args: &RecoverArgs) -> CliResult {
         return Err(CliError::new("foreign_fork", message).hint(hint));
     }
     let operation = BridgeOperation::Resume { bridge: bridge.id, head };
-    let sent = args.govern.send_as_zone_governors(ctx, &session, operation.into())?;
+    let sent = args.govern.send_as_governors(ctx, &session, operation.into())?;
     let done = format!("The bridge continues from block {}.", head.number);
     let next = format!("See what is still missing: kanjo bridge check {}", bridge.name);
     print_sent(ctx, json!({ "head": head }), &sent, &done, &next)

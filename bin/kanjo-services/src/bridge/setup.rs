@@ -10,7 +10,7 @@ use kanjo_cli_commands::money::token::issuers;
 use kanjo_cli_kit::args::{GrantArg, parse_amount_or_zero, parse_grant, resolve_grants};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::governors::{GovernArgs, zone_governors};
+use kanjo_cli_kit::governors::{GovernArgs, governors_or_operators};
 use kanjo_cli_kit::output::text::{bold, parse_duration};
 use kanjo_cli_kit::parse::millis;
 use kanjo_cli_kit::policy::PolicyArgs;
@@ -129,7 +129,7 @@ pub(super) fn register(ctx: &Context, args: &RegisterArgs) -> CliResult {
     let done = format!("Registered the bridge {name} to chain {chain_id}.");
     let json = json!({ "bridge": name, "chain_id": chain_id, "contract": contract });
     let operation = BridgeOperation::Register { name, chain_id, contract, signers };
-    let sent = args.govern.send_as_zone_governors(ctx, &session, operation.into())?;
+    let sent = args.govern.send_as_governors(ctx, &session, operation.into())?;
     print_sent(ctx, json, &sent, &done, "No token may cross yet: kanjo bridge allow --help")
 }
 
@@ -157,7 +157,7 @@ pub(super) fn allow(ctx: &Context, args: &AllowArgs) -> CliResult {
     let limits = args.limits.resolve(token.decimals)?;
     let operation = BridgeOperation::Allow { bridge: bridge.id, token: token.id, limits }.into();
     let sent = match bridge.guests.contains(&token.id) {
-        true => args.govern.send_as_zone_governors(ctx, &session, operation)?,
+        true => args.govern.send_as_governors(ctx, &session, operation)?,
         false => args.govern.send_as(ctx, &session, issuers(&token), operation)?,
     };
     let done = format!("{} {} a day may cross {}.", args.limits.daily, token.symbol, bridge.name);
@@ -211,7 +211,7 @@ impl GuestArgs {
             return Err(CliError::new("policy_forbids", message));
         }
         if !policy.is_plain() {
-            let (mut holders, threshold) = zone_governors(session)?;
+            let (mut holders, threshold) = governors_or_operators(session)?;
             holders.sort_unstable();
             for role in Role::TOKEN_ROLES.into_iter().filter(|role| *role != Role::Issuer) {
                 if grants.iter().all(|grant| grant.role != role) {
@@ -246,7 +246,7 @@ pub(super) fn guest(ctx: &Context, args: &GuestArgs) -> CliResult {
         policy,
         grants,
     };
-    let sent = args.govern.send_as_zone_governors(ctx, &session, operation.into())?;
+    let sent = args.govern.send_as_governors(ctx, &session, operation.into())?;
     print_sent(ctx, json, &sent, &done, LIST_NEXT)
 }
 
@@ -321,7 +321,7 @@ pub(super) fn rotate(ctx: &Context, args: &RotateArgs) -> CliResult {
     let Some(key) = &args.foreign_key else {
         let json = json!({ "signers": signers });
         let operation = BridgeOperation::SetSigners { bridge: bridge.id, signers };
-        let sent = args.govern.send_as_zone_governors(ctx, &session, operation.into())?;
+        let sent = args.govern.send_as_governors(ctx, &session, operation.into())?;
         let next = "The contract is unchanged: its owner repeats this with --foreign-key.";
         return print_sent(ctx, json, &sent, "The ledger trusts the new signers.", next);
     };

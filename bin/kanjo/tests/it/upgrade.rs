@@ -5,7 +5,7 @@ use kanjo_api::SubmitOutcome;
 use kanjo_harness::load::Load;
 use kanjo_harness::{Harness, RunningProcess, program, sentinel, wait};
 use kanjo_sentinel::measure::hash_binary;
-use kanjo_types::{Refusal, protocol};
+use kanjo_types::protocol;
 use serde_json::{Value, json};
 use std::process::Command;
 use std::sync::atomic::Ordering;
@@ -139,8 +139,8 @@ fn only_a_release_that_the_given_key_has_signed_is_accepted() {
 #[test]
 fn an_installation_from_the_release_archive_can_be_upgraded_by_one_operator_at_a_time() {
     let mut site = Site::new();
-    site.sh("mkdir -p built/web; ln -s $KANJO $SENTINEL built
-        touch built/{kanjo-services,kanjo-sql,web/index.html}
+    site.sh("mkdir -p built/web/assets; ln -s $KANJO $SENTINEL built
+        for it in services sql; do ln -s /bin/true built/kanjo-$it; done; touch built/web/index.html
         $(dirname $KANJO)/../debug/xtask dist --binaries $PWD/built --unpacked --out $PWD/old/kanjo
         mkdir -p new/kanjo; cd old/kanjo; cp -r --attributes-only . ../../new/kanjo; cd ../..
         cp {old,new}/kanjo/MANIFEST; echo 'exit 0' > new/kanjo/bin/kanjo; $SIGN new 9.0.0");
@@ -197,8 +197,8 @@ fn a_member_is_ready_only_while_its_vote_counts() {
 /// Submits a payment in the format of the test version, and returns whether it was accepted.
 fn pay_in_next_format(load: &Load) -> bool {
     match load.submit_in_version(protocol::TEST) {
-        SubmitOutcome::Refused { refusal: Refusal::UnsupportedVersion, .. } => false,
-        SubmitOutcome::Recorded { result, .. } if result.is_ok() => true,
+        Err(error) if error.code() == Some("unsupported_version") => false,
+        Ok(SubmitOutcome::Recorded { result, .. }) if result.is_ok() => true,
         other => panic!("{other:?}"),
     }
 }
@@ -234,8 +234,9 @@ fn an_old_binary_reads_nothing_of_a_standalone_ledger_after_an_activation() {
 
     let node = start(true);
     site.harness.cli(0, &["key", "new", "alice", "--no-passphrase"]);
-    let alice =
-        site.harness.cli(0, &["user", "create", "alice", "--key", "alice", "--with-wallet"]);
+    let register =
+        ["user", "create", "alice", "--key=alice", "--with-wallet", "--sponsor=operator"];
+    let alice = site.harness.cli(0, &register);
     let load = Load::new(&site.harness, &site.harness.apis[0], &alice["wallet"]);
     assert!(!pay_in_next_format(&load));
     assert_eq!(activate(), Value::Null);
@@ -360,12 +361,12 @@ fn the_next_protocol_version_is_activated(site: &Site, load: &Load) {
 #[ignore = "slow: cargo xtask e2e upgrade"]
 fn no_payment_fails_during_an_upgrade_to_the_next_protocol_version_or_its_rollback() {
     let mut site = Site::new();
-    site.sh("mkdir -p {old,new}/kanjo/bin/web
+    site.sh("mkdir -p {old,new}/kanjo/bin/web/assets
         cp $KANJO $SENTINEL old/kanjo/bin
         cp $KANJO_NEXT_BUILD/kanjo{,-sentinel} new/kanjo/bin
         strip {old,new}/kanjo/bin/kanjo*
         echo >> new/kanjo/bin/kanjo
-        touch {old,new}/kanjo/bin/kanjo-{services,sql}
+        touch {old,new}/kanjo/bin/{kanjo-services,kanjo-sql,web/index.html}
         printf 'protocol 255\nMANIFEST\n' > new/kanjo/MANIFEST
         $SIGN new $($KANJO --version | cut -d ' ' -f 2)");
     let alice = site.start(&NAMES);

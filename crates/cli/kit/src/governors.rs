@@ -21,13 +21,13 @@ pub struct GovernArgs {
 impl GovernArgs {
     /// Signs and submits, or drafts, an operation that governs zones. The governors sign, or one
     /// operator if the ledger has none.
-    pub fn send_as_zone_governors(
+    pub fn send_as_governors(
         &self,
         ctx: &Context,
         session: &Session,
         operation: Operation,
     ) -> CliResult<SendOutcome> {
-        self.send_as(ctx, session, zone_governors(session)?, operation)
+        self.send_as(ctx, session, governors_or_operators(session)?, operation)
     }
 
     /// Signs and submits, or drafts, an operation as a threshold of `candidates`.
@@ -43,8 +43,8 @@ impl GovernArgs {
     }
 }
 
-/// Returns those who govern zones and bridges, and how many of them must sign.
-pub fn zone_governors(session: &Session) -> CliResult<(Vec<UserId>, u8)> {
+/// Returns the governors, or the operators if there are none, and how many of them must sign.
+pub fn governors_or_operators(session: &Session) -> CliResult<(Vec<UserId>, u8)> {
     let genesis = session.proven.genesis()?;
     if genesis.cluster.governors.is_empty() {
         let operators = genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name));

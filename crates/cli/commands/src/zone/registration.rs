@@ -112,7 +112,7 @@ pub fn register(ctx: &Context, args: &RegisterArgs) -> CliResult {
     let id = ClientId::derive(session.status.chain, peer);
     let json = json!({ "zone": name, "client": id, "peer": peer, "trust": trust });
     let operation = Operation::RegisterZone { name: name.clone(), peer, trust, slots: *slots };
-    let sent = anchor.govern.send_as_zone_governors(ctx, &session, operation)?;
+    let sent = anchor.govern.send_as_governors(ctx, &session, operation)?;
     let done = format!("Registered '{}' as the zone {name}.", genesis.name);
     let next = "That ledger must register this one too, and a relayer must run: kanjo relay --help";
     print_sent(ctx, json, &sent, &done, next)
@@ -163,7 +163,7 @@ pub fn revive(ctx: &Context, ReviveArgs { zone, anchor }: &ReviveArgs) -> CliRes
     let trust = anchor.apply(trust);
     let json = json!({ "zone": client.name, "client": client.id, "trust": trust });
     let operation = Operation::ReviveZone { client: client.id, trust };
-    let sent = anchor.govern.send_as_zone_governors(ctx, &session, operation)?;
+    let sent = anchor.govern.send_as_governors(ctx, &session, operation)?;
     let done = format!("Revived the zone {zone}; it is trusted up to block {height}.");
     print_sent(ctx, json, &sent, &done, "")
 }
@@ -313,7 +313,7 @@ pub fn mirror(ctx: &Context, args: &MirrorArgs) -> CliResult {
         args.wallets_max.or(record.map(|it| it.wallets_max)).unwrap_or(MIRROR_WALLETS_DEFAULT);
     let operation =
         zones.mirror_token(origin.id, symbol, &origin.name, origin.decimals, wallets_max);
-    let sent = args.govern.send_as_zone_governors(ctx, &session, operation);
+    let sent = args.govern.send_as_governors(ctx, &session, operation);
     let sent = sent.map_err(|it| with_hint(it, "symbol_taken", "choose another with --symbol"))?;
     if financial.client.zone(zones.business_client()).is_err_and(|error| error.is_not_found()) {
         note("warning: the financial zone has not registered this ledger yet");

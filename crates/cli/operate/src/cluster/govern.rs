@@ -5,7 +5,7 @@ use kanjo_api::cluster::ClusterStatus;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
-use kanjo_cli_kit::governors::{GovernArgs, governors};
+use kanjo_cli_kit::governors::{GovernArgs, governors, governors_or_operators};
 use kanjo_cli_kit::output::text::{bold, dim, note};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{
@@ -262,7 +262,11 @@ pub fn send_changes(
         ..CliError::new(refusal.code(), refusal.message())
     })?;
     let session = ctx.session()?;
-    let signers = pick_signers(ctx, &session, governors(&session)?, &args.signers, &args.sign)?;
+    let candidates = match changes {
+        [MembershipChange::ActivateProtocol { .. }] => governors_or_operators(&session)?,
+        _ => governors(&session)?,
+    };
+    let signers = pick_signers(ctx, &session, candidates, &args.signers, &args.sign)?;
     let operations = changes.iter().cloned().map(|change| Operation::ChangeMembership { change });
     // Governors who sign offline need more than the usual two minutes.
     let drafted = args.sign.draft.as_ref().map(|_| fit_validity(&session, DRAFT_VALID_FOR));

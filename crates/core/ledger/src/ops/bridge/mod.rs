@@ -18,9 +18,9 @@ use crate::ops::bridge::recovery::{cover_shortfall, halt_by_governors, resume, r
 use crate::ops::bridge::relay::{claim_refund, relay_batch};
 use crate::ops::contract::address::stage_keyless_user;
 use crate::ops::governance::approval::stage_grant;
+use crate::ops::governance::membership::check_governors_or_operator;
 use crate::ops::money::supply::check_fee_receiver;
 use crate::ops::money::transfer::Payment;
-use crate::ops::zone::client::check_zone_governors;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
@@ -153,7 +153,7 @@ pub(crate) fn apply_bridge(
         }
         BridgeOperation::SetSigners { bridge, signers } => {
             let mut bridge = find_bridge(tx, *bridge)?;
-            check_zone_governors(tx)?;
+            check_governors_or_operator(tx)?;
             bridge.signers = signers.clone();
             tx.put(bridge);
             Ok(())
@@ -202,7 +202,7 @@ fn register_bridge(
     (chain_id, contract): (u64, Address),
     signers: &BridgeSigners,
 ) -> OperationResult {
-    check_zone_governors(tx)?;
+    check_governors_or_operator(tx)?;
     let id = BridgeId::derive(tx.chain(), name);
     // Two bridges to one contract would both accept its packets. They would share an escrow.
     let escrow = stage_keyless_user(tx, contract, chain_id);
@@ -238,11 +238,11 @@ fn allow_bridge(
     limits: BridgeLimits,
 ) -> OperationResult {
     if find_bridge(tx, bridge)?.guests.contains(&token) {
-        check_zone_governors(tx)?;
+        check_governors_or_operator(tx)?;
     } else {
         // After signers' keys are stolen, the governors cannot wait for every issuer.
         let is_pause = limits.daily == Amount::ZERO && bridged_token(tx, bridge, token).is_some();
-        if !is_pause || check_zone_governors(tx).is_err() {
+        if !is_pause || check_governors_or_operator(tx).is_err() {
             tx.check_role(token, Role::Issuer)?;
         }
     }
@@ -264,7 +264,7 @@ fn list_guest(
     (charter, grants): (&Policy, &[Grant]),
 ) -> OperationResult {
     let mut bridge = find_bridge(tx, id)?;
-    check_zone_governors(tx)?;
+    check_governors_or_operator(tx)?;
     if guest_token(tx, &bridge, contract).is_some() {
         return Err(ResultCode::BridgeExists);
     }

@@ -15,8 +15,8 @@
 use crate::ops::bridge::{
     bridge_posting, bridged_token, find_bridge, find_transfer, running_bridge, token_of_paid,
 };
+use crate::ops::governance::membership::check_governors_or_operator;
 use crate::ops::money::transfer::Payment;
-use crate::ops::zone::client::check_zone_governors;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
@@ -38,7 +38,7 @@ pub(super) fn stage_halt(tx: &mut Transaction<'_>, bridge: BridgeRecord, reason:
 
 pub(super) fn halt_by_governors(tx: &mut Transaction<'_>, id: BridgeId) -> OperationResult {
     let bridge = running_bridge(tx, id)?;
-    check_zone_governors(tx)?;
+    check_governors_or_operator(tx)?;
     stage_halt(tx, bridge, BridgeHaltReason::Governors);
     Ok(())
 }
@@ -46,7 +46,7 @@ pub(super) fn halt_by_governors(tx: &mut Transaction<'_>, id: BridgeId) -> Opera
 /// Returns a halted bridge, if the governors have signed.
 fn halted_bridge(tx: &Transaction<'_>, id: BridgeId) -> Result<BridgeRecord, ResultCode> {
     let bridge = find_bridge(tx, id)?;
-    check_zone_governors(tx)?;
+    check_governors_or_operator(tx)?;
     if bridge.halt.is_some() { Ok(bridge) } else { Err(ResultCode::BridgeNotHalted) }
 }
 

@@ -375,7 +375,15 @@ pub(crate) fn recover(
     }
 }
 
-pub(crate) fn check_governors(tx: &Transaction<'_>) -> OperationResult {
+/// Checks that the governors signed, or an operator if there are none, as on a standalone ledger.
+pub(crate) fn check_governors_or_operator(tx: &Transaction<'_>) -> OperationResult {
+    if tx.settings().governors.is_empty() {
+        return tx.signing_operator().map(drop).ok_or(ResultCode::NotPermitted);
+    }
+    check_governors(tx)
+}
+
+fn check_governors(tx: &Transaction<'_>) -> OperationResult {
     let signing: Vec<_> = tx.signers().filter(|it| tx.settings().governors.contains(it)).collect();
     match signing.len() {
         0 => Err(ResultCode::NotPermitted),
@@ -401,7 +409,11 @@ pub(crate) fn change_membership(
 ) -> OperationResult {
     let mut next = staged_membership(tx, tx.block());
     check_references(&next, by)?;
-    check_governors(tx)?;
+    match by {
+        // A ledger without governors has fixed members, but it must not be left behind.
+        MembershipChange::ActivateProtocol { .. } => check_governors_or_operator(tx)?,
+        _ => check_governors(tx)?,
+    }
     if tx.committed().membership_changed(tx.block()) {
         return Err(ResultCode::MembershipChanged);
     }

@@ -8,7 +8,7 @@
 //! - An older header of the client's epoch is valid evidence but does not move the client, so
 //!   relayers cannot invalidate each other's work, and a replay does not delay expiry.
 
-use crate::ops::governance::membership::check_governors;
+use crate::ops::governance::membership::check_governors_or_operator;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{CURVE_OPERATION, ROW_SCANNED};
 use kanjo_proof::SignedHeader;
@@ -55,14 +55,6 @@ fn contradiction(client: &ClientRecord, evidence: &PacketEvidence) -> Option<u64
     let early_end = end.filter(|end| end.height < client.height || is_rival(end));
     let rival = Some(&evidence.proof.at.header).filter(|header| is_rival(header));
     early_end.or(rival).map(|header| header.height)
-}
-
-/// Checks that those who govern zones signed: the governors, or an operator if there are none.
-pub(crate) fn check_zone_governors(tx: &Transaction<'_>) -> OperationResult {
-    if tx.settings().governors.is_empty() {
-        return tx.signing_operator().map(drop).ok_or(ResultCode::NotPermitted);
-    }
-    check_governors(tx)
 }
 
 /// Returns all clients, including those that this transaction has registered, in order of id.
@@ -117,7 +109,7 @@ pub(crate) fn register_zone(
     trust: ClientTrust,
     slots: Option<u32>,
 ) -> OperationResult {
-    check_zone_governors(tx)?;
+    check_governors_or_operator(tx)?;
     let (id, clients) = (ClientId::derive(tx.chain(), peer), all_clients(tx));
     // Row keys and wallet numbers hold only the start of a client id.
     let is_taken = |other: &&ClientRecord| {
@@ -157,7 +149,7 @@ pub(crate) fn revive_zone(
     trust: ClientTrust,
 ) -> OperationResult {
     let client = find_client(tx, id)?;
-    check_zone_governors(tx)?;
+    check_governors_or_operator(tx)?;
     // Otherwise anyone could submit the same conflict again, or packets of the other branch.
     let repeats_conflict = client.frozen_height.is_some_and(|height| trust.height < height);
     if repeats_conflict && trust.membership == client.trust.membership {

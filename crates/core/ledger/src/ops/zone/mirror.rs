@@ -10,8 +10,9 @@
 //! - A sync writes only the rows of its own mirror user and mirror token.
 
 use crate::ops::contract::address::wallet_at_address;
+use crate::ops::governance::membership::check_governors_or_operator;
 use crate::ops::governance::revocation::stage_revocation;
-use crate::ops::zone::client::{check_zone_governors, find_client};
+use crate::ops::zone::client::find_client;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::write_set::{UserWrite, WalletWrite};
@@ -71,7 +72,7 @@ pub(super) fn create_mirror_token(
     wallets_max: u32,
 ) -> OperationResult {
     find_client(tx, client)?;
-    check_zone_governors(tx)?;
+    check_governors_or_operator(tx)?;
     let record = if let Some(existing) = mirror_of(tx, client, origin) {
         let token = tx.token_record(existing.token).ok_or(ResultCode::UnknownToken)?;
         if (token.symbol.as_str(), token.name.as_str(), token.decimals) != description {
