@@ -14,6 +14,7 @@ use crate::wallets_manager::WalletsManagerCommand;
 use crate::zone::ZoneCommand;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use kanjo_cli_kit::context::Global;
+use kanjo_cli_kit::stability;
 
 #[derive(Debug, Parser)]
 pub struct Cli {
@@ -45,7 +46,7 @@ pub enum Command {
 
 /// Returns the commands of `kanjo` and of this binary.
 pub fn command() -> clap::Command {
-    replace_placeholders(kanjo::cli::Cli::command(), &Cli::command())
+    stability::mark(replace_placeholders(kanjo::cli::Cli::command(), &Cli::command()))
 }
 
 fn replace_placeholders(tree: clap::Command, definitions: &clap::Command) -> clap::Command {

@@ -15,7 +15,7 @@ mod worker;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use kanjo_cli_kit::context::{Global, run_command};
-use kanjo_cli_kit::settings;
+use kanjo_cli_kit::{settings, stability};
 use std::process::ExitCode;
 
 /// The SQL server and shell of Kanjo.
@@ -43,7 +43,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Cli { global, command } = settings::parse(Cli::command(), kanjo_settings::expand);
+    let tree = stability::mark(Cli::command());
+    let Cli { global, command } = settings::parse(tree, kanjo_settings::expand);
     match command {
         Command::Sql(args) => run_command(global, |ctx| shell::sql(ctx, &args)),
         Command::Access(command) => run_command(global, |ctx| access::access(ctx, &command)),

@@ -105,7 +105,7 @@ pub enum Command {
     Relay(ExternalArgs),
     /// Run a Wallets Manager: key custody, and payments as plain REST.
     WalletsManager(ExternalArgs),
-    /// Link a bank's deposits to a token: issue, redeem, pay files, reconcile.
+    /// Link a bank's deposits to a token: issue, redeem, pay, reconcile.
     Bank(ExternalArgs),
     /// Credentials for the API of nodes and gateways: create, list, revoke, audit.
     #[command(subcommand)]
@@ -202,20 +202,20 @@ pub enum Command {
     /// Proofs: fetch one from a node, or verify one offline against a genesis file.
     #[command(subcommand)]
     Proof(ProofCommand),
-    /// Zones: deposit money in business zones, settled by a bank's financial zone.
+    /// Zones: spend a bank's deposit money on other ledgers.
     #[command(subcommand)]
     Zone(ZoneCommand),
-    /// Agreements between banks whose customers pay each other, and their settlement.
+    /// Payments between banks: agreements, limits and settlement.
     #[command(subcommand)]
     Interbank(InterbankCommand),
     /// Smart contracts: deploy and call them, and use tokens as ERC-20.
     #[command(subcommand)]
     Contract(ContractCommand),
-    /// Bridges: move tokens to and from EVM chains, and anchor the ledger there.
+    /// Bridges: move tokens to and from EVM chains, and anchor there.
     Bridge(ExternalArgs),
-    /// Netting between banks: see a demonstration, or register banks on the ledger.
+    /// Confidential netting between banks: try, create or end one.
     Netting(ExternalArgs),
-    /// Run or control a bank's netting terminal, which records and settles obligations.
+    /// Run or control a bank's terminal for confidential netting.
     Terminal(ExternalArgs),
     /// Run SQL interactively or from a script.
     #[command(after_help = "Example:\n  kanjo sql --help\n  kanjo sql -c 'SELECT * FROM balances'")]
@@ -242,7 +242,7 @@ pub enum Command {
     /// Measure payments, netting and SQL on this machine.
     #[command(after_help = "Example:\n  kanjo bench --help\n  kanjo bench emoney")]
     Bench(ExternalArgs),
-    /// Rehearse node failures, tampering and attacks on a local cluster.
+    /// Rehearse failures, tampering and attacks on a local cluster.
     #[command(after_help = "Example:\n  kanjo drill --help\n  kanjo drill tamper")]
     Drill(ExternalArgs),
 }

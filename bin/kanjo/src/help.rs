@@ -7,6 +7,7 @@ use crate::cli::Cli;
 use clap::{Arg, Args as _, Command, CommandFactory as _};
 use kanjo_cli_kit::context::Global;
 use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::stability;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
@@ -65,7 +66,7 @@ const SERVICE_COMMANDS: &[&str] = &[
 
 /// Returns the definition of the command line, with the grouped top-level help.
 pub fn command() -> Command {
-    let command = Cli::command();
+    let command = stability::mark(Cli::command());
     let styles = command.get_styles();
     let (heading, literal) = (styles.get_header(), styles.get_literal());
     let width = command.get_subcommands().map(|sub| sub.get_name().len()).max().unwrap_or(0);

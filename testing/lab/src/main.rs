@@ -10,9 +10,10 @@ mod bench;
 mod drill;
 mod svg;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use kanjo_cli_kit::allocator::{self, Allocator};
 use kanjo_cli_kit::context::Global;
+use kanjo_cli_kit::stability;
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -33,14 +34,15 @@ enum Command {
     /// Measure payments, netting and SQL on this machine.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
-    /// Rehearse node failures, tampering and attacks on a local cluster.
+    /// Rehearse failures, tampering and attacks on a local cluster.
     #[command(subcommand)]
     Drill(drill::DrillCommand),
 }
 
 fn main() -> ExitCode {
     allocator::configure();
-    let cli = Cli::parse();
+    let matches = stability::mark(Cli::command()).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     kanjo_cli_kit::context::run_command(cli.global, |ctx| match &cli.command {
         Command::Bench(command) => bench::run(ctx, command),
         Command::Drill(command) => drill::run(ctx, command),
@@ -50,7 +52,6 @@ fn main() -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn the_command_line_is_consistent() {

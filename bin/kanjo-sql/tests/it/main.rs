@@ -19,6 +19,7 @@ mod process;
 mod sql;
 mod sql_access;
 mod sql_clients;
+mod stability;
 mod verify;
 
 use kanjo_harness as common;

@@ -15,6 +15,7 @@
 //! | `draft`, `submit`, `dry_run`, `roles`, `keyring` | signing and submitting transactions |
 //! | `approvals`, `governors` | actions that several users approve |
 //! | `settings`, `server`, `sql` | options of servers, and the SQL server's supervisor |
+//! | `stability` | the marks "stable" and "experimental" in `--help` |
 
 pub mod allocator;
 pub mod approvals;
@@ -42,5 +43,6 @@ pub mod server;
 pub mod settings;
 pub mod shutdown;
 pub mod sql;
+pub mod stability;
 pub mod submit;
 pub mod trust;

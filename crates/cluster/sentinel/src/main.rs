@@ -19,6 +19,8 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
 
+/// The end of every help text. The sentinel links none of the command line's crates, so it states
+/// its own status, which a test compares with `docs/reference/stability.md`.
 const EXAMPLES: &str = "\
 Examples:
   kanjo-sentinel init --dir /var/lib/kanjo/sentinel
@@ -28,7 +30,9 @@ Examples:
 
 KANJO_LOG sets the log level of `run`, and KANJO_LOG_FORMAT its format: text or json.
 
-Exit codes: 0 success, 1 refused or failed, 2 usage error.";
+Exit codes: 0 success, 1 refused or failed, 2 usage error.
+
+Status: stable.";
 
 /// Holds a Kanjo node's vote key, measures the node's binary and prevents double signing.
 #[derive(Parser)]
@@ -56,20 +60,20 @@ struct Init {
     /// The sentinel's directory; created with mode 0700.
     #[arg(long)]
     dir: PathBuf,
-    /// The attestor that provides the monotonic counter and attestation.
+    /// The attestor that provides the monotonic counter and attestation. [experimental: tpm2]
     #[arg(long, value_enum, default_value_t = Kind::Software)]
     attestor: Kind,
     /// Directory of the software attestor. Keep it out of any backup of DIR. [default:
     /// DIR/attestor]
     #[arg(long)]
     attestor_dir: Option<PathBuf>,
-    /// Address of the TPM: swtpm:HOST:PORT[:CONTROL_PORT] or device:PATH.
+    /// Address of the TPM: swtpm:HOST:PORT[:CONTROL_PORT] or device:PATH. [experimental]
     #[arg(long, default_value = "device:/dev/tpmrm0")]
     tpm: String,
-    /// NV index of the TPM's counter.
+    /// NV index of the TPM's counter. [experimental]
     #[arg(long, default_value_t = tpm2::COUNTER_INDEX)]
     counter_index: u32,
-    /// Comma-separated PCRs to include in quotes.
+    /// Comma-separated PCRs to include in quotes. [experimental]
     #[arg(long, default_value = "0,2,4,7")]
     pcrs: String,
     /// Maximum number of signed heights between durable counter increments [default: 64 (software),
@@ -96,7 +100,7 @@ struct Run {
     /// File with that key, such as the DIR/node.pub that 'kanjo provision member' writes.
     #[arg(long, value_name = "FILE", value_parser = read_key, conflicts_with = "node_key")]
     node_key_file: Option<[u8; 32]>,
-    /// Address of the TPM, if it has changed since init.
+    /// Address of the TPM, if it has changed since init. [experimental]
     #[arg(long)]
     tpm: Option<String>,
     /// Interval in seconds at which the node's binary is hashed again.

@@ -41,7 +41,7 @@ pub struct BiometricArgs {
 
 /// Runs `kanjo key from-biometric`.
 pub fn from_biometric(ctx: &Context, args: &BiometricArgs) -> CliResult {
-    note("warning: biometric keys are experimental; they have been tested on synthetic data only");
+    note("warning: biometric keys are experimental and often refuse their owner; keep another key");
     let values: Zeroizing<Vec<f64>> =
         Zeroizing::new(read_json(&args.features, "a JSON array of numbers")?);
     let features = Features::new(&values).map_err(SketchError::from).map_err(explain)?;

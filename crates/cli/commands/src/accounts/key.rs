@@ -32,7 +32,7 @@ pub enum KeyCommand {
         #[arg(long)]
         no_passphrase: bool,
     },
-    /// Experimental: derive a key from biometric features and a passphrase, or reproduce it.
+    /// Derive a key from biometric features and a passphrase, or reproduce it.
     FromBiometric(BiometricArgs),
     /// List the keys in the home directory.
     #[command(after_help = "Example:\n  kanjo key list")]

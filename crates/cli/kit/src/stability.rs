@@ -1,0 +1,104 @@
+//! Stability marks in `--help`: whether each command and option is stable or experimental.
+//!
+//! The table in `docs/reference/stability.md` is the only source. Its third column has three kinds
+//! of entries:
+//!
+//! | entry | applies to |
+//! |---|---|
+//! | `key from-biometric` | that command and its subcommands, unless they have an entry |
+//! | `--tpm`, `--broker*` | the options with that name or prefix, in every stable command |
+//! | `--attestor tpm2` | one value of such an option |
+
+use clap::builder::StyledStr;
+use clap::{Arg, Command};
+
+const PAGE: &str = include_str!("../../../../docs/reference/stability.md");
+
+/// A row of the table of features.
+#[derive(Debug, Clone, Copy)]
+pub struct Feature {
+    /// The feature's name in Markdown, with links to its pages.
+    pub name: &'static str,
+    /// Whether it may change or be removed in any release.
+    pub is_experimental: bool,
+    entries: &'static str,
+}
+
+impl Feature {
+    /// Returns the feature's commands and options.
+    pub fn entries(self) -> impl Iterator<Item = &'static str> {
+        self.entries.split('`').skip(1).step_by(2)
+    }
+}
+
+/// Returns the rows of the table of features.
+pub fn features() -> impl Iterator<Item = Feature> {
+    PAGE.lines().filter_map(|line| {
+        let mut cells = line.strip_prefix('|')?.split('|').map(str::trim);
+        let (name, status, entries) = (cells.next()?, cells.next()?, cells.next()?);
+        let is_experimental = status == "experimental";
+        (is_experimental || status == "stable").then_some(Feature {
+            name,
+            is_experimental,
+            entries,
+        })
+    })
+}
+
+/// Adds the status to the help of every command in `program`. A command that the table does not
+/// cover gets none, which a test reports.
+#[must_use]
+pub fn mark(program: Command) -> Command {
+    let entries = |it: Feature| it.entries().map(move |entry| (entry, it.is_experimental));
+    let table: Vec<_> = features().flat_map(entries).collect();
+    let footer = "Commands that are marked [experimental] may change or be removed in any release.\n\
+        All others are stable: see docs/reference/stability.md.";
+    with_footer(program, footer).mut_subcommands(|it| mark_command(it, "", None, &table))
+}
+
+fn mark_command(
+    mut command: Command,
+    parent: &str,
+    inherited: Option<bool>,
+    table: &[(&str, bool)],
+) -> Command {
+    let path = format!("{parent} {}", command.get_name());
+    let own = table.iter().find(|(entry, _)| *entry == path.trim_start()).map(|(_, it)| *it);
+    let Some(is_experimental) = own.or(inherited) else { return command };
+    if own == Some(true) {
+        // The parent's list of commands shows this summary.
+        let summary = joined(command.get_about(), " ", "[experimental]");
+        command = command.about(summary);
+    }
+    command = if is_experimental {
+        with_footer(command, "Status: experimental. It may change or be removed in any release.")
+    } else {
+        with_footer(command, "Status: stable.").mut_args(|option| mark_option(option, table))
+    };
+    command.mut_subcommands(|it| mark_command(it, &path, Some(is_experimental), table))
+}
+
+fn mark_option(option: Arg, table: &[(&str, bool)]) -> Arg {
+    let mut experimental = table.iter().filter(|(_, is_experimental)| *is_experimental);
+    let label = experimental.find_map(|(entry, _)| {
+        let mut words = entry.strip_prefix("--")?.split(' ');
+        let (name, long) = (words.next()?, option.get_long()?);
+        let applies = name.strip_suffix('*').map_or(name == long, |it| long.starts_with(it));
+        applies.then(|| words.next().map(|value| format!(": {value}")).unwrap_or_default())
+    });
+    let Some(label) = label.map(|value| format!("[experimental{value}]")) else { return option };
+    let help = joined(option.get_help(), " ", &label);
+    match option.get_long_help().map(|long| joined(Some(long), " ", &label)) {
+        Some(long_help) => option.help(help).long_help(long_help),
+        None => option.help(help),
+    }
+}
+
+fn with_footer(command: Command, footer: &str) -> Command {
+    let text = joined(command.get_after_help(), "\n\n", footer);
+    command.after_help(text)
+}
+
+fn joined(text: Option<&StyledStr>, separator: &str, addition: &str) -> String {
+    text.map_or_else(|| addition.to_owned(), |text| format!("{text}{separator}{addition}"))
+}
