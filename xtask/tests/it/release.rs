@@ -1,5 +1,4 @@
 //! Checks the length of the README, and that all parts of a release have the workspace's version.
-#![allow(clippy::unwrap_used)]
 
 use std::fs;
 use std::path::Path;

@@ -1,6 +1,5 @@
 //! Checks that relative links and anchors in Markdown files resolve, and that the pages which
 //! source files refer to exist.
-#![allow(clippy::unwrap_used)]
 
 use std::fs;
 use std::path::{Path, PathBuf};

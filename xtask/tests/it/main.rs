@@ -1,0 +1,5 @@
+//! Checks of the repository's files.
+#![allow(clippy::unwrap_used)]
+
+mod links;
+mod release;
