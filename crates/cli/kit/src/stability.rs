@@ -6,11 +6,12 @@
 //! | entry | applies to |
 //! |---|---|
 //! | `key from-biometric` | that command and its subcommands, unless they have an entry |
-//! | `--tpm`, `--broker*` | the options with that name or prefix, in every stable command |
+//! | `--tpm`, `--broker*` | experimental options, by name or prefix, in any stable command |
 //! | `--attestor tpm2` | one value of such an option |
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
+use std::collections::HashMap;
 
 const PAGE: &str = include_str!("../../../../docs/reference/stability.md");
 
@@ -45,25 +46,45 @@ pub fn features() -> impl Iterator<Item = Feature> {
     })
 }
 
+/// The entries of the table. Every start of a program looks up thousands of options in them.
+#[derive(Default)]
+struct Entries {
+    /// Whether each command is experimental.
+    commands: HashMap<&'static str, bool>,
+    /// The name or prefix of each experimental option, and its mark.
+    options: Vec<(&'static str, String)>,
+}
+
 /// Adds the status to the help of every command in `program`. A command that the table does not
 /// cover gets none, which a test reports.
 #[must_use]
 pub fn mark(program: Command) -> Command {
-    let entries = |it: Feature| it.entries().map(move |entry| (entry, it.is_experimental));
-    let table: Vec<_> = features().flat_map(entries).collect();
-    let footer = "Commands that are marked [experimental] may change or be removed in any release.\n\
+    let mut entries = Entries::default();
+    for feature in features() {
+        for entry in feature.entries() {
+            let Some(option) = entry.strip_prefix("--") else {
+                entries.commands.insert(entry, feature.is_experimental);
+                continue;
+            };
+            entries.options.push(match option.split_once(' ') {
+                Some((name, value)) => (name, format!("[experimental: {value}]")),
+                None => (option, "[experimental]".to_owned()),
+            });
+        }
+    }
+    let footer = "Commands marked [experimental] may change or be removed in any release.\n\
         All others are stable: see docs/reference/stability.md.";
-    with_footer(program, footer).mut_subcommands(|it| mark_command(it, "", None, &table))
+    with_footer(program, footer).mut_subcommands(|it| mark_command(it, "", None, &entries))
 }
 
 fn mark_command(
     mut command: Command,
     parent: &str,
     inherited: Option<bool>,
-    table: &[(&str, bool)],
+    entries: &Entries,
 ) -> Command {
     let path = format!("{parent} {}", command.get_name());
-    let own = table.iter().find(|(entry, _)| *entry == path.trim_start()).map(|(_, it)| *it);
+    let own = entries.commands.get(path.trim_start()).copied();
     let Some(is_experimental) = own.or(inherited) else { return command };
     if own == Some(true) {
         // The parent's list of commands shows this summary.
@@ -73,22 +94,20 @@ fn mark_command(
     command = if is_experimental {
         with_footer(command, "Status: experimental. It may change or be removed in any release.")
     } else {
-        with_footer(command, "Status: stable.").mut_args(|option| mark_option(option, table))
+        with_footer(command, "Status: stable.").mut_args(|option| mark_option(option, entries))
     };
-    command.mut_subcommands(|it| mark_command(it, &path, Some(is_experimental), table))
+    command.mut_subcommands(|it| mark_command(it, &path, Some(is_experimental), entries))
 }
 
-fn mark_option(option: Arg, table: &[(&str, bool)]) -> Arg {
-    let mut experimental = table.iter().filter(|(_, is_experimental)| *is_experimental);
-    let label = experimental.find_map(|(entry, _)| {
-        let mut words = entry.strip_prefix("--")?.split(' ');
-        let (name, long) = (words.next()?, option.get_long()?);
-        let applies = name.strip_suffix('*').map_or(name == long, |it| long.starts_with(it));
-        applies.then(|| words.next().map(|value| format!(": {value}")).unwrap_or_default())
-    });
-    let Some(label) = label.map(|value| format!("[experimental{value}]")) else { return option };
-    let help = joined(option.get_help(), " ", &label);
-    match option.get_long_help().map(|long| joined(Some(long), " ", &label)) {
+fn mark_option(option: Arg, entries: &Entries) -> Arg {
+    let long = option.get_long().unwrap_or_default();
+    let applies =
+        |name: &str| name.strip_suffix('*').map_or(name == long, |it| long.starts_with(it));
+    let Some((_, mark)) = entries.options.iter().find(|(name, _)| applies(name)) else {
+        return option;
+    };
+    let help = joined(option.get_help(), " ", mark);
+    match option.get_long_help().map(|text| joined(Some(text), " ", mark)) {
         Some(long_help) => option.help(help).long_help(long_help),
         None => option.help(help),
     }
