@@ -3,7 +3,7 @@
 //! ```text
 //! state root       SHA-256("kanjo/state/1" ‖ RFC 6962 root over 4,096 partition roots)
 //!                     order: (table, partition) = (0,0) (0,1) … (0,63) (1,0) … (63,63);
-//!                     tables 41 … 63 are unused: their roots are 32 zero bytes
+//!                     the tables that do not exist yet are empty, so adding one changes no root
 //! partition root   SHA-256("kanjo/part/1" ‖ table u8 ‖ partition u16 ‖ leaves u64 ‖ tree root)
 //! tree root        depth = smallest d with 2^d ≥ leaves;  absent leaves are 32 zero bytes
 //!                        ·
@@ -48,8 +48,8 @@ use kanjo_types::{Hash, Table};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, LazyLock};
 
-/// Number of tree positions in the state: one per partition of 64 tables. Partitions of the unused
-/// tables have the zero root. A block hashes only the paths above the partitions that it changes.
+/// Number of tree positions in the state: one per partition of 64 tables. Those of the reserved
+/// tables are [empty](reserved_roots). A block hashes only the paths above those that it changes.
 pub const TREES: usize = TABLES_MAX * PARTITIONS;
 /// Maximum number of leaves in a partition, because slots are 32-bit.
 pub const LEAVES_MAX: u64 = 1 << 32;
@@ -156,9 +156,30 @@ fn tree_location(tree: usize) -> (Table, u16) {
 /// Computes the root of a partition from the root of its tree.
 #[must_use]
 pub fn partition_root(table: Table, partition: u16, leaves: u64, tree_root: &Hash) -> Hash {
-    let location = [&[table as u8][..], &partition.to_le_bytes(), &leaves.to_le_bytes()];
-    let [table, partition, leaves] = location;
-    digest(TAG_PARTITION, &[table, partition, leaves, &tree_root.0])
+    numbered_partition_root(table as u8, partition, leaves, tree_root)
+}
+
+fn numbered_partition_root(table: u8, partition: u16, leaves: u64, tree_root: &Hash) -> Hash {
+    digest(
+        TAG_PARTITION,
+        &[&[table], &partition.to_le_bytes(), &leaves.to_le_bytes(), &tree_root.0],
+    )
+}
+
+/// Returns the partition roots of the table numbers that are reserved for later protocol versions.
+/// They are those of empty tables, which old headers must already have committed to.
+#[must_use]
+pub fn reserved_roots() -> &'static [Hash] {
+    static ROOTS: LazyLock<Vec<Hash>> = LazyLock::new(|| {
+        let root = |tree: usize| {
+            let table = narrow(tree / PARTITIONS, "there are 64 tables");
+            let partition = narrow(tree % PARTITIONS, "there are 64 partitions");
+            let bound = Leaf::bound(RowKey::MAX).blind().bytes(table, partition);
+            numbered_partition_root(table, partition, 1, &Hash(lanes::hash_leaf(&bound)))
+        };
+        (Table::ALL.len() * PARTITIONS..TREES).map(root).collect()
+    });
+    &ROOTS
 }
 
 /// Computes the state root from the RFC 6962 root over all partition roots.
@@ -359,16 +380,16 @@ impl StateTree {
     fn refresh_top(&mut self, trees: Vec<usize>) {
         let mut dirty = trees;
         dirty.retain_mut(|position| {
-            // The positions of unused tables have no tree.
-            let root = self.partitions.get(*position).map_or(Hash::ZERO, |partition| {
-                let (table, number) = tree_location(*position);
-                partition_root(
-                    table,
-                    number,
-                    partition.summary.leaves,
-                    &Hash(partition.summary.root),
-                )
-            });
+            let root = match self.partitions.get(*position) {
+                Some(Tree { summary, .. }) => {
+                    let (table, number) = tree_location(*position);
+                    partition_root(table, number, summary.leaves, &Hash(summary.root))
+                }
+                None => {
+                    let reserved = reserved_roots().get(*position - self.partitions.len());
+                    *guaranteed(reserved, "every position has a tree or is reserved")
+                }
+            };
             *position += TREES;
             let leaf = merkle::leaf(&root);
             self.top.get_mut(*position).is_some_and(|old| std::mem::replace(old, leaf) != leaf)

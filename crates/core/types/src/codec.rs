@@ -168,8 +168,11 @@ pub fn from_bytes_within<T: BorshDeserialize>(
 }
 
 /// Works like [`from_bytes_within`] on the first value of `input`, and advances past it.
+///
+/// # Errors
+/// See [`from_bytes_within`].
 #[inline]
-pub(crate) fn take_within<T: BorshDeserialize>(
+pub fn take_within<T: BorshDeserialize>(
     input: &mut &[u8],
     limit: usize,
 ) -> Result<(T, usize), DecodeError> {

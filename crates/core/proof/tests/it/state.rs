@@ -17,12 +17,12 @@ fn keyed(context: &str, bytes: &[u8]) -> [u8; 32] {
     *blake3::keyed_hash(&blake3::derive_key(context, &[]), bytes).as_bytes()
 }
 
-fn naive_leaf(leaf: &Leaf, table: Table, partition: u16) -> [u8; 32] {
+fn naive_leaf(leaf: &Leaf, table: u8, partition: u16) -> [u8; 32] {
     let mut bytes = Vec::new();
     bytes.extend(leaf.key.0.0);
     bytes.extend(leaf.next.0.0);
     bytes.extend(keyed("kanjo 2026 state row v1", &[leaf.row.0, [0; 32]].concat()));
-    bytes.push(table as u8);
+    bytes.push(table);
     bytes.extend(partition.to_le_bytes());
     bytes.resize(128, 0);
     keyed("kanjo 2026 state leaf v1", &bytes)
@@ -31,9 +31,11 @@ fn naive_leaf(leaf: &Leaf, table: Table, partition: u16) -> [u8; 32] {
 fn naive_root(leaves: &Leaves) -> Hash {
     let bound = vec![Leaf::bound(RowKey::MAX)];
     let mut roots = Vec::new();
-    for table in Table::ALL {
+    // Also the tables that do not exist yet, so that adding one changes no root.
+    for table in 0..64u8 {
         for partition in 0..PARTITIONS as u16 {
-            let leaves = leaves.get(&(table, partition)).unwrap_or(&bound);
+            let known = Table::ALL.get(usize::from(table));
+            let leaves = known.and_then(|it| leaves.get(&(*it, partition))).unwrap_or(&bound);
             let mut level: Vec<[u8; 32]> =
                 leaves.iter().map(|leaf| naive_leaf(leaf, table, partition)).collect();
             level.resize(leaves.len().next_power_of_two(), [0; 32]);
@@ -42,13 +44,10 @@ fn naive_root(leaves: &Leaves) -> Hash {
                 level = level.chunks(2).map(pair).collect();
             }
             let count = (leaves.len() as u64).to_le_bytes();
-            let location =
-                [&[table as u8][..], &partition.to_le_bytes(), &count, &level[0]].concat();
+            let location = [&[table][..], &partition.to_le_bytes(), &count, &level[0]].concat();
             roots.push(digest(TAG_PARTITION, &[&location]));
         }
     }
-    // Positions of the unused tables.
-    roots.resize(4_096, Hash::ZERO);
     digest(TAG_STATE, &[&merkle::root(&roots).0])
 }
 
@@ -69,7 +68,7 @@ fn a_leaf(number: u64) -> Leaf {
 fn the_empty_state_is_pinned() {
     let empty = StateTree::new();
     assert_eq!(empty.root(), naive_root(&BTreeMap::new()));
-    let pinned = "7492dbb9ce46647167a4cbf0c83d13ac8a6cc79be7d56ab27b715e17934970c9";
+    let pinned = "cfb55b1a9bb626e936e3c586cb8e34b3d2d06e5b81eb8c1a54dfd1648dd73134";
     assert_eq!(empty.root().to_string(), pinned);
 }
 
@@ -81,7 +80,7 @@ fn a_fixed_sequence_is_pinned() {
     ledger.put((0..300).map(|number| balance(number, 1, 7, zero)).collect());
     ledger.put((100..700).map(|number| balance(number, 1, 8, zero)).collect());
     assert_eq!(ledger.tree.root(), naive_root(&ledger.leaves));
-    let pinned = "5eed773078090800b49dc71c5c82e7f1a272236f1244c93944d5e0bf2332fceb";
+    let pinned = "ad4ff9da197f8cb117e5642313d5fb5b9d2ec725b9f6ef99d2135cd4141fa8eb";
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 

@@ -121,7 +121,11 @@ pub(crate) fn tree_index(table: Table, partition: u16) -> usize {
 /// Returns the root of every tree, in the order of [`tree_index`].
 pub(crate) fn partition_roots(trees: &StateTree) -> Vec<Hash> {
     let of_table = |table| (0u16..).map_while(move |at| trees.partition_root(table, at));
-    Table::ALL.into_iter().flat_map(of_table).collect()
+    Table::ALL
+        .into_iter()
+        .flat_map(of_table)
+        .chain(state::reserved_roots().iter().copied())
+        .collect()
 }
 
 /// The description of a snapshot. Its chunks are numbered from 0: the history, then the state.
@@ -160,10 +164,32 @@ fn join_subtrees(roots: &[Hash]) -> Hash {
 
 impl Manifest {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, InvalidSnapshot> {
-        match bytes.first() {
+        let decoded = match bytes.first() {
             Some(&format) if format != FORMAT => Err(InvalidSnapshot::Format(format)),
-            _ => Ok(codec::from_bytes(bytes)?),
-        }
+            _ => codec::from_bytes(bytes).map_err(InvalidSnapshot::from),
+        };
+        decoded.or_else(|error| Self::of_later_protocol(bytes).ok_or(error))
+    }
+
+    /// Decodes the fields that never change, if they name a protocol version that this build lacks.
+    /// [`Self::verify`] refuses the result, but only after it has checked that the claim is true.
+    fn of_later_protocol(bytes: &[u8]) -> Option<Self> {
+        let ((format, at, genesis, memberships), _): ((_, _, _, Vec<MembershipProof>), _) =
+            codec::take_within(&mut &*bytes, codec::DECODED_BYTES_ALLOWED).ok()?;
+        kanjo_types::protocol::check(memberships.last()?.membership.protocol).err()?;
+        let voters = StoredEntry { height: 0, bytes: Vec::new() };
+        let (transactions, history, roots, ranges) = Default::default();
+        Some(Self {
+            format,
+            at,
+            genesis,
+            memberships,
+            voters,
+            transactions,
+            history,
+            roots,
+            ranges,
+        })
     }
 
     pub(crate) fn height(&self) -> u64 {
@@ -237,8 +263,7 @@ impl Manifest {
         let scratch = StateTree::new();
         let mut expected = partition_roots(&scratch);
         ensure(self.roots.len() == expected.len(), "it lacks partition roots")?;
-        let unused = std::iter::repeat(Hash::ZERO);
-        let top: AppendTree = self.roots.iter().copied().chain(unused).take(TREES).collect();
+        let top: AppendTree = self.roots.iter().copied().collect();
         ensure(
             state::state_root(&top.root()) == header.state_root,
             "its partition roots do not match the certified state root",
