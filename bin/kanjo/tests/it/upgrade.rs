@@ -163,9 +163,10 @@ fn an_installation_from_the_release_archive_can_be_upgraded_by_one_operator_at_a
     drop(gate);
     let disallow = ["cluster", "disallow", "--force", &program().display().to_string()];
     assert_eq!(site.harness.try_cli(0, &disallow).1["error"]["code"], "upgrade_in_progress");
-    // Without its id, this home directory is that of another operator.
-    site.sh("rm home/ledgers/*.upgrade; echo > restart");
-    assert_eq!(check(&["--rollback"]), "error upgrade_in_progress");
+    site.sh("echo > restart");
+    assert_eq!(check(&["--rollback", "--draft=end.json"]), "rolled_back", "the lock is its own");
+    // The draft disallows the new binary, so no member may change to that any more.
+    assert_eq!(check(&[]), "error upgrade_in_progress");
     site.harness.cli(0, &["cluster", "unlock"]);
     assert_eq!(check(&["--rollback"]), "rolled_back");
     let status = site.harness.status(0);
@@ -353,7 +354,7 @@ fn the_next_protocol_version_is_activated(site: &Site, load: &Load) {
     site.sh("sh -e restart c; $SIGN old 9.0.0");
     wait("it has rejoined", || site.probe(2).ends_with("200"));
     assert_eq!(site.upgrade("old", &["--allow-downgrade"]), "error unsupported_protocol");
-    assert_eq!(site.upgrade("new", &["--rollback"]), "error retired");
+    assert_eq!(site.upgrade("new", &["--rollback"]), "error unsupported_protocol");
     assert_eq!(site.harness.status(0)["suspicions"].to_string().matches("vote at").count(), 0);
 }
 

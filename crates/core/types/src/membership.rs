@@ -566,6 +566,16 @@ pub enum MembershipChange {
 }
 
 impl MembershipChange {
+    /// Returns whether this is a step of an upgrade, which an operator may order if the ledger has
+    /// no governors.
+    #[must_use]
+    pub fn is_upgrade(&self) -> bool {
+        matches!(
+            self,
+            Self::BeginUpgrade { .. } | Self::EndUpgrade { .. } | Self::ActivateProtocol { .. }
+        )
+    }
+
     /// Validates the text fields and keys.
     ///
     /// # Errors

@@ -262,9 +262,9 @@ pub fn send_changes(
         ..CliError::new(refusal.code(), refusal.message())
     })?;
     let session = ctx.session()?;
-    let candidates = match changes {
-        [MembershipChange::ActivateProtocol { .. }] => governors_or_operators(&session)?,
-        _ => governors(&session)?,
+    let candidates = match changes.iter().all(MembershipChange::is_upgrade) {
+        true => governors_or_operators(&session)?,
+        false => governors(&session)?,
     };
     let signers = pick_signers(ctx, &session, candidates, &args.signers, &args.sign)?;
     let operations = changes.iter().cloned().map(|change| Operation::ChangeMembership { change });

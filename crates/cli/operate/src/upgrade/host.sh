@@ -39,6 +39,10 @@ check)
     # An interrupted upgrade may have switched the link without restarting the node.
     [ "$current" != "$new" ] || [ ! -e "$previous" ] || hash_of "$previous/bin/kanjo"
     ;;
+inspect)
+    [ "$current" != "$new" ] || dir=$previous
+    [ ! -f "$dir/MANIFEST" ] || cat "$dir/MANIFEST"
+    ;;
 stage)
     [ "$current" != "$new" ] || exit 0
     unpack

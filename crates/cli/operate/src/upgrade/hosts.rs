@@ -2,7 +2,7 @@
 
 use super::health;
 use super::platform::{Platform, Target, run};
-use super::release::Release;
+use super::release::{Release, protocol_in};
 use clap::Args;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_cli_kit::context::shell_quote;
@@ -93,6 +93,11 @@ impl Platform for Hosts<'_> {
             note(&format!("replaced {name} on {}: restart the services there", target.name));
         }
         Ok(())
+    }
+
+    fn previous_protocol(&self, target: &Target) -> CliResult<Option<u8>> {
+        let manifest = self.step("inspect", target, Stdio::null())?;
+        Ok(Some(protocol_in(&manifest).unwrap_or(kanjo_types::protocol::FIRST)))
     }
 
     fn restore(&self, target: &Target) -> CliResult {

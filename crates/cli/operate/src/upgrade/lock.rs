@@ -1,8 +1,12 @@
 //! The claim of one run of `kanjo upgrade` to the ledger's upgrade lock.
 //!
-//! The ledger names the holder: a home directory on one machine. A file lock in that directory
-//! admits one run at a time. So a run that was interrupted can continue without new signatures,
-//! and no second run can restart members beside it, from this machine or from another.
+//! The ledger names the holder by a random id, which a file in the operator's home directory keeps.
+//! A lock on that file admits one run at a time. So a run that was interrupted can continue without
+//! new signatures, and no second run can restart members beside it, here or elsewhere.
+//!
+//! # Invariant
+//! An id is forgotten once the transaction that releases its lock exists, even as a draft. That
+//! transaction also disallows a binary, so the members must not change to it in the meantime.
 
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_cli_kit::context::Context;
@@ -11,7 +15,8 @@ use kanjo_types::membership::{Membership, MembershipChange, UpgradeLock};
 use kanjo_types::{ChainId, Hash};
 use std::cell::Cell;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
+use std::path::PathBuf;
 
 /// The code of the error of a run whose lock was released by someone else.
 pub(super) const LOCK_LOST: &str = "lock_lost";
@@ -20,7 +25,9 @@ pub(super) struct Claim {
     lock: UpgradeLock,
     /// An epoch from which on the ledger holds the lock for this run, once it does.
     held_from: Cell<Option<u64>>,
-    _exclusive: File,
+    /// The file with the holder's id, which is empty between upgrades.
+    file: File,
+    path: PathBuf,
 }
 
 fn in_progress(what: String) -> CliError {
@@ -40,31 +47,45 @@ impl Claim {
         let path = dir.join(format!("{chain}.upgrade"));
         let failed = |error: io::Error| CliError::file(&path, error);
         let file = File::options().read(true).append(true).create(true).open(&path);
-        let mut file = file.map_err(failed)?;
+        let file = file.map_err(failed)?;
         file.try_lock().map_err(|error| match error {
             TryLockError::Error(error) => failed(error),
             TryLockError::WouldBlock => {
-                in_progress("'kanjo upgrade' is already running on this machine".to_owned())
+                in_progress("'kanjo upgrade' is already running from this home".to_owned())
                     .hint("wait for it to end")
             }
         })?;
-        let lock = UpgradeLock { binary_hash, holder: holder(&mut file).map_err(failed)? };
+        let lock = UpgradeLock { binary_hash, holder: holder(&file).map_err(failed)? };
         if let Some(other) = membership.upgrade.as_ref().filter(|it| **it != lock) {
             let UpgradeLock { binary_hash, holder } = other;
             let what = format!("{holder:?} holds the lock, for an upgrade to {binary_hash}");
             return Err(in_progress(what).hint(
-                "finish that upgrade or roll it back, with its release and on its machine; if it \
-                 was abandoned: kanjo cluster unlock",
+                "submit its last transaction if that was drafted, or else finish it or roll it back \
+                 where it was started; if it was abandoned: kanjo cluster unlock",
             ));
         }
         let held_from = Cell::new(membership.upgrade.as_ref().map(|_| membership.epoch));
-        Ok(Self { lock, held_from, _exclusive: file })
+        Ok(Self { lock, held_from, file, path })
     }
 
     /// Returns the change that takes the lock, unless it is held.
-    pub(super) fn begin(&self) -> Option<MembershipChange> {
-        let lock = self.lock.clone();
-        self.held_from.get().is_none().then_some(MembershipChange::BeginUpgrade { lock })
+    pub(super) fn begin(&self) -> CliResult<Option<MembershipChange>> {
+        if self.held_from.get().is_some() {
+            return Ok(None);
+        }
+        self.store(&self.lock.holder)?;
+        Ok(Some(MembershipChange::BeginUpgrade { lock: self.lock.clone() }))
+    }
+
+    /// Forgets the id, after the change of [`Self::end`] was sent or drafted.
+    pub(super) fn ended(&self) -> CliResult {
+        self.store("")
+    }
+
+    fn store(&self, holder: &str) -> CliResult {
+        let mut file = &self.file;
+        let stored = file.set_len(0).and_then(|()| file.write_all(holder.as_bytes()));
+        stored.and_then(|()| file.sync_all()).map_err(|error| CliError::file(&self.path, error))
     }
 
     /// Notes that the change of [`Self::begin`] was recorded, after `before`.
@@ -88,15 +109,12 @@ impl Claim {
     }
 }
 
-/// Returns the machine's name and the random id in `file`, which is generated the first time. The
-/// name tells copies of a home directory apart.
-fn holder(file: &mut File) -> io::Result<String> {
-    let mut id = Vec::new();
-    io::Read::by_ref(file).take(4).read_to_end(&mut id)?;
-    if id.is_empty() {
-        id = getrandom::u32().map_err(io::Error::other)?.to_le_bytes().to_vec();
-        file.write_all(&id).and_then(|()| file.sync_all())?;
+/// Returns the id in `file`, or a new one. It begins with the machine's name, for people.
+fn holder(file: &File) -> io::Result<String> {
+    let stored = io::read_to_string(file)?;
+    if !stored.is_empty() {
+        return Ok(stored);
     }
     let machine = fs::read_to_string("/proc/sys/kernel/hostname")?;
-    Ok(format!("{}/{}", machine.trim(), hex::encode(id)))
+    Ok(format!("{}/{:08x}", machine.trim(), getrandom::u32().map_err(io::Error::other)?))
 }

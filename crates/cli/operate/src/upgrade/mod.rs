@@ -47,7 +47,7 @@ use std::time::Duration;
     Governors allow the new binary and lock the upgrade, members restart one at a time, and\n\
     governors disallow all other binaries. If a member does not rejoin, all return to their\n\
     previous release. Point --node at a gateway, or at several members. After an interruption,\n\
-    run the command again on the same machine to continue, or add --rollback.")]
+    run the command again with the same home to continue, or add --rollback.")]
 pub struct UpgradeArgs {
     /// Directory with the release's archive, SHA256SUMS and SHA256SUMS.minisig.
     #[arg(value_name = "DIR")]
@@ -160,7 +160,7 @@ impl Upgrade<'_> {
         let others = before.measurements.iter().map(|it| it.binary_hash);
         let others = others.filter(|it| *it != binary_hash && !self.args.keep_old);
         let retire = others.map(|it| MembershipChange::Disallow { binary_hash: it });
-        let sent = self.govern(rollout.claim.end().into_iter().chain(retire)).map_err(|error| {
+        let sent = self.unlock(retire).map_err(|error| {
             error.hint("all members are upgraded; run the command again to finish")
         })?;
         self.report("upgraded", &format!("All members run kanjo {}", self.release.version), sent)?;
@@ -178,7 +178,7 @@ impl Upgrade<'_> {
     fn lock(&self, allow: Option<MembershipChange>, before: &Membership) -> CliResult<bool> {
         let claim = &self.rollout.claim;
         if let drafted @ Some(SendOutcome::Drafted { .. }) =
-            self.govern(allow.into_iter().chain(claim.begin()))?
+            self.govern(allow.into_iter().chain(claim.begin()?))?
         {
             let text = "Have governors sign the draft, submit it, and run this command again";
             return self.report("awaiting_governors", text, drafted).map(|()| false);
@@ -255,20 +255,25 @@ impl Upgrade<'_> {
 
     /// Refuses a rollback to binaries that could not vote, or could not start.
     fn check_rollback(&self, before: &Membership) -> CliResult {
-        let Release { binary_hash, protocol, .. } = self.release;
-        let refuse = |what| CliError::new("retired", what);
-        if matches!(&*before.measurements, [only] if only.binary_hash == *binary_hash) {
-            return Err(refuse("the previous binary is no longer allowed")
+        if matches!(&*before.measurements, [only] if only.binary_hash == self.release.binary_hash) {
+            return Err(CliError::new("retired", "the previous binary is no longer allowed")
                 .hint("upgrade to the previous release, with --allow-downgrade"));
         }
-        // Without the lock, the version may have been activated since this release was installed.
-        if before.upgrade.is_none()
-            && self.args.rollback
-            && before.protocol == *protocol
-            && *protocol > kanjo_types::protocol::FIRST
-        {
-            return Err(refuse("the previous release may lack the active protocol version")
-                .hint("upgrade to that release with --allow-downgrade, which checks it"));
+        let (Rollout { platform, targets, .. }, active) = (&self.rollout, before.protocol);
+        if !self.args.rollback || active == kanjo_types::protocol::FIRST {
+            return Ok(());
+        }
+        for target in targets {
+            // While an upgrade holds the lock, no version has been activated since it began.
+            let previous = platform.previous_protocol(target)?;
+            if previous.map_or(before.upgrade.is_none(), |previous| previous < active) {
+                let what = format!(
+                    "the previous release of {} is not known to support protocol version {active}",
+                    target.name
+                );
+                return Err(CliError::new("unsupported_protocol", what)
+                    .hint("upgrade to a release that does, with --allow-downgrade"));
+            }
         }
         Ok(())
     }
@@ -279,7 +284,17 @@ impl Upgrade<'_> {
         let allowed = self.rollout.client.cluster()?.measurements;
         let is_listed = allowed.iter().any(|it| it.binary_hash == binary_hash);
         let disallow = is_listed.then_some(MembershipChange::Disallow { binary_hash });
-        self.govern(self.rollout.claim.end().into_iter().chain(disallow))
+        self.unlock(disallow.into_iter())
+    }
+
+    /// Releases the lock, in one transaction with `disallow`.
+    fn unlock(
+        &self,
+        disallow: impl Iterator<Item = MembershipChange>,
+    ) -> CliResult<Option<SendOutcome>> {
+        let claim = &self.rollout.claim;
+        let sent = self.govern(claim.end().into_iter().chain(disallow))?;
+        claim.ended().map(|()| sent)
     }
 
     fn govern(

@@ -68,6 +68,12 @@ pub(super) trait Platform {
         Ok(())
     }
 
+    /// Returns the newest protocol version of the release that [`Self::restore`] would start, if
+    /// the platform knows it.
+    fn previous_protocol(&self, _target: &Target) -> CliResult<Option<u8>> {
+        Ok(None)
+    }
+
     /// Prepares for [`Self::restore`], without restarting a member.
     fn revert(&self) -> CliResult {
         Ok(())

@@ -59,14 +59,17 @@ fn archive_entry<'a>(line: &'a str, wanted: Option<&str>) -> Option<(Hash, &'a s
     wanted.is_none_or(|it| it == arch).then_some((hash.parse().ok()?, name, version.parse().ok()?))
 }
 
-/// Reads the line `protocol VERSION` with which `cargo xtask dist` begins a manifest. An archive
-/// that was packed without a manifest promises only the first version.
+/// Parses the line `protocol VERSION` that `cargo xtask dist` writes into a manifest.
+pub(super) fn protocol_in(manifest: &str) -> Option<u8> {
+    manifest.lines().find_map(|line| line.strip_prefix("protocol ")?.parse().ok())
+}
+
+/// Reads a release's protocol version. An archive without a manifest promises only the first.
 fn protocol_of(manifest: &Path) -> CliResult<u8> {
     if !manifest.exists() {
         return Ok(kanjo_types::protocol::FIRST);
     }
-    let text = read_text(manifest, SETTINGS_BYTES_MAX)?;
-    let version = text.lines().next().and_then(|it| it.strip_prefix("protocol ")?.parse().ok());
+    let version = protocol_in(&read_text(manifest, SETTINGS_BYTES_MAX)?);
     version.ok_or_else(|| untrusted(Path::new("MANIFEST"), "it names no protocol version"))
 }
 

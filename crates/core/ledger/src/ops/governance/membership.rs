@@ -409,11 +409,8 @@ pub(crate) fn change_membership(
 ) -> OperationResult {
     let mut next = staged_membership(tx, tx.block());
     check_references(&next, by)?;
-    match by {
-        // A ledger without governors has fixed members, but it must not be left behind.
-        MembershipChange::ActivateProtocol { .. } => check_governors_or_operator(tx)?,
-        _ => check_governors(tx)?,
-    }
+    // A ledger without governors has fixed members, but it must not be left behind.
+    if by.is_upgrade() { check_governors_or_operator(tx) } else { check_governors(tx) }?;
     if tx.committed().membership_changed(tx.block()) {
         return Err(ResultCode::MembershipChanged);
     }
