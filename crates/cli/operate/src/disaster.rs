@@ -310,6 +310,9 @@ fn disaster_error(error: DisasterError) -> CliError {
         DisasterError::NotExecutor => new("not_executor")
             .hint("use a surviving executor, or restore one from a backup and use that"),
         DisasterError::NoGovernors => new("no_governors"),
+        DisasterError::Invalid(finding) if finding.record == kanjo_node::audit::PROTOCOL => {
+            CliError::new("unsupported_protocol", finding.problem)
+        }
         DisasterError::Invalid(_) => new("verification_failed")
             .hint("use another survivor, or restore an executor from a backup"),
         DisasterError::SentinelAhead { .. } => new("sentinel_ahead")

@@ -72,7 +72,7 @@ pub fn member_error(error: MemberError) -> CliError {
         MemberError::Rotation(_) => new("rotation")
             .hint("to replace the whole node instead, see 'kanjo cluster replace --help'"),
         MemberError::Failed(_) => new("node_stopped")
-            .hint("no acknowledged data was lost; check the disk, then restart the node"),
+            .hint("no acknowledged data was lost; remove the cause, then restart the node"),
         MemberError::Forked(_) => new("forked").hint(FORK_HINT),
         MemberError::TooManyRollbacks(_) => new("too_many_rollbacks")
             .hint("no acknowledged data was lost; compare the nodes: kanjo cluster compare"),

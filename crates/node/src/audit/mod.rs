@@ -53,6 +53,9 @@ const SIGNATURES_MIN: usize = 32;
 /// Byte range of the author in an encoded transaction, after the version and the chain id.
 const AUTHOR_RANGE: std::ops::Range<usize> = 33..49;
 
+/// The [`Finding::record`] of an audit that has stopped because it lacks a protocol version.
+pub const PROTOCOL: &str = "protocol";
+
 /// The progress of an audit.
 #[derive(Debug, Clone, Copy)]
 pub struct Progress {
@@ -654,7 +657,7 @@ impl Auditor {
             learnt.map_err(|error| finding_for("membership", error.to_string()))?;
         }
         self.unsupported = protocol::check(newest.protocol).err();
-        self.unsupported.map_or(Ok(()), |error| Err(finding_for("protocol", error.to_string())))
+        self.unsupported.map_or(Ok(()), |error| Err(finding_for(PROTOCOL, error.to_string())))
     }
 
     fn execute(&mut self, block: &Block) -> Result<(), Finding> {

@@ -11,6 +11,7 @@ impl Auditor {
     pub(super) fn snapshot_finding(&mut self, error: &SnapshotError) -> Finding {
         if let SnapshotError::Invalid(InvalidSnapshot::Protocol(unsupported)) = error {
             self.unsupported = Some(*unsupported);
+            return finding_for(super::PROTOCOL, unsupported.to_string());
         }
         finding_for("snapshot", error.to_string())
     }

@@ -18,7 +18,10 @@ use std::sync::Arc;
 
 impl From<SnapshotError> for Error {
     fn from(error: SnapshotError) -> Self {
-        Self::Base(Box::new(error))
+        match error {
+            SnapshotError::Invalid(InvalidSnapshot::Protocol(error)) => Self::Data(error.into()),
+            error => Self::Base(Box::new(error)),
+        }
     }
 }
 

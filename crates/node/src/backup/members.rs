@@ -44,6 +44,11 @@ impl Members {
         Some(())
     }
 
+    /// Checks that this build can read the next block.
+    pub(super) fn check_protocol(&self) -> Result<(), data::DataError> {
+        Ok(kanjo_types::protocol::check(self.membership.protocol)?)
+    }
+
     /// Returns the members that have not been removed.
     pub(super) fn current(&self) -> impl Iterator<Item = &Member> {
         self.membership.members.iter().filter(|member| member.status != MemberStatus::Removed)

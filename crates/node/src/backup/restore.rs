@@ -523,6 +523,7 @@ pub(super) fn download(
             return Err(refuse().into());
         }
         members.follow(&record).ok_or_else(refuse)?;
+        members.check_protocol()?;
         let blocks_done = record.tip.height + 1;
         is_reached = point == RestorePoint::Height(record.tip.height);
         (tip, bytes) = (Some(record.tip), bytes + record.entry.len());

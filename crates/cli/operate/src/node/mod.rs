@@ -352,7 +352,7 @@ pub fn run_until_shutdown(
 /// Returns the error for a node that stopped without being asked to.
 pub fn unexpected_stop(ended: &StopReason) -> CliError {
     CliError::new("node_stopped", format!("the node stopped unexpectedly: {ended}"))
-        .hint("no acknowledged data was lost; check the disk, then restart the node")
+        .hint("no acknowledged data was lost; remove the cause, then restart the node")
 }
 
 /// Blocks until shutdown is requested. Returns the reason if the node stops by itself first.

@@ -39,6 +39,10 @@ const STALL_TIMEOUT: Duration = Duration::from_millis(300);
 /// gigabytes of memory. The next candidate waits slightly longer, as it does after a disconnect.
 const SILENT_AFTER: Duration = Duration::from_millis(300);
 
+/// The least time between two announcements of protocol support that a leader takes from a member.
+/// Each begins an epoch, so a faulty member could otherwise keep governors from removing it.
+const SUPPORT_INTERVAL: Duration = Duration::from_secs(5);
+
 /// A message to the manager.
 pub enum ToManager {
     /// A member's request on the notices topic.
@@ -66,7 +70,7 @@ pub enum ManagerError {
     /// The member is stopping.
     #[error("this node is stopping")]
     Stopping,
-    /// The sequencer's queue is full.
+    /// The sequencer's queue is full, or the peer asks too often.
     #[error("this node is overloaded; retry later")]
     Overloaded,
     /// Only the leader records notices.
@@ -101,6 +105,8 @@ pub struct Manager<H: Host> {
     next_log_scan: Duration,
     /// The time of the next leadership transfer attempt while the disk is full.
     next_disk_full_transfer: Duration,
+    /// The time from which each member may announce its protocol support again.
+    next_support: BTreeMap<u16, Duration>,
     /// Round-robin counter for certificate requests.
     turn: usize,
 }
@@ -122,6 +128,7 @@ impl<H: Host> Manager<H> {
             tip: (0, now),
             next_log_scan: now,
             next_disk_full_transfer: now,
+            next_support: BTreeMap::new(),
             turn: 0,
         }
     }
@@ -471,6 +478,14 @@ impl<H: Host> Manager<H> {
                 let membership = self.state().membership();
                 let reachable = self.host.reachable();
                 failover::check_notice(&notice, &membership, self.state().me, &reachable)?;
+                if matches!(notice, Notice::Support { .. }) {
+                    let now = self.now();
+                    let next = self.next_support.entry(from).or_default();
+                    if now < *next {
+                        return Err(ManagerError::Overloaded);
+                    }
+                    *next = now + SUPPORT_INTERVAL;
+                }
                 tracing::info!(from, ?notice, "received a membership notice");
                 self.host.try_notice(notice, signatures)?;
                 Ok(Bytes::new())

@@ -80,6 +80,7 @@ impl TailVerifier {
             let proof = membership_proof(&block.map_err(|error| self.wrong(error))?);
             let proof = proof.ok_or_else(|| self.wrong("it lacks the membership that it names"))?;
             self.light_client.advance(&proof).map_err(|error| self.wrong(error))?;
+            kanjo_types::protocol::check(proof.membership.protocol)?;
         }
         if matches!(entry.content(), Content::Voters(_)) {
             self.voters = StoredEntry::of(entry);

@@ -30,6 +30,7 @@ impl Ledger {
     /// Connects, and returns the node's status too.
     pub(super) fn connect(endpoints: &Endpoints) -> Result<(Self, kanjo_api::Status)> {
         let client = feed_client(&endpoints.node, &endpoints.auth)?;
+        kanjo_types::protocol::check(client.feed_tip()?.protocol).map_err(FollowError::from)?;
         // Fails without the scope `replicate`.
         client.feed_rows(u64::MAX)?;
         let status = client.status()?;
