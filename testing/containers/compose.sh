@@ -48,14 +48,30 @@ done
 programs=$(find "/proc/$node/root/" -xdev -type f -perm /111 ! -name '*.so.*' -printf '%f\n' | sort | xargs)
 [ "$programs" = "kanjo kanjo-sentinel" ]
 
+mint="api-key create thief --data /data --scope read-all"
+# shellcheck disable=SC2086
+for container in kanjo-{a,gateway,sql}-1; do
+    refuses "container is sealed" podman exec $container kanjo $mint
+    refuses "container is sealed" podman exec --user 0 --privileged --env KANJO_NODE_CONFINE=false $container kanjo $mint
+    refuses "container is sealed" podman exec $container "$(ldd "$bin/kanjo" | grep -o '/[^ ]*/ld-[^ ]*')" /usr/bin/kanjo $mint
+done
+refuses "container is sealed" podman exec kanjo-a-1 kanjo node --config /data/auth/admin.key
+refuses "container is sealed" podman exec kanjo-a-1 kanjo-sentinel status --dir /data/sentinel
+refuses "container is sealed" podman exec kanjo-sql-1 kanjo-sql access list --data /data
+# shellcheck disable=SC2086
+refuses "image is sealed" podman run --rm --network none --volume kanjo_member-a:/data "localhost/kanjo-node:$version" $mint
+[[ $(kanjo api-key list --data /site/a) != *thief* ]]
+
 step "no way out"
 echo 'leaked = true' > /run/host.toml
+isolated() { podman run --rm --network none --read-only "$@"; }
 for file in /run/host.toml /data/../../run/host.toml /proc/1/root/run/host.toml; do
-    refuses 'No such file' podman exec kanjo-a-1 kanjo node --config $file
+    refuses 'No such file' isolated "localhost/kanjo-node:$version" node --config $file
 done
-refuses "unknown setting 'leaked'" podman run --rm --network none --volume /run/host.toml:/run/host.toml \
+[ ! -e "/proc/$node/root/run/host.toml" ]
+refuses "unknown setting 'leaked'" isolated --volume /run/host.toml:/run/host.toml \
     "localhost/kanjo-node:$version" node --config /run/host.toml
-refuses 'Read-only file system' podman exec kanjo-a-1 kanjo man-pages /usr/bin/x
+refuses 'Read-only file system' touch "/proc/$node/root/usr/bin/x"
 
 step "the ledger survives new containers"
 docker compose down

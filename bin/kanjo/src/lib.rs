@@ -47,7 +47,15 @@ pub fn main() -> ExitCode {
     run_command(cli.global, |ctx| run(ctx, cli.command))
 }
 
+/// Returns whether the node image runs this command. A new command is refused there by default.
+fn is_for_node_image(command: &Command) -> bool {
+    use provision::ProvisionCommand::{CheckBinary, Member};
+    matches!(command, Command::Node(args) if args.is_server())
+        || matches!(command, Command::Provision(Member(_) | CheckBinary))
+}
+
 fn run(ctx: &Context, command: Command) -> CliResult {
+    kanjo_seal::check_command(is_for_node_image(&command))?;
     match command {
         Command::Demo(args) => demo::run(ctx, &args),
         Command::Dev(args) => dev::dev(ctx, &args),

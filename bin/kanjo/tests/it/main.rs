@@ -35,6 +35,7 @@ mod payments;
 mod provision;
 mod recovery;
 mod recovery_runbooks;
+mod seal;
 mod security;
 mod settings;
 mod upgrade;

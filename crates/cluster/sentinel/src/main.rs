@@ -146,6 +146,10 @@ fn read_key(path: &str) -> Result<[u8; 32], Box<dyn Error + Send + Sync>> {
 }
 
 fn main() -> ExitCode {
+    if let Err(error) = kanjo_seal::claim() {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
+    }
     let (args, environment) = (std::env::args_os().collect(), std::env::vars_os().collect());
     let args = match kanjo_settings::expand(&Cli::command(), args, &environment) {
         Ok(args) => args,
@@ -155,17 +159,21 @@ fn main() -> ExitCode {
             return ExitCode::from(error.exit_code());
         }
     };
-    let result = match Cli::parse_from(args).command {
-        Command::Init(args) => init(&args),
-        Command::Run(args) => run(args),
-        Command::Status(args) => status(&args),
-    };
-    match result {
+    match dispatch(Cli::parse_from(args).command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error}");
             ExitCode::FAILURE
         }
+    }
+}
+
+fn dispatch(command: Command) -> CliResult {
+    kanjo_seal::check_command(matches!(command, Command::Run(_)))?;
+    match command {
+        Command::Init(args) => init(&args),
+        Command::Run(args) => run(args),
+        Command::Status(args) => status(&args),
     }
 }
 

@@ -209,6 +209,11 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
 }
 
 impl NodeArgs {
+    /// Returns whether this command line runs the node, and no subcommand.
+    pub fn is_server(&self) -> bool {
+        self.command.is_none()
+    }
+
     /// Returns whether the node should stop when standard input closes.
     pub fn stops_with_stdin(&self) -> bool {
         self.stop_with_stdin
