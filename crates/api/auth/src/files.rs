@@ -13,10 +13,13 @@
 //! DATA/auth/audit/             the audit log
 //! DATA/auth/access.log         the access log
 //! ```
-//! Directories have mode 0700 and files 0600.
+//! Directories have mode 0700 and files 0600, unless their volume is
+//! [relabelled](kanjo_files::is_relabelled).
 
 use crate::AuthError;
 use kanjo_files::Readers;
+use parking_lot::Mutex;
+use std::fmt::Display;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -35,8 +38,6 @@ pub const CORE_BANK_FILE: &str = "core-bank.json";
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 /// Maximum size of a PEM file, in bytes. A bundle of all public authorities has about 200 kB.
 const PEM_BYTES_MAX: u64 = 4 << 20;
-/// The permission bits of the group and of all other users.
-const OTHERS: u32 = 0o077;
 const STICKY: u32 = 0o1000;
 
 /// Creates `dir` with mode 0700, or removes other users' permissions from an existing one.
@@ -45,11 +46,11 @@ const STICKY: u32 = 0o1000;
 /// Returns [`AuthError`] if that fails, or if `dir` is shared by design, like `/tmp`.
 pub fn private_dir(dir: &Path) -> Result<(), AuthError> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(AuthError::io(dir))?;
-    let mode = fs::metadata(dir).map_err(AuthError::io(dir))?.mode();
-    if mode & OTHERS == 0 {
+    let metadata = fs::metadata(dir).map_err(AuthError::io(dir))?;
+    if kanjo_files::is_private(dir, &metadata) {
         return Ok(());
     }
-    if mode & STICKY != 0 {
+    if metadata.mode() & STICKY != 0 {
         return Err(AuthError::SharedDirectory(dir.to_owned()));
     }
     fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(AuthError::io(dir))
@@ -68,8 +69,8 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), AuthError> {
     kanjo_files::replace(path, bytes, Readers::Owner).map_err(AuthError::io(path))
 }
 
-/// Reads a file that only its owner can open, or that root shares with one group by mode 0440, as
-/// Kubernetes does with a mounted secret.
+/// Reads a file that is [private](kanjo_files::is_private), or that root shares with one group by
+/// mode 0440, as Kubernetes does with a mounted secret.
 ///
 /// # Errors
 /// Returns [`AuthError`] if the file is unreadable, too large or accessible to other users.
@@ -77,7 +78,7 @@ pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, AuthError> {
     let file = File::open(path).map_err(AuthError::io(path))?;
     let metadata = file.metadata().map_err(AuthError::io(path))?;
     let is_granted = metadata.uid() == 0 && metadata.mode() & 0o777 == 0o440;
-    if metadata.mode() & OTHERS != 0 && !is_granted {
+    if !kanjo_files::is_private(path, &metadata) && !is_granted {
         return Err(AuthError::Exposed(path.to_owned()));
     }
     read_bounded(path, file, FILE_BYTES_MAX)
@@ -121,6 +122,63 @@ impl FileVersion {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Self::Missing,
             Err(_) => Self::Unreadable,
         }
+    }
+}
+
+/// A value that is read from `N` files, and again whenever one of them changes, such as a
+/// certificate and its key.
+#[derive(Debug)]
+pub struct Reloading<T, E, const N: usize> {
+    paths: [PathBuf; N],
+    read: fn(&[PathBuf; N]) -> Result<T, E>,
+    loaded: Mutex<Loaded<T, N>>,
+}
+
+#[derive(Debug)]
+struct Loaded<T, const N: usize> {
+    value: T,
+    versions: [FileVersion; N],
+    /// The versions that were last reported as unusable.
+    reported: Option<[FileVersion; N]>,
+}
+
+impl<T: Clone, E: Display, const N: usize> Reloading<T, E, N> {
+    /// Reads the files for the first time.
+    ///
+    /// # Errors
+    /// Returns the error of `read`.
+    pub fn new(paths: [PathBuf; N], read: fn(&[PathBuf; N]) -> Result<T, E>) -> Result<Self, E> {
+        let versions = paths.each_ref().map(|path| FileVersion::of(path));
+        let loaded = Mutex::new(Loaded { value: read(&paths)?, versions, reported: None });
+        Ok(Self { paths, read, loaded })
+    }
+
+    /// Returns the newest value that could be read. A renewal may replace the files one after the
+    /// other, so a failure keeps the previous value, and the next call tries again.
+    pub fn current(&self) -> T {
+        let versions = self.paths.each_ref().map(|path| FileVersion::of(path));
+        let mut loaded = self.loaded.lock();
+        if loaded.versions != versions {
+            match (self.read)(&self.paths) {
+                Ok(value) => *loaded = Loaded { value, versions, reported: None },
+                Err(_) if loaded.reported == Some(versions) => {}
+                Err(error) => {
+                    loaded.reported = Some(versions);
+                    tracing::warn!(%error, "keeping the previous TLS certificate");
+                }
+            }
+        }
+        loaded.value.clone()
+    }
+
+    /// Returns the value without looking at the files.
+    pub fn last(&self) -> T {
+        self.loaded.lock().value.clone()
+    }
+
+    /// Returns the paths of the files.
+    pub fn paths(&self) -> &[PathBuf; N] {
+        &self.paths
     }
 }
 

@@ -3,12 +3,15 @@
 //! A client certificate is recognised by its fingerprint, not by its issuer: the handshake proves
 //! only that the client holds the certificate's key, and the [`Gate`](crate::Gate) looks it up like
 //! an API key. So it needs no revocation list, and no authority can mint an identity.
+//!
+//! Certificates, keys and authorities are read again when their files change, so a renewal needs
+//! no restart.
 
 use crate::credentials::Fingerprint;
-use crate::files::{FileVersion, read_pem, read_private};
+use crate::files::{Reloading, read_pem, read_private};
 use crate::{AuthError, ClientAuth};
 use kanjo_types::Hash;
-use parking_lot::Mutex;
+use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
@@ -28,10 +31,10 @@ static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
 
 /// The operating system's certificate authorities, which are read on first use.
-static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
+static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    roots
+    Arc::new(roots)
 });
 
 pub(crate) fn certificate_fingerprint(der: &[u8]) -> Fingerprint {
@@ -111,39 +114,42 @@ impl ClientCertVerifier for ProofOfPossession {
     verify_handshake_signatures!();
 }
 
-/// A server's certificate and key, which are read again when their files change.
+/// The certificate and key of a server or a client.
 #[derive(Debug)]
-struct Identity {
-    certificate: PathBuf,
-    key: PathBuf,
-    loaded: Mutex<([FileVersion; 2], Arc<CertifiedKey>)>,
+struct Identity(Reloading<Arc<CertifiedKey>, AuthError, 2>);
+
+impl Identity {
+    fn load(certificate: PathBuf, key: PathBuf) -> Result<Arc<Self>, AuthError> {
+        Ok(Arc::new(Self(Reloading::new([certificate, key], read_identity)?)))
+    }
 }
 
-fn read_identity(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, AuthError> {
+fn read_identity([certificate, key]: &[PathBuf; 2]) -> Result<Arc<CertifiedKey>, AuthError> {
     let identity =
         CertifiedKey::from_der(read_certificates(certificate)?, read_key(key)?, &PROVIDER);
     let mismatch = |error| format!("cannot be used with {}: {error}", key.display());
     identity.map(Arc::new).map_err(|error| AuthError::content(certificate, mismatch(error)))
 }
 
-impl Identity {
-    /// Returns the newest pair of files that matched. A renewal replaces them one after the other.
-    fn current(&self) -> Arc<CertifiedKey> {
-        let versions = [FileVersion::of(&self.certificate), FileVersion::of(&self.key)];
-        let mut loaded = self.loaded.lock();
-        if std::mem::replace(&mut loaded.0, versions) != versions {
-            match read_identity(&self.certificate, &self.key) {
-                Ok(identity) => loaded.1 = identity,
-                Err(error) => tracing::warn!(%error, "keeping the previous TLS certificate"),
-            }
-        }
-        Arc::clone(&loaded.1)
-    }
+fn read_authorities([path]: &[PathBuf; 1]) -> Result<Arc<RootCertStore>, AuthError> {
+    let mut roots = RootCertStore::empty();
+    let added = read_certificates(path)?.into_iter().try_for_each(|it| roots.add(it));
+    added.map(|()| Arc::new(roots)).map_err(|error| AuthError::content(path, error))
 }
 
 impl ResolvesServerCert for Identity {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.current())
+        Some(self.0.current())
+    }
+}
+
+impl ResolvesClientCert for Identity {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        Some(self.0.current())
+    }
+
+    fn has_certs(&self) -> bool {
+        true
     }
 }
 
@@ -156,9 +162,7 @@ pub(crate) struct ServerTls {
 
 impl ServerTls {
     pub(crate) fn load(certificate: PathBuf, key: PathBuf) -> Result<Self, AuthError> {
-        let versions = [FileVersion::of(&certificate), FileVersion::of(&key)];
-        let loaded = Mutex::new((versions, read_identity(&certificate, &key)?));
-        let identity = Arc::new(Identity { certificate, key, loaded });
+        let identity = Identity::load(certificate, key)?;
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&PROVIDER))
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(Arc::new(ProofOfPossession))
@@ -172,20 +176,21 @@ impl ServerTls {
     }
 
     pub(crate) fn certificate_path(&self) -> &Path {
-        &self.identity.certificate
+        let [certificate, _] = self.identity.0.paths();
+        certificate
     }
 
     pub(crate) fn refresh(&self) {
-        self.identity.current();
+        self.identity.0.current();
     }
 
     pub(crate) fn expires_ms(&self) -> Option<u64> {
-        expires_ms(self.identity.current().cert.first()?)
+        expires_ms(self.identity.0.current().cert.first()?)
     }
 
     /// Returns whether the certificate names `host`.
     pub(crate) fn is_valid_for(&self, host: &str) -> bool {
-        let identity = Arc::clone(&self.identity.loaded.lock().1);
+        let identity = self.identity.0.last();
         let parsed = identity.cert.first().and_then(|it| ParsedCertificate::try_from(it).ok());
         let both = parsed.zip(ServerName::try_from(host).ok());
         both.is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
@@ -196,7 +201,7 @@ impl ServerTls {
 #[derive(Debug)]
 enum Trust {
     /// Those with a valid certificate for their name from one of these authorities.
-    Authorities(RootCertStore),
+    Authorities(Box<Reloading<Arc<RootCertStore>, AuthError, 1>>),
     /// The same, with the operating system's authorities.
     System,
     /// Only the one whose certificate is in this file at the time of the handshake.
@@ -213,8 +218,8 @@ impl ServerCertVerifier for Trust {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let roots = match self {
-            Self::Authorities(roots) => roots,
-            Self::System => &*SYSTEM_ROOTS,
+            Self::Authorities(roots) => roots.current(),
+            Self::System => Arc::clone(&SYSTEM_ROOTS),
             Self::Pinned(path) => {
                 let is_pinned =
                     read_certificates(path).is_ok_and(|it| it.first() == Some(presented));
@@ -224,7 +229,7 @@ impl ServerCertVerifier for Trust {
         };
         let parsed = ParsedCertificate::try_from(presented)?;
         let algorithms = PROVIDER.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
+        verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms)?;
         verify_server_name(&parsed, name)?;
         Ok(ServerCertVerified::assertion())
     }
@@ -242,10 +247,7 @@ impl ClientAuth {
             (Some(path), _) => Trust::Pinned(path.clone()),
             (None, None) => Trust::System,
             (None, Some(path)) => {
-                let mut roots = RootCertStore::empty();
-                let added = read_certificates(path)?.into_iter().try_for_each(|it| roots.add(it));
-                added.map_err(|error| AuthError::content(path, error))?;
-                Trust::Authorities(roots)
+                Trust::Authorities(Box::new(Reloading::new([path.clone()], read_authorities)?))
             }
         };
         let builder = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
@@ -254,9 +256,68 @@ impl ClientAuth {
             .with_custom_certificate_verifier(Arc::new(trust));
         Ok(match &self.certificate {
             Some((certificate, key)) => {
-                builder.with_client_auth_cert(read_certificates(certificate)?, read_key(key)?)?
+                builder.with_client_cert_resolver(Identity::load(certificate.clone(), key.clone())?)
             }
             None => builder.with_no_client_auth(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::AuthDir;
+    use crate::pki::{Authority, client_certificate};
+    use rustls::{ClientConnection, Connection, ServerConnection};
+
+    /// Runs a full handshake, and returns the client's certificate as the server saw it.
+    fn handshake(client: &ClientConfig, server: &ServerTls) -> Result<Vec<u8>, rustls::Error> {
+        let mut client = client.clone();
+        client.resumption = rustls::client::Resumption::disabled();
+        let client = ClientConnection::new(Arc::new(client), "localhost".try_into().unwrap())?;
+        let (mut from, mut to): (Connection, Connection) =
+            (client.into(), ServerConnection::new(server.config())?.into());
+        while from.is_handshaking() || to.is_handshaking() {
+            let mut bytes = Vec::new();
+            from.write_tls(&mut bytes).unwrap();
+            let mut rest = bytes.as_slice();
+            while !rest.is_empty() {
+                to.read_tls(&mut rest).unwrap();
+                to.process_new_packets()?;
+            }
+            std::mem::swap(&mut from, &mut to);
+        }
+        let server = if matches!(from, Connection::Server(_)) { from } else { to };
+        Ok(server.peer_certificates().unwrap()[0].to_vec())
+    }
+
+    #[test]
+    fn a_client_follows_its_authorities_and_its_certificate() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = |name: &str| AuthDir::create(&root.path().join(name)).unwrap();
+        let (own, pair) = (dir("server"), (dir("c").certificate(), dir("c").certificate_key()));
+        let issue = |ca| Authority::open(&dir(ca)).unwrap().issue(&own, &[], 1).unwrap();
+        let trust = |pem: &[u8]| crate::files::write_private(&dir("c").ca(), pem).unwrap();
+        let renew_client = || {
+            client_certificate("c", 1, (&pair.0, &pair.1)).unwrap();
+            read_certificates(&pair.0).unwrap()[0].to_vec()
+        };
+        issue("old");
+        trust(&read_pem(&own.ca()).unwrap());
+        let first = renew_client();
+        let server = ServerTls::load(own.certificate(), own.certificate_key()).unwrap();
+        let (ca, certificate) = (Some(dir("c").ca()), Some(pair.clone()));
+        let client = ClientAuth { ca, certificate, ..ClientAuth::default() }.tls().unwrap();
+        assert_eq!(handshake(&client, &server), Ok(first));
+
+        issue("new");
+        assert!(handshake(&client, &server).is_err());
+        trust(&read_pem(&own.ca()).unwrap());
+        let second = renew_client();
+        assert_eq!(handshake(&client, &server), Ok(second));
+        trust(b"half written");
+        assert!(handshake(&client, &server).is_ok());
+        issue("old");
+        assert!(handshake(&client, &server).is_err(), "the old authority is no longer trusted");
     }
 }

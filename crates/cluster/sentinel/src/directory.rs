@@ -45,6 +45,9 @@ use zeroize::Zeroizing;
 
 const KEY_START: &str = "kanjo-vote-key-1 ";
 const KEY_FILE_MAX: u64 = 256;
+/// The files from which [`restore_guard`] rebuilds a sentinel. A key escrow has them in this order.
+pub const PORTABLE_FILES: [&str; 4] =
+    ["vote.key", "channel.key", "settings.json", "attestor/attestor.key"];
 
 /// An error in creating or opening a sentinel directory.
 #[derive(Debug, thiserror::Error)]
@@ -290,7 +293,7 @@ pub fn portable_files(dir: &Path) -> Result<&'static [&'static str], DirectoryEr
         AttestorSettings::Software { dir: attestor }
             if fs::canonicalize(dir.join(&attestor)).is_ok_and(|found| found == default) =>
         {
-            &["vote.key", "channel.key", "settings.json", "attestor/attestor.key"]
+            &PORTABLE_FILES
         }
         _ => &[],
     })
@@ -367,8 +370,7 @@ fn file_error(path: &Path) -> impl Fn(io::Error) -> DirectoryError {
 
 fn make_private_dir(dir: &Path) -> Result<(), DirectoryError> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(file_error(dir))?;
-    let mode = fs::metadata(dir).map_err(file_error(dir))?.permissions().mode();
-    if mode & 0o077 == 0 {
+    if kanjo_files::is_private(dir, &fs::metadata(dir).map_err(file_error(dir))?) {
         return Ok(());
     }
     fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(file_error(dir))
@@ -397,7 +399,7 @@ fn read_vote_seed(dir: &Path) -> Result<Zeroizing<[u8; 32]>, DirectoryError> {
 fn read_seed(path: &Path) -> Result<Zeroizing<[u8; 32]>, DirectoryError> {
     let refused = |why: &str| DirectoryError::File { path: path.to_owned(), why: why.to_owned() };
     let file = fs::File::open(path).map_err(file_error(path))?;
-    if file.metadata().map_err(file_error(path))?.permissions().mode() & 0o077 != 0 {
+    if !kanjo_files::is_private(path, &file.metadata().map_err(file_error(path))?) {
         return Err(refused("accessible to other users; set its mode to 0600"));
     }
     let mut text = Zeroizing::new(String::new());

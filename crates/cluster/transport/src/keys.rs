@@ -80,7 +80,7 @@ impl TransportKey {
             |why: String| ConnectionError::KeyFile { path: path.display().to_string(), why };
         let file = fs::File::open(path).map_err(|error| refused(error.to_string()))?;
         let about = file.metadata().map_err(|error| refused(error.to_string()))?;
-        if open_to_others(&about) {
+        if open_to_others(path, &about) {
             return Err(refused("accessible to other users; set its mode to 0600".into()));
         }
         let mut text = Zeroizing::new(Vec::with_capacity(FILE_LEN + 1));
@@ -129,13 +129,12 @@ pub fn is_usable(public: &TransportPublicKey) -> bool {
 }
 
 #[cfg(unix)]
-fn open_to_others(about: &fs::Metadata) -> bool {
-    use std::os::unix::fs::PermissionsExt;
-    about.permissions().mode() & 0o077 != 0
+fn open_to_others(path: &Path, about: &fs::Metadata) -> bool {
+    !kanjo_files::is_private(path, about)
 }
 
 #[cfg(not(unix))]
-fn open_to_others(_: &fs::Metadata) -> bool {
+fn open_to_others(_: &Path, _: &fs::Metadata) -> bool {
     false
 }
 

@@ -1,13 +1,17 @@
 //! The watermark file, which also tells whether the data directory has been copied or restored.
 //!
 //! ```text
-//! DIR/watermark/record    slot file: the watermark, and the number and change time of a stamp
+//! DIR/watermark/record    slot file: the watermark, and the number and birth time of a stamp
 //! DIR/watermark/stamp-N   an empty file
 //! ```
-//! Each write creates a new stamp and deletes the previous one. The kernel sets a file's change
-//! time (`ctime`) and no tool can preserve it, so a record that `cp`, `rsync` or `tar` has put back
-//! names a stamp that is missing or has another time. Renaming the directory changes nothing, and
-//! neither does a snapshot of the whole file system.
+//! Each write creates a new stamp and deletes the previous one. The kernel sets a file's birth
+//! time and no tool can preserve it, so a record that `cp`, `rsync` or `tar` has put back names a
+//! stamp that is missing or has another time. Renaming the directory changes nothing, and neither
+//! does a snapshot of the whole file system.
+//!
+//! Where a file system has no birth times, the change time (`ctime`) stands in. It is only the
+//! second choice, because a new owner, mode or SELinux label changes it, and Kubernetes sets those
+//! when it mounts a volume.
 //!
 //! # Invariants
 //! - The stamp that the record names is durable before the record, so a crash is not a copy.
@@ -23,6 +27,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 const STAMP_PREFIX: &str = "stamp-";
 
@@ -30,12 +35,27 @@ const STAMP_PREFIX: &str = "stamp-";
 struct Record {
     stamp: u64,
     /// Seconds and nanoseconds.
-    changed_at: (i64, i64),
+    stamped_at: (i64, i64),
     watermark: Watermark,
 }
 
 fn changed_at(metadata: &Metadata) -> (i64, i64) {
     (metadata.ctime(), metadata.ctime_nsec())
+}
+
+fn stamped_at(metadata: &Metadata) -> (i64, i64) {
+    let birth = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    // Some file systems report zero instead of no birth time.
+    birth.filter(|it| !it.is_zero()).map_or_else(
+        || changed_at(metadata),
+        |it| (it.as_secs().cast_signed(), it.subsec_nanos().into()),
+    )
+}
+
+/// Returns whether `stamp` is the file for which `time` was recorded, and no hard link shares it.
+fn is_original(stamp: &Metadata, time: (i64, i64)) -> bool {
+    // The machine that wrote the record may not have seen birth times.
+    stamp.nlink() == 1 && [stamped_at(stamp), changed_at(stamp)].contains(&time)
 }
 
 pub(super) fn record_path(data: &Path) -> PathBuf {
@@ -66,7 +86,7 @@ impl WatermarkFile {
         if let Some(bytes) = bytes {
             let record: Record = codec::from_bytes(&bytes).map_err(io::Error::other)?;
             let stamp = fs::metadata(file.dir.join(format!("{STAMP_PREFIX}{}", record.stamp)));
-            file.is_copy = !stamp.is_ok_and(|stamp| changed_at(&stamp) == record.changed_at);
+            file.is_copy = !stamp.is_ok_and(|stamp| is_original(&stamp, record.stamped_at));
             (file.stamp, file.stored) = (record.stamp, Some(record.watermark));
         }
         Ok(file)
@@ -82,7 +102,7 @@ impl WatermarkFile {
         RealDisk.sync_dir(&self.dir)?;
         let record = Record {
             stamp: self.stamp,
-            changed_at: changed_at(&file.metadata()?),
+            stamped_at: stamped_at(&file.metadata()?),
             watermark: watermark.clone(),
         };
         self.slot.write(&codec::to_bytes(&record)).map_err(io::Error::other)?;
@@ -152,7 +172,7 @@ mod tests {
     use std::process::Command;
 
     #[test]
-    fn a_restore_is_detected_even_in_place_and_a_rename_is_not() {
+    fn a_restore_is_detected_even_in_place_and_a_rename_or_a_new_mode_is_not() {
         let root = tempfile::tempdir().unwrap();
         let shell = |script: &str| {
             // File times are as coarse as the kernel's tick.
@@ -174,7 +194,7 @@ mod tests {
         };
         assert_eq!(state("a"), (None, false));
         open("a").write(&at(1)).unwrap();
-        shell("cp -a a backup && mv a b");
+        shell("cp -a a backup && mv a b && chmod -R g+rw b");
         assert_eq!(state("b"), (Some(at(1)), false));
         assert!(open("backup").is_copy);
         for restore in
@@ -185,5 +205,8 @@ mod tests {
             shell(restore);
             assert_eq!(state("b"), (Some(at(1)), true), "{restore}");
         }
+        open("b").write(&at(3)).unwrap();
+        shell("cp -al b linked");
+        assert!(open("linked").is_copy);
     }
 }

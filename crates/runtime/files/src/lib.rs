@@ -1,4 +1,4 @@
-//! Durable changes to files.
+//! Durable changes to files, and the check that a file is private.
 //!
 //! Syncing a file does not make its name durable, because the name belongs to the directory. After
 //! a power loss, a new key could be missing, or a revoked password could be valid again. So these
@@ -38,6 +38,32 @@ fn open_new(path: &Path, readers: Readers) -> io::Result<File> {
 
 fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Returns whether only its owner can access the file or directory at `path`, whose metadata is
+/// `about`, or it is [on a relabelled volume](is_relabelled).
+#[cfg(unix)]
+#[must_use]
+pub fn is_private(path: &Path, about: &fs::Metadata) -> bool {
+    std::os::unix::fs::MetadataExt::mode(about) & 0o077 == 0 || is_relabelled(path, about)
+}
+
+/// Returns whether `path` is a private file or directory that Kubernetes has given to a pod's
+/// `fsGroup`: a directory of mode 2770, or a file of mode 0660 with the group of such a directory.
+///
+/// The kubelet does that at any mount, also while the pod runs. A pod with another user id can
+/// reach its files only through that group, and cannot change their mode.
+#[cfg(unix)]
+#[must_use]
+pub fn is_relabelled(path: &Path, about: &fs::Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    let is_group_dir = |dir: &fs::Metadata| dir.mode() & 0o7777 == 0o2770;
+    if about.is_dir() {
+        return is_group_dir(about);
+    }
+    let dir = path.canonicalize().and_then(|file| parent(&file).metadata());
+    about.mode() & 0o7777 == 0o660
+        && dir.is_ok_and(|dir| is_group_dir(&dir) && dir.gid() == about.gid())
 }
 
 /// Makes the creation or removal of `path` durable.
@@ -90,6 +116,30 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use std::os::unix::fs::MetadataExt as _;
+
+    #[test]
+    fn a_group_may_have_access_only_as_the_kubelet_grants_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("key");
+        create(&file, b"", Readers::Owner).unwrap();
+        let is_private_with = |path: &Path, mode| {
+            fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
+            is_private(path, &path.metadata().unwrap())
+        };
+        for (dir_mode, file_mode, expected) in [
+            (0o700, 0o600, (true, true)),
+            (0o2770, 0o600, (true, true)),
+            (0o2770, 0o660, (true, true)),
+            (0o2770, 0o664, (true, false)),
+            (0o2770, 0o640, (true, false)),
+            (0o700, 0o660, (true, false)),
+            (0o770, 0o660, (false, false)),
+            (0o2775, 0o660, (false, false)),
+        ] {
+            let found = (is_private_with(dir.path(), dir_mode), is_private_with(&file, file_mode));
+            assert_eq!(found, expected, "{dir_mode:o} {file_mode:o}");
+        }
+    }
 
     #[test]
     fn concurrent_replacements_are_whole_and_leave_nothing_behind() {

@@ -1,6 +1,7 @@
 //! Client-side TLS for the PostgreSQL wire protocol, implementing the [`tokio_postgres`] traits.
 
 use crate::tls::{TlsError, certificates, end_point, provider};
+use kanjo_auth::files::Reloading;
 use pgwire::tokio::tokio_rustls::client::TlsStream;
 use pgwire::tokio::tokio_rustls::{Connect, TlsConnector, rustls};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -8,7 +9,7 @@ use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signat
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -17,7 +18,13 @@ use tokio_postgres::tls::{self, ChannelBinding, MakeTlsConnect, TlsConnect};
 
 /// A factory for client TLS connections.
 #[derive(Clone)]
-pub struct ClientTls(Arc<ClientConfig>);
+pub struct ClientTls(Trust);
+
+#[derive(Clone)]
+enum Trust {
+    Any(Arc<ClientConfig>),
+    Authorities(Arc<Reloading<Arc<ClientConfig>, TlsError, 1>>),
+}
 
 impl ClientTls {
     /// Creates a configuration that accepts any server certificate. A man in the middle is detected
@@ -33,15 +40,20 @@ impl ClientTls {
             .dangerous()
             .with_custom_certificate_verifier(any)
             .with_no_client_auth();
-        Ok(Self(Arc::new(config)))
+        Ok(Self(Trust::Any(Arc::new(config))))
     }
 
     /// Creates a configuration that verifies the server's name and certificate against the CA
-    /// certificates in a PEM file.
+    /// certificates in a PEM file, which is read again when it changes.
     ///
     /// # Errors
     /// Returns [`TlsError`] if the file cannot be read or holds no usable certificate.
     pub fn verified(authorities: &Path) -> Result<Self, TlsError> {
+        let config = Reloading::new([authorities.to_owned()], Self::read)?;
+        Ok(Self(Trust::Authorities(Arc::new(config))))
+    }
+
+    fn read([authorities]: &[PathBuf; 1]) -> Result<Arc<ClientConfig>, TlsError> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates(authorities)? {
             roots.add(certificate)?;
@@ -50,7 +62,7 @@ impl ClientTls {
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
-        Ok(Self(Arc::new(config)))
+        Ok(Arc::new(config))
     }
 }
 
@@ -108,7 +120,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MakeTlsConnect<S> for ClientTls {
 
     fn make_tls_connect(&mut self, domain: &str) -> Result<ClientConnector, Self::Error> {
         let name = ServerName::try_from(domain.to_owned())?;
-        Ok(ClientConnector { connector: TlsConnector::from(Arc::clone(&self.0)), name })
+        let config = match &self.0 {
+            Trust::Any(config) => Arc::clone(config),
+            Trust::Authorities(config) => config.current(),
+        };
+        Ok(ClientConnector { connector: TlsConnector::from(config), name })
     }
 }
 

@@ -313,8 +313,9 @@ impl Authenticator {
     ) -> Option<StartupOutcome> {
         let address = socket.peer_addr().ok()?;
         let mut stream: Box<dyn Stream> = Box::new(socket);
-        let mut is_encrypted = false;
-        let begun = self.negotiate(&mut stream, &mut is_encrypted).await;
+        let mut binding = None;
+        let begun = self.negotiate(&mut stream, &mut binding).await;
+        let is_encrypted = binding.is_some();
         let startup = match begun {
             Ok(Some(StartupRequest::Start(startup))) => startup,
             Ok(Some(StartupRequest::Cancel(cancel))) => {
@@ -331,7 +332,7 @@ impl Authenticator {
         let incoming = Incoming::new(from, FIRST_BYTES_MAX, limits.memory.clone());
         let outgoing = Outgoing::new(to, limits.response_wait_max);
         let mut client = Connection { name, address, is_encrypted, startup, incoming, outgoing };
-        match self.authenticate(&mut client, has_key).await {
+        match self.authenticate(&mut client, binding, has_key).await {
             Ok(true) => {
                 client.incoming.set_bytes_max(limits.message_bytes_max);
                 Some(StartupOutcome::Connection(Box::new(client)))
@@ -346,20 +347,22 @@ impl Authenticator {
         }
     }
 
-    /// Upgrades to TLS if the client requests it, and returns the first other message.
+    /// Upgrades to TLS if the client requests it, and returns the first other message. `binding`
+    /// then has the certificate of this connection, which a renewal must not change.
     async fn negotiate(
         &self,
         stream: &mut Box<dyn Stream>,
-        is_encrypted: &mut bool,
+        binding: &mut Option<ScramServerAuth>,
     ) -> Result<Option<StartupRequest>, ReadError> {
         for _ in 0..ENCRYPTION_REQUESTS_MAX {
             match (first(stream).await?, &self.tls) {
-                (Some(StartupRequest::Tls), Some(tls)) if !*is_encrypted => {
+                (Some(StartupRequest::Tls), Some(tls)) if binding.is_none() => {
                     stream.write_all(b"S").await?;
                     stream.flush().await?;
                     let plain = std::mem::replace(stream, Box::new(tokio::io::empty()));
-                    *stream = Box::new(tls.acceptor.accept(plain).await?);
-                    *is_encrypted = true;
+                    let identity = tls.current();
+                    *stream = Box::new(identity.acceptor.accept(plain).await?);
+                    *binding = Some(identity.scram);
                 }
                 (Some(StartupRequest::Tls | StartupRequest::Gssapi), _) => {
                     stream.write_all(b"N").await?;
@@ -376,6 +379,7 @@ impl Authenticator {
     async fn authenticate(
         &self,
         client: &mut Connection,
+        binding: Option<ScramServerAuth>,
         has_key: impl Fn(&str) -> bool,
     ) -> Result<bool, Refusal> {
         if client.name.is_empty() {
@@ -403,7 +407,7 @@ impl Authenticator {
                 tracing::error!(%error, "cannot read the roles file: all SQL logins are refused");
                 Refusal::new("58030", "the SQL server cannot read its roles file")
             })?;
-            match self.password(client, &roles).await {
+            match self.password(client, binding, &roles).await {
                 Ok(()) => {}
                 Err(LoginFailure::Disconnected) => return Ok(false),
                 Err(LoginFailure::Refused(refusal)) => return Err(refusal),
@@ -442,12 +446,10 @@ impl Authenticator {
     async fn password(
         &self,
         client: &mut Connection,
+        binding: Option<ScramServerAuth>,
         roles: &RoleFile,
     ) -> Result<(), LoginFailure> {
-        let scram = match &self.tls {
-            Some(tls) if client.is_encrypted => tls.scram.clone(),
-            _ => ScramServerAuth::new(),
-        };
+        let scram = binding.unwrap_or_default();
         let mut mechanisms = vec![SCRAM.to_owned()];
         if scram.supports_channel_binding() {
             mechanisms.insert(0, SCRAM_PLUS.to_owned());

@@ -1,7 +1,7 @@
 //! Server-side TLS for the SQL port, and self-signed certificates for development.
 
 use kanjo_auth::AuthError;
-use kanjo_auth::files::read_pem;
+use kanjo_auth::files::{Reloading, read_pem};
 use pgwire::api::auth::sasl::scram::ScramServerAuth;
 use pgwire::tokio::TlsAcceptor;
 use pgwire::tokio::tokio_rustls::rustls;
@@ -42,9 +42,12 @@ impl TlsError {
     }
 }
 
-/// A server's TLS configuration.
+/// A server's TLS configuration, which is read again when its files change.
+pub struct Tls(Reloading<Identity, TlsError, 2>);
+
+/// One certificate of a server.
 #[derive(Clone)]
-pub struct Tls {
+pub(crate) struct Identity {
     pub(crate) acceptor: TlsAcceptor,
     /// SCRAM with channel binding to this certificate, which defeats a man in the middle.
     pub(crate) scram: ScramServerAuth,
@@ -76,6 +79,17 @@ impl Tls {
     /// # Errors
     /// Returns [`TlsError`] if a file cannot be read, or the certificate and key are unusable.
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
+        Reloading::new([certificate.to_owned(), key.to_owned()], Identity::read).map(Self)
+    }
+
+    /// Returns the certificate for a new connection.
+    pub(crate) fn current(&self) -> Identity {
+        self.0.current()
+    }
+}
+
+impl Identity {
+    fn read([certificate, key]: &[PathBuf; 2]) -> Result<Self, TlsError> {
         let chain = certificates(certificate)?;
         let secret = PrivateKeyDer::from_pem_slice(&read_pem(key)?)
             .map_err(|error| TlsError::file(key, error))?;

@@ -207,6 +207,26 @@ async fn logins_use_channel_binding() {
 }
 
 #[tokio::test]
+async fn server_and_client_follow_a_renewed_certificate() {
+    let server = server(true, true).await;
+    let path = |name: &str| server.dir.path().join(name);
+    std::fs::copy(path("sql.crt"), path("trusted.crt")).unwrap();
+    let trusted = ClientTls::verified(&path("trusted.crt")).unwrap();
+    let mut config = server.config("shop", "correct horse");
+    config.ssl_mode(SslMode::Require).channel_binding(ChannelBinding::Require);
+    let (certificate, key) = self_signed(&["localhost".to_owned()]).unwrap();
+    for (name, content, connects) in [
+        ("sql.crt", &certificate, true),
+        ("sql.key", &key, false),
+        ("trusted.crt", &certificate, true),
+    ] {
+        std::fs::write(path("new"), content).unwrap();
+        kanjo_files::rename(&path("new"), &path(name)).unwrap();
+        assert_eq!(config.connect(trusted.clone()).await.is_ok(), connects, "after {name}");
+    }
+}
+
+#[tokio::test]
 async fn plaintext_sent_before_tls_cannot_start_a_session() {
     let server = server(true, false).await;
     let mut socket = TcpStream::connect(("127.0.0.1", server.port)).await.unwrap();
