@@ -35,6 +35,10 @@ impl Workspace {
         result
     }
 
+    fn shell(&self, script: &str) {
+        crate::deploy::run(Command::new("sh").args(["-ec", script]).current_dir(&self.0));
+    }
+
     fn fails(&self, line: &str, expected: &str) {
         let result = self.run_with(line, &Value::Null);
         assert!(result["error"].to_string().contains(expected), "{line}: {result}");
@@ -65,17 +69,7 @@ fn only_the_start_that_installs_the_genesis_founds_the_cluster() {
     dir.ok("cluster init c --no-passphrase --any-binary --executor a");
     fs::create_dir(dir.path("inbox")).unwrap();
     fs::rename(dir.path("c/a/genesis.json"), dir.path("inbox/genesis.json")).unwrap();
-    let shell = |script: &str| {
-        assert!(
-            Command::new("sh")
-                .args(["-ec", script])
-                .current_dir(&dir.0)
-                .status()
-                .unwrap()
-                .success()
-        );
-    };
-    shell("cp -a c/a wiped; cp inbox/genesis.json wiped");
+    dir.shell("cp -a c/a wiped; cp inbox/genesis.json wiped");
     let start = |data: &str| {
         let line = format!("node --data {data} --provisioned inbox --confine --stop-with-stdin");
         RunningProcess::start(dir.command(&line))
@@ -92,6 +86,108 @@ fn only_the_start_that_installs_the_genesis_founds_the_cluster() {
     node.stop();
     dir.ok("init other");
     dir.fails("node --data c/a --provisioned other", "wrong_chain");
+}
+
+/// A cluster of one member, whose directories are laid out like the chart's volumes.
+struct Pod {
+    dir: Workspace,
+    /// The command of its init container.
+    provision: String,
+}
+
+impl Pod {
+    /// Founds the cluster, and leaves it stopped with a backup in which the operator has 7 JPY.
+    fn new() -> Self {
+        let dir = Workspace::new();
+        kanjo_harness::binaries();
+        // A provisioned member has fixed ports, so it needs an address of its own.
+        let port = kanjo_testing::free_port();
+        let host = format!("127.70.{}.{}", port >> 8, port & 255);
+        let member = format!("a={host}:8490,{host}:{port}");
+        dir.ok(&format!("cluster init c --no-passphrase --any-binary --executor {member}"));
+        dir.ok("backup keygen offline");
+        dir.shell(
+            r#"mkdir data keys inbox; mv c/a/sentinel keys; mv c/a data/node
+            mv data/node/genesis.json offline/backup.key inbox
+            sed -i "s|: \"sentinel|: \"$PWD/keys/sentinel|" data/node/member.json"#,
+        );
+        let provision = format!(
+            "provision member --data data/node --sentinel-dir {} --host {host} --provisioned inbox",
+            dir.path("keys/sentinel").display()
+        );
+        let pod = Self { dir, provision };
+        let node = pod.start("");
+        assert_eq!(pod.issue(&node, 7), "7");
+        node.stop();
+        pod
+    }
+
+    fn start(&self, options: &str) -> RunningProcess {
+        self.dir.ok(format!("{} {options}", self.provision).trim());
+        RunningProcess::start(self.dir.command(
+            "node --data data/node --provisioned inbox --stop-with-stdin \
+            --backup-to backup --backup-key inbox/backup.key",
+        ))
+    }
+
+    fn call(&self, node: &RunningProcess, line: &str) -> Value {
+        self.dir.ok(&format!("{line} --node {}", node.announcement["api"].as_str().unwrap()))
+    }
+
+    fn problem(&self, node: &RunningProcess) -> Value {
+        kanjo_harness::find(&self.call(node, "status"), "not_ready").unwrap()["code"].clone()
+    }
+
+    /// Issues JPY to the operator, and returns the balance.
+    fn issue(&self, node: &RunningProcess, amount: u32) -> String {
+        wait("the member is ready", || self.problem(node).is_null());
+        self.call(node, &format!("token issue JPY operator {amount}"));
+        let wallet = self.call(node, "wallet show operator");
+        let balances = kanjo_harness::find(&wallet, "balances").unwrap().as_array().unwrap();
+        let jpy = balances.iter().find(|it| it.to_string().contains("JPY")).unwrap();
+        jpy["balance"].as_str().unwrap().to_owned()
+    }
+}
+
+#[test]
+fn a_member_survives_a_relabelled_volume() {
+    let pod = Pod::new();
+    // The kubelet does this for an fsGroup. Afterwards, the only member would wait for an operator
+    // if it took its directory for a copy.
+    pod.dir.shell("chmod -R ug+rw data keys; find data keys -type d -exec chmod g+xs {} +");
+    let node = pod.start("");
+    assert_eq!(pod.issue(&node, 1), "8");
+    node.stop();
+    pod.dir.shell("chmod o+r keys/sentinel/vote.key");
+    pod.dir.fails(&pod.provision, "accessible to other users");
+}
+
+#[test]
+fn a_backup_restores_a_member_whose_node_never_had_the_vote_key() {
+    let pod = Pod::new();
+    let has_no_vote_key = r#"test -s key; if grep -rqF -D skip -f key data; then exit 1; fi"#;
+    pod.dir.shell("grep -oE '[0-9a-f]{64}' keys/sentinel/vote.key > key");
+    pod.dir.shell(has_no_vote_key);
+    pod.dir.shell("rm -r data/node keys/sentinel");
+
+    let restore = "--restore-from backup --restore-key offline/restore.key";
+    let line = format!("{} {restore}", pod.provision);
+    pod.dir.fails(&line.replace("--host 127.70", "--host 127.71"), "no member has the address");
+    pod.dir.fails(&line.replace("offline/restore", "inbox/backup"), "wrong_key");
+    pod.dir.ok("init other");
+    pod.dir.fails(&line.replace("inbox", "other"), "wrong_chain");
+    let node = pod.start(restore);
+    pod.dir.shell(has_no_vote_key);
+    wait("the member waits for an operator", || pod.problem(&node) == "recovering");
+    pod.dir.ok("cluster recover --data data/node --accept-data-loss");
+    assert_eq!(pod.issue(&node, 1), "8");
+    node.stop();
+
+    // The options do nothing to a member that exists, even without the key.
+    pod.dir.shell("rm offline/restore.key");
+    let node = pod.start(restore);
+    assert_eq!(pod.issue(&node, 1), "9");
+    node.stop();
 }
 
 #[test]

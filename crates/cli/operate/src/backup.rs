@@ -257,6 +257,15 @@ pub(crate) fn read_key(path: &Path) -> CliResult<Key> {
     key.map_err(|error| CliError::file(path, error))
 }
 
+/// Reads a restore key.
+pub(crate) fn read_restore_key(path: &Path) -> CliResult<RestoreKey> {
+    let Key::Restore(key) = read_key(path)? else {
+        return Err(CliError::new("wrong_key", "the backup key cannot decrypt the nodes' files")
+            .hint("pass the restore key"));
+    };
+    Ok(key)
+}
+
 fn tip_json(tip: Option<Tip>) -> Value {
     let Some(Tip { height, header_hash, time_ms }) = tip else { return Value::Null };
     json!({ "height": height, "header_hash": header_hash, "time_ms": time_ms })
@@ -395,10 +404,7 @@ pub fn restore(ctx: &Context, args: &RestoreArgs) -> CliResult {
         }
     };
     let from = required(args.from.as_ref(), "--from")?;
-    let Key::Restore(key) = read_key(required(args.key.as_ref(), "--key")?)? else {
-        return Err(CliError::new("wrong_key", "the backup key cannot decrypt the nodes' files")
-            .hint("pass the restore key"));
-    };
+    let key = read_restore_key(required(args.key.as_ref(), "--key")?)?;
     let point = args.height.map(RestorePoint::Height).or(args.time.map(RestorePoint::Time));
     let point = point.unwrap_or(RestorePoint::Latest);
     let backup =

@@ -11,12 +11,14 @@
 
 mod base;
 mod continuous;
+mod escrow;
 mod expiry;
 mod members;
 mod restore;
 mod source;
 
 pub use continuous::ContinuousBackup;
+pub use escrow::escrow_sentinel;
 pub use expiry::expire;
 pub use restore::{Destination, RestoreOptions, RestorePoint, RestoreReport, RestoredNode};
 pub use restore::{VerifyReport, confirm, restore, restore_blocks, verify};
@@ -132,6 +134,17 @@ pub enum Error {
     /// The backup holds only former or later members.
     #[error("the backup has none of the members at that block, which are {}", .0.join(", "))]
     NoMembers(Vec<String>),
+    /// The member has never backed up to this target.
+    #[error("the backup lacks the keys and credentials of {0}; have governors replace that member")]
+    NoFiles(String),
+    /// No member has the peer address that was asked for.
+    #[error("no member has the address {wanted} at that block; they have {}", found.join(", "))]
+    UnknownAddress {
+        /// The address that was asked for.
+        wanted: String,
+        /// The members' addresses.
+        found: Vec<String>,
+    },
     /// The destination has content or is a mount point.
     #[error("{0} is not empty or is a mount point; restore into a new directory")]
     DestinationInUse(PathBuf),

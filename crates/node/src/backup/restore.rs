@@ -4,7 +4,7 @@
 use crate::audit::{self, Progress, Report, Workspace};
 use crate::backup::members::Members;
 use crate::backup::source::complete_height;
-use crate::backup::{Error, base};
+use crate::backup::{Error, base, escrow};
 use crate::clock::{Clock as _, SystemClock};
 use crate::persist::read_only::{FinalLogs, is_cluster, is_running};
 use crate::persist::snapshot::Snapshot;
@@ -14,6 +14,7 @@ use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, Restore
 use kanjo_consensus::entry::Entry;
 use kanjo_ledger::block::genesis_block;
 use kanjo_replica::history::mark_expired;
+use kanjo_sentinel::directory::PORTABLE_FILES;
 use kanjo_store::BlockRef;
 use kanjo_store::disk::{Disk as _, RealDisk};
 use kanjo_store::log::{BlockLog, LogOptions};
@@ -49,6 +50,8 @@ pub enum Destination<'a> {
     Node(Option<&'a str>, &'a Path),
     /// Every member as of the restore point, each into a subdirectory of this one.
     Site(&'a Path),
+    /// The one member of such a site that has this peer address, into this directory.
+    SiteMember(&'a str, &'a Path),
 }
 
 /// The options of [`restore`].
@@ -113,7 +116,8 @@ pub fn restore(
     options: &RestoreOptions<'_>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<RestoreReport, Error> {
-    let (Destination::Node(_, root) | Destination::Site(root)) = options.destination;
+    let (Destination::Node(_, root) | Destination::Site(root) | Destination::SiteMember(_, root)) =
+        options.destination;
     let (nodes, damage) = list_nodes(backup)?;
     let staging = Staging::create(root)?;
     let (ledger, placed, missing) = match options.destination {
@@ -124,18 +128,13 @@ pub fn restore(
             ledger.check_identity(node, dir)?;
             (ledger, vec![(node, dir.clone())], Vec::new())
         }
+        Destination::SiteMember(address, _) => {
+            let ledger = write_ledger(backup, &staging.path, options.point, progress)?;
+            let node = write_member_at(backup, key, (&nodes, damage), &ledger, address, &staging)?;
+            (ledger, vec![(node, staging.path.clone())], Vec::new())
+        }
         Destination::Site(_) => {
-            let shared = staging.path.join(".ledger");
-            create_dir(&shared)?;
-            let ledger = write_ledger(backup, &shared, options.point, progress)?;
-            let placed = write_members(backup, key, &nodes, &ledger, &staging.path)?;
-            let missing = ledger.members_without(placed.iter().map(|it| it.0));
-            match damage.filter(|_| !missing.is_empty()) {
-                Some(error) => return Err(error.into()),
-                None if placed.is_empty() => return Err(Error::NoMembers(missing)),
-                None => distribute(&shared, &placed).map_err(BackupError::io(&shared))?,
-            }
-            (ledger, placed, missing)
+            write_site(backup, key, (&nodes, damage), options.point, &staging, progress)?
         }
     };
     let (tip, is_cluster) = (ledger.tip, is_cluster(&ledger.genesis));
@@ -147,7 +146,7 @@ pub fn restore(
             let newest = backup.tip().ok().flatten().map_or(0, |tip| tip.height);
             let known = newest.max(tip.height).max(node.next_height().saturating_sub(1));
             watermark::mark_restored(dir, known).map_err(BackupError::io(dir))?;
-        } else if matches!(options.destination, Destination::Site(_)) {
+        } else if !matches!(options.destination, Destination::Node(..)) {
             timelines::end_later_than(dir, tip.height, tip.time_ms)
                 .and_then(|()| mark_expired(&RealDisk, dir, ledger.first_height()))
                 .map_err(BackupError::io(dir))?;
@@ -245,6 +244,12 @@ fn write_files(
     for (path, chunks) in backup.files(node, key)?.iter() {
         write_file(&dir.join(path), chunks)?;
     }
+    let sentinel = dir.join("sentinel");
+    if !sentinel.exists() {
+        for (name, content) in PORTABLE_FILES.iter().zip(escrow::open(dir, key)?.iter()) {
+            write_file(&sentinel.join(name), [Ok(content)])?;
+        }
+    }
     Ok(())
 }
 
@@ -279,16 +284,69 @@ fn apply_revocations(dir: &Path, revocations: &[Credential]) -> Result<(), Backu
     apply().map_err(|error| BackupError::io(dir)(std::io::Error::other(error)))
 }
 
-/// Writes the files of each current member that is among `nodes` into a subdirectory of `site`.
+/// The restored nodes, with their directories.
+type Placement<'a> = Vec<(&'a NodeBackup, PathBuf)>;
+
+/// Writes a directory for each current member into the staging directory. Also returns the names of
+/// those that the backup lacks.
+fn write_site<'a>(
+    backup: &Backup,
+    key: &RestoreKey,
+    (nodes, damage): (&'a [NodeBackup], Option<BackupError>),
+    point: RestorePoint,
+    staging: &Staging,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<(RestoredLedger, Placement<'a>, Vec<String>), Error> {
+    let shared = staging.path.join(".ledger");
+    create_dir(&shared)?;
+    let ledger = write_ledger(backup, &shared, point, progress)?;
+    let placed = write_members(backup, key, nodes, &ledger, None, &staging.path)?;
+    let missing = ledger.members_without(placed.iter().map(|it| it.0));
+    match damage.filter(|_| !missing.is_empty()) {
+        Some(error) => return Err(error.into()),
+        None if placed.is_empty() => return Err(Error::NoMembers(missing)),
+        None => distribute(&shared, &placed).map_err(BackupError::io(&shared))?,
+    }
+    Ok((ledger, placed, missing))
+}
+
+/// Writes the files of the current member with this peer address into the staging directory.
+fn write_member_at<'a>(
+    backup: &Backup,
+    key: &RestoreKey,
+    (nodes, damage): (&'a [NodeBackup], Option<BackupError>),
+    ledger: &RestoredLedger,
+    address: &str,
+    staging: &Staging,
+) -> Result<&'a NodeBackup, Error> {
+    let certificates = || ledger.members.current().map(|member| &member.certificate);
+    let Some(name) = certificates().find(|it| it.address == address).map(|it| &it.name) else {
+        let found = certificates().map(|it| it.address.clone()).collect();
+        return Err(Error::UnknownAddress { wanted: address.to_owned(), found });
+    };
+    let site = staging.path.join(".site");
+    let Some((node, dir)) = write_members(backup, key, nodes, ledger, Some(name), &site)?.pop()
+    else {
+        return Err(damage.map_or_else(|| Error::NoFiles(name.clone()), Error::from));
+    };
+    let moved = distribute(&dir, &[(node, staging.path.clone())]);
+    moved.and_then(|()| fs::remove_dir(&site)).map_err(BackupError::io(&dir))?;
+    Ok(node)
+}
+
+/// Writes the files of each current member that is among `nodes`, or of the one named `only`, into
+/// a subdirectory of `site`.
 fn write_members<'a>(
     backup: &Backup,
     key: &RestoreKey,
     nodes: &'a [NodeBackup],
     ledger: &RestoredLedger,
+    only: Option<&String>,
     site: &Path,
-) -> Result<Vec<(&'a NodeBackup, PathBuf)>, Error> {
+) -> Result<Placement<'a>, Error> {
     let mut placed = Vec::new();
-    for member in ledger.members.current() {
+    let is_wanted = |name: &String| only.is_none_or(|only| only == name);
+    for member in ledger.members.current().filter(|it| is_wanted(&it.certificate.name)) {
         let named: Vec<_> =
             nodes.iter().filter(|it| it.name() == member.certificate.name).collect();
         if named.len() > 1 && !is_cluster(&ledger.genesis) {

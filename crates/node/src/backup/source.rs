@@ -1,6 +1,6 @@
 //! Backing up a data directory, whether or not its node is running.
 
-use crate::backup::{Error, base};
+use crate::backup::{Error, base, escrow};
 use crate::clock::{Clock as _, SystemClock};
 use crate::member;
 use crate::persist::read_only::{FinalLogs, ReadOnlyDisk, holds_block, is_cluster, is_running};
@@ -142,6 +142,7 @@ pub(super) struct Session {
     pub genesis: Genesis,
     name: String,
     sentinel_files: Vec<String>,
+    has_escrow: bool,
     pub writer: Writer,
     /// The running member, through which blocks that its logs lack are read.
     pub history: Weak<History>,
@@ -172,6 +173,7 @@ impl Session {
             genesis,
             name,
             sentinel_files,
+            has_escrow: escrow::exists(dir, key),
             writer,
             history: Weak::new(),
             has_retention: false,
@@ -191,7 +193,7 @@ impl Session {
     }
 
     pub(super) fn has_vote_key(&self) -> bool {
-        !is_cluster(&self.genesis) || !self.sentinel_files.is_empty()
+        !is_cluster(&self.genesis) || !self.sentinel_files.is_empty() || self.has_escrow
     }
 
     /// Fails if the backup goes on with blocks that a restore has abandoned. Comparing headers

@@ -17,7 +17,7 @@ const BACKUP_PREFIX: &str = "kanjo-backup-key-1 ";
 const RESTORE_PREFIX: &str = "kanjo-restore-key-1 ";
 const NOISE: &str = "Noise_N_25519_ChaChaPoly_BLAKE2s";
 /// An ephemeral public key, the node key and a tag.
-const WRAPPED_BYTES: usize = 32 + 32 + 16;
+pub(crate) const WRAPPED_BYTES: usize = 32 + 32 + 16;
 
 pub(crate) type Secret = Zeroizing<[u8; 32]>;
 
@@ -33,7 +33,7 @@ fn noise() -> Result<snow::Builder<'static>, snow::Error> {
 #[derive(Clone)]
 pub struct BackupKey {
     pub(crate) shared: Secret,
-    recipient: [u8; 32],
+    pub(crate) recipient: [u8; 32],
 }
 
 impl BackupKey {

@@ -24,6 +24,7 @@
 pub mod archive;
 mod carryover;
 mod error;
+mod escrow;
 mod format;
 mod key;
 mod reader;

@@ -7,7 +7,8 @@
 //! - The whole site is stored first, in one Secret, and the others are derived from the stored
 //!   one. An interrupted or concurrent job therefore cannot mix two sites.
 //! - The members' Secret is created last, and marks a completed setup. No Secret is ever replaced.
-//! - No site is created if a pod's status shows that its member has a ledger.
+//! - The job may run at any time, and any number of times. It creates a site only if no Secret of
+//!   an earlier one is left, and each pod's status shows that its member has no ledger.
 
 use super::member::{MemberReport, RESTORE_HINT};
 use super::secret_files::SecretFiles;
@@ -133,23 +134,37 @@ impl Api {
             let json = self.get(&format!("pods/{pod}"))?;
             let json: Value =
                 serde_json::from_str(json.as_deref().unwrap_or("null")).map_err(api_error)?;
-            let end = json.pointer("/status/initContainerStatuses/0/state/terminated");
-            let end = end.filter(|end| end.get("exitCode") == Some(&json!(0)));
-            if let Some(message) = end.and_then(|end| end.get("message")?.as_str()) {
-                let report: MemberReport = serde_json::from_str(message)
-                    .map_err(|error| api_error(format!("the certificate of {pod}: {error}")))?;
-                // The report of a first start predates the genesis, without which a node does not
-                // pass its startup probe.
-                let started = json.pointer("/status/containerStatuses/0/started");
-                if report.has_ledger || started == Some(&json!(true)) {
-                    let message = format!("{pod} has a ledger, but its Secret is missing");
-                    return Err(CliError::new("already_exists", message).hint(RESTORE_HINT));
-                }
-                return Ok(report.certificate);
+            if let Some(certificate) = founder(pod, &json)? {
+                return Ok(certificate);
             }
             std::thread::sleep(POLL_INTERVAL);
         }
     }
+}
+
+/// Returns the certificate in the JSON of a pod, or `None` if it has not reported one yet. Fails
+/// unless the member is certain to have no ledger.
+fn founder(pod: &str, json: &Value) -> CliResult<Option<NodeCertificate>> {
+    let end = json.pointer("/status/initContainerStatuses/0/state/terminated");
+    let end = end.filter(|end| end.get("exitCode") == Some(&json!(0)));
+    let Some(message) = end.and_then(|end| end.get("message")?.as_str()) else { return Ok(None) };
+    let report: MemberReport = serde_json::from_str(message)
+        .map_err(|error| api_error(format!("the certificate of {pod}: {error}")))?;
+    // The report of a first start predates the genesis. It is still true only while the node's
+    // first process waits for that, because without it a node does not pass its startup probe.
+    let node = |field: &str| json.pointer(&format!("/status/containerStatuses/0/{field}"));
+    if report.has_ledger || node("started") == Some(&json!(true)) {
+        let message = format!("{pod} has a ledger, but its Secret is missing");
+        return Err(CliError::new("already_exists", message).hint(RESTORE_HINT));
+    }
+    let has_ended = node("restartCount").is_some_and(|count| *count != json!(0))
+        || node("state/terminated").or(node("lastState/terminated")).is_some();
+    if has_ended || json.pointer("/metadata/deletionTimestamp").is_some() {
+        let message = format!("{pod} may have a ledger, because its node has stopped before");
+        return Err(CliError::new("already_exists", message)
+            .hint(format!("{RESTORE_HINT}; if there is no ledger yet, delete the pod")));
+    }
+    Ok(Some(report.certificate))
 }
 
 /// Runs `kanjo provision kubernetes`.
@@ -161,6 +176,12 @@ pub fn run(ctx: &Context, args: &KubernetesArgs) -> CliResult {
     if let Some(stored) = api.files(release, "site")? {
         stored.write(dir)?;
     } else {
+        for name in site::SERVICES {
+            if api.files(release, name)?.is_some() {
+                let message = format!("{release}-{name} shows that this release has a ledger");
+                return Err(CliError::new("already_exists", message).hint(RESTORE_HINT));
+            }
+        }
         let pod = |ordinal| format!("{release}-member-{ordinal}");
         let founders = (0..args.members).map(|ordinal| api.certificate(&pod(ordinal)));
         let members = Server {
@@ -176,4 +197,37 @@ pub fn run(ctx: &Context, args: &KubernetesArgs) -> CliResult {
     services.sort_by_key(|(name, _)| name == MEMBERS);
     services.iter().try_for_each(|(name, files)| api.create(release, name, files))?;
     ctx.output(&json!({ "created": true }), || say!("Created the genesis and the Secrets."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_pod_that_cannot_have_a_ledger_founds_a_site() {
+        let dir = tempfile::tempdir().unwrap();
+        let certificate =
+            super::super::member::prepare(dir.path(), Path::new("sentinel"), "a", "a").unwrap();
+        let founder = |has_ledger: bool, node: Value| {
+            let message = json!({ "certificate": certificate, "has_ledger": has_ledger });
+            let end = json!({ "exitCode": 0, "message": message.to_string() });
+            let status = json!({
+                "initContainerStatuses": [{ "state": { "terminated": end } }],
+                "containerStatuses": [node],
+            });
+            founder("a", &json!({ "status": status })).map_err(|error| error.message)
+        };
+        let waiting = json!({ "started": false, "restartCount": 0, "lastState": {} });
+        assert_eq!(founder(false, waiting.clone()), Ok(Some(certificate.clone())));
+        assert!(founder(true, waiting).is_err());
+        for node in [
+            json!({ "started": true, "restartCount": 0 }),
+            json!({ "started": false, "restartCount": 1 }),
+            json!({ "restartCount": 0, "state": { "terminated": {} } }),
+            json!({ "restartCount": 0, "lastState": { "terminated": {} } }),
+        ] {
+            assert!(founder(false, node.clone()).is_err(), "{node}");
+        }
+        assert!(super::founder("a", &Value::Null).unwrap().is_none());
+    }
 }

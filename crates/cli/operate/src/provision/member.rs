@@ -1,7 +1,9 @@
 //! The steps of provisioning that run with a member's binary.
 
+use super::restore::{RestoreArgs, move_sentinel};
 use super::secret_files;
 use crate::attestor::AttestorChoice;
+use crate::backup::{backup_error, read_key};
 use crate::cluster::init::own_measurement;
 use crate::error::member_error;
 use crate::member::validate_name;
@@ -12,6 +14,7 @@ use kanjo_cli_kit::files::read_genesis;
 use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::output::text::note;
 use kanjo_cli_kit::say;
+use kanjo_node::backup::escrow_sentinel;
 use kanjo_node::member::{self, Endpoints, MemberError, OperatorError, OperatorRequest};
 use kanjo_sentinel::directory::{DirectoryError, offline_status};
 use kanjo_types::membership::{MEMBER_TEXT_MAX, NodeCertificate};
@@ -23,6 +26,7 @@ use std::time::Duration;
 pub const GENESIS: &str = "genesis.json";
 pub const RESTORE_HINT: &str =
     "restore the Secrets from your copy of the site, with 'provision pack'";
+const BACKUP_KEY: &str = "backup.key";
 const API_PORT: u16 = 8480;
 const PEER_PORT: u16 = 8490;
 /// How long a member's first start waits for the other founders.
@@ -46,12 +50,15 @@ pub struct MemberArgs {
     #[arg(long)]
     host: String,
     /// The node's --provisioned directory. If it has a genesis already, the name gets a random
-    /// suffix, because a predecessor may have had it.
+    /// suffix, because a predecessor may have had it. If it has a backup.key, the sentinel's keys
+    /// are encrypted to the restore key and left in --data, so that the node's backups have them.
     #[arg(long, value_name = "DIR")]
     provisioned: Option<PathBuf>,
     /// Write the report for 'kanjo provision kubernetes' to this file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    #[command(flatten)]
+    restore: RestoreArgs,
 }
 
 /// The termination message of a member's init container, which the setup job reads.
@@ -64,11 +71,19 @@ pub struct MemberReport {
 /// Runs `kanjo provision member`.
 pub fn run(args: &MemberArgs) -> CliResult {
     let mut name = args.host.split('.').next().unwrap_or_default().to_owned();
-    if args.provisioned.as_ref().is_some_and(|dir| dir.join(GENESIS).exists()) {
+    let provisioned = |file| args.provisioned.as_ref().map(|dir| dir.join(file));
+    let (genesis, sentinel) = (provisioned(GENESIS), args.data.join(&args.sentinel_dir));
+    args.restore.run(&args.data, &format!("{}:{PEER_PORT}", args.host), genesis.as_ref())?;
+    move_sentinel(&args.data, &sentinel)?;
+    if genesis.is_some_and(|genesis| genesis.exists()) {
         let random = getrandom::u32().map_err(|error| CliError::new("randomness", error))?;
         name = format!("{name}-{:06x}", random >> 8);
     }
     let certificate = prepare(&args.data, &args.sentinel_dir, &name, &args.host)?;
+    if let Some(key) = provisioned(BACKUP_KEY).filter(|key| key.exists()) {
+        let key = read_key(&key)?.backup_key();
+        escrow_sentinel(&args.data, &sentinel, &key).map_err(backup_error)?;
+    }
     let report = MemberReport { certificate, has_ledger: args.data.join(GENESIS).exists() };
     if let Some(out) = &args.out {
         std::fs::write(out, json!(report).to_string()).map_err(|it| CliError::file(out, it))?;

@@ -13,6 +13,7 @@
 
 mod kubernetes;
 mod member;
+mod restore;
 mod secret_files;
 mod site;
 

@@ -29,7 +29,8 @@ use std::process::Command;
 
 /// The directories that no service gets.
 const OPERATOR_ONLY: [&str; 2] = ["auth", "home"];
-const SERVICES: [&str; 3] = ["gateway", "sql", "monitor"];
+/// The services of a new site, besides its members.
+pub const SERVICES: [&str; 3] = ["gateway", "sql", "monitor"];
 /// The first login role of the SQL server, which can only read.
 const SQL_ROLE: &str = "auditor";
 
