@@ -72,6 +72,7 @@ retry ctr images import $state/pause.tar
 retry kubectl get --raw /readyz
 
 daemon kube-controller-manager --kubeconfig=$KUBECONFIG --leader-elect=false --root-ca-file=$pki/ca.crt \
+    --use-service-account-credentials \
     --flex-volume-plugin-dir=$state/plugins --horizontal-pod-autoscaler-downscale-stabilization=15s \
     --horizontal-pod-autoscaler-sync-period=5s
 daemon kube-scheduler --kubeconfig=$KUBECONFIG --leader-elect=false
@@ -81,7 +82,7 @@ daemon coredns -conf $state/Corefile
 printf 'nameserver 10.1.0.1\nsearch svc.cluster.local bank.svc.cluster.local\noptions ndots:3\n' > $state/resolv.conf
 mount --bind $state/resolv.conf /etc/resolv.conf
 
-for volume in volume-{1..14}; do
+for volume in volume-{1..32}; do
     mkdir "$state/$volume"
     cat << END
 ---
@@ -119,4 +120,15 @@ spec:
   service: { namespace: kube-system, name: metrics-server, port: 4443 }
 END
     retry kubectl get --raw /apis/metrics.k8s.io/v1beta1
+}
+
+# Starts an S3 server with the bucket backups, and writes its variables to s3.env.
+start_s3() {
+    mkdir $state/weed
+    echo '{"identities": [{"name": "k", "actions": ["Admin", "Read", "Write", "List"],
+        "credentials": [{"accessKey": "kanjo", "secretKey": "secret"}]}]}' > $state/s3.json
+    daemon weed server -dir=$state/weed -ip=10.1.0.1 -master.volumeSizeLimitMB=16 -volume.port=8090 \
+        -s3 -s3.config=$state/s3.json -s3.port.iceberg=0
+    retry curl -sSf -XPUT -u kanjo:secret --aws-sigv4 aws:amz:us-east-1:s3 http://10.1.0.1:8333/backups
+    printf 'AWS_%s\n' ENDPOINT=http://10.1.0.1:8333 ALLOW_HTTP=true ACCESS_KEY_ID=kanjo SECRET_ACCESS_KEY=secret > s3.env
 }

@@ -4,6 +4,7 @@
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
 chart=deploy/helm/kanjo
+source "$source/testing/containers/templates.sh"
 
 upgrade() { helm upgrade bank $chart --reuse-values --wait --timeout 10m "$@"; }
 import_images() { for archive in "$1"/*.oci.tar; do ctr images import "$archive"; done; }
@@ -12,8 +13,9 @@ has_voters() { status "[.nodes[] | select(.status == \"voting\" and .allowed)] |
 has_replicas() { kubectl get deployment "bank-$1" -o json | jq -e ".status.readyReplicas $2"; }
 volume_of() { echo "/var/lib/cluster/$(kubectl get pvc "$1" -o jsonpath='{.spec.volumeName}')"; }
 sql() {
+    local namespace=${KANJO_NODE##*.}
     PGPASSWORD=$(cat site/auth/sql.password) psql -Atc "$1" \
-        "host=bank-sql.bank port=5433 dbname=kanjo user=auditor sslmode=verify-full sslrootcert=site/auth/ca.crt"
+        "host=bank-sql.${namespace%:*} port=5433 dbname=kanjo user=auditor sslmode=verify-full sslrootcert=site/auth/ca.crt"
 }
 has_all_payments() {
     prints '^1$' sql "SELECT count(*) FROM balances WHERE amount = 12.5 + $(wc -l < paid)"
@@ -66,9 +68,10 @@ validate_options() {
         helm template bank $chart "$@" |
             kubectl apply --server-side --dry-run=server --warnings-as-errors -o json -f -
     }
-    # fetch-keda-crd.sh downloads this file.
+    # fetch-crds.sh downloads these files.
     kubectl apply --server-side -f "$source/target/tools/keda.sh_scaledobjects.yaml"
-    retry kubectl get scaledobjects
+    kubectl apply --server-side -f "$source/target/tools/cert-manager.io_certificates.yaml"
+    retry kubectl get scaledobjects,certificates
     refuses "only the kind events" helm template bank $chart --set-json "${keda/events/bank}"
     dry_run --set-json "$keda" | jq '.items[] | select(.kind == "ScaledObject") | .spec.triggers[0].metadata
         | { groups: [{ name: "keda", rules: [{ record: "backlog", expr: .query }] }] }' > backlog.yml
@@ -81,14 +84,19 @@ validate_options() {
     prints 'Profile": "kanjo-node.*Profile": "kanjo-sentinel' dry_run --set members.appArmor=true
 }
 
-install() {
+prepare() {
     build_images .
     import_images .
+    make_release broken 8.0.0 /bin/false
+    make_release release 9.0.0 "$bin/kanjo-sentinel"
     cat > values.yaml << END
 members: { antiAffinity: preferred, resources: { requests: { cpu: 100m } } }
 gateway: { minReplicas: 1, maxReplicas: 1, resources: { requests: { cpu: 20m } } }
 sql: { maxReplicas: 1, resources: { requests: { cpu: 30m } } }
 END
+}
+
+install() {
     follow kubernetes.md "Install"
     follow kubernetes.md "Make a payment"
     pkill -f 'kubectl port-forward'
@@ -98,10 +106,21 @@ END
         kubectl apply --server-side --force-conflicts --dry-run=server --warnings-as-errors -f - > /dev/null
 }
 
+running_containers() {
+    kubectl get pods -o json | jq -er '.items[].status | .containerStatuses[], .initContainerStatuses[]?
+        | select(.state.running) | .containerID | ltrimstr("containerd://")' | grep .
+}
+
 check_seals() {
-    local node sentinel key
+    local node sentinel key container containers
     refuses sealed kubectl exec bank-member-0 -c sentinel -- kanjo --version
     refuses sealed kubectl debug bank-member-0 --profile=restricted --image=localhost/pause:1
+    # The runtime is below the admission policy.
+    containers=$(running_containers)
+    for container in $containers; do
+        refuses "container is sealed" ctr tasks exec --exec-id thief "$container" \
+            kanjo api-key create thief --data /data/node --scope read-all
+    done
     prints "confined with Landlock" kubectl logs bank-member-0
     node=$(pgrep -of 'kanjo node') sentinel=$(pgrep -of 'kanjo-sentinel run')
     assert_sealed "$node"
@@ -134,10 +153,12 @@ change_credentials() {
 
 lose_a_secret() {
     kubectl delete secret bank-members
+    kubectl delete jobs --all --cascade foreground
     helm upgrade bank $chart --reuse-values
-    retry prints "has a ledger" kubectl logs --selector app.kubernetes.io/component=setup
+    retry prints "has a ledger" setup_log
     refuses "not found" kubectl get secret bank-site
     apply_site
+    kubectl delete jobs --all --cascade foreground
     upgrade
     retry kanjo cluster compare
 }
@@ -180,15 +201,16 @@ runs_only() {
 }
 
 upgrade_the_binary() {
-    make_release broken 8.0.0 /bin/false
     refuses "cluster allow" upgrade --set image.tag=8.0.0
     prints "kanjo-node:$version" kubectl get statefulset bank-member -o wide
+    halts helm upgrade bank $chart --reuse-values --no-hooks --set image.tag=8.0.0
+    helm rollback bank --wait --timeout 10m
+    retry has_voters 3
     refuses "was rolled back: bank-member" \
         kanjo upgrade broken --release-key kanjo.pub --helm bank --rejoin-timeout 90s
     retry runs_only "$bin/kanjo"
     prints "kanjo-services:$version" kubectl get deployment bank-gateway -o wide
 
-    make_release release 9.0.0 "$bin/kanjo-sentinel"
     follow kubernetes.md "Upgrade"
     retry runs_only release/kanjo/bin/kanjo
     kubectl rollout status statefulset/bank-member --timeout 1m
@@ -234,6 +256,41 @@ reinstall_and_verify() {
     while_paying retry has_voters 3
 }
 
+back_up() {
+    start_s3
+    follow kubernetes.md "Back up"
+    retry has_voters 3
+}
+
+# Expects the backup to have all members and the newest payment.
+is_backed_up() {
+    local variables
+    mapfile -t variables < s3.env
+    env "${variables[@]}" kanjo backup show --from s3://backups/bank --key keys/restore.key --json |
+        jq -e "(.nodes | length) == 3 and .tip.height >= $1"
+}
+
+wait_for_backup() { retry is_backed_up "$(kanjo pay operator alice 1 --token VSM --json | jq -e '[.. | .height? | numbers][0]')"; echo >> paid; }
+
+# The namespace is deleted with its pods, which get no time for a last backup.
+restore_into_an_empty_namespace() {
+    local chain
+    chain=$(kanjo genesis --json | jq -Sc .)
+    helm get values bank -o yaml > values.yaml
+    wait_for_backup
+    pkill -KILL -f '^/usr/bin/kanjo node'
+    kubectl delete namespace bank
+    follow kubernetes.md "Restore into an empty namespace"
+    retry has_all_payments
+    [ "$(kanjo genesis --json | jq -Sc .)" = "$chain" ]
+    refuses "not found" kubectl get secret bank-site
+    while_paying retry has_voters 3
+    retry refuses unauthenticated kanjo --api-key-file shop.key status
+    kanjo cluster compare
+    wait_for_backup
+    prints "no errors" on_member 2 verify,--data=/data/node
+}
+
 diagnose() {
     kubectl get pods
     kubectl logs --selector app.kubernetes.io/name=kanjo --all-containers --prefix --ignore-errors
@@ -243,9 +300,12 @@ diagnose() {
 [ "${BASH_SOURCE[0]}" = "$0" ] || return 0
 source "$source/testing/containers/cluster.sh"
 trap '[ $? = 0 ] || diagnose' EXIT
-for test in refuse_bad_values validate_options install check_seals "while_paying delete_the_leader" change_credentials \
+for test in refuse_bad_values validate_options prepare \
+    install_from_templates apply_again change_the_user "while_paying renew_certificates" "while_paying halt_and_undo" \
+    "while_paying halt_for_a_member" "while_paying halt_for_a_binary_that_is_not_allowed" remove_the_templates \
+    install check_seals "while_paying delete_the_leader" change_credentials \
     add_services "while_paying upgrade_the_binary" "while_paying replace_a_member" autoscale \
-    lose_a_secret reinstall_and_verify; do
+    lose_a_secret reinstall_and_verify "while_paying back_up" restore_into_an_empty_namespace; do
     step "$test"
     $test
 done

@@ -12,13 +12,14 @@ use std::{env, fs};
 const SCRIPTS: &str = "testing/containers";
 /// The prefix of the tools that Debian lacks.
 const PREFIX: &str = "target/tools/containers";
-const CONDA_PACKAGES: [&str; 6] = [
+const CONDA_PACKAGES: [&str; 7] = [
     "coredns=1.8",
     "docker-compose=5",
     "kubernetes-client=1.34",
     "kubernetes-helm=4",
     "kubernetes-node=1.34",
     "kubernetes-server=1.34",
+    "seaweedfs",
 ];
 const METRICS_SERVER: (&str, &str) = ("sigs.k8s.io/metrics-server/cmd/metrics-server", "v0.8.1");
 const DEBIAN_PACKAGES: [(&str, &str); 9] = [
@@ -69,7 +70,7 @@ pub fn test_kubernetes() -> Result<()> {
         run(Command::new("go").args(build).arg(server).arg(package).current_dir(&module))?;
     }
     // The sandbox has no network.
-    run(&mut Command::new(absolute(SCRIPTS)?.join("fetch-keda-crd.sh")))?;
+    run(&mut Command::new(absolute(SCRIPTS)?.join("fetch-crds.sh")))?;
     run_script("kubernetes.sh")
 }
 
@@ -87,7 +88,7 @@ pub fn test_security_modules() -> Result<()> {
 
 fn install(packages: &[(&str, &str)]) -> Result<()> {
     tools::install_packages(&[&DEBIAN_PACKAGES, packages].concat())?;
-    if Path::new(PREFIX).join("bin/kubelet").is_file() {
+    if Path::new(PREFIX).join("bin/weed").is_file() {
         return Ok(());
     }
     let mut create = Command::new("micromamba");

@@ -120,6 +120,10 @@ pub fn install_test_tools() -> Result<()> {
     if output(Command::new("python3").args(["-c", "import ensurepip"])).is_err() {
         install_packages(&[("ensurepip", "python3-venv")])?;
     }
+    // Debian has no Helm. Without it, only the chart's tests fail.
+    if let Err(error) = conda_tool("helm", "kubernetes-helm=4") {
+        eprintln!("\nwarning: {error:#}");
+    }
     sdks::install()?;
     install_schemas()?;
     install_python_clients("python")?;

@@ -5,7 +5,21 @@ image:
   registry: localhost
   # Default: the chart's appVersion. Never reuse a tag: governors allow binaries by their hash.
   tag: ""
+  # Pin both images by digest, such as sha256:4f2a…. The tag is then only a label.
+  digests: { node: "", services: "" }
   pullSecrets: []
+
+# For every object, and for every pod.
+annotations: {}
+podAnnotations: {}
+priorityClassName: ""
+# runAsUser, runAsGroup, fsGroup, fsGroupChangePolicy and supplementalGroups of every pod. The user
+# is the image's unless you or OpenShift choose one. fsGroup is 65532, except on OpenShift or if null.
+podSecurityContext: {}
+
+setup:
+  # Run the job that creates the site if there is none. Turn it off once the ledger exists.
+  enabled: true
 
 # The genesis. These values cannot be changed after the installation.
 ledger:
@@ -33,11 +47,13 @@ members:
   tolerations: []
   # Refuse exec, attach and debug containers. Installing this needs cluster-wide rights.
   denyExec: true
+  # Halt a rollout while any member is not ready. This needs cluster-wide rights too.
+  guardQuorum: true
   # Use the policies of docs/operating/security-modules.md, which every machine must have loaded.
   # For SELinux, choose a level that no other workload has, such as "s0:c100,c200".
   appArmor: false
   seLinuxLevel: ""
-  # More options of 'kanjo node', such as [--backup-to=s3://bucket/bank, --backup-key=/secrets/backup.key].
+  # More options of 'kanjo node', such as [--backup-keep=90d].
   # /secrets has the files at the top of site/members.
   args: []
   # A Secret of environment variables, such as S3 credentials.
@@ -47,12 +63,39 @@ members:
   resources:
     requests: { cpu: 250m, memory: 512Mi }
 
+backup:
+  # Such as s3://bucket/bank. The Secret RELEASE-backup must have backup.key.
+  to: ""
+
+restore:
+  # Members with empty volumes are restored from this backup, and no site is created. The Secret
+  # RELEASE-restore must have restore.key.
+  from: ""
+  # The last block. Default: the newest.
+  height: null
+
+# Let cert-manager issue and renew the certificates of all servers.
+certManager:
+  # Such as { name: bank-ca, kind: ClusterIssuer }.
+  issuerRef: {}
+  duration: 2160h
+  # A ConfigMap whose ca.crt has the authorities to trust. Default: the ca.crt that the issuer provides.
+  caBundle: ""
+  # More DNS names by server, such as { gateway: [ledger.example] }.
+  hosts: {}
+
+# A pod that runs one command of kanjo on a member's data: see docs/operating/kubernetes.md.
+maintenance:
+  member: 0
+  args: []
+
 gateway:
   # With maxReplicas above minReplicas, a HorizontalPodAutoscaler keeps CPU use at this share of the request.
   minReplicas: 2
   maxReplicas: 8
   targetCpuPercent: 70
   serviceType: ClusterIP
+  serviceAnnotations: {}
   # More names for the first certificate. They cannot be changed after the installation.
   hosts: []
   args: []
@@ -72,6 +115,7 @@ sql:
   maxReplicas: 4
   targetCpuPercent: 70
   serviceType: ClusterIP
+  serviceAnnotations: {}
   hosts: []
   args: []
   resources:

@@ -3,15 +3,35 @@
 {{ dict "app.kubernetes.io/name" "kanjo" "app.kubernetes.io/instance" (first .).Release.Name "app.kubernetes.io/component" (last .) | toJson }}
 {{- end }}
 
-{{/* The metadata of the object RELEASE-COMPONENT. Takes (list $ COMPONENT). */}}
+{{/* The metadata of the object RELEASE-COMPONENT. Takes (list $ COMPONENT), and optionally more annotations. */}}
 {{- define "kanjo.metadata" -}}
-{ name: {{ (first .).Release.Name }}-{{ last . }}, labels: {{ include "kanjo.labels" . }} }
+{{ $root := first . -}}
+{{ $component := index . 1 -}}
+{ name: {{ $root.Release.Name }}-{{ $component }}, namespace: {{ quote $root.Release.Namespace }}, labels: {{ include "kanjo.labels" (list $root $component) }}
+{{- with merge (dict) (index (append . dict) 2 | default dict) ($root.Values.annotations | default dict) }}, annotations: {{ toJson . }}{{ end }} }
+{{- end }}
+
+{{/* The metadata of a component's pods. Takes the arguments of kanjo.metadata. */}}
+{{- define "kanjo.podMetadata" -}}
+{ labels: {{ include "kanjo.labels" (slice . 0 2) }}
+{{- with merge (dict) (index (append . dict) 2) ((first .).Values.podAnnotations | default dict) }}, annotations: {{ toJson . }}{{ end }} }
+{{- end }}
+
+{{/* The annotations that keep Helm and Argo CD from deleting an object, as JSON. */}}
+{{- define "kanjo.keep" -}}
+{"helm.sh/resource-policy": "keep", "argocd.argoproj.io/sync-options": "Prune=false,Delete=false"}
+{{- end }}
+
+{{/* Not empty if the release may create a site. */}}
+{{- define "kanjo.hasSetup" -}}
+{{ if and .Values.setup.enabled (not .Values.restore.from) }}true{{ end }}
 {{- end }}
 
 {{/* Takes (list $ "node") or (list $ "services"). */}}
 {{- define "kanjo.image" -}}
 {{ $root := first . -}}
 {{ $root.Values.image.registry }}/kanjo-{{ last . }}:{{ $root.Values.image.tag | default $root.Chart.AppVersion }}
+{{- with get $root.Values.image.digests (last .) }}@{{ . }}{{ end }}
 {{- end }}
 
 {{/* What every container has. Takes the arguments of kanjo.image. */}}
@@ -43,14 +63,22 @@ enableServiceLinks: false
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets: [{{ range . }}{ name: {{ quote . }} }, {{ end }}]
 {{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 securityContext:
   runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  # A recursive change would expose the keys to the group, and make the ledger look like a copy.
-  fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
+  {{- $context := .Values.podSecurityContext | default dict }}
+  {{- /* Volumes and Secrets are accessible only through this group. OpenShift assigns its own. */}}
+  {{- if not (or (hasKey $context "fsGroup") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+  fsGroup: 65532
+  {{- end }}
+  {{- range $key, $value := $context }}
+  {{- if not (kindIs "invalid" $value) }}
+  {{ $key }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
 {{- end }}
 
 {{/* The spec of a volume claim. Takes (list $ SIZE). */}}
@@ -70,4 +98,53 @@ storageClassName: {{ quote . }}
 {{/* The values that only the first installation can apply. */}}
 {{- define "kanjo.immutable" -}}
 {{ dict "ledger" .Values.ledger "gateway.hosts" .Values.gateway.hosts "sql.hosts" .Values.sql.hosts "members.storage" .Values.members.storage "storageClass" .Values.storageClass | toJson }}
+{{- end }}
+
+{{/*
+The sources of a projected volume that add cert-manager's certificate to a server's Secret. They
+come last, so they replace the site's files of the same names. Takes (list $ SERVER).
+*/}}
+{{- define "kanjo.certificateSources" -}}
+{{- $root := first . }}
+{{- if $root.Values.certManager.issuerRef }}
+- secret:
+    name: {{ $root.Release.Name }}-{{ last . }}.tls
+    items: [{ key: tls.crt, path: auth__tls.crt }, { key: tls.key, path: auth__tls.key }]
+- {{ include "kanjo.authoritySource" (list $root "auth__ca.crt") }}
+{{- end }}
+{{- end }}
+
+{{/* The source of a projected volume with the authorities of the members' certificate. Takes (list $ PATH). */}}
+{{- define "kanjo.authoritySource" -}}
+{{- $root := first . }}
+{{- with $root.Values.certManager }}
+{{- if .caBundle -}}
+configMap: { name: {{ quote .caBundle }}, items: [{ key: ca.crt, path: {{ last $ }} }] }
+{{- else if .issuerRef -}}
+secret: { name: {{ $root.Release.Name }}-members.tls, items: [{ key: ca.crt, path: {{ last $ }} }] }
+{{- else -}}
+secret: { name: {{ $root.Release.Name }}-monitor, items: [{ key: auth__ca.crt, path: {{ last $ }} }] }
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The members' volume /secrets. */}}
+{{- define "kanjo.memberSecrets" -}}
+name: secrets
+projected:
+  defaultMode: 0440
+  sources:
+    # During the setup it is optional, because the genesis is made from the keys that the members generate.
+    - secret: { name: {{ .Release.Name }}-members, optional: {{ not .Values.restore.from }} }
+    {{- if .Values.backup.to }}
+    - secret: { name: {{ .Release.Name }}-backup, items: [{ key: backup.key, path: backup.key }] }
+    {{- end }}
+    {{- include "kanjo.certificateSources" (list . "members") | nindent 4 }}
+{{- end }}
+
+{{/* The DNS names of a Service. Takes (list $ COMPONENT), and returns a JSON list. */}}
+{{- define "kanjo.serviceHosts" -}}
+{{ $name := printf "%s-%s" (first .).Release.Name (last .) -}}
+{{ $qualified := printf "%s.%s" $name (first .).Release.Namespace -}}
+{{ list $name $qualified (print $qualified ".svc") | toJson }}
 {{- end }}

@@ -1,8 +1,10 @@
+{{- $annotations := .Values.annotations | default dict }}
 {{- if .Values.members.denyExec }}
 {{- $name := printf "kanjo-sealed.%s.%s" .Release.Namespace .Release.Name }}
+---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
-metadata: { name: {{ $name }} }
+metadata: { name: {{ $name }}, annotations: {{ toJson $annotations }} }
 spec:
   matchConstraints:
     namespaceSelector:
@@ -19,6 +21,51 @@ spec:
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
-metadata: { name: {{ $name }} }
+metadata: { name: {{ $name }}, annotations: {{ toJson $annotations }} }
 spec: { policyName: {{ $name }}, validationActions: [Deny] }
+{{- end }}
+
+{{- /*
+A StatefulSet waits only for the pods that it has updated in this rollout. So with one member down, or
+in a rollback from a half-finished rollout, it would stop a healthy member, and it ignores the
+disruption budget. OrderedReady would wait, but cannot start members that need each other to be ready.
+*/}}
+{{- if .Values.members.guardQuorum }}
+{{- $name := printf "kanjo-quorum.%s.%s" .Release.Namespace .Release.Name }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}
+  # Once the last policy with a built-in paramKind is deleted, an API server stops watching that
+  # kind until it restarts. Without its binding, this policy does nothing.
+  annotations: {{ merge (include "kanjo.keep" . | fromJson) $annotations | toJson }}
+spec:
+  failurePolicy: Ignore
+  paramKind: { apiVersion: apps/v1, kind: StatefulSet }
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: { kubernetes.io/metadata.name: {{ quote .Release.Namespace }} }
+    objectSelector: { matchLabels: {{ include "kanjo.labels" (list $ "member") }} }
+    resourceRules: [{ apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [pods] }]
+  matchConditions:
+    - name: by-a-rollout
+      expression: >-
+        request.userInfo.username in
+        ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
+  validations:
+    - expression: >-
+        !oldObject.status.?conditions.orValue([]).exists(it, it.type == 'Ready' && it.status == 'True')
+        || !oldObject.metadata.ownerReferences.exists(it, it.uid == params.metadata.uid)
+        || params.status.?readyReplicas.orValue(0) >= params.spec.replicas
+      reason: Forbidden
+      message: another member is not ready, so the rollout waits; repair or delete that member's pod (members.guardQuorum)
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: { name: {{ $name }}, annotations: {{ toJson $annotations }} }
+spec:
+  policyName: {{ $name }}
+  validationActions: [Deny]
+  paramRef: { name: {{ .Release.Name }}-member, namespace: {{ quote .Release.Namespace }}, parameterNotFoundAction: Allow }
 {{- end }}

@@ -19,36 +19,48 @@
   {{- end }}
 {{- end }}
 {{- range $name, $_ := .Values.services }}
-  {{- if has $name (list "auth" "check" "gateway" "home" "member" "members" "monitor" "setup" "site" "sql") }}
+  {{- if has $name (list "auth" "backup" "check" "gateway" "home" "maintenance" "member" "members" "monitor" "restore" "setup" "site" "sql") }}
     {{- fail (printf "services.%s: the name is reserved" $name) }}
   {{- end }}
 {{- end }}
 
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-member" .Release.Name) }}
-  {{- $installed := get .metadata.annotations "kanjo/immutable-values" }}
-  {{- if ne $installed (include "kanjo.immutable" $) }}
-    {{- fail (printf "these values cannot be changed after the installation: %s" $installed) }}
+{{- if ne (empty .Values.image.digests.node) (empty .Values.image.digests.services) }}
+  {{- fail "set both image.digests.node and image.digests.services, or neither" }}
+{{- end }}
+{{- if and .Values.restore.height (not .Values.restore.from) }}
+  {{- fail "restore.height needs restore.from" }}
+{{- end }}
+---
+# The API server refuses a change of these values, whichever tool applies it.
+apiVersion: v1
+kind: ConfigMap
+metadata: {{ include "kanjo.metadata" (list $ "immutable-values") }}
+immutable: true
+data: { values: {{ include "kanjo.immutable" $ | quote }} }
+
+{{- /* The rest only lets 'helm upgrade' refuse earlier. Under 'helm template', lookup finds nothing. */}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-immutable-values" .Release.Name) }}
+  {{- if ne .data.values (include "kanjo.immutable" $) }}
+    {{- fail (printf "these values cannot be changed after the installation: %s" .data.values) }}
   {{- end }}
+{{- end }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-member" .Release.Name) }}
   {{- if gt (sub .spec.replicas $.Values.members.count) 1 }}
     {{- fail "lower members.count by one at a time, each after 'kanjo cluster remove', or the quorum may be lost" }}
   {{- end }}
   {{- $isNewImage := ne (first .spec.template.spec.containers).image (include "kanjo.image" (list $ "node")) }}
   {{- if and $isNewImage .status.readyReplicas }}
-# Members whose binary is not allowed cannot vote, so rolling it out would stop the ledger.
+---
+# A member whose binary is not allowed cannot vote, so the rollout would halt at the first one.
 apiVersion: batch/v1
 kind: Job
-metadata:
-  name: {{ $.Release.Name }}-is-binary-allowed
-  annotations:
-    helm.sh/hook: pre-upgrade
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    helm.sh/hook-output-log-policy: hook-failed
+{{- $hook := dict "helm.sh/hook" "pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" "helm.sh/hook-output-log-policy" "hook-failed" }}
+metadata: {{ include "kanjo.metadata" (list $ "is-binary-allowed" $hook) }}
 spec:
   backoffLimit: 0
   activeDeadlineSeconds: 300
   template:
-    metadata:
-      labels: {{ include "kanjo.labels" (list $ "check") }}
+    metadata: {{ include "kanjo.podMetadata" (list $ "check") }}
     spec:
       {{- include "kanjo.pod" $ | nindent 6 }}
       automountServiceAccountToken: false
@@ -60,11 +72,15 @@ spec:
             - provision
             - check-binary
             - --node={{ include "kanjo.nodes" $ }}
-            - --tls-ca=/secrets/auth__ca.crt
+            - --tls-ca=/secrets/ca.crt
             - --api-key-file=/secrets/auth__service.key
           volumeMounts: [{ name: secrets, mountPath: /secrets }]
       volumes:
         - name: secrets
-          secret: { secretName: {{ $.Release.Name }}-monitor, defaultMode: 0440 }
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret: { name: {{ $.Release.Name }}-monitor }
+              - {{ include "kanjo.authoritySource" (list $ "ca.crt") }}
   {{- end }}
 {{- end }}

@@ -19,21 +19,17 @@ spec:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ $.Release.Name }}-member
-  labels: {{ $labels }}
-  annotations:
-    kanjo/immutable-values: {{ include "kanjo.immutable" $ | quote }}
+metadata: {{ include "kanjo.metadata" (list $ "member") }}
 spec:
   serviceName: {{ $.Release.Name }}-members
   replicas: {{ .count }}
   podManagementPolicy: Parallel
+  # With a partition, a pod that is deleted during a rollout always gets the newest template.
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
   minReadySeconds: 10
   selector: { matchLabels: {{ $labels }} }
   template:
-    metadata:
-      labels: {{ $labels }}
-      annotations: { kubectl.kubernetes.io/default-container: node }
+    metadata: {{ include "kanjo.podMetadata" (list $ "member" (dict "kubectl.kubernetes.io/default-container" "node")) }}
     spec:
       {{- include "kanjo.pod" $ | nindent 6 }}
         {{- with .seLinuxLevel }}
@@ -67,11 +63,26 @@ spec:
             - --provisioned=/secrets
             # The setup job reads the certificate from the pod's status.
             - --out=/dev/termination-log
+            {{- with $.Values.restore.from }}
+            - {{ print "--restore-from=" . | quote }}
+            - --restore-key=/restore/restore.key
+            {{- end }}
+            {{- with $.Values.restore.height }}
+            - --restore-height={{ int64 . }}
+            {{- end }}
           env: [{ name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }]
+          {{- if and $.Values.restore.from .envSecret }}
+          envFrom: [{ secretRef: { name: {{ quote .envSecret }} } }]
+          {{- end }}
+          # A restore audits the ledger, and a pod reserves the most that any of its steps needs.
+          resources: {{ toJson .resources }}
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: keys, mountPath: /keys }
             - { name: secrets, mountPath: /secrets }
+            {{- if $.Values.restore.from }}
+            - { name: restore, mountPath: /restore }
+            {{- end }}
         # A sidecar stops after the node, which needs it to hand over leadership.
         - name: sentinel
           restartPolicy: Always
@@ -85,7 +96,11 @@ spec:
       containers:
         - name: node
           {{- include "kanjo.confinedContainer" (list $ "node") | nindent 10 }}
-          args: {{ concat (list "node" "--data=/data/node" "--provisioned=/secrets" "--sentinel-socket=/socket/sentinel/node.sock") .args | toJson }}
+          {{- $args := list "node" "--data=/data/node" "--provisioned=/secrets" "--sentinel-socket=/socket/sentinel/node.sock" }}
+          {{- with $.Values.backup.to }}
+            {{- $args = concat $args (list (print "--backup-to=" .) "--backup-key=/secrets/backup.key") }}
+          {{- end }}
+          args: {{ concat $args .args | toJson }}
           env: [{ name: KANJO_NODE_CACHE_MIB, value: {{ .cacheMib | int | quote }} }]
           {{- with .envSecret }}
           envFrom: [{ secretRef: { name: {{ quote . }} } }]
@@ -112,9 +127,12 @@ spec:
             - { name: secrets, mountPath: /secrets }
       volumes:
         - { name: socket, emptyDir: { medium: Memory, sizeLimit: 1Mi } }
-        # Optional, because the genesis is made from the keys that this pod generates.
-        - name: secrets
-          secret: { secretName: {{ $.Release.Name }}-members, optional: true, defaultMode: 0440 }
+        - {{- include "kanjo.memberSecrets" $ | nindent 10 }}
+        {{- if $.Values.restore.from }}
+        # Optional, so that the key can be deleted as soon as the members are restored.
+        - name: restore
+          secret: { secretName: {{ $.Release.Name }}-restore, optional: true, defaultMode: 0440 }
+        {{- end }}
   volumeClaimTemplates:
     {{- range $name, $size := dict "data" .storage "keys" "1Gi" }}
     - apiVersion: v1

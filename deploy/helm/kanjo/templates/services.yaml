@@ -20,7 +20,7 @@
 ---
 apiVersion: v1
 kind: Service
-metadata: {{ $metadata }}
+metadata: {{ include "kanjo.metadata" (list $ $name $it.serviceAnnotations) }}
 spec:
   type: {{ $it.serviceType | default "ClusterIP" }}
   selector: {{ $labels }}
@@ -36,8 +36,7 @@ spec:
   strategy: {{ if $kind.stateful }}{ type: Recreate }{{ else }}{ rollingUpdate: { maxUnavailable: 0 } }{{ end }}
   selector: { matchLabels: {{ $labels }} }
   template:
-    metadata:
-      labels: {{ $labels }}
+    metadata: {{ include "kanjo.podMetadata" (list $ $name) }}
     spec:
       {{- include "kanjo.pod" $ | nindent 6 }}
       automountServiceAccountToken: false
@@ -90,17 +89,22 @@ spec:
           emptyDir: {}
           {{- end }}
         - name: secrets
-          secret: { secretName: {{ $fullName }}, defaultMode: 0440 }
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret: { name: {{ $fullName }} }
+              {{- if $kind.tls }}
+              {{- include "kanjo.certificateSources" (list $ $name) | nindent 14 }}
+              {{- end }}
         - name: authority
-          secret: { secretName: {{ $.Release.Name }}-monitor, items: [{ key: auth__ca.crt, path: ca.crt }] }
+          projected:
+            sources:
+              - {{ include "kanjo.authoritySource" (list $ "ca.crt") }}
 {{- if $kind.stateful }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata:
-  name: {{ $fullName }}
-  labels: {{ $labels }}
-  annotations: { helm.sh/resource-policy: keep }
+metadata: {{ include "kanjo.metadata" (list $ $name (include "kanjo.keep" $ | fromJson)) }}
 spec:
   {{- include "kanjo.claim" (list $ ($it.storage | default "1Gi")) | nindent 2 }}
 {{- end }}

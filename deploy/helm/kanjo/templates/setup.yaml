@@ -1,6 +1,6 @@
-{{- /* The first upgrade after a completed setup removes the job and its rights. */}}
+{{- /* The job runs again whenever it changes or was deleted. It never replaces a site: see 'kanjo provision kubernetes'. */}}
 {{- $release := .Release.Name }}
-{{- if not (lookup "v1" "Secret" .Release.Namespace (printf "%s-members" $release)) }}
+{{- if include "kanjo.hasSetup" . }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{ include "kanjo.metadata" (list $ "setup") }}
@@ -25,17 +25,24 @@ subjects: [{ kind: ServiceAccount, name: {{ $release }}-setup, namespace: {{ quo
 # Not a hook: with --wait, a hook would run only once the members are ready, and they wait for this.
 apiVersion: batch/v1
 kind: Job
+{{- /* A Job cannot be changed, so each version of it has a name of its own. */}}
+{{- $spec := include "kanjo.setupJob" . }}
 metadata:
-  name: {{ $release }}-setup-{{ .Release.Revision }}
+  name: {{ $release }}-setup-{{ sha256sum $spec | trunc 8 }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "kanjo.labels" (list $ "setup") }}
+  annotations: {{ .Values.annotations | default dict | toJson }}
 spec:
+  {{- $spec }}
+{{- end }}
+
+{{- define "kanjo.setupJob" }}
   activeDeadlineSeconds: 3600
   template:
-    metadata:
-      labels: {{ include "kanjo.labels" (list $ "setup") }}
+    metadata: {{ include "kanjo.podMetadata" (list $ "setup") }}
     spec:
       {{- include "kanjo.pod" $ | nindent 6 }}
-      serviceAccountName: {{ $release }}-setup
+      serviceAccountName: {{ $.Release.Name }}-setup
       restartPolicy: Never
       containers:
         - name: setup
@@ -45,7 +52,7 @@ spec:
             - kubernetes
             - /data/site
             - --home=/data/site/home
-            - --release={{ $release }}
+            - --release={{ $.Release.Name }}
             - --members={{ .Values.members.count }}
             - {{ printf "--name=%s" .Values.ledger.name | quote }}
             - --threshold={{ .Values.ledger.threshold }}
@@ -57,8 +64,7 @@ spec:
             - --no-passphrase
             {{- end }}
             {{- range $name, $it := pick .Values "gateway" "sql" }}
-            {{- $host := printf "%s-%s" $release $name }}
-            {{- range concat (list $host (printf "%s.%s" $host $.Release.Namespace) (printf "%s.%s.svc" $host $.Release.Namespace)) $it.hosts }}
+            {{- range concat (include "kanjo.serviceHosts" (list $ $name) | fromJsonArray) $it.hosts }}
             - {{ printf "--%s-host=%s" $name . | quote }}
             {{- end }}
             {{- end }}

@@ -1,5 +1,6 @@
 //! The files under `deploy/`, checked with the programs that read them.
 
+mod chart;
 mod prometheus;
 mod release;
 

@@ -71,9 +71,10 @@ impl<'a> Helm<'a> {
     }
 
     fn set_strategy(&self, kind: &str) -> CliResult {
-        self.patch(
-            &json!({ "spec": { "updateStrategy": { "type": kind, "rollingUpdate": null } } }),
-        )
+        // Without a partition, a pod that is deleted during a rollback gets the wrong revision.
+        let rolling = (kind == "RollingUpdate").then(|| json!({ "partition": 0 }));
+        let strategy = json!({ "type": kind, "rollingUpdate": rolling });
+        self.patch(&json!({ "spec": { "updateStrategy": strategy } }))
     }
 
     fn set_previous(&self, revision: Option<u64>) -> CliResult {
@@ -107,6 +108,11 @@ impl<'a> Helm<'a> {
 impl Platform for Helm<'_> {
     fn check(&self, targets: &[Target], _: &ClusterStatus) -> CliResult {
         self.revision()?;
+        if self.field(&self.members, ".spec.template.spec.containers[0].image")?.contains('@') {
+            let what = "the release pins its images by digest, so a new tag would change nothing";
+            return Err(CliError::new("pinned_images", what)
+                .hint("run 'kanjo cluster allow', and then change image.digests with Helm"));
+        }
         // Releases in other namespaces or clusters may have the same names, but not the same keys.
         let certificate = ".status.initContainerStatuses[0].state.terminated.message";
         for target in targets {
