@@ -153,12 +153,12 @@ change_credentials() {
 
 lose_a_secret() {
     kubectl delete secret bank-members
-    kubectl delete jobs --all --cascade foreground
+    kubectl delete jobs --all --cascade=foreground
     helm upgrade bank $chart --reuse-values
     retry prints "has a ledger" setup_log
     refuses "not found" kubectl get secret bank-site
     apply_site
-    kubectl delete jobs --all --cascade foreground
+    kubectl delete jobs --all --cascade=foreground
     upgrade
     retry kanjo cluster compare
 }

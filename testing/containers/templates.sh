@@ -7,7 +7,10 @@ rolled_out() { for it in statefulset/bank-member deployment/bank-{gateway,sql}; 
 digest() { ctr images list "name==localhost/kanjo-$1:$version" | grep -oE 'sha256:[0-9a-f]{64}'; }
 setup_log() { kubectl logs --selector app.kubernetes.io/component=setup --tail 5; }
 # Prints a line that changes when a container of one of these pods starts again.
-processes() { kubectl get pods "$@" -o jsonpath='{..containerID}'; }
+processes() {
+    kubectl get pods "$@" -o json | jq -r '[.items[]? // . | select(.metadata.deletionTimestamp | not)
+        | .status | (.initContainerStatuses, .containerStatuses)[]?.containerID | strings] | sort | join(" ")'
+}
 servers() { processes --selector "app.kubernetes.io/component in ($1)"; }
 
 new_authority() {
@@ -82,22 +85,22 @@ apply_again() {
     before=$(servers member,gateway)
     apply
     refuses immutable apply --set ledger.name=Other
-    kubectl delete jobs --all --cascade foreground
+    kubectl delete jobs --all --cascade=foreground
     apply
     retry prints "exists already" setup_log
     [ "$(servers member,gateway)" = "$before" ]
 
     kubectl delete secret bank-members
-    kubectl delete jobs --all --cascade foreground
+    kubectl delete jobs --all --cascade=foreground
     apply
     retry prints "bank-gateway shows that this release has a ledger" setup_log
-    kubectl delete jobs --all --cascade foreground
+    kubectl delete jobs --all --cascade=foreground
     kubectl delete secret bank-{gateway,sql,monitor}
     apply
     retry prints "bank-member-0 has a ledger" setup_log
     refuses "not found" kubectl get secret bank-site
     kanjo provision pack site --release bank | kubectl apply --server-side -f -
-    kubectl delete jobs --all --cascade foreground
+    kubectl delete jobs --all --cascade=foreground
     retry has_voters 3
 }
 
@@ -105,7 +108,7 @@ apply_again() {
 change_the_user() {
     kubectl create configmap authorities --from-file site/auth/ca.crt
     sed -i 's/1000660000/1000770000/g; s/bank-ca }/&, caBundle: authorities/' values.yaml
-    kubectl delete statefulset bank-member --cascade foreground
+    kubectl delete statefulset bank-member --cascade=foreground
     apply
     rolled_out
     prints '^660 1000660000 1000770000$' stat -c '%a %u %g' "$(volume_of keys-bank-member-0)/sentinel/vote.key"
@@ -143,14 +146,18 @@ halt_and_undo() {
     rolled_out
 }
 
+set_strategy() { kubectl patch statefulset bank-member --type merge -p "{\"spec\": {\"updateStrategy\": {\"type\": $1}}}"; }
+
 # A rollback from a half-finished rollout meets a healthy member before the broken one.
 halt_for_a_member() {
     local clients healthy
     clients=$(servers gateway,sql) healthy=$(processes bank-member-{0,2})
-    kubectl patch statefulset bank-member --type merge -p '{"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}}}'
+    set_strategy '"OnDelete", "rollingUpdate": null'
     kubectl set image statefulset/bank-member sentinel=localhost/kanjo-node:8.0.0
     kubectl delete pod bank-member-1
+    kubectl delete events --all > /dev/null
     apply --set members.cacheMib=200
+    set_strategy '"RollingUpdate", "rollingUpdate": {"partition": 0}'
     retry prints guardQuorum kubectl get events --field-selector involvedObject.kind=StatefulSet
     [ "$(processes bank-member-{0,2})" = "$healthy" ]
     kubectl delete pod bank-member-1

@@ -24,8 +24,7 @@ spec:
   serviceName: {{ $.Release.Name }}-members
   replicas: {{ .count }}
   podManagementPolicy: Parallel
-  # With a partition, a pod that is deleted during a rollout always gets the newest template.
-  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
+  # updateStrategy keeps its default, because 'kanjo upgrade' changes it and Helm would change it back.
   minReadySeconds: 10
   selector: { matchLabels: {{ $labels }} }
   template:
