@@ -200,12 +200,15 @@ runs_only() {
     status "all(.nodes[], .measurements[]; .binary_hash == \"$(sha256sum "$1" | cut -c 1-64)\")"
 }
 
-upgrade_the_binary() {
-    refuses "cluster allow" upgrade --set image.tag=8.0.0
-    prints "kanjo-node:$version" kubectl get statefulset bank-member -o wide
+halt_and_roll_back() {
     halts helm upgrade bank $chart --reuse-values --no-hooks --set image.tag=8.0.0
     helm rollback bank --wait --timeout 10m
     retry has_voters 3
+}
+
+upgrade_the_binary() {
+    refuses "cluster allow" upgrade --set image.tag=8.0.0
+    prints "kanjo-node:$version" kubectl get statefulset bank-member -o wide
     refuses "was rolled back: bank-member" \
         kanjo upgrade broken --release-key kanjo.pub --helm bank --rejoin-timeout 90s
     retry runs_only "$bin/kanjo"
@@ -270,9 +273,14 @@ is_backed_up() {
         jq -e "(.nodes | length) == 3 and .tip.height >= $1"
 }
 
-wait_for_backup() { retry is_backed_up "$(kanjo pay operator alice 1 --token VSM --json | jq -e '[.. | .height? | numbers][0]')"; echo >> paid; }
+wait_for_backup() {
+    local height
+    height=$(kanjo pay operator alice 1 --token VSM --json | jq -e '[.. | .height? | numbers][0]')
+    echo >> paid
+    retry is_backed_up "$height"
+}
 
-# The namespace is deleted with its pods, which get no time for a last backup.
+# The nodes are killed first, so that they write no last backup.
 restore_into_an_empty_namespace() {
     local chain
     chain=$(kanjo genesis --json | jq -Sc .)
@@ -304,7 +312,8 @@ for test in refuse_bad_values validate_options prepare \
     install_from_templates apply_again change_the_user "while_paying renew_certificates" "while_paying halt_and_undo" \
     "while_paying halt_for_a_member" "while_paying halt_for_a_binary_that_is_not_allowed" remove_the_templates \
     install check_seals "while_paying delete_the_leader" change_credentials \
-    add_services "while_paying upgrade_the_binary" "while_paying replace_a_member" autoscale \
+    add_services "while_paying halt_and_roll_back" "while_paying upgrade_the_binary" \
+    "while_paying replace_a_member" autoscale \
     lose_a_secret reinstall_and_verify "while_paying back_up" restore_into_an_empty_namespace; do
     step "$test"
     $test
