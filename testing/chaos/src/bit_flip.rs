@@ -2,12 +2,14 @@
 
 use kanjo_store::disk::{Disk as _, RealDisk, SECTOR_BYTES};
 use kanjo_store::faults::SeededRng;
+use std::fs::File;
 use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 /// Flips one bit in a written sector of the Raft log or the certificates in `dir`, as the process
-/// `pid` sees that directory. Returns the file.
-pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<PathBuf> {
+/// `pid` sees that directory. Returns the path, and the file that was damaged.
+pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<(PathBuf, File)> {
     let log = if rng.below(2) == 0 { "log" } else { "certificates" };
     let dir = std::path::absolute(dir)?.join(log);
     // The directory may exist only in the member's mount namespace.
@@ -16,11 +18,12 @@ pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<Path
         RealDisk.list(&dir)?.into_iter().filter(|it| it.ends_with(".seg")).collect();
     let name = names.get(rng.below(names.len().max(1) as u64) as usize);
     let path = dir.join(name.ok_or(io::ErrorKind::NotFound)?);
+    let file = File::options().read(true).write(true).open(&path)?;
     let bytes = std::fs::read(&path)?;
     // A written sector starts with a tag. Most of the first one, the header, is unused.
     let written = bytes.iter().step_by(SECTOR_BYTES).skip(1).take_while(|tag| **tag != 0).count();
     let offset = SECTOR_BYTES as u64 + rng.below((written * SECTOR_BYTES).max(1) as u64);
     let byte = bytes.get(offset as usize).ok_or(io::ErrorKind::UnexpectedEof)?;
-    RealDisk.open(&path)?.write_all_at(&[byte ^ (1 << rng.below(8))], offset)?;
-    Ok(path)
+    file.write_all_at(&[byte ^ (1 << rng.below(8))], offset)?;
+    Ok((path, file))
 }

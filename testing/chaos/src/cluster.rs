@@ -13,9 +13,11 @@ use kanjo_types::Genesis;
 use kanjo_types::membership::MemberStatus;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Timeout for a process to stop at the end of a run.
@@ -52,11 +54,17 @@ pub(crate) struct Node {
     pub(crate) is_full: bool,
 }
 
+/// The id of the latest process with each name, such as `node-1`. It may have ended.
+pub type ProcessIds = Arc<Mutex<BTreeMap<String, u32>>>;
+
 /// All members and the network between them.
-pub(crate) struct Cluster {
+pub struct Cluster {
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
-    pub(crate) genesis: Genesis,
+    /// The genesis of the ledger.
+    pub genesis: Genesis,
+    /// The ids of the nodes, for other threads.
+    pub process_ids: ProcessIds,
     home: PathBuf,
     /// Unexpected exits and other supervision failures.
     pub(crate) violations: Vec<String>,
@@ -66,7 +74,10 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Creates the members' directories under `dir` without starting them.
-    pub(crate) fn create(
+    ///
+    /// # Errors
+    /// Fails if a directory or a proxy cannot be created.
+    pub fn create(
         binaries: &Binaries,
         dir: &Path,
         executors: usize,
@@ -97,7 +108,13 @@ impl Cluster {
             nodes.push(Node { member, node, sentinel, disk: None, is_full: false });
         }
         let home = dir.join("home");
-        Ok(Self { nodes, network, genesis, home, violations: Vec::new(), full_disk_exits: 0 })
+        let (process_ids, violations) = Default::default();
+        Ok(Self { nodes, network, genesis, process_ids, home, violations, full_disk_exits: 0 })
+    }
+
+    /// Returns the members. Changes to their settings apply from their next start.
+    pub fn members(&mut self) -> impl Iterator<Item = &mut Member> {
+        self.nodes.iter_mut().map(|node| &mut node.member)
     }
 
     /// Moves each node's directory to its own resizable file system.
@@ -204,6 +221,9 @@ impl Cluster {
             if let Err(error) = node.member.start(component) {
                 self.violations.push(error.message);
             }
+            if let (Some(process), Ok(mut ids)) = (&node.member.node, self.process_ids.lock()) {
+                ids.insert(node.member.name().to_owned(), process.id());
+            }
         }
     }
 
@@ -286,11 +306,10 @@ impl Cluster {
 
     /// Runs `kanjo --json` in the node's mount namespace. Returns whether it succeeded, and its
     /// output.
-    pub(crate) fn run_cli(
-        &self,
-        index: usize,
-        args: &[&str],
-    ) -> Result<(bool, Value), HarnessError> {
+    ///
+    /// # Errors
+    /// Fails if there is no such node, or the binary cannot be executed.
+    pub fn run_cli(&self, index: usize, args: &[&str]) -> Result<(bool, Value), HarnessError> {
         let what = || format!("kanjo {}", args.join(" "));
         let Some(node) = self.nodes.get(index) else {
             return Err(HarnessError::new(what(), "no such node"));
@@ -312,7 +331,7 @@ impl Cluster {
     }
 
     /// Stops all nodes, then all sentinels, and records each unclean exit as a violation.
-    pub(crate) fn stop(&mut self) {
+    pub fn stop(&mut self) {
         self.supervise();
         for component in [Component::Node, Component::Sentinel] {
             for node in &mut self.nodes {

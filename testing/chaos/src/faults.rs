@@ -141,14 +141,15 @@ impl Fault {
     }
 
     /// Returns whether a cluster of `nodes` is large enough for the fault.
-    pub(crate) fn fits(self, nodes: usize) -> bool {
+    #[must_use]
+    pub fn fits(self, nodes: usize) -> bool {
         self != Self::KillTwo || nodes >= 4
     }
 }
 
 /// The sequence of faults: repeated seeded shuffles of all kinds, so that each occurs equally
 /// often, or one pass in a given order.
-pub(crate) struct FaultSequence {
+pub struct FaultSequence {
     kinds: Vec<Fault>,
     remaining: Vec<Fault>,
     is_shuffled: bool,
@@ -156,12 +157,13 @@ pub(crate) struct FaultSequence {
 
 impl FaultSequence {
     /// Creates a sequence that is shuffled or in the given order.
-    pub(crate) fn new(kinds: Vec<Fault>, is_shuffled: bool) -> Self {
+    #[must_use]
+    pub fn new(kinds: Vec<Fault>, is_shuffled: bool) -> Self {
         Self { kinds, remaining: Vec::new(), is_shuffled }
     }
 
     /// Returns the next fault, or `None` if there are no kinds or a fixed order is exhausted.
-    pub(crate) fn next(&mut self, rng: &mut SeededRng) -> Option<Fault> {
+    pub fn next(&mut self, rng: &mut SeededRng) -> Option<Fault> {
         if self.remaining.is_empty() {
             self.remaining = self.kinds.iter().rev().copied().collect();
             if !self.is_shuffled {

@@ -10,6 +10,9 @@
 //! replays them deterministically. This crate tests what the simulator replaces: processes,
 //! sockets, files, the kernel's full-disk behaviour and client retries.
 //!
+//! [`run`] does all of that with payments. `kanjo drill soak` uses the [`Injector`] with a load of
+//! its own.
+//!
 //! # Invariants checked in every run
 //! - Every acknowledged payment appears exactly once, at the reported height and with the reported
 //!   result, on every executor.
@@ -23,12 +26,15 @@ mod bit_flip;
 mod check;
 mod cluster;
 mod faults;
+mod injector;
 mod load;
 mod proxy;
 mod run;
 mod small_disk;
 
-pub use faults::{Fault, FaultGroup};
+pub use cluster::{Cluster, ProcessIds};
+pub use faults::{Fault, FaultGroup, FaultSequence};
+pub use injector::Injector;
 pub use run::{Options, run};
 
 use serde::Serialize;
@@ -54,6 +60,12 @@ impl From<kanjo_cli_kit::error::CliError> for HarnessError {
     fn from(error: kanjo_cli_kit::error::CliError) -> Self {
         let hint = error.hint.map(|hint| format!(" ({hint})")).unwrap_or_default();
         Self::new(error.code, error.message + &hint)
+    }
+}
+
+impl From<HarnessError> for kanjo_cli_kit::error::CliError {
+    fn from(error: HarnessError) -> Self {
+        Self::new("drill", error)
     }
 }
 

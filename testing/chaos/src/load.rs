@@ -299,6 +299,15 @@ impl LoadGenerator {
         self.shared.count.load(Ordering::Relaxed)
     }
 
+    /// Returns a function that prints a line with the time and the number of payments so far.
+    pub(crate) fn logger(&self) -> impl Fn(&str) + use<> {
+        let shared = self.shared.clone();
+        move |text| {
+            let (at, count) = (shared.started_at.elapsed(), shared.count.load(Ordering::Relaxed));
+            eprintln!("{:>4}.{:03} s {count:>7} paid  {text}", at.as_secs(), at.subsec_millis());
+        }
+    }
+
     /// Stops the clients and returns their history.
     pub(crate) fn stop(self) -> Result<ClientHistory, HarnessError> {
         self.shared.stop.store(true, Ordering::Release);
