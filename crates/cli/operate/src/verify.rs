@@ -9,7 +9,7 @@ use kanjo_cli_commands::ethereum::{RpcArgs, ethereum_error};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::interrupt::remove_on_interrupt;
-use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red};
+use kanjo_cli_kit::output::text::{bold, dim, green, grouped, note, red};
 use kanjo_cli_kit::output::{format, print_json};
 use kanjo_cli_kit::say;
 use kanjo_ethereum::anchor::{self, Anchored};
@@ -18,7 +18,10 @@ use kanjo_node::persist::data::DataError;
 use kanjo_types::Address;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// Interval between the progress lines of `--follow`.
+const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Options of `kanjo verify`.
 #[derive(Debug, Args)]
@@ -33,6 +36,9 @@ pub struct VerifyArgs {
     /// Data directory of the node.
     #[arg(long, value_name = "DIR", required_unless_present = "backup")]
     data: Option<PathBuf>,
+    /// Go on with the new blocks of a running node, and end once it has stopped.
+    #[arg(long, conflicts_with = "backup")]
+    follow: bool,
     /// Verify this backup instead: a directory or s3://BUCKET/PREFIX.
     #[arg(long, value_name = "TARGET", conflicts_with = "data", requires = "key")]
     backup: Option<Target>,
@@ -70,8 +76,8 @@ fn audit(
             .map_err(backup_error)?;
         return Ok((report.audit, Some(report.missing)));
     }
-    let report =
-        audit::verify_in(backup::required(args.data.as_ref(), "--data")?, &workspace, progress);
+    let verify = if args.follow { audit::follow } else { audit::verify_in };
+    let report = verify(backup::required(args.data.as_ref(), "--data")?, &workspace, progress);
     report.map(|report| (report, None)).map_err(|error| {
         let hint = match error {
             AuditError::Protocol(error) | AuditError::Data(DataError::Protocol(error)) => {
@@ -119,7 +125,7 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
     // First, so that a running node has every block that is anchored.
     let anchored = read_anchor(args)?;
     let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
-    let start = Instant::now();
+    let (start, mut noted_at) = (Instant::now(), Instant::now());
     let parent = args.scratch.clone().unwrap_or_else(std::env::temp_dir);
     let scratch = match tempfile::tempdir_in(&parent) {
         // A state that fits in memory needs no directory, so a read-only machine can verify it.
@@ -136,6 +142,12 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
         bar.set_position(progress.blocks_done);
         let transactions = grouped(progress.transactions);
         bar.set_message(format!("{}, {transactions} transactions", progress.phase));
+        // This may run for days, with its output in a log file.
+        if args.follow && bar.is_hidden() && noted_at.elapsed() >= NOTE_INTERVAL {
+            noted_at = Instant::now();
+            let (done, all) = (grouped(progress.blocks_done), grouped(progress.blocks_total));
+            note(&format!("Verified {done} of {all} blocks, with {transactions} transactions."));
+        }
     });
     bar.finish_and_clear();
     let (mut report, missing) = report?;

@@ -32,13 +32,13 @@ impl MemberLogs {
             report.fail(None, finding_for("certificates", "are missing, even for the genesis"));
         }
         let mut blocks = self.blocks().clone();
-        if self.first_heights() != (0, 0) && report.snapshot.is_none() {
+        if self.first_heights() != (0, 0) && auditor.next_height() == 0 {
             match self.complete(files, genesis, auditor, report, progress) {
                 Ok(completed) => blocks = completed,
                 Err(finding) => return report.fail(finding.height, finding),
             }
         }
-        let first = report.snapshot.map_or(0, |snapshot| snapshot.height + 1);
+        let first = auditor.next_height();
         let check = |height, read: &_| check(&blocks, height, read, auditor);
         check_all(first..total, &|height| read(&blocks, height), check, report, progress);
     }

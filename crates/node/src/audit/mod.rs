@@ -44,11 +44,15 @@ use kanjo_types::{ChainId, Genesis, Hash, fast_path};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Number of transactions whose signatures are verified in parallel before they are executed.
 const CHUNK_LEN: usize = 2_048;
 /// Minimum number of signatures that justifies another thread.
 const SIGNATURES_MIN: usize = 32;
+
+/// Pause before an audit that follows a node looks for new blocks. Each look opens the logs anew.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Byte range of the author in an encoded transaction, after the version and the chain id.
 const AUTHOR_RANGE: std::ops::Range<usize> = 33..49;
@@ -225,12 +229,40 @@ pub fn verify_in(
     workspace: &Workspace,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
+    verify_live((dir, workspace), false, progress)
+}
+
+/// Works like [`verify_in`], but goes on with new blocks until the node has stopped.
+///
+/// # Errors
+/// See [`verify`].
+pub fn follow(
+    dir: &Path,
+    workspace: &Workspace,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Report, AuditError> {
+    verify_live((dir, workspace), true, progress)
+}
+
+/// Returns the height up to which the blocks are final, if a node is running in `dir`.
+fn live_end(dir: &Path) -> Result<Option<u64>, AuditError> {
     if !is_running(dir) {
-        return audit((dir, workspace), Arc::new(ReadOnlyDisk), None, progress);
+        return Ok(None);
     }
     let logs = FinalLogs::open(dir, &data::load_genesis(dir)?, true).map_err(AuditError::Log)?;
-    let end = Some(logs.next_height);
-    let mut attempt = || audit((dir, workspace), Arc::new(ReadOnlyDisk), end, progress);
+    Ok(Some(logs.next_height))
+}
+
+fn verify_live(
+    (dir, workspace): (&Path, &Workspace),
+    follows: bool,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Report, AuditError> {
+    let end = live_end(dir)?;
+    let mut attempt = || audit((dir, workspace), Arc::new(ReadOnlyDisk), (end, follows), progress);
+    if end.is_none() {
+        return attempt();
+    }
     let mut outcome = attempt();
     for _ in 1..OPEN_ATTEMPTS {
         if !outcome.as_ref().is_ok_and(|report| report.blocks > 0) {
@@ -249,18 +281,18 @@ pub fn verify_on(
     disk: Arc<dyn Disk>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
-    audit((dir, &Workspace::default()), disk, None, progress)
+    audit((dir, &Workspace::default()), disk, (None, false), progress)
 }
 
-/// `live_end` is the height at which to stop, if the node is running.
+/// `extent` is the height at which to stop if the node is running, and whether to follow it then.
 fn audit(
     (dir, workspace): (&Path, &Workspace),
     disk: Arc<dyn Disk>,
-    live_end: Option<u64>,
+    extent: (Option<u64>, bool),
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
     let storage = workspace.storage();
-    let audit = || audit_with((dir, &storage), disk, live_end, progress);
+    let audit = || audit_with((dir, &storage), disk, extent, progress);
     let report = storage.guard(|| fast_path::disabled(audit))?;
     storage.failure().map_or(report, |failure| Err(failure.clone().into()))
 }
@@ -274,23 +306,11 @@ impl Workspace {
 fn audit_with(
     (dir, storage): (&Path, &Arc<Storage>),
     disk: Arc<dyn Disk>,
-    live_end: Option<u64>,
+    (mut end, follows): (Option<u64>, bool),
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
     let genesis = data::load_genesis(dir)?;
-    let chain = genesis.chain_id();
-    let mut report = Report::new(chain);
-    let options = LogOptions { first_height: 0, ..LogOptions::default() };
-    let log_dir = data::log_path(dir);
-    let log = match BlockLog::open(disk.clone(), &log_dir, chain.0.0, options) {
-        Ok((log, _)) => log,
-        Err(error @ OpenError::Corrupt { .. }) => {
-            report.fail_to_open("block log", &error);
-            return Ok(report);
-        }
-        Err(error) => return Err(AuditError::Log(error)),
-    };
-    let reader = log.reader();
+    let mut report = Report::new(genesis.chain_id());
     let light_client = match LightClient::new(&genesis) {
         Ok(light_client) => light_client,
         Err(error) => {
@@ -299,27 +319,82 @@ fn audit_with(
         }
     };
     let mut auditor = Auditor::new(&genesis, light_client, storage);
+    let mut check = |end, report: &mut Report| {
+        check_logs((dir, &disk, &genesis), end, &mut auditor, report, progress)
+    };
+    let mut checked = check(end, &mut report);
+    while follows && end.is_some() && report.ok && checked.is_ok() {
+        std::thread::sleep(FOLLOW_INTERVAL);
+        end = live_end(dir)?;
+        let before = report.clone();
+        for _ in 0..OPEN_ATTEMPTS {
+            report.clone_from(&before);
+            checked = check(end, &mut report);
+            // Only a failure to open the logs is tried again. It leaves the auditor unchanged.
+            if !matches!(checked, Ok(None) | Err(AuditError::Log(_))) {
+                break;
+            }
+        }
+    }
+    let Some(next_height) = checked? else { return Ok(report) };
+    report.recoveries = std::mem::take(&mut auditor.recoveries);
+    report.header_hash = auditor.last.as_ref().map(|(hash, _)| *hash);
+    report.height = auditor.last.as_ref().map(|(_, header)| header.height);
+    if report.ok {
+        check_end((dir, end.is_some()), next_height, &auditor, &mut report);
+    }
+    report.header_hashes = HeaderHashes(Some(Arc::new((auditor.history, storage.clone()))));
+    Ok(report)
+}
+
+/// Opens the logs, and checks the blocks below `live_end` that `auditor` has not seen. Returns the
+/// height after the last, or `None` if the logs are too damaged to open.
+fn check_logs(
+    (dir, disk, genesis): (&Path, &Arc<dyn Disk>, &Genesis),
+    live_end: Option<u64>,
+    auditor: &mut Auditor,
+    report: &mut Report,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Option<u64>, AuditError> {
+    let chain = report.chain;
+    let options = LogOptions { first_height: 0, ..LogOptions::default() };
+    let log_dir = data::log_path(dir);
+    let log = match BlockLog::open(disk.clone(), &log_dir, chain.0.0, options) {
+        Ok((log, _)) => log,
+        Err(error @ OpenError::Corrupt { .. }) => {
+            report.fail_to_open("block log", &error);
+            return Ok(None);
+        }
+        Err(error) => return Err(AuditError::Log(error)),
+    };
+    let reader = log.reader();
     let (log_end, end) = (reader.next_height(), live_end.unwrap_or(u64::MAX));
-    if is_cluster(&genesis) && !report.has_member_logs(dir, &*disk) {
-        return Ok(report);
+    if is_cluster(genesis) && !report.has_member_logs(dir, &**disk) {
+        return Ok(None);
+    }
+    if (1..reader.first_held()).contains(&auditor.next_height()) {
+        let problem = "was pruned before the audit had reached it";
+        report.fail(Some(auditor.next_height()), finding_for("block", problem));
+        report.is_incomplete = true;
+        return Ok(Some(log_end));
     }
     let (data, segment_bytes) = (dir.to_owned(), options.segment_bytes);
     let files = SnapshotFiles { disk: disk.clone(), data, chain, segment_bytes, memory_bytes: 0 };
     let next_height = if data::has_certificate_log(dir) {
-        let logs = match MemberLogs::open(dir, &disk, chain, reader) {
+        let logs = match MemberLogs::open(dir, disk, chain, reader) {
             Ok(logs) => logs,
             Err(error @ OpenError::Corrupt { .. }) => {
                 report.fail_to_open("certificates", &error);
-                return Ok(report);
+                return Ok(None);
             }
             Err(error) => return Err(AuditError::Log(error)),
         };
-        logs.check_blocks((&files, &genesis), end, &mut auditor, &mut report, progress);
+        logs.check_blocks((&files, genesis), end, auditor, report, progress);
         report.is_incomplete =
             report.first_error.as_ref().and_then(|it| it.height) >= Some(log_end);
         logs.next_height()
     } else {
-        check_blocks(&reader, (&files, &genesis), end, &mut auditor, &mut report, progress);
+        check_blocks(&reader, (&files, genesis), end, auditor, report, progress);
         reader.next_height()
     };
     auditor.unsupported.map_or(Ok(()), Err)?;
@@ -328,14 +403,7 @@ fn audit_with(
     {
         return Err(AuditError::Archive(error));
     }
-    report.recoveries = std::mem::take(&mut auditor.recoveries);
-    report.header_hash = auditor.last.as_ref().map(|(hash, _)| *hash);
-    report.height = auditor.last.as_ref().map(|(_, header)| header.height);
-    if report.ok {
-        check_end((dir, live_end.is_some()), next_height.min(end), &auditor, &mut report);
-    }
-    report.header_hashes = HeaderHashes(Some(Arc::new((auditor.history, storage.clone()))));
-    Ok(report)
+    Ok(Some(next_height.min(end)))
 }
 
 impl Report {
@@ -426,7 +494,7 @@ fn check_blocks(
         report.fail(None, finding_for("block log", "holds no block, not even the genesis"));
     }
     let chain = auditor.light_client.chain();
-    if reader.first_held() > 0 {
+    if reader.first_held() > 0 && auditor.next_height() == 0 {
         let blocks = BlockReader::new(chain, reader.clone(), None);
         let (base, start) = (files.standalone(genesis, &blocks), |base| {
             window::check((files, genesis, &blocks), &base)?;
@@ -437,7 +505,7 @@ fn check_blocks(
             Err(error) => return report.fail(None, auditor.snapshot_finding(&error)),
         }
     }
-    let first = report.snapshot.map_or(0, |snapshot| snapshot.height + 1);
+    let first = auditor.next_height();
     let read = |height| {
         let read = reader.read_block(height);
         let found = read.map_err(|error| finding_for("block", error.to_string()))?;
@@ -470,7 +538,7 @@ pub(crate) fn check_all<T: Send>(
     progress: &mut dyn FnMut(Progress),
 ) {
     let read = |height| fast_path::disabled(|| read(height));
-    let total = heights.end.saturating_sub(heights.start);
+    let total = report.blocks + heights.end.saturating_sub(heights.start);
     let checked = read_ahead(heights, &read, |height, read| {
         let transactions = read.and_then(|read| check(height, &read));
         report.transactions += u64::from(transactions.map_err(|finding| (height, finding))?);
@@ -548,6 +616,11 @@ impl Auditor {
     /// Returns the membership whose votes count at `height`, the next height to check.
     pub(crate) fn membership_at(&self, height: u64) -> Arc<Membership> {
         self.ledger.membership_at(height)
+    }
+
+    /// Returns the height of the next block to check.
+    pub(crate) fn next_height(&self) -> u64 {
+        self.last.as_ref().map_or(0, |(_, header)| header.height + 1)
     }
 
     /// Returns the hash of the last verified header, or zeros before the first.

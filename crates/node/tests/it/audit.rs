@@ -514,3 +514,24 @@ fn parallel_tree_hashing_gives_the_same_roots_as_one_thread() {
     node.stop().expect("a clean stop");
     ledger.assert_audit_clean(Arc::new(RealDisk));
 }
+
+#[test]
+fn an_audit_follows_a_running_node_until_it_stops() {
+    let ledger = TestLedger::new(2);
+    let node = kanjo_node::start(ledger.config()).expect("it starts");
+    let (sender, checked) = std::sync::mpsc::channel();
+    let data = ledger.data();
+    let following = std::thread::spawn(move || {
+        let mut progress = |progress: audit::Progress| sender.send(progress.transactions).unwrap();
+        audit::follow(&data, &audit::Workspace::default(), &mut progress).unwrap()
+    });
+    for paid in 1..=2 {
+        submit_all(&client(&node), &[ledger.pay(0, 1, paid.into())]);
+        assert!(checked.iter().any(|transactions| transactions == paid), "the audit has ended");
+    }
+    submit_all(&client(&node), &[ledger.pay(1, 0, 3)]);
+    node.stop().expect("a clean stop");
+    let report = following.join().unwrap();
+    assert_eq!((report.ok, report.transactions), (true, 3), "{report:?}");
+    assert_eq!(report, audit::verify(&ledger.data(), &mut |_| {}).unwrap());
+}
