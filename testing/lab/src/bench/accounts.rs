@@ -13,7 +13,11 @@ use kanjo_types::membership::MembershipChange;
 use kanjo_types::quorum::Quorum;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::OPERATIONS_MAX;
-use kanjo_types::{Access, Amount, ChainId, Genesis, Operation, TokenId, UserId, WalletId, codec};
+use kanjo_types::{
+    Access, Amount, ChainId, Genesis, Operation, PublicKey, SignedTransaction, TokenId, UserId,
+    WalletId, codec,
+};
+use std::ops::Range;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -238,29 +242,57 @@ impl Workload {
         let mut payments: Vec<PreparedRequest> = Vec::new();
         let mut payers = Vec::new();
         for number in first..=last {
-            let (key, user, wallet) = self.payer(number)?;
-            let access = Access::Single(key.public());
-            let amount = self.balance(number);
-            operations.push(Operation::CreateUser { access, number: 0 });
-            operations.push(Operation::CreateWallet { owner: user, number: 0 });
-            operations.push(Operation::Issue { token: TOKEN, to: wallet, amount });
+            let payer = self.payer(number)?;
+            operations.extend(self.creation(number, payer.0.public()));
             if with_payments && number <= self.config.payments {
-                payers.push((number, key, user, wallet));
+                payers.push((number, payer));
             }
         }
         for time in (0..self.config.times).take_while(|_| !payers.is_empty()) {
-            for (number, key, user, wallet) in &payers {
-                let operation = self.payment(*wallet, *number);
-                let draft = TransactionBuilder::new(self.chain, *user)
-                    .operation(operation)
-                    .valid_for(self.valid_for);
-                let salt = time * self.config.accounts + number;
-                let signed = draft.body_with_salt(salt).sign(key);
+            for (number, payer) in &payers {
+                let signed = self.sign_payment(*number, payer, time);
                 append(&mut payments, &codec::to_bytes(&signed), 1, per_request);
             }
         }
         let setup = self.setup(&operations, first);
         Ok(Chunk { setup, payments, accounts })
+    }
+
+    /// Returns the operations that create and fund account `number`, which has `key`.
+    fn creation(&self, number: u64, key: PublicKey) -> [Operation; 3] {
+        let access = Access::Single(key);
+        let owner = UserId::derive(self.chain, &access, 0);
+        let (to, amount) = (WalletId::derive(self.chain, owner, 0), self.balance(number));
+        [
+            Operation::CreateUser { access, number: 0 },
+            Operation::CreateWallet { owner, number: 0 },
+            Operation::Issue { token: TOKEN, to, amount },
+        ]
+    }
+
+    /// Returns frames that create and fund the accounts with these numbers and keys.
+    pub fn create(&self, accounts: &[(u64, PublicKey)]) -> Vec<u8> {
+        let operations = accounts.iter().flat_map(|(number, key)| self.creation(*number, *key));
+        self.setup(&operations.collect::<Vec<_>>(), 0)
+    }
+
+    /// Signs the payment of account `number` that has the index `time`.
+    fn sign_payment(
+        &self,
+        number: u64,
+        (key, user, wallet): &(SecretKey, UserId, WalletId),
+        time: u64,
+    ) -> SignedTransaction {
+        let draft = TransactionBuilder::new(self.chain, *user)
+            .operation(self.payment(*wallet, number))
+            .valid_for(self.valid_for);
+        draft.body_with_salt(time * self.config.accounts + number).sign(key)
+    }
+
+    /// Signs the first payment of each of these accounts, as one request.
+    pub fn sign_payments(&self, numbers: Range<u64>) -> CliResult<PreparedRequest> {
+        let signed = numbers.map(|number| Ok(self.sign_payment(number, &self.payer(number)?, 0)));
+        Ok(PreparedRequest::of(&signed.collect::<CliResult<Vec<_>>>()?))
     }
 
     /// Returns the key, user and wallet of account `number`, counted from 1.

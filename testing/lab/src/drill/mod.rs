@@ -8,6 +8,7 @@ mod regions;
 mod report;
 mod responses;
 mod sakura;
+mod sakura_setup;
 mod schedule;
 mod shards;
 mod tamper;
@@ -21,14 +22,15 @@ use kanjo_cli_kit::error::CliResult;
 pub enum DrillCommand {
     /// Repeat the 2016 e-money experiment of Sakura Internet and Tech Bureau, with node failures.
     #[command(after_help = "Example:\n  kanjo drill sakura --accounts 108000 --duration 60s\n  \
-        kanjo drill sakura --report sakura.md\n  \
+        kanjo drill sakura --only spread --report sakura.md\n  \
         kanjo drill sakura --only one --unpaced --report killed.md\n\n\
-        Starts three nodes and a witness. N accounts hold 1 … N, and each pays its whole balance,\n\
-        signed with its own key. The first pass spreads payments over all nodes; the second, on a\n\
-        new cluster, sends them to one. Midway, two of the three nodes go offline (stopped\n\
+        Starts three nodes. N accounts hold 1 … N, and each pays its whole balance, signed with\n\
+        its own key. The first pass spreads payments over all nodes; the second, on a new cluster\n\
+        with a witness, sends them to one. Midway, two of the three nodes go offline (stopped\n\
         gracefully in the first pass, killed in the second) and then recover. After each pass the\n\
         total received must equal 1 + 2 + … + N, all nodes must have the same state, and the\n\
-        whole ledger is verified. At full size this takes 90 minutes on two cores and 67 GiB.")]
+        whole ledger is verified. By default it has the size and the pace of the original, and\n\
+        the payments of each pass take an hour.")]
     Sakura(sakura::SakuraArgs),
     /// Cut off each of two regions and a witness site in turn, under load and with network delay.
     #[command(after_help = regions::HELP)]

@@ -3,62 +3,48 @@
 //!
 //! ```text
 //!  pass 1, spread over all nodes              pass 2, all to node-1
-//!    ├ new cluster, lower floor, accounts       ├ likewise
+//!    ├ three nodes, with the accounts           ├ likewise, and a witness
 //!    ├ two nodes stop gracefully                ├ two nodes are killed, one by one
 //!    ├ all traffic goes to node-1               ├ …
 //!    ├ both restart and catch up                ├ …
 //!    └ received = 1 + … + N on every node, tables identical, kanjo verify
 //! ```
 //! Each pass has its own ledger, so both start from the same state and only one needs disk space at
-//! a time.
+//! a time. An audit of the full size takes about as long as the payments, so it runs beside them.
 
-use super::common::{finish, retrying_limits, verify};
+use super::common::{finish, retrying_limits};
 use super::recorder::Recorder;
 use super::report::{PassResult, Report};
+use super::sakura_setup::{self, OFFLINE_NODES, Resources, take_offline};
 use super::schedule::{ACCOUNTS, Schedule, ScheduleArgs};
 use crate::bench::accounts::{self, Workload, WorkloadConfig};
 use crate::bench::growth::disk_bytes;
 use crate::bench::members::{TestCluster, wait_until};
-use crate::bench::metrics::MetricsSample;
 use crate::bench::{bar, prepare, print_above_bar};
 use clap::{Args, ValueEnum};
-use kanjo_cli_devnet::load::{self, LoadOptions, Outcome, Pace, Source};
+use kanjo_cli_devnet::load::{self, LoadOptions, Outcome, Pace, Request, Source};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::output::format::bytes;
-use kanjo_cli_kit::output::text::grouped;
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::process::Process;
 use kanjo_client::{Client, Page};
 use kanjo_types::quorum::Quorum;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Numbers of executors and witnesses.
+/// Number of executors.
 const NODES: usize = 3;
-const WITNESSES: usize = 1;
-/// With two executors offline, one executor and the witness must be a quorum. The default floor
-/// forbids that, so the governor lowers it.
-const FLOOR: Quorum = Quorum { signers: 2, executors: 1 };
-/// Indices of the two nodes that go offline. The first node stays up and takes all traffic.
-const OFFLINE_NODES: [usize; 2] = [2, 1];
 /// Payments per request, and number of receiving wallets.
-const PAYMENTS_PER_REQUEST: u64 = 1_000;
+const PAYMENTS_PER_REQUEST: u64 = 500;
 const RECEIVERS: u64 = 1_000;
-/// Above this many accounts, signed payments are kept in a file instead of in memory.
-const IN_MEMORY_MAX: u64 = 2_000_000;
 /// Number of blocks listed in the report.
 const BLOCKS_SHOWN: usize = 10;
-/// Timeouts for a killed member to be ejected from the quorum, and for it to recover.
-const EJECTION_TIMEOUT: Duration = Duration::from_secs(120);
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(1_800);
-/// Timeout for the accounts to be flushed to the state store.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1_800);
+/// Timeout for the two nodes to catch up.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Request timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// Disk bytes per account and its payment, summed over all members: logs, the state store, the
-/// index and the signed-payment file. Measured and rounded up.
-const DISK_BYTES_PER_ACCOUNT: u64 = 6_600;
 
 /// A pass of the experiment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -75,6 +61,12 @@ impl PassKind {
             Self::Spread => "spread",
             Self::One => "one",
         }
+    }
+
+    /// Returns the number of witnesses. A node that stops gracefully leaves the quorum first, but
+    /// the last survivor of a kill is a majority only together with a witness.
+    fn witnesses(self) -> usize {
+        usize::from(self == Self::One)
     }
 }
 
@@ -117,15 +109,15 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> CliResult {
         let message = format!("{} already exists", taken.display());
         return Err(CliError::new("already_exists", message).hint("choose another --data"));
     }
-    if let Some(free) = kanjo_node::persist::data::disk_free(top) {
-        let at_once = if args.data.is_some() { all.len() as u64 } else { 1 };
-        check_disk_space(args.accounts, at_once, free)?;
-    }
+    let resources = {
+        let witnesses: Vec<usize> = all.iter().map(|kind| kind.witnesses()).collect();
+        Resources::check(ctx, top, args.accounts, &witnesses, args.data.is_some())?
+    };
     let schedule = Schedule::new(args.accounts, &args.schedule);
     let (mut passes, last) = (Vec::new(), dirs.last().cloned());
     for (kind, dir) in all.into_iter().zip(dirs) {
-        let pass =
-            PassRunner { ctx, args, schedule, planned: kind == PassKind::Spread }.pass(&dir)?;
+        let pass = PassRunner { ctx, args, schedule, planned: kind == PassKind::Spread }
+            .pass(&dir, kind, resources)?;
         if !ctx.json {
             pass.print();
         }
@@ -144,20 +136,43 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> CliResult {
     temporary.close().map_err(|error| CliError::file(&top, error).hint("remove it manually"))
 }
 
-/// Checks free disk space up front, so that the run does not fail half an hour in.
-fn check_disk_space(accounts: u64, clusters: u64, free: u64) -> CliResult {
-    let needed = accounts * DISK_BYTES_PER_ACCOUNT * clusters;
-    if free >= needed {
-        return Ok(());
+/// The payments, in the order of their accounts. Each request is signed shortly before it is due.
+struct Payments<'a>(&'a Workload);
+
+impl Source for Payments<'_> {
+    fn request(&self, position: usize) -> CliResult<Option<Request<'_>>> {
+        let first = position as u64 * PAYMENTS_PER_REQUEST + 1;
+        let numbers = first..(first + PAYMENTS_PER_REQUEST).min(self.0.config.accounts + 1);
+        let signed = self.0.sign_payments(numbers)?;
+        let (transactions, payments) = (signed.transactions, signed.payments);
+        Ok((payments > 0).then(|| Request { bytes: signed.bytes.into(), transactions, payments }))
     }
-    let (needed, free) = (bytes(needed), bytes(free));
-    let message = format!(
-        "{} accounts need {needed} of disk space, but only {free} are free",
-        grouped(accounts)
-    );
-    let next = "use fewer --accounts, or another disk: set TMPDIR=DIR, \
-            or pass --data DIR to keep the data";
-    Err(CliError::new("disk", message).hint(next))
+}
+
+/// `kanjo verify --follow`, at the lowest priority so that it takes the CPU time that is left.
+struct Audit(Process);
+
+impl Audit {
+    fn start(dir: &Path, data: &Path, resources: Resources) -> CliResult<Self> {
+        let mut command = Command::new("nice");
+        command.args(["-n", "19"]).arg(Binary::Kanjo.path()?).args(["verify", "--follow"]);
+        command.arg("--data").arg(data).arg("--scratch").arg(dir);
+        command.args(resources.cache_args()).arg("--json");
+        Process::spawn("kanjo verify", command, None).map(Self)
+    }
+
+    /// Waits for the verdict, which needs the node to have stopped. Passes only if the audit has
+    /// covered `height`.
+    fn passed(mut self, height: u64) -> bool {
+        let is_ok = self.0.wait(Duration::MAX).is_some_and(|status| status.success());
+        let output: String = std::iter::from_fn(|| self.0.next_line(Duration::MAX)).collect();
+        let report: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
+        let is_whole = report.get("blocks").and_then(serde_json::Value::as_u64) > Some(height);
+        if !is_ok || !is_whole {
+            kanjo_cli_kit::output::text::note(&format!("kanjo verify: {output}"));
+        }
+        is_ok && is_whole
+    }
 }
 
 /// Runs one pass.
@@ -172,7 +187,7 @@ struct PassRunner<'a> {
 
 impl PassRunner<'_> {
     /// Runs the pass, from creating a cluster in `dir` to verifying its ledger.
-    fn pass(&self, dir: &Path) -> CliResult<PassResult> {
+    fn pass(&self, dir: &Path, kind: PassKind, resources: Resources) -> CliResult<PassResult> {
         let Self { ctx, args, planned, .. } = *self;
         let (accounts, payments, times, legs) = (args.accounts, args.accounts, 1, None);
         let shape = WorkloadConfig {
@@ -187,49 +202,35 @@ impl PassRunner<'_> {
         let plan = accounts::plan(&operator)?;
         let (sentinel, limits) = (args.sentinel.as_ref(), retrying_limits(RESPONSE_TIMEOUT));
         let (mut members, genesis) =
-            TestCluster::start(plan, dir, NODES, WITNESSES, sentinel, limits)?;
+            TestCluster::start(plan, dir, NODES, kind.witnesses(), sentinel, limits)?;
         let bench = Workload::new(&genesis, operator, &shape)?;
 
-        let file = (payments > IN_MEMORY_MAX).then(|| dir.join("payments"));
-        let (start, progress) = (Instant::now(), bar(ctx, "Accounts", accounts));
-        let first = Client::with_limits(&members.addresses_from(0), limits)?;
-        prepare::submit(
-            &first,
-            &bench.set_floor(FLOOR, "drill: two of three executors go offline"),
-        )?;
-        let prepared = prepare::run(&bench, &first, file.as_deref(), &progress);
-        progress.finish_and_clear();
-        let requests = prepared?.requests;
-        let waited_for_flush = !planned && file.is_some();
-        if waited_for_flush {
-            wait_for_flush(ctx, &members, &first)?;
-        }
+        let (start, first) =
+            (Instant::now(), Client::with_limits(&members.addresses_from(0), limits)?);
+        // The default floor would not let a single executor go on.
+        let floor = if planned { Quorum::ONE } else { Quorum { signers: 2, executors: 1 } };
+        prepare::submit(&first, &bench.set_floor(floor, "drill: two of three nodes go offline"))?;
+        sakura_setup::run(ctx, &mut members, &bench, resources)?;
         let setup = start.elapsed();
-        print_above_bar(
-            ctx,
-            &progress,
-            &format!("  Accounts ready after {} s; starting payments", setup.as_secs()),
-        );
+        sakura_setup::say(ctx, &format!("Set up after {} s; starting payments", setup.as_secs()));
 
+        let audit = Audit::start(dir, &members.member(0)?.dir, resources)?;
         let watch = Recorder::new();
-        let (outcome, outage) = self.pay(&mut members, &*requests, &watch)?;
-        let (seconds, events) = watch.finish();
-        drop(requests);
-        if let Some(file) = file {
-            std::fs::remove_file(&file).map_err(|error| CliError::file(&file, error))?;
-        }
+        let (outcome, outage) = self.pay(&mut members, &Payments(&bench), &watch)?;
+        let ((seconds, events), paid_at) = (watch.finish(), Instant::now());
 
         let tables = members.compare_table_roots()?;
         let received = members.executors().into_iter().map(|it| prepare::received(&bench, &it));
         let received = received.collect::<CliResult<_>>()?;
         let page = Page { before: Some(outage.height_before + 1), limit: Some(BLOCKS_SHOWN) };
         let blocks = first.blocks(page)?.blocks;
-        let dirs = members.dirs();
         members.stop()?;
+        sakura_setup::say(ctx, "The tables are identical; waiting for the audit");
+        let verified = audit.passed(tables.height);
         Ok(PassResult {
             planned,
             setup,
-            waited_for_flush,
+            checks: paid_at.elapsed(),
             outcome,
             outage,
             seconds,
@@ -239,7 +240,7 @@ impl PassRunner<'_> {
             tables,
             blocks,
             disk_bytes: disk_bytes(dir).map_err(|error| CliError::file(dir, error))?,
-            verified: verify(ctx, &dirs)?,
+            verified,
         })
     }
 
@@ -262,9 +263,7 @@ impl PassRunner<'_> {
             )
         });
         let clients = clients.collect::<Result<Vec<Client>, _>>()?;
-        // Accounts are generated in chunks, so requests are somewhat smaller than the nominal size.
-        let each = requests.request(0)?.map_or(PAYMENTS_PER_REQUEST, |first| first.payments);
-        let pace = schedule.rate.map(|rate| Pace { rate, each });
+        let pace = schedule.rate.map(|rate| Pace { rate, each: PAYMENTS_PER_REQUEST });
         let connections = args.connections;
         let sending = LoadOptions { clients: &clients, connections, pace };
         let paid = bar(ctx, "Payments", schedule.accounts);
@@ -313,21 +312,14 @@ impl PassRunner<'_> {
         for index in OFFLINE_NODES {
             let name = names.get(index).cloned().unwrap_or_default();
             let role = if members.leader()? == name { ", the leader," } else { "" };
-            members.halt(index, planned)?;
+            take_offline(members, index, planned)?;
             note(&format!(
                 "{name}{role} {}",
                 if planned { "stopped as planned" } else { "killed" }
             ));
-            // Four voters need a quorum of three. Two suffice once the first node has been ejected.
-            let is_first = OFFLINE_NODES.first() == Some(&index);
-            if is_first && !wait_until(EJECTION_TIMEOUT, || members.is_out(index).unwrap_or(false))
-            {
-                let message = format!("{name} was still in the quorum after 2 minutes");
-                return Err(CliError::new("quorum", message));
-            }
         }
         let from = watch.elapsed();
-        note("one node left, with the witness");
+        note(if planned { "one node left" } else { "one node left, with the witness" });
         let length = Duration::from_secs(schedule.outage_s);
         wait_until(length, || has_ended() || schedule.should_end_outage(watch.total()));
         let to = watch.elapsed();
@@ -339,32 +331,13 @@ impl PassRunner<'_> {
         }) {
             return Err(CliError::new(
                 "resynchronise",
-                "the nodes had not caught up after 30 minutes",
+                "the nodes had not caught up after an hour",
             ));
         }
         note("both nodes caught up and rejoined the quorum");
         let recovery_time = watch.elapsed().saturating_sub(to);
         Ok(Outage { began, height_before, from, to, recovery_time })
     }
-}
-
-/// Waits until every executor has flushed the accounts, as in a ledger whose accounts are more
-/// than a few minutes old. Otherwise a killed node would have to redo millions of account
-/// creations.
-fn wait_for_flush(ctx: &Context, members: &TestCluster, first: &Client) -> CliResult {
-    let height = first.status()?.height;
-    let waited = bar(ctx, "Flush", height);
-    let clients = members.executors();
-    let is_flushed = wait_until(FLUSH_TIMEOUT, || {
-        let held =
-            clients.iter().map(|client| MetricsSample::fetch(client).map_or(0, |it| it.flushed));
-        let held = held.min().unwrap_or(0);
-        waited.set_position(held);
-        held >= height
-    });
-    waited.finish_and_clear();
-    let message = "the accounts were not flushed within 30 minutes";
-    if is_flushed { Ok(()) } else { Err(CliError::new("flush", message)) }
 }
 
 /// Timeline of the outage. Points in time are measured from the first payment.

@@ -7,9 +7,8 @@ use std::time::Duration;
 /// Number of accounts in the original experiment, and the length of its two-node outage in seconds.
 pub const ACCOUNTS: u64 = 10_800_000;
 const OUTAGE_S: u64 = 360;
-/// Default payments per second. At a much higher rate, all accounts would have paid before the
-/// six-minute outage ends.
-const DEFAULT_RATE: u64 = 20_500;
+/// Payments per second of the original, whose accounts paid within an hour.
+const DEFAULT_RATE: u64 = ACCOUNTS / 3_600;
 /// Seconds that two graceful stops take under load, with the original number of accounts.
 const STOPS_S: u64 = 55;
 /// Maximum length of a pass or an outage, in seconds.
@@ -21,7 +20,7 @@ pub struct ScheduleArgs {
     /// Time over which to spread the payments of a pass, such as 60s; the original took 1h.
     #[arg(long, value_name = "TIME", value_parser = parse_seconds, group = "pace")]
     duration: Option<u64>,
-    /// Payments per second, as an alternative to --duration (default: 20,500).
+    /// Payments per second, as an alternative to --duration (default: 3,000).
     #[arg(long, value_name = "N", group = "pace",
         value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     rate: Option<u64>,
@@ -120,8 +119,9 @@ mod tests {
 
     #[test]
     fn an_outage_of_six_minutes_is_not_cut_short() {
-        let schedule = Schedule::new(ACCOUNTS, &ScheduleArgs::default());
-        assert_eq!(schedule.options(), "--accounts 10800000 --rate 20500 --outage 6m");
+        let original = Schedule::new(ACCOUNTS, &ScheduleArgs::default());
+        assert_eq!(original.options(), "--accounts 10800000 --rate 3000 --outage 6m");
+        let schedule = Schedule { rate: Some(20_500), ..original };
         let at = |rate| Schedule { rate, ..schedule };
         for planned in [false, true] {
             for rate in [None, Some(5_000), Some(1_000_000)] {

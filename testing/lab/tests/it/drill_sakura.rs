@@ -14,7 +14,8 @@ fn nothing_is_lost_while_two_of_three_nodes_stop_and_recover() {
     let report = temporary.path().join("reports/sakura.md");
     let mut command = kanjo(temporary.path(), &["drill", "sakura"]);
     command.args(["--accounts", "108000", "--duration", "36s", "--report"]).arg(&report);
-    let output = command.output().expect("it runs");
+    // Small segments, so that some are sealed and the nodes share them.
+    let output = command.env("KANJO_NODE_SEGMENT_BYTES", "8388608").output().expect("it runs");
     let stdout = String::from_utf8_lossy(&output.stdout);
     let json: Value =
         serde_json::from_str(&stdout).unwrap_or_else(|_| panic!("not JSON: {stdout}"));

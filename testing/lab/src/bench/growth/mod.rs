@@ -262,14 +262,16 @@ fn with_peak_memory<T>(id: u32, work: impl FnOnce() -> CliResult<T>) -> CliResul
     Ok((result?, peak?))
 }
 
-/// Returns the disk space allocated to the files under `dir`, in bytes.
+/// Returns the disk space allocated to the files under `dir`, in bytes. The hard links to a file
+/// share its space, and a file that a running node deletes meanwhile has none.
 pub fn disk_bytes(dir: &Path) -> std::io::Result<u64> {
-    let mut bytes = 0;
-    for entry in std::fs::read_dir(dir)? {
-        let entry = entry?;
-        let metadata = entry.metadata()?;
-        bytes +=
-            if metadata.is_dir() { disk_bytes(&entry.path())? } else { metadata.blocks() * 512 };
-    }
-    Ok(bytes)
+    let of_entry = |entry: std::fs::DirEntry| match entry.metadata()? {
+        metadata if metadata.is_dir() => disk_bytes(&entry.path()),
+        metadata => Ok(metadata.blocks() * 512 / metadata.nlink().max(1)),
+    };
+    let each = std::fs::read_dir(dir)?.map(|entry| match entry.and_then(of_entry) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(0),
+        bytes => bytes,
+    });
+    each.sum()
 }
