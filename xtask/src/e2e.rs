@@ -25,7 +25,7 @@ pub enum Suite {
     Recovery,
     /// Kills, partitions and full disks on a cluster under load. Needs root or user namespaces.
     Chaos,
-    /// The e-money, regions, tamper and attack drills.
+    /// The e-money, regions, shards, tamper and attack drills, and a short soak.
     Drills,
     /// SQL: 100,000 generated statements beside PostgreSQL, a million rows, and the larger tools.
     Sql,

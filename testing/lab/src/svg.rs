@@ -13,7 +13,9 @@ pub const LEFT: u64 = 80;
 pub const GAP: u64 = 46;
 const STYLE: &str = "text{font:12px sans-serif;fill:#444}.t{font-weight:bold;fill:#111}\
     .g{stroke:#ddd}.e{stroke:#c33;stroke-dasharray:4 3}.e+text{fill:#c33}\
-    polyline{fill:none;stroke:#2266aa;stroke-width:1.5}";
+    polyline{fill:none;stroke-width:1.5}";
+/// The colours of a panel's lines, in order.
+const COLOURS: [&str; 6] = ["#2266aa", "#228833", "#aa3377", "#555555", "#cc7700", "#3399aa"];
 
 /// Rounds up to 1, 2 or 5 times a power of ten.
 fn round_up(number: u64) -> u64 {
@@ -30,8 +32,20 @@ fn round_up(number: u64) -> u64 {
 
 /// Draws one panel. `last` is the index of the value at its right edge.
 pub fn panel(out: &mut String, title: &str, top: u64, last: u64, values: &[u64]) {
+    panel_of_lines(out, title, top, last, &[("", values)]);
+}
+
+/// Works like [`panel`] for several lines, whose names form a legend.
+pub fn panel_of_lines(
+    out: &mut String,
+    title: &str,
+    top: u64,
+    last: u64,
+    lines: &[(&str, &[u64])],
+) {
+    let highest = lines.iter().flat_map(|(_, values)| *values).copied().max();
     // The label of the middle line must be an integer.
-    let axis_max = round_up(values.iter().copied().max().unwrap_or(1)).next_multiple_of(2);
+    let axis_max = round_up(highest.unwrap_or(1)).next_multiple_of(2);
     // Writing to a `String` cannot fail.
     let _ = write!(out, "<text class=\"t\" x=\"{LEFT}\" y=\"{}\">{title}</text>", top - 8);
     for part in 0..=2 {
@@ -46,14 +60,23 @@ pub fn panel(out: &mut String, title: &str, top: u64, last: u64, values: &[u64])
             grouped(axis_max * part / 2)
         );
     }
-    let points = (0u64..).zip(values).map(|(at, value)| {
-        format!(
-            "{},{}",
-            LEFT + PANEL_WIDTH * at / last,
-            top + PANEL_HEIGHT - PANEL_HEIGHT * value / axis_max
-        )
-    });
-    let _ = write!(out, "<polyline points=\"{}\"/>", points.collect::<Vec<_>>().join(" "));
+    let mut legend = String::new();
+    for ((name, values), colour) in lines.iter().zip(COLOURS.iter().cycle()) {
+        let points = (0u64..).zip(*values).map(|(at, value)| {
+            format!(
+                "{},{}",
+                LEFT + PANEL_WIDTH * at / last,
+                top + PANEL_HEIGHT - PANEL_HEIGHT * value / axis_max
+            )
+        });
+        let points = points.collect::<Vec<_>>().join(" ");
+        let _ = write!(out, "<polyline stroke=\"{colour}\" points=\"{points}\"/>");
+        if !name.is_empty() {
+            let _ = write!(legend, "<tspan fill=\"{colour}\"> ■ {name}</tspan>");
+        }
+    }
+    let (x, y) = (LEFT + PANEL_WIDTH, top - 8);
+    let _ = write!(out, "<text x=\"{x}\" y=\"{y}\" text-anchor=\"end\">{legend}</text>");
 }
 
 /// Opens a picture with a white background.

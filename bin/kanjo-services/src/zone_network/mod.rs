@@ -26,6 +26,7 @@ pub use load::Customer;
 pub use second_bank::{
     RESERVES, SECOND_ISSUER, SECOND_MIRROR_TOKEN, SECOND_TOKEN, SETTLEMENT_TOKEN,
 };
+pub use service::Service;
 pub use setup::{ACCOUNTS, DEPOSIT_TOKEN, GOODS_TOKEN, ISSUER, MIRROR_TOKEN};
 
 use kanjo_auth::AuthDir;
@@ -41,7 +42,6 @@ use kanjo_client::zones::ZonePair;
 use kanjo_client::{Client, Cosigning, Signer, TransactionBuilder};
 use kanjo_types::{Access, Amount, ChainId, Genesis, Operation, TransactionId};
 use serde::{Deserialize, Serialize};
-use service::Service;
 use setup::{BUSINESS_ZONES, CLERK, FINANCIAL, RELAYER, connect_zones, create_ledger, save_names};
 use std::fs::File;
 use std::net::SocketAddr;

@@ -23,8 +23,10 @@ const CLIENT_VARIABLES: [&str; 6] = [
 ];
 
 /// A server's command line and its process.
-pub(super) struct Service {
+pub struct Service {
+    /// The name of the server and of its log.
     pub name: String,
+    /// The process, once started.
     pub process: Option<Process>,
     kanjo: PathBuf,
     args: Vec<OsString>,
@@ -33,13 +35,15 @@ pub(super) struct Service {
 
 impl Service {
     /// Describes the server that `kanjo SUBCOMMAND` runs. It logs to `logs/NAME.log`.
-    pub(super) fn new(name: &str, kanjo: &Path, subcommand: &[&str], logs: &Path) -> Self {
+    pub fn new(name: &str, kanjo: &Path, subcommand: &[&str], logs: &Path) -> Self {
         let args = subcommand.iter().map(OsString::from);
         let (kanjo, log) = (kanjo.to_owned(), logs.join(format!("{name}.log")));
         Self { name: name.to_owned(), process: None, kanjo, args: args.collect(), log }
     }
 
-    pub(super) fn option(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
+    /// Adds an option with a value.
+    #[must_use]
+    pub fn option(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
         self.args.extend([name.into(), value.as_ref().to_owned()]);
         self
     }
@@ -56,7 +60,10 @@ impl Service {
     }
 
     /// Starts the process without waiting until it is ready.
-    pub(super) fn spawn(&mut self) -> CliResult {
+    ///
+    /// # Errors
+    /// Fails if the binary cannot be executed.
+    pub fn spawn(&mut self) -> CliResult {
         let mut command = Command::new(&self.kanjo);
         // Ctrl-C must reach only the parent, which stops its children in order.
         command.args(&self.args).args(["--json", "--stop-with-stdin"]).process_group(0);
@@ -67,7 +74,11 @@ impl Service {
         Ok(())
     }
 
-    pub(super) fn wait_ready(&mut self) -> CliResult {
+    /// Waits until the process, if it was started, announces that it is ready.
+    ///
+    /// # Errors
+    /// Fails if it reports an error or exits.
+    pub fn wait_ready(&mut self) -> CliResult {
         self.process.iter_mut().try_for_each(|process| process.wait_ready(START_TIMEOUT))
     }
 }

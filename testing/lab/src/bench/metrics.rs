@@ -28,6 +28,8 @@ pub struct MetricsSample {
     pub state_store_bytes: Option<u64>,
     /// Number of final blocks that are not indexed yet.
     pub index_lag: u64,
+    /// Newest block of the node that is in its continuous backup.
+    pub backup_height: u64,
     /// Whether the node leads a cluster.
     pub is_leader: bool,
 }
@@ -82,6 +84,7 @@ fn parse(text: &str) -> MetricsSample {
             "kanjo_flushed_height" => measure.flushed = value as u64,
             "kanjo_state_reads_total" => measure.state_reads = Some(value as u64),
             "kanjo_state_store_bytes" => measure.state_store_bytes = Some(value as u64),
+            "kanjo_backup_height" => measure.backup_height = value as u64,
             "kanjo_index_lag_blocks" => measure.index_lag = value as u64,
             "process_resident_memory_bytes" => measure.rss_bytes = value as u64,
             _ => {

@@ -24,7 +24,7 @@ mod payment_file;
 pub mod prepare;
 mod report;
 mod rotation;
-mod sql;
+pub mod sql;
 mod zones;
 
 use accounts::WorkloadConfig;

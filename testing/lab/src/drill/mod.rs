@@ -11,6 +11,7 @@ mod sakura;
 mod sakura_setup;
 mod schedule;
 mod shards;
+mod soak;
 mod tamper;
 
 use clap::Subcommand;
@@ -38,6 +39,9 @@ pub enum DrillCommand {
     /// Split and join the chain of a sharded cluster, then add and kill nodes under load.
     #[command(after_help = shards::HELP)]
     Shards(shards::ShardsArgs),
+    /// Run all features at once on three nodes, under kills, partitions and bit flips.
+    #[command(after_help = soak::HELP)]
+    Soak(soak::SoakArgs),
     /// Test tamper detection by modifying every kind of byte in a stopped node's data and in
     /// proofs.
     #[command(after_help = tamper::HELP)]
@@ -54,6 +58,7 @@ pub fn run(ctx: &Context, command: &DrillCommand) -> CliResult {
         DrillCommand::Sakura(args) => sakura::run(ctx, args),
         DrillCommand::Regions(args) => regions::run(ctx, args),
         DrillCommand::Shards(args) => shards::run(ctx, args),
+        DrillCommand::Soak(args) => soak::run(ctx, args),
         DrillCommand::Tamper(args) => tamper::run(ctx, args),
         DrillCommand::Attack(args) => attack::run(ctx, args),
     }

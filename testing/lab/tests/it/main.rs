@@ -8,6 +8,7 @@ mod drill_attack;
 mod drill_regions;
 mod drill_sakura;
 mod drill_shards;
+mod drill_soak;
 mod drill_tamper;
 
 use kanjo_testing::binaries;

@@ -7,7 +7,7 @@
 //!  3 total balance = 1 + 2 + … + N ? ──────▶ wallet_states ───────────▶ wallet_states
 //! ```
 
-mod client;
+pub mod client;
 mod report;
 mod rounds;
 mod target;

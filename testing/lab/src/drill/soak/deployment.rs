@@ -1,0 +1,392 @@
+//! The processes of the soak, and the initial contents of its two ledgers.
+//!
+//! ```text
+//! DIR/node-N/   the members of the financial zone      DIR/backup/, DIR/keys/   their backup
+//! DIR/retail/   the business zone's node               DIR/BANK/                a terminal
+//! DIR/home/     the operator's and the relayer's keys  DIR/logs/                the services' logs
+//! ```
+
+use super::model::Model;
+use super::submitter::{Draft, Retries, Setback, Submitter};
+use super::{SoakArgs, failure, lock, workloads};
+use crate::drill::common::ms;
+use kanjo_auth::{ApiKey, AuthDir};
+use kanjo_chaos::{Cluster, Injector};
+use kanjo_cli_devnet::launch::Binaries;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::home::Home;
+use kanjo_cli_kit::output::text::duration;
+use kanjo_cli_operate::init::{
+    GenesisPlan, OPERATOR, development_key, vsm_and_jpy, wallet_with_vsm,
+};
+use kanjo_client::zones::{MIRROR_WALLETS_DEFAULT, ZonePair, register};
+use kanjo_services::zone_network::Service;
+use kanjo_terminal::config::{self, Arrangement, LedgerConfig};
+use kanjo_terminal::control::{Request, Response};
+use kanjo_testing::free_port;
+use kanjo_testing::postgres::{self, Postgres};
+use kanjo_types::netting::NettingTimeouts;
+use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::zone::client::ClientTrust;
+use kanjo_types::{
+    Access, Address, Amount, ChainId, Genesis, Hash, Membership, Operation, PublicKey, TokenId,
+    UserId, WalletId,
+};
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::Duration;
+
+/// The token of all workloads: the second of [`vsm_and_jpy`].
+pub const YEN: TokenId = TokenId(2);
+/// Its mirror, the only token of the business zone.
+pub const MIRROR_TOKEN: TokenId = TokenId(1);
+/// The name of the business zone.
+pub const RETAIL: &str = "retail";
+/// The banks of the confidential netting.
+pub const BANKS: [&str; 3] = ["asa", "botan", "cha"];
+/// The number of customers, and how many of the first are bound to the business zone.
+pub const CUSTOMERS: usize = 200;
+pub const BOUND_CUSTOMERS: usize = 20;
+/// The initial yen of each wallet, which no run exhausts.
+pub const FUNDS: u64 = 1_000_000_000;
+
+const RELAYER: &str = "relayer";
+/// The longest time for which a fault is held.
+const HOLD_MAX: Duration = Duration::from_secs(8);
+const POINTS_CODE: &str = include_str!("../../../../../contracts/artifacts/SampleToken.hex");
+
+/// A user of the financial zone, with its wallet.
+pub struct Account {
+    pub user: UserId,
+    pub wallet: WalletId,
+    pub key: SecretKey,
+}
+
+impl Account {
+    fn customer(chain: ChainId, number: usize) -> CliResult<Self> {
+        let mut seed = chain.0.0;
+        seed.iter_mut().zip(number.to_le_bytes()).for_each(|(to, from)| *to = from);
+        let key = SecretKey::from_seed(KeyKind::Ed25519, seed).map_err(failure)?;
+        let user = UserId::derive(chain, &Access::Single(key.public()), 0);
+        Ok(Self { user, wallet: WalletId::derive(chain, user, 0), key })
+    }
+
+    /// Returns a transaction of this user.
+    pub fn draft(&self, operations: impl IntoIterator<Item = Operation>) -> Draft<'_> {
+        let operations = operations.into_iter().collect();
+        Draft { author: self.user, key: &self.key, operations, idempotency_key: None }
+    }
+}
+
+/// What the clients know: addresses, keys and the model.
+pub struct World {
+    pub dir: PathBuf,
+    /// The API address and the SQL port of each member.
+    pub apis: Vec<String>,
+    pub sql_ports: Vec<u16>,
+    pub mirror_url: String,
+    pub retail_api: String,
+    pub financial: Submitter,
+    pub retail: Submitter,
+    pub retries: Retries,
+    pub operator: Account,
+    pub customers: Vec<Account>,
+    /// The ERC-20 contract.
+    pub points: Address,
+    /// The id of the terminals' roster.
+    pub roster: Hash,
+    pub model: Mutex<Model>,
+}
+
+impl World {
+    pub fn zones(&self) -> ZonePair {
+        ZonePair { financial: self.financial.chain, business: self.retail.chain }
+    }
+
+    pub fn customer(&self, number: usize) -> CliResult<&Account> {
+        self.customers.get(number).ok_or_else(|| failure(format!("no customer {number}")))
+    }
+
+    /// Registers and funds the user with `key`, and returns its wallet.
+    fn open_account(&self, key: PublicKey, operations: &mut Vec<Operation>) -> WalletId {
+        let (chain, access) = (self.financial.chain, Access::Single(key));
+        let owner = UserId::derive(chain, &access, 0);
+        let to = WalletId::derive(chain, owner, 0);
+        operations.extend([
+            Operation::CreateUser { access, number: 0 },
+            Operation::CreateWallet { owner, number: 0 },
+            Operation::Issue { token: YEN, to, amount: Amount(FUNDS.into()) },
+        ]);
+        lock(&self.model).issue(to, FUNDS);
+        to
+    }
+}
+
+/// The running processes. Dropping this stops them.
+pub struct Deployment {
+    /// All processes apart from the members and PostgreSQL.
+    pub services: Vec<Service>,
+    pub injector: Injector,
+    pub postgres: Postgres,
+    pub binaries: Binaries,
+    pub dir: PathBuf,
+}
+
+fn plan(name: &str, home: &Home) -> CliResult<GenesisPlan> {
+    let user = |name: &str| -> CliResult<_> {
+        Ok((name.to_owned(), Access::Single(development_key(home, name)?.public())))
+    };
+    let mut plan = GenesisPlan::new(name, vec![user(OPERATOR)?])?;
+    plan.users.push(user(RELAYER)?);
+    Ok(plan)
+}
+
+/// Returns the operator of the ledger with `genesis`.
+fn operator(home: &Home, genesis: &Genesis) -> CliResult<Account> {
+    let mut book = home.book(genesis.chain_id())?;
+    book.add_genesis(genesis);
+    home.save_book(&book)?;
+    let (user, key) = (book.user(OPERATOR)?, home.keys().load(OPERATOR)?.unlock(None)?);
+    Ok(Account { user, wallet: WalletId::derive(genesis.chain_id(), user, 0), key })
+}
+
+/// Returns the path of `name` in `dir`, as an argument.
+pub fn path(dir: &Path, name: &str) -> String {
+    dir.join(name).display().to_string()
+}
+
+/// Runs a command of `kanjo` at the first member, and returns its output if it succeeds.
+pub fn kanjo(cluster: &Cluster, args: &[&str]) -> CliResult<Value> {
+    match cluster.run_cli(0, args)? {
+        (true, output) => Ok(output),
+        (false, output) => Err(failure(format!("kanjo {} failed: {output}", args.join(" ")))),
+    }
+}
+
+/// Creates the financial zone, whose members serve SQL, back up and prune.
+fn create_cluster(
+    (args, dir): (&SoakArgs, &Path),
+    binaries: &Binaries,
+    home: &Home,
+    sql_ports: &[u16],
+) -> CliResult<Cluster> {
+    let mut ledger = plan("Kanjo soak", home)?;
+    (ledger.replay_window, ledger.idempotency_window) = (args.window(), args.window());
+    ledger.contracts = Some(ledger.open_contracts());
+    ledger.tokens = vsm_and_jpy(OPERATOR);
+    ledger.wallets = vec![wallet_with_vsm(OPERATOR, Amount::ZERO)];
+    let mut cluster = Cluster::create(binaries, dir, sql_ports.len(), 0, ledger)?;
+    kanjo(&cluster, &["backup", "keygen", &path(dir, "keys")])?;
+    // One key for all members, so that the mirror can fail over between them.
+    let admin = ApiKey::generate()?;
+    for (member, port) in cluster.members().zip(sql_ports) {
+        admin.write(&AuthDir::of(&member.dir).admin_key())?;
+        let options = [
+            ("sql", format!("127.0.0.1:{port}")),
+            ("sql-role", format!("{OPERATOR}={}", path(dir, "home/keys/operator.json"))),
+            ("backup-to", path(dir, "backup")),
+            ("backup-key", path(dir, "keys/backup.key")),
+            ("backup-interval", "10s".to_owned()),
+            ("keep", duration(ms(args.retention()))),
+            ("snapshot-interval", (args.rate * 10).to_string()),
+            ("flush-interval-s", (args.retention().as_secs() / 5).to_string()),
+            // The state outgrows this, so a node's memory must level off.
+            ("cache-mib", "64".to_owned()),
+        ];
+        member.node_args.extend(options.map(|(name, value)| format!("--{name}={value}")));
+        member.node_args.push("--prune".to_owned());
+    }
+    Ok(cluster)
+}
+
+impl Deployment {
+    /// Starts everything in `dir`, and opens the accounts.
+    pub fn start(args: &SoakArgs, dir: &Path) -> CliResult<(Self, World)> {
+        let binaries = Binaries::find(None, None)?;
+        Binary::Sql.path().and(Binary::Services.path())?;
+        let installed = postgres::find().ok_or_else(|| {
+            failure("the mirror needs PostgreSQL").hint(format!("install {}", postgres::PACKAGE))
+        })?;
+        // PostgreSQL may run as another user, who cannot enter `dir`.
+        let postgres = Postgres::start_in(&installed, &std::env::temp_dir()).map_err(failure)?;
+        std::fs::create_dir_all(dir.join("logs")).map_err(|error| CliError::file(dir, error))?;
+        let (home, sql_ports) = (Home::new(dir.join("home")), [(); 3].map(|()| free_port()));
+        let mut cluster = create_cluster((args, dir), &binaries, &home, &sql_ports)?;
+        let apis: Vec<String> = cluster.members().map(|it| it.api().to_owned()).collect();
+        let genesis = cluster.genesis.clone();
+        let injector = Injector::start(cluster, args.seed, HOLD_MAX)?;
+        let retail = plan("Kanjo soak retail zone", &home)?.create(&dir.join(RETAIL))?;
+        let (retail_address, retries) = (format!("127.0.0.1:{}", free_port()), Retries::default());
+        let (retail_api, chain) = (format!("http://{retail_address}"), genesis.chain_id());
+        let mut world = World {
+            dir: dir.to_owned(),
+            financial: Submitter::new(&genesis, &apis, &retries)?,
+            retail: Submitter::new(&retail, std::slice::from_ref(&retail_api), &retries)?,
+            apis,
+            sql_ports: sql_ports.to_vec(),
+            mirror_url: postgres.url(),
+            retail_api,
+            retries,
+            operator: operator(&home, &genesis)?,
+            customers: (0..CUSTOMERS)
+                .map(|n| Account::customer(chain, n))
+                .collect::<CliResult<_>>()?,
+            points: Address::default(),
+            roster: Hash::default(),
+            model: Mutex::default(),
+        };
+        let mut this = Self { services: Vec::new(), injector, postgres, binaries, dir: dir.into() };
+        let mirror = this.client_service("mirror", &["mirror"], &world);
+        this.launch(mirror.option("--database", &world.mirror_url))?;
+        let node = this.service(RETAIL, &["node"]).option("--data", dir.join(RETAIL));
+        this.launch(node.option("--listen", retail_address).option("--cache-mib", "64"))?;
+        open_accounts(&world)?;
+        world.points = this.deploy_points(&world)?;
+        this.connect_zones(&world, &operator(&home, &retail)?, [&genesis, &retail])?;
+        world.roster = this.start_terminals(&world)?;
+        fund_netting(&world)?;
+        workloads::create_tables(&world)?;
+        Ok((this, world))
+    }
+
+    fn service(&self, name: &str, subcommand: &[&str]) -> Service {
+        Service::new(name, &self.binaries.kanjo, subcommand, &self.dir.join("logs"))
+    }
+
+    /// Returns a service that is a client of all members.
+    fn client_service(&self, name: &str, subcommand: &[&str], world: &World) -> Service {
+        self.service(name, subcommand)
+            .option("--home", self.dir.join("home"))
+            .option("--node", world.apis.join(","))
+            .option("--api-key-file", self.admin_key())
+    }
+
+    /// Returns the file of the key that all members accept.
+    pub fn admin_key(&self) -> PathBuf {
+        AuthDir::of(&self.dir.join("node-1")).admin_key()
+    }
+
+    fn launch(&mut self, mut service: Service) -> CliResult {
+        start_service(&mut service, &self.injector.cluster)?;
+        self.services.push(service);
+        Ok(())
+    }
+
+    /// Deploys OpenZeppelin's ERC-20, and gives each customer some of it.
+    fn deploy_points(&self, world: &World) -> CliResult<Address> {
+        let (file, supply) = (path(&self.dir, "points.hex"), FUNDS * CUSTOMERS as u64);
+        std::fs::write(&file, POINTS_CODE).map_err(failure)?;
+        let constructor = ["constructor(string,string,uint8,uint256)", "Points", "PTS", "0"];
+        let rest = [&supply.to_string(), "--from", OPERATOR];
+        let deploy = [&["contract", "deploy", &file][..], &constructor, &rest].concat();
+        let deployed = kanjo(&self.injector.cluster, &deploy)?;
+        let address = deployed.get("address").cloned().unwrap_or_default();
+        let points: Address = serde_json::from_value(address).map_err(failure)?;
+        let from = world.operator.wallet;
+        lock(&world.model).points.insert(from, supply.into());
+        for customers in world.customers.chunks(50) {
+            let give = |to: &Account| workloads::erc20_transfer(points, from, to.wallet, FUNDS);
+            world.financial.execute(world.operator.draft(customers.iter().map(give)))?;
+            customers.iter().for_each(|to| lock(&world.model).pay_points(from, to.wallet, FUNDS));
+        }
+        Ok(points)
+    }
+
+    /// Registers the zones with each other, starts the relayer, and binds some customers.
+    fn connect_zones(
+        &mut self,
+        world: &World,
+        governor: &Account,
+        all: [&Genesis; 2],
+    ) -> CliResult {
+        let [financial, retail] = all.map(|it| ClientTrust::new(&Membership::from_genesis(it), 0));
+        let zones = world.zones();
+        let allow = [register(RETAIL, zones.business, retail), zones.allow(YEN, true)];
+        world.financial.execute(world.operator.draft(allow))?;
+        world.retail.execute(governor.draft([
+            register("financial", zones.financial, financial),
+            zones.mirror_token(YEN, "JPY", "Japanese yen deposit", 0, MIRROR_WALLETS_DEFAULT),
+        ]))?;
+        let relayer = self.client_service(RELAYER, &["relay"], world).option("--as", RELAYER);
+        let relayer = relayer.option("--peer", &world.retail_api).option("--peer-as", RELAYER);
+        self.launch(relayer.option("--listen", "127.0.0.1:0"))?;
+        for it in world.customers.iter().take(BOUND_CUSTOMERS) {
+            let charge = zones.charge(YEN, it.user, Amount((FUNDS / 2).into()));
+            world.financial.execute(it.draft([zones.bind(YEN, it.wallet), charge]))?;
+            lock(&world.model).pay(it.wallet, zones.zone_wallet(it.user), FUNDS / 2);
+        }
+        world.retries.run(|| {
+            let page = world.financial.client()?.bindings(RETAIL, None, None, BOUND_CUSTOMERS)?;
+            match page.bindings.iter().filter(|it| it.synced == Some(true)).count() {
+                BOUND_CUSTOMERS => Ok(()),
+                _ => {
+                    Err(Setback::Temporary(CliError::new("not_synced", "a binding is not synced")))
+                }
+            }
+        })
+    }
+
+    /// Creates the confidential netting and starts its terminals. Returns the id of their roster.
+    fn start_terminals(&mut self, world: &World) -> CliResult<Hash> {
+        let create = |name| {
+            let address = format!("127.0.0.1:{}", free_port());
+            config::create(&self.dir.join(name), name, None, &address).map_err(failure)
+        };
+        let banks = BANKS.into_iter().map(create).collect::<CliResult<_>>()?;
+        let timeouts =
+            NettingTimeouts { gathering_ms: 10_000, proving_ms: 10_000, round_ms: 40_000 };
+        let ledger = Some(LedgerConfig { chain: world.financial.chain, token: YEN, timeouts });
+        let (name, currency) = ("soak".to_owned(), "JPY".to_owned());
+        let all = Arrangement { name, currency, decimals: 0, time_zone: None, ledger, banks };
+        let mut operations = Vec::new();
+        for bank in &all.banks {
+            let wallet = world.open_account(bank.signing_key, &mut operations);
+            // Each bank pays all of it into the netting.
+            let mut model = lock(&world.model);
+            model.change(wallet, -i128::from(FUNDS), 0);
+            model.hidden_balances.push(FUNDS.into());
+        }
+        let (context, members) = (all.context(), all.members());
+        operations.push(Operation::CreateNetting { token: YEN, context, members, timeouts });
+        world.financial.execute(world.operator.draft(operations))?;
+        for name in BANKS {
+            let dir = self.dir.join(name);
+            config::write_json(&dir.join("arrangement.json"), &all).map_err(failure)?;
+            let terminal = self.client_service(name, &["terminal", "run"], world);
+            self.launch(terminal.option("--data", dir))?;
+        }
+        Ok(*all.roster().id())
+    }
+}
+
+/// Starts a service, waits until it is ready, and publishes its process id beside those of the
+/// members.
+pub fn start_service(service: &mut Service, cluster: &Cluster) -> CliResult {
+    service.spawn()?;
+    let id = service.process.iter().map(|process| (service.name.clone(), process.id()));
+    lock(&cluster.process_ids).extend(id);
+    service.wait_ready()
+}
+
+fn open_accounts(world: &World) -> CliResult {
+    let to = world.operator.wallet;
+    let mut operations = vec![Operation::Issue { token: YEN, to, amount: Amount(FUNDS.into()) }];
+    lock(&world.model).issue(to, FUNDS);
+    for customer in &world.customers {
+        world.open_account(customer.key.public(), &mut operations);
+    }
+    world.financial.execute(world.operator.draft(operations)).map(drop)
+}
+
+fn fund_netting(world: &World) -> CliResult {
+    for bank in BANKS {
+        match workloads::ask_terminal(world, bank, &Request::PayIn(FUNDS, false)) {
+            Ok(Response::Done(_)) => {}
+            Ok(other) => return Err(failure(format!("{bank} cannot pay in: {other:?}"))),
+            Err(Setback::Temporary(error) | Setback::Fatal(error)) => return Err(error),
+        }
+    }
+    Ok(())
+}

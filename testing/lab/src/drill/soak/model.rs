@@ -1,0 +1,114 @@
+//! The model: the state that follows from the acknowledged operations.
+
+use super::failure;
+use kanjo_cli_kit::error::CliResult;
+use kanjo_types::{PendingId, TransactionId, WalletId};
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+/// The yen in a wallet. Threads report their operations in any order, so the amounts are signed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Balance {
+    pub spendable: i128,
+    pub held: i128,
+}
+
+/// A payment with an order number. Parties are numbers of customers.
+#[derive(Debug, Clone, Copy)]
+pub struct Order {
+    pub number: u64,
+    pub payer: usize,
+    pub payee: usize,
+    pub amount: u64,
+}
+
+/// A hold that is open.
+#[derive(Debug, Clone, Copy)]
+pub struct Hold {
+    pub id: PendingId,
+    pub payer: usize,
+    pub payee: usize,
+    pub amount: u64,
+}
+
+/// The expected state.
+#[derive(Debug, Default)]
+pub struct Model {
+    /// All yen that were issued.
+    pub supply: i128,
+    /// The yen of every wallet of the financial zone.
+    pub wallets: BTreeMap<WalletId, Balance>,
+    /// The banks' yen in the confidential netting.
+    pub hidden_balances: Vec<i128>,
+    /// The balances in the ERC-20 contract.
+    pub points: BTreeMap<WalletId, i128>,
+    /// The paid orders, with their transactions.
+    pub orders: Vec<(Order, TransactionId)>,
+    pub holds: Vec<Hold>,
+    /// The amount of each row of the SQL table `invoices`.
+    pub invoices: BTreeMap<u64, u64>,
+}
+
+impl Model {
+    /// Changes the spendable and the held yen of a wallet.
+    pub fn change(&mut self, wallet: WalletId, spendable: i128, held: i128) {
+        let balance = self.wallets.entry(wallet).or_default();
+        balance.spendable += spendable;
+        balance.held += held;
+    }
+
+    pub fn issue(&mut self, to: WalletId, amount: u64) {
+        self.supply += i128::from(amount);
+        self.change(to, amount.into(), 0);
+    }
+
+    pub fn pay(&mut self, from: WalletId, to: WalletId, amount: u64) {
+        self.change(from, -i128::from(amount), 0);
+        self.change(to, amount.into(), 0);
+    }
+
+    pub fn pay_points(&mut self, from: WalletId, to: WalletId, amount: u64) {
+        *self.points.entry(from).or_default() -= i128::from(amount);
+        *self.points.entry(to).or_default() += i128::from(amount);
+    }
+}
+
+/// Fails unless `found` has exactly the `expected` entries, each once and in any order.
+pub fn require_same<T: Ord + Debug>(
+    what: &str,
+    found: impl IntoIterator<Item = T>,
+    expected: impl IntoIterator<Item = T>,
+) -> CliResult {
+    let mut surplus = BTreeMap::<T, i64>::new();
+    found.into_iter().for_each(|entry| *surplus.entry(entry).or_default() += 1);
+    expected.into_iter().for_each(|entry| *surplus.entry(entry).or_default() -= 1);
+    surplus.retain(|_, count| *count != 0);
+    if surplus.is_empty() {
+        return Ok(());
+    }
+    let describe = |(entry, count): (&T, &i64)| {
+        format!("{} {entry:?}", if *count > 0 { "unexpected" } else { "missing" })
+    };
+    let first: Vec<String> = surplus.iter().take(4).map(describe).collect();
+    Err(failure(format!("{what}: {} differences, such as {}", surplus.len(), first.join(", "))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_changed_or_repeated_entry_is_a_difference() {
+        let compare = |found: &[(u8, u8)]| {
+            require_same("orders", found.to_vec(), [(1, 5), (2, 7)]).map_err(|it| it.message)
+        };
+        assert_eq!(compare(&[(2, 7), (1, 5)]), Ok(()));
+        for (found, message) in [
+            (&[(1, 5)][..], "1 differences, such as missing (2, 7)"),
+            (&[(1, 5), (2, 8)], "2 differences, such as missing (2, 7), unexpected (2, 8)"),
+            (&[(1, 5), (1, 5), (2, 7)], "1 differences, such as unexpected (1, 5)"),
+        ] {
+            assert_eq!(compare(found), Err(format!("orders: {message}")));
+        }
+    }
+}
