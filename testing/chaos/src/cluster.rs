@@ -240,8 +240,9 @@ impl Cluster {
     pub(crate) fn status(&self, index: usize) -> Option<ClusterStatus> {
         let node = self.nodes.get(index)?;
         let limits = Limits {
-            connect: Duration::from_millis(300),
-            read: Duration::from_millis(700),
+            connect: Duration::from_secs(1),
+            // A node on a busy machine is slow, which must not count as unhealthy.
+            read: Duration::from_secs(3),
             attempts: 1,
             ..Limits::default()
         };
