@@ -1,0 +1,290 @@
+//! Opens the fixtures of each release with this build's binaries, as an operator would open a copy
+//! of a ledger. `testing/fixtures/README.md` describes the files.
+//!
+//! # Invariants
+//! - The committed files are only read. Everything runs in an unpacked copy.
+#![forbid(unsafe_code)]
+#![allow(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
+
+use kanjo_auth::{AuthDir, LocalApi};
+use kanjo_client::{Client, ClientAuth, ClientError, Limits, ServiceClient};
+use kanjo_harness::{RunningProcess, TestMember, balance, program, wait};
+use kanjo_types::stored::{Block, decode_block};
+use serde_json::Value;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// Returns the directory that holds one directory for each release.
+pub fn fixtures_dir() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures")
+}
+
+/// Returns the entries of a directory, sorted by name.
+pub fn entries(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
+    let mut paths: Vec<_> = entries.map(|entry| entry.expect("an entry").path()).collect();
+    paths.sort();
+    paths
+}
+
+/// Returns the last component of a path.
+pub fn name_of(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).expect("a name")
+}
+
+/// Returns the directory of each release.
+pub fn releases() -> Vec<PathBuf> {
+    let releases: Vec<_> = entries(&fixtures_dir()).into_iter().filter(|it| it.is_dir()).collect();
+    assert!(!releases.is_empty(), "there are no fixtures");
+    releases
+}
+
+/// Runs a program and asserts that it succeeds.
+pub fn run(command: &mut Command) {
+    assert!(command.status().expect("the program starts").success(), "{command:?}");
+}
+
+/// Asserts that `found` has everything that is in `recorded`. A later build may add members to an
+/// object, but may neither change nor remove one.
+pub fn assert_contains(found: &Value, recorded: &Value, place: &str) {
+    match (found, recorded) {
+        (Value::Object(found), Value::Object(recorded)) => {
+            for (name, recorded) in recorded {
+                let found = found.get(name).unwrap_or_else(|| panic!("{place} lacks '{name}'"));
+                assert_contains(found, recorded, &format!("{place}.{name}"));
+            }
+        }
+        (Value::Array(found), Value::Array(recorded)) => {
+            assert_eq!(found.len(), recorded.len(), "the length of {place}");
+            for (index, (found, recorded)) in found.iter().zip(recorded).enumerate() {
+                assert_contains(found, recorded, &format!("{place}[{index}]"));
+            }
+        }
+        _ => assert_eq!(found, recorded, "{place} (left) differs from the recorded value (right)"),
+    }
+}
+
+/// An unpacked copy of one release's fixtures.
+pub struct Fixture {
+    /// The version of the release.
+    pub release: String,
+    dir: tempfile::TempDir,
+}
+
+impl Fixture {
+    /// Unpacks each release in turn.
+    pub fn all() -> impl Iterator<Item = Self> {
+        releases().into_iter().map(|source| {
+            let dir = tempfile::tempdir().expect("a directory");
+            let mut tar = Command::new("tar");
+            tar.args(["--extract", "--no-same-owner", "--preserve-permissions", "--file"]);
+            run(tar.arg(source.join("data.tar.xz")).current_dir(&dir));
+            std::os::unix::fs::symlink(source.join("proofs"), dir.path().join("proofs"))
+                .expect("a link");
+            Self { release: name_of(&source).to_owned(), dir }
+        })
+    }
+
+    /// Returns the absolute path of a file in the copy.
+    pub fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// Reads a file with one JSON value on each line.
+    pub fn records(&self, name: &str) -> Vec<Value> {
+        let text = fs::read_to_string(self.path(name)).expect("a file of records");
+        let records: Vec<_> =
+            text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+        assert!(!records.is_empty(), "{name} is empty");
+        records
+    }
+
+    /// Returns the names of the clusters, or of the standalone ledgers.
+    pub fn ledgers(&self, clusters: bool) -> Vec<String> {
+        let all = entries(&self.path("ledgers"));
+        let wanted = all.iter().filter(|dir| (entries(dir).len() > 1) == clusters);
+        let names: Vec<_> = wanted.map(|dir| name_of(dir).to_owned()).collect();
+        assert!(!names.is_empty(), "{} lacks a kind of ledger", self.release);
+        names
+    }
+
+    /// Returns the data directories of a ledger's nodes. The first has the full history.
+    pub fn nodes(&self, ledger: &str) -> Vec<PathBuf> {
+        entries(&self.path("ledgers").join(ledger))
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(program());
+        command.current_dir(&self.dir).args(["--json", "--home", "home"]);
+        command.args(["--passphrase-file", "passphrase"]).args(words.split_whitespace());
+        command
+    }
+
+    /// Runs `kanjo` in the copy, and returns its output as the value or as the error.
+    pub fn try_cli(&self, words: &str) -> Result<Value, String> {
+        let output = self.command(words).stdin(Stdio::null()).output().expect("kanjo starts");
+        let json = serde_json::from_slice(&output.stdout).ok().filter(|_| output.status.success());
+        json.ok_or_else(|| {
+            let text = [output.stdout, output.stderr].concat();
+            format!("{}: kanjo {words}: {}", self.release, String::from_utf8_lossy(&text))
+        })
+    }
+
+    /// Runs `kanjo` in the copy, asserts that it succeeds and returns its output.
+    pub fn cli(&self, words: &str) -> Value {
+        self.try_cli(words).unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    /// Starts the nodes of a ledger. A standalone node makes no blocks yet, because it does not
+    /// believe that so much time has passed.
+    pub fn start<'a>(&'a self, ledger: &'a str) -> RunningLedger<'a> {
+        let nodes = self.nodes(ledger);
+        let (mut standalone, mut members, mut lock) = (None, Vec::new(), None);
+        if let [node] = &nodes[..] {
+            let (data, height) = (node.display(), &self.ledger_facts(ledger)["height"]);
+            self.cli(&format!("restore confirm --data {data} --original-height {height}"));
+            let words = format!("node --data {data} --listen 127.0.0.1:0 --stop-with-stdin");
+            standalone = Some(RunningProcess::start(self.command(&words)));
+        } else {
+            lock = Some(lock_cluster_addresses());
+            members.extend(nodes.iter().map(|node| TestMember::open(node)));
+            members.iter_mut().for_each(TestMember::start);
+            // Every member notices that it is a copy, and waits until a majority is released.
+            for node in &nodes[..=nodes.len() / 2] {
+                self.cli(&format!("cluster recover --data {} --accept-data-loss", node.display()));
+            }
+        }
+        let running = RunningLedger { fixture: self, name: ledger, standalone, members, lock };
+        for node in nodes.iter().filter(|_| running.standalone.is_none()) {
+            let (url, auth) = connection(node);
+            let client = ServiceClient::new(&url, Limits::default(), &auth).expect("a client");
+            wait("every member is ready", || client.get("/health/ready").is_ok());
+        }
+        running
+    }
+
+    /// Returns what the release's own `kanjo verify` reported about a ledger's first node.
+    pub fn ledger_facts(&self, ledger: &str) -> Value {
+        self.records(&format!("recorded/{ledger}.verify.json")).remove(0)
+    }
+}
+
+/// Waits until no other test runs a fixture's cluster, whose addresses are fixed by its ledger.
+pub fn lock_cluster_addresses() -> File {
+    // Every user and every checkout on a machine can open this, and nothing else locks it.
+    let file = File::open("/dev/full").expect("a file that all can read");
+    file.lock().expect("a lock");
+    file
+}
+
+/// Returns the address of the node that runs in `data`, and its administrator's credential.
+pub fn connection(data: &Path) -> (String, ClientAuth) {
+    let dir = AuthDir::of(data);
+    let local = LocalApi::read(&dir).expect("the node runs");
+    let auth = local.auth(&dir.admin_key()).expect("an admin key");
+    (local.url, auth)
+}
+
+/// The running nodes of one ledger of a [`Fixture`].
+pub struct RunningLedger<'a> {
+    fixture: &'a Fixture,
+    name: &'a str,
+    standalone: Option<RunningProcess>,
+    members: Vec<TestMember>,
+    lock: Option<File>,
+}
+
+impl RunningLedger<'_> {
+    fn first_node(&self) -> PathBuf {
+        self.fixture.nodes(self.name).remove(0)
+    }
+
+    /// Runs `kanjo` against the first node, with the API key that the release created.
+    pub fn cli(&self, words: &str) -> Value {
+        let (url, name) = (connection(&self.first_node()).0, self.name);
+        self.fixture.cli(&format!("--node {url} --api-key-file keys/{name}.key {words}"))
+    }
+
+    /// Asserts that the first node answers the recorded queries as the release did.
+    pub fn assert_recorded_answers(&self) {
+        let (url, auth) = connection(&self.first_node());
+        let client = ServiceClient::new(&url, Limits::default(), &auth).expect("a client");
+        for query in self.fixture.records(&format!("recorded/{}.answers.jsonl", self.name)) {
+            let path = query["path"].as_str().expect("a path");
+            let place = format!("{} {}: {path}", self.fixture.release, self.name);
+            let mut answer = client.get_json(path);
+            wait(&place, || {
+                // The index may still be catching up.
+                let is_temporary = answer.as_ref().is_err_and(ClientError::is_temporary);
+                if is_temporary {
+                    answer = client.get_json(path);
+                }
+                !is_temporary
+            });
+            let answer = answer.unwrap_or_else(|error| panic!("{place}: {error}"));
+            assert_contains(&answer, &query["answer"], &place);
+        }
+    }
+
+    /// Returns the blocks that the release wrote.
+    pub fn blocks(&self) -> Vec<Block> {
+        let (url, auth) = connection(&self.first_node());
+        let client = Client::with_auth(&url, Limits::default(), &auth).expect("a client");
+        let last = self.fixture.ledger_facts(self.name)["height"].as_u64().expect("a height");
+        let mut blocks = Vec::new();
+        while blocks.len() as u64 <= last {
+            let batch = client.feed_blocks(blocks.len() as u64, 100).expect("blocks");
+            assert!(!batch.blocks.is_empty(), "block {} is missing", blocks.len());
+            let decode = |bytes: &Vec<u8>| decode_block(bytes, batch.chain).expect("a block");
+            blocks.extend(batch.blocks.iter().map(decode));
+        }
+        blocks.retain(|block| block.header.height <= last);
+        blocks
+    }
+
+    /// Moves the ledger to the present and makes a payment. Asserts that its proof is valid and
+    /// extends the release's last header, and that every stopped node passes the audit.
+    pub fn assert_continues(self) {
+        let (fixture, name) = (self.fixture, self.name);
+        if self.standalone.is_some() {
+            let now = jiff::Timestamp::now().strftime("%FT%TZ");
+            fixture
+                .cli(&format!("node confirm-clock --data {} {now}", self.first_node().display()));
+        }
+        let held = || balance(&self.cli("wallet show alice")).parse::<u128>().expect("an amount");
+        let before = held();
+        let paid = self.cli("pay operator alice 1 --token VSM");
+        assert!(held() > before, "{paid}");
+
+        let facts = fixture.ledger_facts(name);
+        let header = facts["header_hash"].as_str().expect("a hash");
+        let trust = format!(
+            "--genesis proofs/{name}/genesis.json --trusted-header {}:{header}",
+            facts["height"]
+        );
+        let id = kanjo_harness::find(&paid, "id").and_then(Value::as_str).expect("an id");
+        self.cli(&format!("proof tx {id} --out new.proof {trust}"));
+        fixture.cli(&format!("proof check new.proof --expect tx:{id} {trust}"));
+        if !self.members.is_empty() {
+            assert_eq!(self.cli("cluster compare")["identical"], true);
+        }
+        self.stop();
+        for node in fixture.nodes(name) {
+            let report = fixture.cli(&format!("verify --data {}", node.display()));
+            assert!(report["height"].as_u64() > facts["height"].as_u64(), "{report}");
+        }
+    }
+
+    /// Stops the nodes cleanly.
+    pub fn stop(self) {
+        self.standalone.into_iter().for_each(RunningProcess::stop);
+        self.members.into_iter().for_each(TestMember::stop);
+        drop(self.lock);
+    }
+}
