@@ -113,7 +113,7 @@ impl Ledger {
         Self { name, node, client, http, copy: Chain::new(genesis) }
     }
 
-    /// Updates the copy until the node has run the timers that are due, and returns the new entries.
+    /// Updates the copy until the node has run all due timers, and returns the new entries.
     pub fn catch_up(&mut self, now_ms: u64) -> Vec<Entry> {
         let mut entries = Vec::new();
         let is_behind = |copy: &Chain| {
