@@ -75,7 +75,14 @@ pub fn test(filter: Filter) -> Result<()> {
     }
     let selection: Vec<_> =
         ["--workspace".to_owned()].into_iter().chain(filter.text.clone()).collect();
-    report.run("Rust tests", |results| nextest::run_regular(&selection, &filter.options, results));
+    report.run("Rust tests", |results| {
+        let mut options = filter.options.clone();
+        if !tools::has_helm() {
+            results.skip(1, "the tests of the chart need helm or micromamba");
+            options.insert(0, "--filterset=not test(/^deploy::chart::/)".to_owned());
+        }
+        nextest::run_regular(&selection, &options, results)
+    });
     if filter.text.is_none() {
         report.run("doc tests", doc_tests);
         report.run("browser tests", |results| {

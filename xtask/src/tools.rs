@@ -22,6 +22,7 @@ const TEST_TOOLS: &[(&str, &str)] = &[
     ("minisign", "minisign"),
     ("promtool", "prometheus"),
     ("xmllint", "libxml2-utils"),
+    ("xz", "xz-utils"),
     ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
     ("/usr/sbin/haproxy", "haproxy"),
     ("/usr/sbin/mosquitto", "mosquitto"),
@@ -120,16 +121,18 @@ pub fn install_test_tools() -> Result<()> {
     if output(Command::new("python3").args(["-c", "import ensurepip"])).is_err() {
         install_packages(&[("ensurepip", "python3-venv")])?;
     }
-    // Debian has no Helm. Without it, only the chart's tests fail.
-    if let Err(error) = conda_tool("helm", "kubernetes-helm=4") {
-        eprintln!("\nwarning: {error:#}");
-    }
+    has_helm();
     sdks::install()?;
     install_schemas()?;
     install_python_clients("python")?;
     let npm = ["ci", "--no-audit", "--no-fund", "--ignore-scripts"];
     fetch_once("node/package-lock.json", "testing/pg-clients/node/node_modules", "npm", &npm)?;
     fetch("java", "mvn", &MAVEN_DOWNLOAD)
+}
+
+/// Returns whether Helm is available, after trying to install it. Debian has no package of it.
+pub fn has_helm() -> bool {
+    conda_tool("helm", "kubernetes-helm=4").inspect_err(|it| eprintln!("\nwarning: {it:#}")).is_ok()
 }
 
 /// Installs the pinned Python packages of a client suite in `target/clients`.
