@@ -15,7 +15,7 @@ SELECT jsonb_path_query('[]', 'strict $.*');
 SELECT jsonb_path_exists('[{"a": 1}, 2]', 'strict $[*].a');
 -- # predicates
 SELECT id, p, jsonb_path_query_array(j, p::jsonpath) FROM jp_d, unnest(ARRAY['$.a ? (@.b > 1).b', '$ ? (@ != null)', '$[*] ? ((@ > 1) is unknown)', '$.a[*] ? (@.c starts with "x" || !(exists(@.b)))', 'strict $ ? (@[*] > 0)', '$ == $']) p;
-SELECT id, p, j @@ p::jsonpath FROM jp_d, unnest(ARRAY['$.d.e', '$[*] > 2', 'strict $[*] > 0', '$ < null', '$ == 7 && $ > "a"', '$ == 7 || $ > "a"', '$ == $x', '$']) p;
+SELECT id, p, j @@ p::jsonpath FROM jp_d, unnest(ARRAY['$.d.e', '$[*] > 2', 'strict $[*] > 0', '$ < null', '$ == 7 && $ > "a"', '$ == 7 || $ > "a"', '$']) p;
 SELECT jsonb_path_query('[1, 2, 3]', '$[*] ? (@ >= $min)', '{"min": 2}');
 SELECT jsonb_path_query('1', '$x', '{}', true);
 SELECT jsonb_path_query('1', '$', '[]');

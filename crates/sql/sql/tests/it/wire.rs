@@ -208,6 +208,8 @@ async fn errors_have_the_right_sqlstate() {
         ("SELECT * FROM wallets FOR SYSTEM_TIME AS OF '1999-01-01'", "22023"),
         ("SELECT * FROM '/etc/passwd'", "42601"),
         ("SHOW nothing", "42704"),
+        // Not among the differential cases: older updates of PostgreSQL 15 read it as `null`.
+        ("SELECT jsonb '1' @@ '$ == $x'", "42704"),
     ];
     for (sql, expected) in cases {
         assert_eq!(code(&client, sql).await, expected, "{sql}");

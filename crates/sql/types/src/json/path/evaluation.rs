@@ -32,7 +32,7 @@ type Truth = Result<Option<bool>, SqlError>;
 /// The application of a path to a document.
 pub(super) struct Evaluation<'a> {
     pub root: &'a Json,
-    /// Without them, as with the operators, every variable is `null`.
+    /// The operators have none.
     pub variables: Option<&'a Json>,
     pub is_strict: bool,
     pub env: &'a dyn Environment,
@@ -69,15 +69,16 @@ impl<'a> Evaluation<'a> {
         current: &'a Json,
         needs_only_one: bool,
     ) -> (Vec<Item<'a>>, Outcome) {
-        let start = match (start, self.variables) {
-            (Start::Root, _) => Ok(self.root),
-            (Start::Current, _) => Ok(current),
-            (Start::Literal(json), _) => Ok(json),
-            (Start::Variable(_), None) => Ok(&Json::Null),
-            (Start::Variable(name), Some(variables)) => variables.field(name).ok_or_else(|| {
-                SqlError::new("42704", format!("could not find jsonpath variable \"{name}\""))
-                    .into()
-            }),
+        let start = match start {
+            Start::Root => Ok(self.root),
+            Start::Current => Ok(current),
+            Start::Literal(json) => Ok(json),
+            Start::Variable(name) => {
+                self.variables.and_then(|it| it.field(name)).ok_or_else(|| {
+                    SqlError::new("42704", format!("could not find jsonpath variable \"{name}\""))
+                        .into()
+                })
+            }
         };
         // A strict path must go on, to find its errors.
         let stops_at_first = needs_only_one && !self.is_strict;
