@@ -60,7 +60,9 @@ refuses "container is sealed" podman exec kanjo-a-1 kanjo-sentinel status --dir 
 refuses "container is sealed" podman exec kanjo-sql-1 kanjo-sql access list --data /data
 # shellcheck disable=SC2086
 refuses "image is sealed" podman run --rm --network none --volume kanjo_member-a:/data "localhost/kanjo-node:$version" $mint
-[[ $(kanjo api-key list --data /site/a) != *thief* ]]
+# From here on, 'kanjo' is 'compose run --rm', whose exit code Podman loses before version 4.6.
+keys=$(kanjo api-key list --data /site/a)
+[[ $keys = *operator* && $keys != *thief* ]]
 
 step "no way out"
 echo 'leaked = true' > /run/host.toml
@@ -77,14 +79,14 @@ step "the ledger survives new containers"
 docker compose down
 docker compose up --detach
 retry has_balance 12.5
-kanjo pay operator alice 1 --token VSM
+prints Paid kanjo pay operator alice 1 --token VSM
 retry has_balance 13.5
-kanjo cluster compare
-kanjo verify --data /site/a
+prints "identical at" kanjo cluster compare
+prints "no errors" kanjo verify --data /site/a
 
 start_postgres
 follow containers.md "Add a mirror"
 retry mirror_has_balance 13.5
-kanjo pay operator alice 1 --token VSM
+prints Paid kanjo pay operator alice 1 --token VSM
 retry mirror_has_balance 14.5
 step passed

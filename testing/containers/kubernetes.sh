@@ -280,12 +280,15 @@ wait_for_backup() {
     retry is_backed_up "$height"
 }
 
-# The nodes are killed first, so that they write no last backup.
+# The nodes are frozen, killed and not restarted, so that they write no last backup.
 restore_into_an_empty_namespace() {
     local chain
     chain=$(kanjo genesis --json | jq -Sc .)
     helm get values bank -o yaml > values.yaml
     wait_for_backup
+    pkill -STOP -f '^/usr/bin/kanjo node'
+    kubectl delete statefulset bank-member --cascade=orphan
+    kubectl delete pod bank-member-{0,1,2} --wait=false
     pkill -KILL -f '^/usr/bin/kanjo node'
     kubectl delete namespace bank
     follow kubernetes.md "Restore into an empty namespace"
@@ -310,7 +313,8 @@ source "$source/testing/containers/cluster.sh"
 trap '[ $? = 0 ] || diagnose' EXIT
 for test in refuse_bad_values validate_options prepare \
     install_from_templates apply_again change_the_user "while_paying renew_certificates" "while_paying halt_and_undo" \
-    "while_paying halt_for_a_member" "while_paying halt_for_a_binary_that_is_not_allowed" remove_the_templates \
+    "while_paying halt_for_a_member" "while_paying halt_for_a_binary_that_is_not_allowed" \
+    keep_a_voter_above_the_count remove_the_templates \
     install check_seals "while_paying delete_the_leader" change_credentials \
     add_services "while_paying halt_and_roll_back" "while_paying upgrade_the_binary" \
     "while_paying replace_a_member" autoscale \

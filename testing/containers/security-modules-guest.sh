@@ -46,11 +46,15 @@ denies() {
 # Starts the image: container PROFILE VOLUMES COMMAND... It shares the machine's network and processes.
 container() {
     mkdir "/run/bundle-$1"
-    jq --arg tag "$(label "$1")" --arg files $file_label --arg volumes "$2 /etc/hosts" --arg command "${*:3}" '
+    # The containers share a root file system, but each needs its own lock.
+    cp /image/rootfs/usr/bin/kanjo.sealed "/image/$1.sealed"
+    if is_selinux; then chcon $file_label "/image/$1.sealed"; fi
+    jq --arg seal "/image/$1.sealed" --arg tag "$(label "$1")" --arg files $file_label --arg volumes "$2 /etc/hosts" --arg command "${*:3}" '
         .root = { path: "/image/rootfs", readonly: true }
         | .process += { args: ($command / " "), terminal: false, noNewPrivileges: true, capabilities: {}, rlimits: [] }
         | .linux.namespaces -= [{ type: ("network", "pid") }]
         | .mounts += ($volumes / " " | map({ source: ., destination: ., options: ["bind"] }))
+        | .mounts += [{ source: $seal, destination: "/usr/bin/kanjo.sealed", options: ["bind", "ro"] }]
         | if env.MODULE == "selinux" then .process.selinuxLabel = $tag | .linux.mountLabel = $files
           else .process.apparmorProfile = $tag end' /image/config.json > "/run/bundle-$1/config.json"
     : | runc run --bundle "/run/bundle-$1" "$1" 2>&1 | cat > "/var/log/$1.log" &

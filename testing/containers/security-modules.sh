@@ -63,7 +63,8 @@ install_kanjo() {
     install -D -t root/opt/kanjo/bin "$bin"/kanjo{,-sentinel}
     cp -r "$source"/deploy/systemd/kanjo-* root/etc/systemd/system
     systemd-sysusers --root "$work/root" - < "$source/deploy/systemd/sysusers.conf" 2> /dev/null
-    "$source/deploy/images/image.sh" kanjo-node:test image.tar "$bin"/kanjo{,-sentinel}
+    echo node > kanjo.sealed
+    "$source/deploy/images/image.sh" kanjo-node:test image.tar "$bin"/kanjo{,-sentinel} kanjo.sealed
     tar -xf image.tar --one-top-level
     umoci unpack --image image:localhost/kanjo-node:test root/image
     "$bin/kanjo" provision volumes root/site --home root/site/home --no-passphrase --member localhost
@@ -99,6 +100,8 @@ install_selinux() {
 (allow initrc_t domain (process (dyntransition ptrace)))
 (allow kanjo_domain initrc_t (fd (use)))
 (allow kanjo_domain initrc_t (fifo_file (getattr write)))
+; The containers share the machine's processes, so the check of the seal sees the runtime's.
+(dontaudit kanjo_domain initrc_t (dir (search)))
 END
     semodule --path "$work/root" --store default --noreload --install test.cil "$source"/deploy/selinux/*.cil \
         "$packages"/usr/share/selinux/default/{base,unconfined}.pp.bz2

@@ -172,6 +172,15 @@ halt_for_a_binary_that_is_not_allowed() {
     retry has_voters 3
 }
 
+# As a rollback from a larger cluster would.
+keep_a_voter_above_the_count() {
+    local before
+    before=$(processes bank-member-2)
+    kubectl scale statefulset bank-member --replicas 2
+    retry prints "still votes" kubectl get events --field-selector involvedObject.kind=StatefulSet
+    [ "$(processes bank-member-2)" = "$before" ]
+}
+
 remove_the_templates() {
     kubectl delete namespace gitops
     cd ..

@@ -110,6 +110,8 @@ come last, so they replace the site's files of the same names. Takes (list $ SER
 - secret:
     name: {{ $root.Release.Name }}-{{ last . }}.tls
     items: [{ key: tls.crt, path: auth__tls.crt }, { key: tls.key, path: auth__tls.key }]
+{{- end }}
+{{- if or $root.Values.certManager.issuerRef $root.Values.certManager.caBundle }}
 - {{ include "kanjo.authoritySource" (list $root "auth__ca.crt") }}
 {{- end }}
 {{- end }}

@@ -15,7 +15,7 @@ spec:
         operations: [CONNECT, UPDATE]
         resources: [pods/exec, pods/attach, pods/ephemeralcontainers]
   validations:
-    - expression: "!request.name.matches('^{{ .Release.Name }}-member-[0-9]+$')"
+    - expression: "!request.name.matches('^{{ .Release.Name }}-(member-[0-9]+|maintenance|setup-[0-9a-f]{8}-.+)$')"
       reason: Forbidden
       message: members are sealed (members.denyExec)
 ---
@@ -53,13 +53,20 @@ spec:
       expression: >-
         request.userInfo.username in
         ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
+    - name: of-a-ready-member
+      expression: >-
+        oldObject.status.?conditions.orValue([]).exists(it, it.type == 'Ready' && it.status == 'True')
+        && oldObject.metadata.ownerReferences.exists(it, it.uid == params.metadata.uid)
   validations:
-    - expression: >-
-        !oldObject.status.?conditions.orValue([]).exists(it, it.type == 'Ready' && it.status == 'True')
-        || !oldObject.metadata.ownerReferences.exists(it, it.uid == params.metadata.uid)
-        || params.status.?readyReplicas.orValue(0) >= params.spec.replicas
+    - expression: params.status.?readyReplicas.orValue(0) >= params.spec.replicas
       reason: Forbidden
       message: another member is not ready, so the rollout waits; repair or delete that member's pod (members.guardQuorum)
+    # A member that governors have removed is not ready.
+    - expression: >-
+        params.spec.replicas == 0
+        || int(oldObject.metadata.labels['apps.kubernetes.io/pod-index']) < params.spec.replicas
+      reason: Forbidden
+      message: this member still votes; run 'kanjo cluster remove' before you lower members.count (members.guardQuorum)
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

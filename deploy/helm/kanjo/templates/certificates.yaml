@@ -43,7 +43,7 @@ spec:
   usages: [digital signature, server auth]
   privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: Always }
 {{- end }}
-{{- else if or .caBundle .hosts }}
-  {{- fail "certManager.caBundle and certManager.hosts need certManager.issuerRef" }}
+{{- else if .hosts }}
+  {{- fail "certManager.hosts needs certManager.issuerRef" }}
 {{- end }}
 {{- end }}

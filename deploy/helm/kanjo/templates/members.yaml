@@ -136,7 +136,7 @@ spec:
     {{- range $name, $size := dict "data" .storage "keys" "1Gi" }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
-      metadata: { name: {{ $name }} }
+      metadata: { name: {{ $name }}, annotations: {{ include "kanjo.keep" $ }} }
       spec:
         {{- include "kanjo.claim" (list $ $size) | nindent 8 }}
     {{- end }}
@@ -160,7 +160,8 @@ spec:
       ports: [{ port: 8480 }]
   egress:
     - to: [{ podSelector: { matchLabels: {{ $labels }} } }]
-    - ports: [{ port: 53, protocol: UDP }, { port: 53, protocol: TCP }]
+    # OpenShift's DNS pods listen on 5353.
+    - ports: [{ port: 53, protocol: UDP }, { port: 53, protocol: TCP }, { port: 5353, protocol: UDP }, { port: 5353, protocol: TCP }]
     {{- range .Values.networkPolicy.memberEgress }}
     - {{ toJson . }}
     {{- end }}

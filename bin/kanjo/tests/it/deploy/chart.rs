@@ -109,7 +109,7 @@ fn values_that_would_have_no_effect_are_refused() {
     for (value, reason) in [
         (&*format!("image.digests.node={DIGEST}"), "both"),
         ("image.digests.node=latest", "does not match"),
-        ("certManager.caBundle=trust", "issuerRef"),
+        ("certManager.hosts.gateway={a}", "issuerRef"),
         ("certManager.issuerRef.name=ca,certManager.hosts.typo={a}", "no such server"),
         ("restore.height=5", "restore.from"),
         ("podSecurityContext.runAsUser=0", "minimum"),

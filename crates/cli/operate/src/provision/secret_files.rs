@@ -107,8 +107,9 @@ impl SecretFiles {
 
     /// Returns the Secret `RELEASE-NAME`.
     pub fn to_secret(&self, release: &str, name: &str) -> Value {
+        // Not the label `instance`: Argo CD prunes what has that and is not rendered by the chart.
         let labels =
-            json!({ "app.kubernetes.io/name": "kanjo", "app.kubernetes.io/instance": release });
+            json!({ "app.kubernetes.io/name": "kanjo", "app.kubernetes.io/part-of": release });
         let metadata = json!({ "name": format!("{release}-{name}"), "labels": labels });
         json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": self.data })
     }
