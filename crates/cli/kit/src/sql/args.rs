@@ -12,9 +12,11 @@ use clap::Args;
 use kanjo_types::{ChainId, UserId};
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::time::{Duration, Instant};
 
 /// Default SQL port of `kanjo dev` and `kanjo sql`.
 pub const PORT_DEFAULT: u16 = 5433;
@@ -187,7 +189,7 @@ impl ServeArgs {
         if !address.ip().is_loopback() {
             self.check_remote(address, roles)?;
         }
-        let listener = TcpListener::bind(address).map_err(|error| {
+        let listener = bind_when_free(address).map_err(|error| {
             CliError::new("start", format!("SQL can't listen at {address}: {error}"))
                 .hint("choose another address: --sql 127.0.0.1:0")
         })?;
@@ -207,6 +209,20 @@ impl ServeArgs {
         let hint =
             "pass --sql-tls-cert and --sql-tls-key, and set passwords with 'kanjo access add'";
         Err(CliError::usage(reachable).hint(hint))
+    }
+}
+
+/// Binds `address`, and waits a few seconds if it is in use. The SQL process of a killed node holds
+/// the address until it has exited, which can be after the node's restart.
+fn bind_when_free(address: SocketAddr) -> io::Result<TcpListener> {
+    let deadline = Instant::now() + Duration::from_secs(5);
+    loop {
+        match TcpListener::bind(address) {
+            Err(it) if it.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
+                std::thread::sleep(Duration::from_millis(50));
+            }
+            bound => return bound,
+        }
     }
 }
 
@@ -292,12 +308,17 @@ mod tests {
     }
 
     #[test]
-    fn an_address_in_use_is_reported() {
+    fn an_address_in_use_is_reported_unless_it_is_freed_soon() {
         let sql = serve("127.0.0.1:0").bind(None).expect("taken");
         let url = sql.url().expect("an address");
         let address = url.trim_start_matches("postgresql://").trim_end_matches("/kanjo");
         let fail = serve(address).bind(None).err().expect("refused");
         assert!(fail.message.contains(address), "{}", fail.message);
+        std::thread::spawn(move || {
+            std::thread::sleep(Duration::from_millis(200));
+            drop(sql);
+        });
+        assert_eq!(serve(address).bind(None).expect("freed").url().as_ref(), Some(&url));
     }
 
     #[test]
