@@ -10,14 +10,22 @@ use std::path::{Path, PathBuf};
 /// Flips one bit in a written sector of the Raft log or the certificates in `dir`, as the process
 /// `pid` sees that directory. Returns the path, and the file that was damaged.
 pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<(PathBuf, File)> {
-    let log = if rng.below(2) == 0 { "log" } else { "certificates" };
-    let dir = std::path::absolute(dir)?.join(log);
     // The directory may exist only in the member's mount namespace.
-    let dir = PathBuf::from(format!("/proc/{pid}/root{}", dir.display()));
-    let names: Vec<_> =
-        RealDisk.list(&dir)?.into_iter().filter(|it| it.ends_with(".seg")).collect();
+    let dir = PathBuf::from(format!("/proc/{pid}/root{}", std::path::absolute(dir)?.display()));
+    let segments = |log: &str| -> io::Result<Vec<String>> {
+        Ok(RealDisk.list(&dir.join(log))?.into_iter().filter(|it| it.ends_with(".seg")).collect())
+    };
+    let (mut entries, mut certificates) = (segments("log")?, segments("certificates")?);
+    let has_pruned = RealDisk.list(&dir.join("log"))?.iter().any(|it| it.ends_with(".arc"));
+    if has_pruned && entries.len() > 1 {
+        // The oldest segments may hold blocks that all members have pruned, so no copy exists.
+        entries.remove(0);
+        certificates.retain(|it| Some(it) >= entries.first());
+    }
+    let is_entry = rng.below(2) == 0 || certificates.is_empty();
+    let (log, names) = if is_entry { ("log", entries) } else { ("certificates", certificates) };
     let name = names.get(rng.below(names.len().max(1) as u64) as usize);
-    let path = dir.join(name.ok_or(io::ErrorKind::NotFound)?);
+    let path = dir.join(log).join(name.ok_or(io::ErrorKind::NotFound)?);
     let file = File::options().read(true).write(true).open(&path)?;
     let bytes = std::fs::read(&path)?;
     // A written sector starts with a tag. Most of the first one, the header, is unused.

@@ -17,8 +17,9 @@ use std::time::{Duration, Instant};
 const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum number of attempts to read table roots from all nodes at the same height.
-const COMPARISONS_MAX: u32 = 20;
+/// Maximum number of attempts to read table roots from all nodes at the same height. Each
+/// waits up to 10 s for a node that lags.
+const COMPARISONS_MAX: u32 = 180;
 
 /// A running cluster, stopped on drop. Methods identify a member by its index, which is also its
 /// member number.
@@ -162,7 +163,13 @@ impl TestCluster {
     pub fn halt(&mut self, index: usize, planned: bool) -> CliResult {
         let member = self.member(index)?;
         if planned {
-            member.client()?.leave(member.name())?;
+            // A node that lags fails to leave in time, and may be asked again.
+            let (client, mut left) = (member.client()?, Ok(()));
+            wait_until(STOP_TIMEOUT, || {
+                left = client.leave(member.name()).map(drop);
+                left.is_ok()
+            });
+            left?;
         }
         for component in [Component::Node, Component::Sentinel] {
             match member.process(component).take() {

@@ -33,12 +33,7 @@ pub fn finish(
     path: Option<&Path>,
     failure_message: &str,
 ) -> CliResult {
-    if let Some(path) = path {
-        if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
-            std::fs::create_dir_all(dir).map_err(|error| CliError::file(dir, error))?;
-        }
-        report.write(path)?;
-    }
+    save(report, path)?;
     if ctx.json {
         print_json(&report.to_json());
     } else {
@@ -65,6 +60,15 @@ pub fn verify(ctx: &Context, dirs: &[PathBuf]) -> CliResult<bool> {
     }
     let status = command.status().map_err(|error| CliError::new("verify", error))?;
     Ok(status.success())
+}
+
+/// Writes the report to `path`, if that is given.
+pub fn save(report: &impl DrillReport, path: Option<&Path>) -> CliResult {
+    let Some(path) = path else { return Ok(()) };
+    if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+        std::fs::create_dir_all(dir).map_err(|error| CliError::file(dir, error))?;
+    }
+    report.write(path)
 }
 
 /// Returns client limits that ride out node outages: the same bytes are retried on the next node,

@@ -47,8 +47,8 @@ pub struct PassResult {
     pub blocks: Vec<BlockSummary>,
     /// Disk space used by all members, in bytes.
     pub disk_bytes: u64,
-    /// Whether `kanjo verify` found no errors.
-    pub verified: bool,
+    /// Whether `kanjo verify` found no errors, or `None` while it runs.
+    pub verified: Option<bool>,
 }
 
 impl PassResult {
@@ -65,7 +65,9 @@ impl PassResult {
     }
 
     fn passed(&self) -> bool {
-        self.outcome.failed == 0 && self.is_exact() && self.verified
+        let [_, degraded, _] = self.rates();
+        let is_complete = self.outcome.failed == 0 && self.is_exact();
+        is_complete && degraded != Some(0) && self.verified == Some(true)
     }
 
     /// Returns a warning if the payments finished before the outage began.
@@ -300,7 +302,9 @@ impl Report {
         row("– 1 + 2 + … + N on every node", "exact", &|pass| word(pass.is_exact(), "exact"));
         // If the nodes' tables differ, the drill fails before it writes a report.
         row("tables of all nodes", "identical", &|_| "identical".to_owned());
-        row("`kanjo verify` of the whole ledger", "", &|pass| word(pass.verified, "passed"));
+        row("`kanjo verify` of the whole ledger", "", &|pass| {
+            pass.verified.map_or_else(|| "**not finished**".to_owned(), |ok| word(ok, "passed"))
+        });
         row("disk usage of all members", "", &|pass| bytes(pass.disk_bytes));
     }
 }

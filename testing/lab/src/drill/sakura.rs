@@ -12,7 +12,7 @@
 //! Each pass has its own ledger, so both start from the same state and only one needs disk space at
 //! a time. An audit of the full size takes about as long as the payments, so it runs beside them.
 
-use super::common::{finish, retrying_limits};
+use super::common::{finish, retrying_limits, save};
 use super::recorder::Recorder;
 use super::report::{PassResult, Report};
 use super::sakura_setup::{self, OFFLINE_NODES, Resources, take_offline};
@@ -114,22 +114,28 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> CliResult {
         Resources::check(ctx, top, args.accounts, &witnesses, args.data.is_some())?
     };
     let schedule = Schedule::new(args.accounts, &args.schedule);
-    let (mut passes, last) = (Vec::new(), dirs.last().cloned());
+    let (only, connections) = (args.only.map(PassKind::name), args.connections);
+    let mut report = Report { schedule, only, connections, passes: Vec::new() };
+    let last = dirs.last().cloned();
     for (kind, dir) in all.into_iter().zip(dirs) {
-        let pass = PassRunner { ctx, args, schedule, planned: kind == PassKind::Spread }
+        let (pass, audit) = PassRunner { ctx, args, schedule, planned: kind == PassKind::Spread }
             .pass(&dir, kind, resources)?;
+        report.passes.push(pass);
+        // The audit can take an hour, and an interruption must not lose the measurements.
+        save(&report, args.report.as_deref())?;
+        sakura_setup::say(ctx, "The tables are identical; waiting for the audit");
+        let (pass, since) = (report.passes.last_mut().expect("just added"), Instant::now());
+        pass.verified = Some(audit.passed(pass.tables.height));
+        pass.checks += since.elapsed();
         if !ctx.json {
             pass.print();
         }
-        passes.push(pass);
         // Free the disk space for the next pass. The last one is removed after the report is
         // written.
         if args.data.is_none() && Some(&dir) != last.as_ref() {
             std::fs::remove_dir_all(&dir).map_err(|error| CliError::file(&dir, error))?;
         }
     }
-    let (only, connections) = (args.only.map(PassKind::name), args.connections);
-    let report = Report { schedule, only, connections, passes };
     finish(ctx, &report, args.report.as_deref(), "the drill failed: see above")?;
     // Report a failed cleanup, which would leave tens of gigabytes behind.
     let top = temporary.path().to_path_buf();
@@ -186,8 +192,13 @@ struct PassRunner<'a> {
 }
 
 impl PassRunner<'_> {
-    /// Runs the pass, from creating a cluster in `dir` to verifying its ledger.
-    fn pass(&self, dir: &Path, kind: PassKind, resources: Resources) -> CliResult<PassResult> {
+    /// Runs the pass, from creating a cluster in `dir` to stopping it. The audit goes on.
+    fn pass(
+        &self,
+        dir: &Path,
+        kind: PassKind,
+        resources: Resources,
+    ) -> CliResult<(PassResult, Audit)> {
         let Self { ctx, args, planned, .. } = *self;
         let (accounts, payments, times, legs) = (args.accounts, args.accounts, 1, None);
         let shape = WorkloadConfig {
@@ -225,9 +236,7 @@ impl PassRunner<'_> {
         let page = Page { before: Some(outage.height_before + 1), limit: Some(BLOCKS_SHOWN) };
         let blocks = first.blocks(page)?.blocks;
         members.stop()?;
-        sakura_setup::say(ctx, "The tables are identical; waiting for the audit");
-        let verified = audit.passed(tables.height);
-        Ok(PassResult {
+        let result = PassResult {
             planned,
             setup,
             checks: paid_at.elapsed(),
@@ -240,8 +249,9 @@ impl PassRunner<'_> {
             tables,
             blocks,
             disk_bytes: disk_bytes(dir).map_err(|error| CliError::file(dir, error))?,
-            verified,
-        })
+            verified: None,
+        };
+        Ok((result, audit))
     }
 
     /// Sends all payments while two nodes go offline and recover.

@@ -103,6 +103,10 @@ fn all_classes(report: &Report) -> CliResult<String> {
     let is_missing = |class: &Class| report.faults.iter().all(|it| it.class != *class);
     match Class::ALL.into_iter().find(is_missing) {
         Some(class) => Err(failure(format!("none of the class '{}'", class.name()))),
+        // In a short run, every damaged file may be pruned before it is scrubbed.
+        None if report.repairs == 0 && report.duration >= Duration::from_secs(600) => {
+            Err(failure("no damaged file was repaired"))
+        }
         None => {
             Ok(format!("{} faults, {} damaged files repaired", report.faults.len(), report.repairs))
         }
@@ -226,6 +230,11 @@ fn sql_servers(world: &World) -> CliResult<String> {
     for url in world.sql_ports.iter().copied().map(sql_url) {
         eventually(|| {
             tables(world, &url, "public")?;
+            let sql = "SET kanjo.include_retired = off;
+                SELECT id, amount FROM pending_payments WHERE status = 'open'";
+            let holds = lock(&world.model).holds.clone();
+            let holds = holds.iter().map(|it| vec![it.id.to_string(), it.amount.to_string()]);
+            require_same(&format!("the open holds at {url}"), query(&url, sql)?, holds)?;
             let sql = "SELECT count(*) FROM external_ids WHERE external_id LIKE 'order-%'";
             let orders = vec![lock(&world.model).orders.len().to_string()];
             Ok(require_same(&format!("the order numbers at {url}"), query(&url, sql)?, [orders])?)

@@ -251,7 +251,7 @@ pub fn query(url: &str, sql: &str) -> Result<Vec<Vec<String>>, Setback> {
     let rows = Session::open(&url.parse().map_err(failure)?).and_then(|it| it.rows(sql));
     // A lost connection, a conflict, or a server that is not ready.
     let is_temporary =
-        |code: &str| ["sql", "08", "40001", "57P"].iter().any(|it| code.starts_with(it));
+        |code: &str| ["sql", "08", "40001", "55000", "57P"].iter().any(|it| code.starts_with(it));
     rows.map_err(
         |it| if is_temporary(&it.code) { Setback::Temporary(it) } else { Setback::Fatal(it) },
     )
