@@ -258,12 +258,32 @@ impl Transport {
         request
     }
 
+    /// Sends a request, and again to the next address if a witness refuses it. A witness holds no
+    /// balances and accepts no transaction, so that is safe for every request.
+    fn skipping_witnesses<T>(
+        &self,
+        send: impl Fn() -> Result<T, TransportError>,
+    ) -> Result<T, TransportError> {
+        for _ in 1..self.bases.len() {
+            let base = self.base();
+            match send() {
+                Err(TransportError::Final(error)) if error.code() == Some("witness") => {
+                    self.fail_over_from(base);
+                }
+                sent => return sent,
+            }
+        }
+        send()
+    }
+
     /// Sends a GET request, without retries.
     pub(crate) fn get_once(&self, path: &str) -> Result<Vec<u8>, TransportError> {
-        let request = self.query(path).config().timeout_global(Some(self.limits.read)).build();
-        let response =
-            request.call().map_err(|error| self.classify_error(error, self.limits.read))?;
-        self.read_response(response, self.limits.read)
+        self.skipping_witnesses(|| {
+            let request = self.query(path).config().timeout_global(Some(self.limits.read)).build();
+            let response =
+                request.call().map_err(|error| self.classify_error(error, self.limits.read))?;
+            self.read_response(response, self.limits.read)
+        })
     }
 
     /// Sends a POST request, without retries.
@@ -277,7 +297,7 @@ impl Transport {
             Accept::Json => "application/json",
             Accept::Binary => BINARY_MEDIA_TYPE,
         };
-        self.send(self.post(path).header("accept", accept), content)
+        self.skipping_witnesses(|| self.send(self.post(path).header("accept", accept), content))
     }
 
     /// Sends a POST request with an `Idempotency-Key`, if there is one, without retries.
@@ -319,21 +339,22 @@ impl Transport {
         path: &str,
         last_id: Option<EventId>,
     ) -> Result<ureq::BodyReader<'static>, ClientError> {
-        let mut request = self.query(path).header("accept", "text/event-stream");
-        if let Some(id) = last_id {
-            request = request.header(LAST_EVENT_ID_HEADER, id.to_string());
-        }
-        let config = request.config().timeout_recv_response(Some(self.limits.read));
-        let response = config.timeout_recv_body(Some(STREAM_LIFETIME)).build().call();
-        let response =
-            response.map_err(|error| self.classify_error(error, self.limits.read).into_error())?;
-        if response.status() != StatusCode::OK {
-            let refused = self.read_response(response, self.limits.read);
-            return Err(refused.err().map_or_else(
-                || self.bad_response("not an event stream"),
-                TransportError::into_error,
-            ));
-        }
+        let open = || {
+            let mut request = self.query(path).header("accept", "text/event-stream");
+            if let Some(id) = last_id {
+                request = request.header(LAST_EVENT_ID_HEADER, id.to_string());
+            }
+            let config = request.config().timeout_recv_response(Some(self.limits.read));
+            let response = config.timeout_recv_body(Some(STREAM_LIFETIME)).build().call();
+            let response =
+                response.map_err(|error| self.classify_error(error, self.limits.read))?;
+            if response.status() == StatusCode::OK {
+                return Ok(response);
+            }
+            self.read_response(response, self.limits.read)?;
+            Err(TransportError::Final(self.bad_response("not an event stream")))
+        };
+        let response = self.skipping_witnesses(open).map_err(TransportError::into_error)?;
         self.note_timeline(&response);
         Ok(response.into_body().into_with_config().limit(u64::MAX).reader())
     }

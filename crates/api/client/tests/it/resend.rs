@@ -338,6 +338,15 @@ fn reads_fail_over_to_the_next_address() {
 }
 
 #[test]
+fn a_witness_is_skipped_unless_it_is_the_only_address() {
+    let (witness, _one) = server(vec![error(421, "witness"), error(421, "witness")]);
+    let (executor, _two) = server((0..2).map(|_| Step::Respond(200, b"[]".to_vec())).collect());
+    let both = client(&format!("{witness},{executor}"));
+    assert_eq!([both.tokens(), both.tokens()], [Ok(Vec::new()), Ok(Vec::new())]);
+    assert_eq!(client(&witness).tokens().expect_err("refused").code(), Some("witness"));
+}
+
+#[test]
 fn a_lagging_node_is_retried() {
     for code in ["behind", "index_behind"] {
         let (client, _node) = node(vec![error(503, code), Step::Respond(200, b"[]".to_vec())]);
