@@ -53,9 +53,15 @@ fn a_new_member_joins_from_a_snapshot_that_is_older_than_its_admission() {
     let typo = typo.args(["--peer-via", "e=127.0.0.1:1"]).output().unwrap();
     assert_eq!(typo.status.code(), Some(2), "{typo:?}");
     assert!(String::from_utf8_lossy(&typo.stdout).contains("knows are a, b, c, d"), "{typo:?}");
+    members[2].take_node().kill();
     new.start();
     harness.wait_for_status(0, "d", "voting");
     assert!(!new.dir().join(format!("log/{:020}.seg", 0)).exists(), "it executed no old block");
+    // Without c, the quorum of three needs it.
+    wait("it postpones its restart", || new.log_contains("the restart waits"));
+    harness.pay(0, "1");
+    assert!(!new.log_contains("reason=the old blocks are indexed"));
+    members[2].start();
     wait("it has copied and indexed the old blocks", || {
         let (_, status) = harness.try_cli(3, &["cluster", "status"]);
         status["history"]["copies_min"] == 4
@@ -64,7 +70,7 @@ fn a_new_member_joins_from_a_snapshot_that_is_older_than_its_admission() {
     });
     harness.cli(3, &["block", "show", "1"]);
     harness.pay(3, "1");
-    wait("it shows all payments", || harness.balance(3) == format!("{}000000", paid + 1));
+    wait("it shows all payments", || harness.balance(3) == format!("{}000000", paid + 2));
     harness.assert_identical(3, 4);
     new.stop();
     members.into_iter().for_each(TestMember::stop);

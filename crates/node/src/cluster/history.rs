@@ -2,6 +2,7 @@
 //! their calls to the other members.
 
 use crate::cluster::ClusterState;
+use crate::cluster::state::reachable;
 use crate::config::Config;
 use crate::health::HealthMonitor;
 use crate::persist::pacing::Pacing;
@@ -172,6 +173,24 @@ impl Maintenance {
         }
     }
 
+    /// Waits while a restart would stop the ledger only because another voter is down.
+    fn wait_until_dispensable(&self) {
+        let is_needed = || {
+            let (membership, me) = (self.cluster.membership(), self.cluster.me);
+            let up = self.cluster.transport().map(|mesh| reachable(mesh)).unwrap_or_default();
+            membership.is_quorum(|voter| voter != me)
+                && !membership.is_quorum(|voter| voter != me && up.contains(&voter))
+        };
+        if is_needed() {
+            tracing::warn!(
+                "the old blocks are indexed, but the restart waits for a voter that is down"
+            );
+        }
+        while is_needed() && !self.health.stopping() {
+            self.health.sleep(ROUND_INTERVAL);
+        }
+    }
+
     /// Scrubs the index until the node stops, and replaces one that is damaged or lacks old blocks.
     pub(crate) fn keep_index(self) {
         lower_priority();
@@ -187,6 +206,7 @@ impl Maintenance {
                 let lost =
                     |index: &_, height| lost_rows::index_entries(&self.reader, index, height);
                 reindex::build(dir, store, &lost, &self.health)
+                    .inspect(|()| self.wait_until_dispensable())
                     .map(|()| Some("the old blocks are indexed"))
             } else if Instant::now() >= scrub_at {
                 self.scrub_index();

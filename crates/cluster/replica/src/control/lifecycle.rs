@@ -61,7 +61,10 @@ impl<H: Host> Manager<H> {
             tracing::warn!("the cluster now allows this node's binary");
         }
         let next = self.host.next_final();
-        if !self.leaving && failover::may_rejoin(me.status, raft.committed, next) {
+        // A member that is held back would raise the quorum without voting. On a young ledger, the
+        // lag alone does not show that.
+        let is_intact = self.state().recovery.view(&membership).is_none();
+        if !self.leaving && is_intact && failover::may_rejoin(me.status, raft.committed, next) {
             self.announce(&membership, Notice::Rejoin { member: number }).await;
         }
     }
