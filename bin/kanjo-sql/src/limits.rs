@@ -10,7 +10,7 @@ use cap::Cap;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::sql::control::{self, LimitArgs};
 use kanjo_limits::Memory;
-use kanjo_sql::{Limits, RowMemory, SqlError};
+use kanjo_sql::{Limits, RowMemory};
 use mimalloc::MiMalloc;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::path::Path;
@@ -59,11 +59,6 @@ pub fn describe_shortage(args: &LimitArgs, bytes: usize) -> String {
         false => option,
     };
     control::out_of_memory_message(&cause, &remedy)
-}
-
-/// Returns the error that clients get when the rows do not fit: PostgreSQL's `out_of_memory`.
-pub fn out_of_memory(message: String) -> SqlError {
-    SqlError::new("53200", message).hint(kanjo_sql::MIRROR_HINT)
 }
 
 /// Limits the heap, and returns SQL limits that fit into it, so that a large statement fails with

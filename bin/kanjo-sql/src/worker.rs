@@ -6,19 +6,20 @@
 //!   restart.
 //! - It accepts no connection before the rows are loaded; clients wait in the listen backlog.
 //! - It exits on any failure that it cannot recover from, and leaves the retry to its supervisor.
-//!   If the rows do not fit into memory it reports that first, so that there is no retry.
+//!   If a retry cannot help, it reports a [`Halt`] first.
 
 use crate::limits;
 use kanjo_access::handshake::Authenticator;
 use kanjo_access::tls::Tls;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::note;
-use kanjo_cli_kit::sql::control::{self, LimitArgs, WorkerConfig, WorkerEvent, WorkerStatus};
+use kanjo_cli_kit::sql::control::{self, Halt, LimitArgs, WorkerConfig, WorkerEvent, WorkerStatus};
 use kanjo_cli_kit::sql::{anonymous_client, is_served};
 use kanjo_client::{ApiKey, Client, ClientAuth};
 use kanjo_custody::KeySource;
 use kanjo_sql::{
-    FollowError, Follower, Limits, RefusalServer, Role, Roles, RowMemory, Service, SqlServer,
+    FollowError, Follower, Limits, RefusalServer, Role, Roles, RowMemory, Service, SqlError,
+    SqlServer,
 };
 use kanjo_types::{Access, ChainId, UserId};
 use std::fs::{File, TryLockError};
@@ -73,7 +74,7 @@ fn serve() -> CliResult {
     let control = UnixStream::from(io::stdin().as_fd().try_clone_to_owned().map_err(unsupervised)?);
     let mut reader = BufReader::new(control.try_clone().map_err(failed)?);
     let config: WorkerConfig = control::receive(&mut reader).map_err(unsupervised)?;
-    let (args, out_of_memory) = (config.limits.clone(), config.out_of_memory.clone());
+    let (args, halt) = (config.limits.clone(), config.halt.clone());
     let (prepared, _lock) = match Prepared::new(config) {
         Ok(prepared) => prepared,
         // The supervisor reports the error.
@@ -84,8 +85,8 @@ fn serve() -> CliResult {
     control::send(&control, &WorkerStatus::Started { planner, secret }).map_err(failed)?;
     // The supervisor sends nothing more, so this returns only when its end is closed.
     let mut wait_for_supervisor = move || drop(reader.read_exact(&mut [0]));
-    if let Some(message) = out_of_memory {
-        let _server = prepared.refuse(message)?;
+    if let Some(halt) = halt {
+        let _server = prepared.refuse(halt)?;
         wait_for_supervisor();
         return Ok(());
     }
@@ -116,20 +117,34 @@ fn serve() -> CliResult {
         && matches!(events.recv_timeout(POLL_INTERVAL), Err(RecvTimeoutError::Timeout))
     {}
     let failure = follower.failure();
-    match failure {
-        Some(FollowError::OutOfMemory { bytes }) => {
-            server.stop_with(&limits::out_of_memory(limits::describe_shortage(&args, bytes)));
-        }
-        _ => server.stop(),
+    match failure.as_ref().and_then(|error| halt_for(&args, error)) {
+        Some(halt) => server.stop_with(&error_for(halt)),
+        None => server.stop(),
     }
     failure.map_or(Ok(()), |error| report(&control, &args, error))
 }
 
-/// Passes a lack of memory on to the supervisor, which logs it. Returns any other error.
+/// Returns the halt that an error causes, or `None` if a new process may succeed.
+fn halt_for(args: &LimitArgs, error: &FollowError) -> Option<Halt> {
+    if let FollowError::OutOfMemory { bytes } = error {
+        return Some(Halt::OutOfMemory(limits::describe_shortage(args, *bytes)));
+    }
+    let FollowError::Protocol(unsupported) = error else { return None };
+    Some(Halt::UnsupportedProtocol(format!("SQL has stopped: {unsupported}")))
+}
+
+/// Returns the error that clients get: PostgreSQL's `out_of_memory` or `feature_not_supported`.
+fn error_for(halt: Halt) -> SqlError {
+    match halt {
+        Halt::OutOfMemory(message) => SqlError::new("53200", message).hint(kanjo_sql::MIRROR_HINT),
+        Halt::UnsupportedProtocol(message) => SqlError::new("0A000", message),
+    }
+}
+
+/// Passes a halt on to the supervisor, which logs it. Returns any other error.
 fn report(control: &UnixStream, args: &LimitArgs, error: FollowError) -> CliResult {
-    let FollowError::OutOfMemory { bytes } = error else { return Err(failed(error)) };
-    let event = WorkerEvent::OutOfMemory(limits::describe_shortage(args, bytes));
-    control::send(control, &event).map_err(failed)
+    let halt = halt_for(args, &error).ok_or_else(|| failed(error))?;
+    control::send(control, &WorkerEvent::Halted(halt)).map_err(failed)
 }
 
 /// A checked configuration, with everything that does not need the node.
@@ -188,9 +203,9 @@ impl Prepared {
         ))
     }
 
-    /// Refuses every client with `message`, which says that the rows do not fit into memory.
-    fn refuse(self, message: String) -> CliResult<RefusalServer> {
-        let (planner, error) = ((self.planner, &self.secret), limits::out_of_memory(message));
+    /// Refuses every client with the reason for the halt.
+    fn refuse(self, halt: Halt) -> CliResult<RefusalServer> {
+        let (planner, error) = ((self.planner, &self.secret), error_for(halt));
         RefusalServer::start(self.listener, planner, self.authenticator, &self.limits, error)
             .map_err(failed)
     }

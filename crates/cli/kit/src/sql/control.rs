@@ -46,9 +46,9 @@ pub struct WorkerConfig {
     pub roles: Vec<WorkerRole>,
     /// The limits that the operator has set.
     pub limits: LimitArgs,
-    /// The message of an earlier [`WorkerEvent::OutOfMemory`]. If it is set, the process loads no
-    /// rows, and refuses every client with it.
-    pub out_of_memory: Option<String>,
+    /// The reason why an earlier process has given up. If it is set, the process loads no rows, and
+    /// refuses every client with it.
+    pub halt: Option<Halt>,
 }
 
 /// A SQL role that acts as a ledger user.
@@ -86,9 +86,18 @@ pub enum WorkerStatus {
 pub enum WorkerEvent {
     /// It accepts clients.
     Serving,
-    /// It exits because the rows do not fit into memory, so a restart cannot help. The text is
-    /// from [`out_of_memory_message`].
+    /// It exits, and a restart cannot help.
+    Halted(Halt),
+}
+
+/// A failure of the SQL process that only an operator can mend, with its message.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Halt {
+    /// The rows do not fit into memory. The text is from [`out_of_memory_message`].
     OutOfMemory(String),
+    /// The ledger has activated a protocol version that this build lacks.
+    UnsupportedProtocol(String),
 }
 
 /// Returns the message for the log and for clients when the rows do not fit into memory.

@@ -181,7 +181,7 @@ impl Sql {
                 tls: self.tls.clone(),
                 roles: self.roles(chain)?,
                 limits: self.limits.clone(),
-                out_of_memory: None,
+                halt: None,
             },
             planner: self.planner.clone(),
         })?);

@@ -5,10 +5,10 @@
 //! - The supervisor owns the listening socket, so the address stays bound across restarts and new
 //!   connections wait in its backlog.
 //! - At most one SQL process runs at a time, and none outlives the supervisor.
-//! - Once the rows do not fit into memory, they are never loaded again. Every later process only
-//!   tells its clients the reason, so a service manager sees no failure to restart either.
+//! - After a [`Halt`], the rows are never loaded again. Every later process only tells its clients
+//!   the reason, so a service manager sees no failure to restart either.
 
-use super::control::{self, WorkerConfig, WorkerEvent, WorkerStatus};
+use super::control::{self, Halt, WorkerConfig, WorkerEvent, WorkerStatus};
 use crate::error::{CliError, CliResult};
 use crate::output::text::note;
 use kanjo_auth::PlannerAddress;
@@ -57,8 +57,8 @@ struct Worker {
 
 /// The way in which a process has ended.
 enum Exit {
-    /// It has found that the rows do not fit, with this message.
-    OutOfMemory(String),
+    /// It has given up.
+    Halted(Halt),
     /// A signal that a lack of memory causes has ended it before it served.
     KilledWhileLoading(String),
     /// Anything else.
@@ -120,9 +120,9 @@ impl Launcher {
             loading_kills =
                 if matches!(exit, Exit::KilledWhileLoading(_)) { loading_kills + 1 } else { 0 };
             match exit {
-                Exit::OutOfMemory(message) => self.refuse_clients(message),
+                Exit::Halted(halt) => self.refuse_clients(halt),
                 Exit::KilledWhileLoading(_) if loading_kills == LOADING_KILLS_MAX => {
-                    self.refuse_clients(self.describe_kills());
+                    self.refuse_clients(Halt::OutOfMemory(self.describe_kills()));
                 }
                 Exit::KilledWhileLoading(problem) | Exit::Failure(problem) => {
                     let delay = backoff.next_delay();
@@ -136,10 +136,11 @@ impl Launcher {
         }
     }
 
-    /// Logs why the rows do not fit, and makes every later process refuse its clients with that.
-    fn refuse_clients(&mut self, message: String) {
+    /// Logs the reason, and makes every later process refuse its clients with it.
+    fn refuse_clients(&mut self, halt: Halt) {
+        let (Halt::OutOfMemory(message) | Halt::UnsupportedProtocol(message)) = &halt;
         note(&format!("error: {message}"));
-        self.config.out_of_memory = Some(message);
+        self.config.halt = Some(halt);
     }
 
     fn describe_kills(&self) -> String {
@@ -156,11 +157,11 @@ impl Launcher {
     }
 
     fn classify_exit(&self, worker: &mut Worker, status: ExitStatus) -> Exit {
-        let mut is_loading = self.config.out_of_memory.is_none();
+        let mut is_loading = self.config.halt.is_none();
         while let Ok(event) = control::receive(&mut worker.control) {
             match event {
                 WorkerEvent::Serving => is_loading = false,
-                WorkerEvent::OutOfMemory(message) => return Exit::OutOfMemory(message),
+                WorkerEvent::Halted(halt) => return Exit::Halted(halt),
             }
         }
         let limit = self.config.limits.memory_mib();
