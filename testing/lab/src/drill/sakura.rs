@@ -124,11 +124,13 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> CliResult {
         // The audit can take an hour, and an interruption must not lose the measurements.
         save(&report, args.report.as_deref())?;
         sakura_setup::say(ctx, "The tables are identical; waiting for the audit");
-        let (pass, since) = (report.passes.last_mut().expect("just added"), Instant::now());
-        pass.verified = Some(audit.passed(pass.tables.height));
-        pass.checks += since.elapsed();
-        if !ctx.json {
-            pass.print();
+        if let Some(pass) = report.passes.last_mut() {
+            let since = Instant::now();
+            pass.verified = Some(audit.passed(pass.tables.height));
+            pass.checks += since.elapsed();
+            if !ctx.json {
+                pass.print();
+            }
         }
         // Free the disk space for the next pass. The last one is removed after the report is
         // written.
