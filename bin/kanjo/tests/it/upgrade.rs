@@ -193,6 +193,16 @@ fn a_member_is_ready_only_while_its_vote_counts() {
         .cli(0, &["cluster", "allow", &site.dir.path().join("c/bin/kanjo").display().to_string()]);
     wait("it is ready", || site.probe(2).ends_with("200"));
     assert_eq!(site.harness.status(2)["nodes"][2]["status"], "voting");
+
+    // A draft can be older than a rollback, so its submission is checked too.
+    let (old, draft) = (program().display().to_string(), site.dir.path().join("retire.json"));
+    let draft = draft.display().to_string();
+    site.harness.cli(0, &["cluster", "disallow", &old, "--force", "--draft", &draft]);
+    site.harness.cli(0, &["tx", "sign", &draft, "--key=operator"]);
+    let submit =
+        |args: &[&str]| site.harness.try_cli(0, &[&["tx", "submit", &draft], args].concat());
+    assert_eq!(submit(&[]).1["error"]["code"], "too_few_voters");
+    assert!(submit(&["--force"]).0);
 }
 
 /// Submits a payment in the format of the test version, and returns whether it was accepted.
@@ -219,8 +229,11 @@ fn an_old_binary_reads_nothing_of_a_standalone_ledger_after_an_activation() {
     site.harness.apis = vec![format!("http://{listen}")];
     site.sh("mkdir -p new/kanjo/bin; ln -s $KANJO new/kanjo/bin
         $KANJO --home home init data --no-passphrase; $KANJO backup keygen keys");
+    kanjo_testing::binaries::sql();
     let start = |is_next: bool| {
         let mut node = site.harness.command(&["node", "--data=data", "--listen", &listen]);
+        // A node that serves SQL itself creates the API key that another SQL server needs.
+        node.args(is_next.then_some("--sql=127.0.0.1:0"));
         node.current_dir(&site.dir).envs(is_next.then_some((protocol::TEST_VARIABLE, "1")));
         let (node, newest) = (RunningProcess::start(node), if is_next { 255 } else { 1 });
         wait("it is announced", || site.harness.status(0)["nodes"][0]["protocol"] == newest);
@@ -240,8 +253,19 @@ fn an_old_binary_reads_nothing_of_a_standalone_ledger_after_an_activation() {
     let alice = site.harness.cli(0, &register);
     let load = Load::new(&site.harness, &site.harness.apis[0], &alice["wallet"]);
     assert!(!pay_in_next_format(&load));
+    let sql = format!("127.0.0.1:{}", kanjo_testing::free_port());
+    let mut server =
+        site.harness.command_to(&site.harness.apis[0], &["sql", "serve", "--data=sql"]);
+    server.args(["--sql", &sql]).current_dir(&site.dir);
+    server.arg("--api-key-file=data/auth/sql.key");
+    let _server = RunningProcess::spawn(server);
+    let query = || {
+        site.sh(&format!("timeout 80 psql -At postgresql://{sql}/kanjo -c 'SELECT 7' 2>&1 || true"))
+    };
+    wait("the old SQL server answers", || query() == "7\n");
     assert_eq!(activate(), Value::Null);
     assert!(pay_in_next_format(&load));
+    wait("it says why it has stopped", || query().contains("has activated protocol version 255"));
     // A checker of the old release still accepts the proofs.
     let proof = site.dir.path().join("alice.proof").display().to_string();
     site.harness.cli(0, &["proof", "wallet", "alice", "--out", &proof]);

@@ -63,8 +63,8 @@ pub fn member_error(error: MemberError) -> CliError {
             _ => new("start"),
         },
         MemberError::Removed { .. } => new("removed").hint(
-            "after 'kanjo node rotate-keys', start it again; otherwise its number and keys \
-            cannot be reused, so join as a new node: kanjo node join --help",
+            "its number and keys cannot be reused, so join as a new node: kanjo node join --help. \
+            If it was removed for 'kanjo node rotate-keys', just start it again",
         ),
         MemberError::Fenced(_) => {
             new("fenced").hint("never start it again; join as a new node: kanjo node join --help")

@@ -10,6 +10,7 @@ use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::describe::{Labels, describe, operation_text};
 use kanjo_cli_kit::dry_run::{DryRunArgs, dry_run};
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::governors::check_quorum_remains;
 use kanjo_cli_kit::home::AddressBook;
 use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::output::text::{bold, dim, green, parse_duration, red, utc};
@@ -20,7 +21,7 @@ use kanjo_cli_kit::submit::{
 use kanjo_cli_kit::{draft, say};
 use kanjo_client::{Cosigning, now_ms};
 use kanjo_types::outcome::Refusal;
-use kanjo_types::{TransactionBody, TransactionId};
+use kanjo_types::{Operation, TransactionBody, TransactionId};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -81,6 +82,9 @@ pub struct SubmitArgs {
     /// would fail. Its signatures are neither needed nor sent.
     #[arg(long)]
     dry_run: bool,
+    /// Submit a change of the allowed binaries even if fewer than a quorum of voters would run one.
+    #[arg(long, conflicts_with = "dry_run")]
+    force: bool,
 }
 
 /// Options of `kanjo tx draft`.
@@ -153,6 +157,12 @@ pub fn submit_file(ctx: &Context, args: &SubmitArgs) -> CliResult {
         return try_draft(ctx, draft.body());
     }
     let signed = draft.finish()?;
+    // The members may have changed their binaries since the draft was checked.
+    let changes = signed.body.operations.iter().filter_map(|operation| {
+        let Operation::ChangeMembership { change } = operation else { return None };
+        Some(change)
+    });
+    check_quorum_remains(ctx, changes.filter(|_| !args.force))?;
     let sent = submit_tracked(ctx, &ctx.client()?, &signed).map_err(|error| {
         let mut named = ctx.home.connections().into_iter().flatten();
         match named.find(|(_, it)| it.chain == Some(signed.body.chain)) {

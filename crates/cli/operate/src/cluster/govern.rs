@@ -1,19 +1,20 @@
 //! Commands that change the cluster's membership. Governors sign each change.
 
 use clap::Args;
-use kanjo_api::cluster::ClusterStatus;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
-use kanjo_cli_kit::governors::{GovernArgs, governors, governors_or_operators};
-use kanjo_cli_kit::output::text::{bold, dim, note};
+use kanjo_cli_kit::governors::{
+    GovernArgs, check_quorum_remains, governors, governors_or_operators,
+};
+use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{
     DRAFT_VALID_FOR, SendOutcome, SignArgs, fit_validity, pick_signers, send_cosigned,
 };
 use kanjo_sentinel::measure::hash_binary;
 use kanjo_types::membership::{
-    Measurement, Member, MemberKind, MemberStatus, Membership, MembershipChange, NodeCertificate,
+    Measurement, Member, MemberStatus, Membership, MembershipChange, NodeCertificate,
 };
 use kanjo_types::{Hash, Operation, protocol};
 use serde_json::json;
@@ -131,17 +132,22 @@ pub fn readmit(ctx: &Context, args: &MemberArgs) -> CliResult {
 pub fn allow(ctx: &Context, args: &AllowArgs) -> CliResult {
     let measurement = Measurement { binary_hash: program(&args.binary)?, note: args.note.clone() };
     let done = format!("{} is allowed", measurement.binary_hash);
-    change_membership(ctx, MembershipChange::Allow { measurement }, &args.govern, &done)
+    let change = MembershipChange::Allow { measurement };
+    check_quorum_remains(ctx, [&change]).map_err(|error| match &*error.code {
+        "too_few_voters" => error.hint("only listed binaries vote, so allow the running one first"),
+        _ => error,
+    })?;
+    change_membership(ctx, change, &args.govern, &done)
 }
 
 /// Runs `kanjo cluster disallow`.
 pub fn disallow(ctx: &Context, args: &DisallowArgs) -> CliResult {
-    let program = program(&args.binary)?;
+    let binary_hash = program(&args.binary)?;
+    let change = MembershipChange::Disallow { binary_hash };
     if !args.force {
-        check_quorum_remains(&ctx.client()?.cluster()?, &program)?;
+        check_quorum_remains(ctx, [&change])?;
     }
-    let done = format!("{program} is no longer allowed");
-    change_membership(ctx, MembershipChange::Disallow { binary_hash: program }, &args.govern, &done)
+    change_membership(ctx, change, &args.govern, &format!("{binary_hash} is no longer allowed"))
 }
 
 /// Runs `kanjo cluster activate`.
@@ -180,39 +186,6 @@ pub fn unlock(ctx: &Context, args: &UnlockArgs) -> CliResult {
 pub(crate) fn proven_membership(ctx: &Context) -> CliResult<Membership> {
     let session = ctx.session()?;
     session.proven.membership(session.client.cluster()?.epoch)
-}
-
-/// Checks that a quorum of voters would still run allowed binaries. Otherwise nothing could become
-/// final, not even a transaction that allows the binary again.
-fn check_quorum_remains(status: &ClusterStatus, program: &Hash) -> CliResult {
-    let voters = status.nodes.iter().filter(|node| node.status == MemberStatus::Voting);
-    let (without, with): (Vec<_>, Vec<_>) =
-        voters.partition(|node| node.binary_hash == Some(*program) || node.allowed == Some(false));
-    let names: Vec<&str> = without
-        .iter()
-        .filter(|node| node.binary_hash == Some(*program))
-        .map(|node| node.name.as_str())
-        .collect();
-    let executors = with.iter().filter(|node| node.kind == MemberKind::Executor).count();
-    if (with.len() < status.quorum || executors < status.quorum_executors) && !names.is_empty() {
-        let what = format!(
-            "this binary is in use by {}: only {} voters would be left with an allowed \
-                binary, and {} are needed, {} of them executors",
-            names.join(", "),
-            with.len(),
-            status.quorum,
-            status.quorum_executors
-        );
-        return Err(CliError::new("too_few_voters", what)
-            .hint("restart them with another allowed binary first, or pass --force"));
-    }
-    if !names.is_empty() {
-        note(&format!(
-            "warning: this binary is in use by {}, whose votes will no longer count",
-            names.join(", ")
-        ));
-    }
-    Ok(())
 }
 
 pub(super) fn member_number(ctx: &Context, name: &str) -> CliResult<u16> {

@@ -368,7 +368,8 @@ fn print_binaries(status: &ClusterStatus) {
     say!();
     say!("  protocol   version {}", status.protocol);
     if let Some(next) = status.next_protocol() {
-        say!("             all members support version {next}: kanjo cluster activate {next}");
+        say!("             all members support version {next}");
+        say!("             activate it with their release: kanjo cluster activate {next}");
     }
     if let Some(lock) = &status.upgrade {
         say!("  upgrade    to {}, locked by {:?}", lock.binary_hash, lock.holder);

@@ -134,7 +134,10 @@ impl Platform for Helm<'_> {
         note("upgrading the Helm release and its services");
         self.upgrade(&[])?;
         let own = format!("--selector=app.kubernetes.io/instance={}", self.name);
-        self.wait("kubectl", &["rollout", "status", "deployment", &own])
+        self.wait("kubectl", &["rollout", "status", "deployment", &own]).map_err(|error| {
+            let what = format!("the upgraded services did not become ready ({})", error.message);
+            CliError::new(&error.code, what)
+        })
     }
 
     fn install(&self, target: &Target) -> CliResult {

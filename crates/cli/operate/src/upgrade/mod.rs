@@ -168,7 +168,7 @@ impl Upgrade<'_> {
             let version = self.release.protocol;
             note(&format!(
                 "once the services are upgraded too, and no rollback is needed any more, activate \
-                 the new protocol version: kanjo cluster activate {version}"
+                 its protocol version with the new release: kanjo cluster activate {version}"
             ));
         }
         Ok(())
@@ -235,7 +235,7 @@ impl Upgrade<'_> {
                     note(&format!("unlocking, and disallowing the new binary: {}", it.summary()))
                 });
                 CliError::new("rolled_back", format!("the upgrade was rolled back: {cause}"))
-                    .hint("see the log of that member")
+                    .hint("see the log of that member or service")
             }
             Err(CliError { message, .. }) => {
                 CliError::new("rollback_failed", format!("{cause}; the rollback failed: {message}"))
