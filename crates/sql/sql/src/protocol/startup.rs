@@ -73,7 +73,7 @@ fn serve(engine: &Arc<Engine>, client: handshake::Connection) {
         database: database.map_or(DATABASE, String::as_str).into(),
         is_planner: false,
     };
-    let _inside = engine.runtime.enter();
+    let (_inside, _held) = (engine.runtime.enter(), engine.sessions.hold_connection());
     match Backend::open(engine, login) {
         Ok(backend) => {
             let mut connection = Connection::new(backend, incoming, outgoing);

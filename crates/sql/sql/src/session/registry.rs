@@ -2,17 +2,19 @@
 
 use super::Session;
 use crate::error::SqlError;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, RwLock, RwLockReadGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The open sessions, by process id.
 #[derive(Default)]
 pub(crate) struct SessionRegistry {
     sessions: Mutex<BTreeMap<i32, Weak<Session>>>,
     closed: Condvar,
+    /// Each connection holds this for reading.
+    connections: RwLock<()>,
     last_id: AtomicU32,
 }
 
@@ -40,12 +42,21 @@ impl SessionRegistry {
         self.sessions.lock().get(&id)?.upgrade()
     }
 
-    /// Terminates all sessions with `reason`, and waits up to `timeout` for them to end.
+    /// Returns a guard for which [`Self::terminate_all`] waits. A connection needs it because it
+    /// sends its last error after its session has ended.
+    pub(crate) fn hold_connection(&self) -> RwLockReadGuard<'_, ()> {
+        self.connections.read()
+    }
+
+    /// Terminates all sessions with `reason`, and waits up to `timeout` for them and their
+    /// connections to end.
     pub(crate) fn terminate_all(&self, reason: &SqlError, timeout: Duration) {
+        let deadline = Instant::now() + timeout;
         let open: Vec<_> = self.sessions.lock().values().cloned().collect();
         open.iter()
             .filter_map(Weak::upgrade)
             .for_each(|session| session.interrupt.terminate_with(reason.clone()));
         self.closed.wait_while_for(&mut self.sessions.lock(), |open| !open.is_empty(), timeout);
+        drop(self.connections.try_write_until(deadline));
     }
 }
