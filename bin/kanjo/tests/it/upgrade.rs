@@ -203,6 +203,8 @@ fn a_member_is_ready_only_while_its_vote_counts() {
         |args: &[&str]| site.harness.try_cli(0, &[&["tx", "submit", &draft], args].concat());
     assert_eq!(submit(&[]).1["error"]["code"], "too_few_voters");
     assert!(submit(&["--force"]).0);
+    // A draft that is recorded already changes nothing, so its outcome is reported again.
+    assert!(submit(&[]).0);
 }
 
 /// Submits a payment in the format of the test version, and returns whether it was accepted.

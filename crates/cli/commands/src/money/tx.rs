@@ -19,7 +19,7 @@ use kanjo_cli_kit::submit::{
     DRAFT_VALID_FOR, SignArgs, fit_validity, orders_of, sign_locally, submit_tracked,
 };
 use kanjo_cli_kit::{draft, say};
-use kanjo_client::{Cosigning, now_ms};
+use kanjo_client::{Client, Cosigning, now_ms};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::{Operation, TransactionBody, TransactionId};
 use serde_json::json;
@@ -133,21 +133,38 @@ fn try_draft(ctx: &Context, body: &TransactionBody) -> CliResult {
     if body.valid_until_ms < now_ms() {
         return refused(Refusal::Expired);
     }
+    if is_recorded(&session.client, body)? {
+        let what = "the ledger has already recorded this draft or its key";
+        return Err(CliError::new("already_recorded", what));
+    }
+    let (author, operations) = (body.author, body.operations.clone());
+    dry_run(ctx, &session, &DryRunRequest { author, operations })
+}
+
+/// Returns whether the ledger has recorded this transaction, or another one with its key.
+fn is_recorded(client: &Client, body: &TransactionBody) -> CliResult<bool> {
     let earlier = match &body.idempotency_key {
-        Some(key) => session.client.outcome_by_key(body.author, key).map(drop),
-        None => session.client.transaction(body.id()).map(drop),
+        Some(key) => client.outcome_by_key(body.author, key).map(drop),
+        None => client.transaction(body.id()).map(drop),
     };
     match earlier {
-        Ok(()) => Err(CliError::new(
-            "already_recorded",
-            "the ledger has already recorded this draft or its key",
-        )),
-        Err(error) if error.is_not_found() => {
-            let (author, operations) = (body.author, body.operations.clone());
-            dry_run(ctx, &session, &DryRunRequest { author, operations })
-        }
+        Ok(()) => Ok(true),
+        Err(error) if error.is_not_found() => Ok(false),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Repeats the quorum check of a drafted membership change, because the members may have changed
+/// their binaries since. A draft that the ledger will not execute is left to the node's answer.
+fn check_membership_changes(ctx: &Context, client: &Client, body: &TransactionBody) -> CliResult {
+    let changes = Vec::from_iter(body.operations.iter().filter_map(|operation| {
+        let Operation::ChangeMembership { change } = operation else { return None };
+        Some(change)
+    }));
+    if changes.is_empty() || client.status()?.chain != body.chain || is_recorded(client, body)? {
+        return Ok(());
+    }
+    check_quorum_remains(ctx, changes)
 }
 
 /// Submits a fully signed draft file, or tries any draft.
@@ -157,13 +174,11 @@ pub fn submit_file(ctx: &Context, args: &SubmitArgs) -> CliResult {
         return try_draft(ctx, draft.body());
     }
     let signed = draft.finish()?;
-    // The members may have changed their binaries since the draft was checked.
-    let changes = signed.body.operations.iter().filter_map(|operation| {
-        let Operation::ChangeMembership { change } = operation else { return None };
-        Some(change)
-    });
-    check_quorum_remains(ctx, changes.filter(|_| !args.force))?;
-    let sent = submit_tracked(ctx, &ctx.client()?, &signed).map_err(|error| {
+    let client = ctx.client()?;
+    if !args.force {
+        check_membership_changes(ctx, &client, &signed.body)?;
+    }
+    let sent = submit_tracked(ctx, &client, &signed).map_err(|error| {
         let mut named = ctx.home.connections().into_iter().flatten();
         match named.find(|(_, it)| it.chain == Some(signed.body.chain)) {
             Some((name, _)) if error.code == "wrong_chain" => {
