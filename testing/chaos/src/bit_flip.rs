@@ -12,11 +12,12 @@ use std::path::{Path, PathBuf};
 pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<(PathBuf, File)> {
     // The directory may exist only in the member's mount namespace.
     let dir = PathBuf::from(format!("/proc/{pid}/root{}", std::path::absolute(dir)?.display()));
-    let segments = |log: &str| -> io::Result<Vec<String>> {
-        Ok(RealDisk.list(&dir.join(log))?.into_iter().filter(|it| it.ends_with(".seg")).collect())
-    };
-    let (mut entries, mut certificates) = (segments("log")?, segments("certificates")?);
-    let has_pruned = RealDisk.list(&dir.join("log"))?.iter().any(|it| it.ends_with(".arc"));
+    let mut entries = RealDisk.list(&dir.join("log"))?;
+    let mut certificates = RealDisk.list(&dir.join("certificates"))?;
+    let has_pruned = entries.iter().any(|it| it.ends_with(".arc"));
+    for names in [&mut entries, &mut certificates] {
+        names.retain(|it| it.ends_with(".seg"));
+    }
     if has_pruned && entries.len() > 1 {
         // The oldest segments may hold blocks that all members have pruned, so no copy exists.
         entries.remove(0);

@@ -2,7 +2,6 @@
 //! their calls to the other members.
 
 use crate::cluster::ClusterState;
-use crate::cluster::state::reachable;
 use crate::config::Config;
 use crate::health::HealthMonitor;
 use crate::persist::pacing::Pacing;
@@ -177,7 +176,7 @@ impl Maintenance {
     fn wait_until_dispensable(&self) {
         let is_needed = || {
             let (membership, me) = (self.cluster.membership(), self.cluster.me);
-            let up = self.cluster.transport().map(|mesh| reachable(mesh)).unwrap_or_default();
+            let up = self.cluster.reachable();
             membership.is_quorum(|voter| voter != me)
                 && !membership.is_quorum(|voter| voter != me && up.contains(&voter))
         };

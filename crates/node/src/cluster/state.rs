@@ -238,6 +238,11 @@ impl ClusterState {
         self.transport.get()
     }
 
+    /// Returns the members whose connections are all up: none before the transport has started.
+    pub(crate) fn reachable(&self) -> BTreeSet<u16> {
+        self.transport().map(|mesh| reachable(mesh)).unwrap_or_default()
+    }
+
     pub(crate) fn raft(&self) -> Option<&RaftNode<TokioRuntime>> {
         self.raft.get()
     }

@@ -12,7 +12,6 @@
 //! - A member does not start while `DIR/fenced.json` exists.
 
 use crate::cluster::ClusterState;
-use crate::cluster::state::reachable;
 use crate::health::HealthMonitor;
 use crate::member::discovery::{fetch_from_peer, is_refused};
 use kanjo_client::ClientAuth;
@@ -122,12 +121,11 @@ fn excludes(proof: &MembershipProof, joined: &LightClient, vote_key: &[u8; 32]) 
 
 /// Returns the APIs of the other members that this one has no connection to.
 fn unconnected_apis(cluster: &ClusterState) -> Vec<String> {
-    let (membership, connected) =
-        (cluster.membership(), cluster.transport().map(|it| reachable(it)));
+    let (membership, connected) = (cluster.membership(), cluster.reachable());
     let absent = membership.numbered().filter(|(number, member)| {
         *number != cluster.me
             && member.status != MemberStatus::Removed
-            && !connected.as_ref().is_some_and(|connected| connected.contains(number))
+            && !connected.contains(number)
     });
     absent.map(|(_, member)| member.certificate.api.clone()).collect()
 }

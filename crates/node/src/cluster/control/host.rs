@@ -5,7 +5,6 @@ use crate::clock::NodeClock;
 use crate::cluster::ClusterState;
 use crate::cluster::commit::finality::Event;
 use crate::cluster::control::leader_probe::LeaderProbe;
-use crate::cluster::state::reachable;
 use crate::health::{Health, HealthMonitor};
 use crate::persist::store::BlockStore;
 use crate::pipeline::sequencer::ToSequencer;
@@ -69,7 +68,7 @@ impl Host for NodeHost {
     }
 
     fn reachable(&self) -> BTreeSet<u16> {
-        self.cluster.transport().map(|mesh| reachable(mesh)).unwrap_or_default()
+        self.cluster.reachable()
     }
 
     fn chain(&self) -> ChainId {
