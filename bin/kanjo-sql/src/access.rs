@@ -139,7 +139,9 @@ pub fn access(ctx: &Context, command: &AccessCommand) -> CliResult {
 fn access_directory(data: &Path) -> CliResult<PathBuf> {
     if !data.join("genesis.json").exists() {
         let message = format!("{} does not contain a ledger (no genesis.json)", data.display());
-        return Err(CliError::new("no_ledger", message).hint("pass the node's data directory"));
+        let hint = "pass the node's data directory, or copy its genesis.json into that of \
+            'kanjo sql serve'";
+        return Err(CliError::new("no_ledger", message).hint(hint));
     }
     Ok(access_path(data))
 }

@@ -4,7 +4,8 @@
 //! # Invariants
 //! - It writes only the audit log and temporary files. All rows come from the node again after a
 //!   restart.
-//! - It accepts no connection before the rows are loaded; clients wait in the listen backlog.
+//! - It runs no statement before the rows are loaded. Clients wait in the listen backlog for
+//!   [`LOADING_WAIT`], and are then refused, so that they can try another server.
 //! - It exits on any failure that it cannot recover from, and leaves the retry to its supervisor.
 //!   If a retry cannot help, it reports a [`Halt`] first.
 
@@ -38,6 +39,8 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time to wait for the lock of the audit log. The SQL process of a killed node holds it briefly.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
+/// Time after the start during which clients wait for the rows to be loaded.
+const LOADING_WAIT: Duration = Duration::from_secs(20);
 
 /// Runs the SQL process.
 pub fn run() -> ExitCode {
@@ -61,9 +64,16 @@ enum Failure {
     Other(CliError),
 }
 
+/// What the server needs from its node before it can serve.
+struct Loaded {
+    follower: Follower,
+    client: Client,
+    operators: Vec<UserId>,
+}
+
 /// An event that the main thread waits for.
 enum Event {
-    Loaded(Result<(Follower, SqlServer), Failure>),
+    Loaded(Result<Loaded, Failure>),
     SupervisorGone,
 }
 
@@ -86,7 +96,7 @@ fn serve() -> CliResult {
     // The supervisor sends nothing more, so this returns only when its end is closed.
     let mut wait_for_supervisor = move || drop(reader.read_exact(&mut [0]));
     if let Some(halt) = halt {
-        let _server = prepared.refuse(halt)?;
+        let _server = prepared.refuse(error_for(halt))?;
         wait_for_supervisor();
         return Ok(());
     }
@@ -94,8 +104,9 @@ fn serve() -> CliResult {
     // Loading can take long, or wait for the node, and must not delay the exit.
     let (loaded, events) = channel();
     let (gone, memory) = (loaded.clone(), limits::row_memory(&args));
+    let source = prepared.source.clone();
     let load = move || {
-        let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| prepared.load(memory)));
+        let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| source.load(memory)));
         let outcome = outcome.unwrap_or_else(|_| Err(Failure::Other(failed("loading panicked"))));
         // Sending fails only when the process is already exiting.
         let _ = loaded.send(Event::Loaded(outcome));
@@ -105,32 +116,47 @@ fn serve() -> CliResult {
         wait_for_supervisor();
         let _ = gone.send(Event::SupervisorGone);
     });
-    let (follower, server) = match events.recv() {
-        Ok(Event::Loaded(Ok(loaded))) => loaded,
-        Ok(Event::Loaded(Err(Failure::Follower(error)))) => return report(&control, &args, error),
-        Ok(Event::Loaded(Err(Failure::Other(error)))) => return Err(error),
-        Ok(Event::SupervisorGone) | Err(_) => return Ok(()),
+    let event = match events.recv_timeout(LOADING_WAIT) {
+        Err(RecvTimeoutError::Timeout) => {
+            let message = "the SQL server is starting, and has not yet loaded the ledger's rows";
+            let error = SqlError::new("57P03", message).hint("Try again, or use another server.");
+            let _server = prepared.refuse(error)?;
+            events.recv().ok()
+        }
+        event => event.ok(),
+    };
+    let (follower, server) = match event {
+        Some(Event::Loaded(Ok(loaded))) => prepared.serve(loaded)?,
+        Some(Event::Loaded(Err(Failure::Follower(error)))) => {
+            return report(&control, halt_for(&args, error)?);
+        }
+        Some(Event::Loaded(Err(Failure::Other(error)))) => return Err(error),
+        Some(Event::SupervisorGone) | None => return Ok(()),
     };
     // Sending fails only if the supervisor is gone, which the next event says.
     let _ = control::send(&control, &WorkerEvent::Serving);
     while follower.failure().is_none()
         && matches!(events.recv_timeout(POLL_INTERVAL), Err(RecvTimeoutError::Timeout))
     {}
-    let failure = follower.failure();
-    match failure.as_ref().and_then(|error| halt_for(&args, error)) {
-        Some(halt) => server.stop_with(&error_for(halt)),
-        None => server.stop(),
+    match follower.failure().map(|error| halt_for(&args, error)).transpose() {
+        Ok(Some(halt)) => {
+            server.stop_with(&error_for(halt.clone()));
+            report(&control, halt)
+        }
+        outcome => {
+            server.stop();
+            outcome.map(drop)
+        }
     }
-    failure.map_or(Ok(()), |error| report(&control, &args, error))
 }
 
-/// Returns the halt that an error causes, or `None` if a new process may succeed.
-fn halt_for(args: &LimitArgs, error: &FollowError) -> Option<Halt> {
+/// Returns the halt that an error causes, or fails with the error if a new process may succeed.
+fn halt_for(args: &LimitArgs, error: FollowError) -> CliResult<Halt> {
     if let FollowError::OutOfMemory { bytes } = error {
-        return Some(Halt::OutOfMemory(limits::describe_shortage(args, *bytes)));
+        return Ok(Halt::OutOfMemory(limits::describe_shortage(args, bytes)));
     }
-    let FollowError::Protocol(unsupported) = error else { return None };
-    Some(Halt::UnsupportedProtocol(format!("SQL has stopped: {unsupported}")))
+    let FollowError::Protocol(unsupported) = error else { return Err(failed(error)) };
+    Ok(Halt::UnsupportedProtocol(format!("SQL has stopped: {unsupported}")))
 }
 
 /// Returns the error that clients get: PostgreSQL's `out_of_memory` or `feature_not_supported`.
@@ -141,22 +167,48 @@ fn error_for(halt: Halt) -> SqlError {
     }
 }
 
-/// Passes a halt on to the supervisor, which logs it. Returns any other error.
-fn report(control: &UnixStream, args: &LimitArgs, error: FollowError) -> CliResult {
-    let halt = halt_for(args, &error).ok_or_else(|| failed(error))?;
+/// Passes a halt on to the supervisor, which logs it.
+fn report(control: &UnixStream, halt: Halt) -> CliResult {
     control::send(control, &WorkerEvent::Halted(halt)).map_err(failed)
+}
+
+/// The node that the server follows.
+#[derive(Clone)]
+struct Source {
+    node: String,
+    auth: ClientAuth,
+    chain: ChainId,
+}
+
+impl Source {
+    /// Loads the node's rows and its genesis.
+    fn load(&self, memory: RowMemory) -> Result<Loaded, Failure> {
+        let follower = Follower::start(&self.node, &self.auth, self.chain, memory)
+            .map_err(Failure::Follower)?;
+        let (client, operators) = self.connect().map_err(Failure::Other)?;
+        Ok(Loaded { follower, client, operators })
+    }
+
+    /// Returns a client for submissions, and the ledger's operators.
+    fn connect(&self) -> CliResult<(Client, Vec<UserId>)> {
+        let client = Client::with_auth(&self.node, kanjo_client::Limits::default(), &self.auth)?;
+        let genesis = client.genesis()?;
+        if genesis.chain_id() != self.chain {
+            return Err(failed(format!("{} sent the genesis of another ledger", self.node)));
+        }
+        let operators = genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name));
+        Ok((client, operators.collect()))
+    }
 }
 
 /// A checked configuration, with everything that does not need the node.
 struct Prepared {
-    node: String,
-    auth: ClientAuth,
-    chain: ChainId,
+    source: Source,
     listener: TcpListener,
     planner: TcpListener,
     /// The secret that requests to `planner` must carry.
     secret: ApiKey,
-    authenticator: Authenticator,
+    authenticator: Arc<Authenticator>,
     roles: Roles,
     limits: Limits,
 }
@@ -192,48 +244,35 @@ impl Prepared {
         }
         let listener = io::stdout().as_fd().try_clone_to_owned().map_err(failed)?.into();
         let planner = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
-        let (node, auth, chain) = (config.node, config.auth, config.chain);
+        let source = Source { node: config.node, auth: config.auth, chain: config.chain };
         // The node's first credential may be created while this server runs.
-        let anonymous = anonymous_client(&node, &auth)?;
-        let authenticator = authenticator.open_while(move || is_served(&anonymous));
+        let anonymous = anonymous_client(&source.node, &source.auth)?;
+        let authenticator = Arc::new(authenticator.open_while(move || is_served(&anonymous)));
         let secret = ApiKey::generate()?;
-        Ok((
-            Self { node, auth, chain, listener, planner, secret, authenticator, roles, limits },
-            lock,
-        ))
+        Ok((Self { source, listener, planner, secret, authenticator, roles, limits }, lock))
     }
 
-    /// Refuses every client with the reason for the halt.
-    fn refuse(self, halt: Halt) -> CliResult<RefusalServer> {
-        let (planner, error) = ((self.planner, &self.secret), error_for(halt));
-        RefusalServer::start(self.listener, planner, self.authenticator, &self.limits, error)
-            .map_err(failed)
+    /// Refuses every client with `error`, until the returned server is dropped.
+    fn refuse(&self, error: SqlError) -> CliResult<RefusalServer> {
+        let listener = self.listener.try_clone().map_err(failed)?;
+        let planner = (self.planner.try_clone().map_err(failed)?, &self.secret);
+        let authenticator = Arc::clone(&self.authenticator);
+        RefusalServer::start(listener, planner, authenticator, &self.limits, error).map_err(failed)
     }
 
-    /// Loads the node's rows and starts serving.
-    fn load(self, memory: RowMemory) -> Result<(Follower, SqlServer), Failure> {
-        let follower = Follower::start(&self.node, &self.auth, self.chain, memory)
-            .map_err(Failure::Follower)?;
-        let server = self.serve(&follower).map_err(Failure::Other)?;
-        Ok((follower, server))
-    }
-
-    fn serve(self, follower: &Follower) -> CliResult<SqlServer> {
-        let Self { node, auth, chain, listener, planner, secret, authenticator, roles, limits } =
-            self;
-        let client = Client::with_auth(&node, kanjo_client::Limits::default(), &auth)?;
-        let genesis = client.genesis()?;
-        if genesis.chain_id() != chain {
-            return Err(failed(format!("{node} sent the genesis of another ledger")));
-        }
-        let operators = genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name));
+    /// Starts serving. No server of [`Self::refuse`] may be left.
+    fn serve(self, loaded: Loaded) -> CliResult<(Follower, SqlServer)> {
+        let Self { source, listener, planner, secret, authenticator, roles, limits } = self;
+        let Loaded { follower, client, operators } = loaded;
+        let authenticator = Arc::into_inner(authenticator)
+            .ok_or_else(|| failed("logins are still being refused"))?;
         let authenticator = Arc::new(authenticator.with_operators(operators));
         let (store, log, client) = (follower.store(), follower.log(), Some(Arc::new(client)));
-        let service = Service { store, log, chain, client, roles, limits };
+        let service = Service { store, log, chain: source.chain, client, roles, limits };
         let server =
             kanjo_sql::serve_with_auth(listener, service, authenticator).map_err(failed)?;
         server.serve_plans(planner, &secret).map_err(failed)?;
-        Ok(server)
+        Ok((follower, server))
     }
 }
 

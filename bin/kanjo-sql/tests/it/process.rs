@@ -54,6 +54,15 @@ impl Ledger {
         command
     }
 
+    /// Builds a command that serves SQL for the node at `api`, from the directory `reports`.
+    fn serve_command(&self, api: &str) -> Command {
+        let args = ["sql", "serve", "--stop-with-stdin", "--sql", "127.0.0.1:0", "--data"];
+        let mut command = self.harness.command_to(api, &args);
+        command.arg(self.dir.path().join("reports"));
+        command.arg("--api-key-file").arg(self.dir.path().join("ledger/auth/sql.key"));
+        command
+    }
+
     fn node_command(&self, args: &[&str]) -> Command {
         self.command(&[&["node", "--stop-with-stdin", "--sql", "127.0.0.1:0"], args].concat())
     }
@@ -202,10 +211,7 @@ fn sql_stops_with_its_reason_when_the_rows_do_not_fit_and_the_node_runs_on() {
 fn a_server_that_is_killed_whenever_it_loads_is_not_restarted_for_ever() {
     let ledger = Ledger::create();
     let node = RunningProcess::start(ledger.command(&["node", "--stop-with-stdin"]));
-    let args = ["sql", "serve", "--stop-with-stdin", "--sql", "127.0.0.1:0", "--data"];
-    let mut command = ledger.harness.command_to(&announced(&node, "api"), &args);
-    command.arg(ledger.dir.path().join("reports"));
-    command.arg("--api-key-file").arg(ledger.dir.path().join("ledger/auth/sql.key"));
+    let mut command = ledger.serve_command(&announced(&node, "api"));
     command.stderr(File::options().append(true).open(ledger.dir.path().join("log")).unwrap());
     let server = RunningProcess::start(command);
     let url = announced(&server, "sql");
@@ -227,6 +233,37 @@ fn a_server_that_is_killed_whenever_it_loads_is_not_restarted_for_ever() {
     signal("-CONT", node.pid());
     let message = stop_message(&ledger, &url);
     assert!(message.contains("killed 3 times while loading"), "{message}");
+    server.stop();
+    node.stop();
+}
+
+#[test]
+fn a_server_that_loads_for_long_refuses_clients_until_it_is_ready() {
+    let ledger = Ledger::create();
+    let node = RunningProcess::start(ledger.command(&["node", "--stop-with-stdin"]));
+    let (data, password) = (ledger.dir.path().join("reports"), ledger.passphrase_file());
+    std::fs::create_dir(&data).unwrap();
+    std::fs::copy(ledger.dir.path().join("ledger/genesis.json"), data.join("genesis.json"))
+        .unwrap();
+    let (data, password) = (data.to_str().unwrap(), password.to_str().unwrap());
+    ledger.harness.run(&["access", "add", "alice", "--data", data, "--password-file", password]);
+    let server = RunningProcess::start(ledger.serve_command(&announced(&node, "api")));
+    let url = announced(&server, "sql");
+    let ask = || {
+        let mut command = Command::new("psql");
+        command.args(["-At", "-U", "alice", "-c", ALICE_HAS, &url]);
+        command.env("PGPASSWORD", "correct horse").output().unwrap()
+    };
+
+    // Loading does not end while the node hangs.
+    signal("-STOP", node.pid());
+    kill_worker_of(&server);
+    let refused = ask();
+    signal("-CONT", node.pid());
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("is starting"), "{refused:?}");
+    let worker = worker_of(&server);
+    wait("it serves", || ask().stdout == b"1\n");
+    assert_eq!(worker_of(&server), worker);
     server.stop();
     node.stop();
 }
@@ -327,13 +364,7 @@ fn a_server_runs_by_itself_and_outlives_a_restart_of_its_node() {
         command.arg("--data").arg(ledger.dir.path().join("ledger"));
         RunningProcess::start(command)
     };
-    let serve = || {
-        let args = ["sql", "serve", "--stop-with-stdin", "--sql", "127.0.0.1:0", "--data"];
-        let mut command = ledger.harness.command_to(&api, &args);
-        command.arg(ledger.dir.path().join("reports"));
-        command.arg("--api-key-file").arg(ledger.dir.path().join("ledger/auth/sql.key"));
-        command
-    };
+    let serve = || ledger.serve_command(&api);
     let node = start_node();
     let server = RunningProcess::start(serve());
     let url = announced(&server, "sql");

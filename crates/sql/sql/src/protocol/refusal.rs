@@ -14,7 +14,8 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use tokio::runtime::Runtime;
 
-/// A running server that refuses every client. Dropping it stops it.
+/// A running server that refuses every client. Dropping it stops it, and releases its
+/// authenticator.
 #[derive(Debug)]
 pub struct RefusalServer {
     _runtime: Runtime,
@@ -29,7 +30,7 @@ impl RefusalServer {
     pub fn start(
         listener: TcpListener,
         (planner, secret): (TcpListener, &ApiKey),
-        authenticator: Authenticator,
+        authenticator: Arc<Authenticator>,
         limits: &Limits,
         error: SqlError,
     ) -> Result<Self, ServeError> {
