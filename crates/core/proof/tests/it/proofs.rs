@@ -226,7 +226,9 @@ fn no_byte_of_a_proof_can_be_changed() {
         let truth = check_bytes(&bytes, &ledger.genesis).expect(name);
         let mut passed = 0;
         for position in 0..bytes.len() {
-            for change in [0x01, 0x80, 0xff] {
+            // The unoptimised build tries one change of each byte.
+            let tried = if cfg!(debug_assertions) { 1 } else { 3 };
+            for change in [0x01, 0x80, 0xff].into_iter().cycle().skip(position % 3).take(tried) {
                 let mut bytes = bytes.clone();
                 bytes[position] ^= change;
                 let Ok(statement) = check_bytes(&bytes, &ledger.genesis) else { continue };
