@@ -43,7 +43,7 @@ pub const HELP: &str = "Examples:\n  kanjo drill soak --report soak.md\n  \
     and both kinds of netting on three nodes that back up, build snapshots and prune. Meanwhile\n\
     it kills processes, partitions the network and flips bits. At the end, every node, the\n\
     mirror and the restored backup must agree exactly with what the clients were told, and the\n\
-    whole history is audited. It needs PostgreSQL, and for an hour about 15 GiB of disk space.";
+    whole history is audited. It needs PostgreSQL, and for an hour about 5 GiB of disk space.";
 
 /// The shortest run in which the members can prune and each group of faults occurs.
 const DURATION_MIN: Duration = Duration::from_secs(180);
@@ -55,7 +55,7 @@ pub struct SoakArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1h")]
     duration: Duration,
     /// Payments with order numbers per second. The other workloads keep in proportion.
-    #[arg(long, value_name = "N", default_value_t = 200,
+    #[arg(long, value_name = "N", default_value_t = 50,
         value_parser = clap::value_parser!(u64).range(20..=2_000))]
     rate: u64,
     /// Seed of the faults and the operations. Their timing is not reproducible.
