@@ -7,7 +7,7 @@ SELECT length(word), char_length(code), octet_length(word), octet_length(code), 
 SELECT upper(word), lower(word), initcap(word), reverse(word), ascii(word) FROM tx_word ORDER BY id;
 SELECT upper('straße ǆ ᾳ ÿ'), lower('İ ΟΔΟΣ ǅ'), initcap('1st a_b x²y ①a ３a ßa');
 SELECT n, left('añb山', n), right('añb山', n), substr('añb山', n), substr('añb山', n, 2) FROM generate_series(-5, 5) n ORDER BY n;
-SELECT left('abc', -2147483647), right('abc', 2147483647), substr('abc', 2147483647, 2147483647), substr('abc', -2147483647, 2147483647);
+SELECT left('abc', -2147483647), right('abc', 2147483647), right('abc', -2147483647 - 1), substr('abc', 2147483647, 2147483647), substr('abc', -2147483647, 2147483647);
 SELECT substring('abc' FROM 2 FOR -1);
 SELECT substring('abcdef' FOR 2), substring('abcdef' FROM 3), substring('abcdef', '2'), substring(NULL FROM 1);
 SELECT overlay('añbc' PLACING 'xy' FROM 2), overlay('abc' PLACING 'x' FROM 2 FOR -1), overlay('abc' PLACING 'x' FROM 9 FOR 0);

@@ -153,11 +153,8 @@ fn cut(text: &str, distance: i64, from_end: bool) -> (&str, &str) {
 }
 
 fn right(call: &Call<'_>) -> Result<Datum> {
-    match call.int(1)? {
-        // PostgreSQL cannot negate this count, and skips nothing.
-        count if count == i64::from(i32::MIN) => call.arg(0).cloned(),
-        count => Ok(cut(call.text(0)?, count, count >= 0).1.into()),
-    }
+    let count = call.int(1)?;
+    Ok(cut(call.text(0)?, count, count >= 0).1.into())
 }
 
 /// Returns how many units `substring` skips, and how many it then takes at most.

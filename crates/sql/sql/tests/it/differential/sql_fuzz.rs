@@ -71,7 +71,11 @@ fn fuzz(statements: u64) {
                 Verdict::OtherScale => is_scalar,
                 // Kanjo may evaluate an operand that PostgreSQL skips, or reject an obscure input.
                 Verdict::Failed => {
-                    !is_scalar || outcome.got.as_ref().is_err_and(|it| !it.code.starts_with("22"))
+                    // `to_char` reports a bad format as a syntax error, when it is evaluated.
+                    let is_data_error = |code: &str| {
+                        code.starts_with("22") || (code == "42601" && case.contains("\"to_char\"("))
+                    };
+                    !is_scalar || outcome.got.as_ref().is_err_and(|it| !is_data_error(&it.code))
                 }
                 verdict => verdict > Verdict::Failed,
             };
