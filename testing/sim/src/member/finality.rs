@@ -111,6 +111,7 @@ impl FinalityTask {
             while let Some(action) = self.rules.next_action() {
                 self.execute(action);
             }
+            self.member.counts_votes_to.store(self.rules.counts_votes_to(), Ordering::Release);
             if self.member.rng.chance_ppm(200_000) {
                 sleep(self.member.rng.micros(1, 300)).await;
             }

@@ -286,8 +286,7 @@ impl<H: Host> Manager<H> {
             self.tip = (tip, self.now());
             return;
         }
-        let is_behind = raft.committed.is_some_and(|committed| committed >= tip);
-        if !is_behind
+        if !self.state().counts_votes_at(tip)
             || self.state().since(self.tip.1) < STALL_TIMEOUT
             || self.now() < self.next_attempt
         {

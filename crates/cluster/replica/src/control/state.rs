@@ -43,6 +43,8 @@ pub struct ControlState<R: AsyncRuntime> {
     pub me: u16,
     /// The height after the last certificate on disk.
     pub persisted_to: AtomicU64,
+    /// The lowest height whose votes are [not counted yet](Self::counts_votes_at).
+    pub counts_votes_to: AtomicU64,
     /// The term in which this node leads; 0 if it does not lead.
     pub leading_term: AtomicU64,
     /// The commit index reported by the leader. This node may not have that entry yet.
@@ -91,6 +93,7 @@ impl<R: AsyncRuntime> ControlState<R> {
         Self {
             me,
             persisted_to: AtomicU64::new(0),
+            counts_votes_to: AtomicU64::new(0),
             leading_term: AtomicU64::new(0),
             committed: AtomicU64::new(0),
             recovery: RecoveryState::default(),
@@ -267,6 +270,12 @@ impl<R: AsyncRuntime> ControlState<R> {
     /// Returns whether this node has voted for `height`. Only recent heights are remembered.
     pub fn has_voted(&self, height: u64) -> bool {
         self.votes.lock().iter().any(|vote| vote.height == height)
+    }
+
+    /// Returns whether this node counts the votes for `height`, which it does once it has executed
+    /// it. Fetching its certificate earlier is futile, and would be repeated until then.
+    pub fn counts_votes_at(&self, height: u64) -> bool {
+        height < self.counts_votes_to.load(Ordering::Acquire)
     }
 
     /// Returns this node's recent votes from `height` on.

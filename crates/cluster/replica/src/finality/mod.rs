@@ -440,6 +440,13 @@ impl<B: Batch, P> Finality<B, P> {
         self.next_release
     }
 
+    /// Returns the lowest height whose votes are not counted yet, usually because it still has to
+    /// be executed. No certificate can make that height final.
+    #[must_use]
+    pub fn counts_votes_to(&self) -> u64 {
+        self.next_vote
+    }
+
     /// Returns whether no batch is waiting for finality.
     #[must_use]
     pub fn is_idle(&self) -> bool {

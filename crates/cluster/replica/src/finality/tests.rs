@@ -75,7 +75,9 @@ fn a_fetched_certificate_does_not_finalize_an_unexecuted_block() {
     let signed = certificate(0, &[1, 2], &block.header);
     assert_eq!(outputs(&fixture.step(Input::Fetched(vec![signed]))), []);
     assert_eq!(outputs(&fixture.commit(&block)), []);
+    assert_eq!(fixture.finality.counts_votes_to(), 1);
     let executed = fixture.execute(&block, false);
+    assert_eq!(fixture.finality.counts_votes_to(), 2);
     assert_eq!(outputs(&executed), [Output::Final(1), Output::Block(1)]);
     // A power failure may lose the fetched certificate, so this node votes as well.
     assert_eq!(requested_votes(&executed), [(1, 0)]);

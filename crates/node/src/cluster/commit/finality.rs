@@ -126,6 +126,7 @@ impl FinalityThread {
             while let Some(action) = self.machine.next_action() {
                 self.perform(action);
             }
+            self.cluster.counts_votes_to.store(self.machine.counts_votes_to(), Ordering::Release);
             if self.health.stopping() && self.health.is_rolling_back() {
                 break;
             }

@@ -142,8 +142,8 @@ impl CertificateFetcher {
             self.cluster.announcements.updated.notified().await;
             while let Some((next, from)) = self.missing() {
                 tokio::time::sleep(GRACE).await;
-                if self.missing() != Some((next, from)) {
-                    // Votes are still arriving.
+                if self.missing() != Some((next, from)) || !self.cluster.counts_votes_at(next) {
+                    // Votes are still arriving, or the height waits for its execution.
                     continue;
                 }
                 if !self.fetch(next, from).await {
@@ -268,6 +268,30 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_member_that_catches_up_fetches_nothing_while_it_executes() {
+        let others = MockBus::new(|_, _, _| Ok(Bytes::from(codec::to_bytes(&vec![signed(5)]))));
+        let members = [("a", MemberStatus::Left), ("b", MemberStatus::Voting)];
+        let members = members.map(|(name, status)| member(name, MemberKind::Executor, status));
+        let (members, (notices, _kept)) =
+            (Arc::new(membership(members)), tokio::sync::mpsc::unbounded_channel());
+        let cluster =
+            Arc::new(ClusterState::new(0, members, Arc::default(), Arc::new(others), notices));
+        let (finality, events) = crossbeam_channel::unbounded();
+        let (next_height, committed) = (Arc::new(|| 5), Arc::new(|| Some(900)));
+        let fetcher =
+            CertificateFetcher { cluster: cluster.clone(), next_height, committed, finality };
+        cluster.counts_votes_to.store(5, Ordering::Release);
+        cluster.announcements.receive(1, &encoded(900)).expect("taken");
+        tokio::spawn(fetcher.run());
+        tokio::time::sleep(10 * GRACE).await;
+        assert_eq!(events.len(), 0);
+        // The cluster may be idle, so this must not need another announcement.
+        cluster.counts_votes_to.store(6, Ordering::Release);
+        let fetched = move || events.recv_timeout(Duration::from_secs(20)).is_ok();
+        assert!(tokio::task::spawn_blocking(fetched).await.expect("ends"));
+    }
+
+    #[tokio::test]
     async fn a_certificate_with_missing_votes_is_fetched_from_its_announcer() {
         let others = Arc::new(MockBus::new(|_, topic, _| {
             assert_eq!(topic, Topic::Fetch);
@@ -295,6 +319,7 @@ mod tests {
             &[SignedVote { epoch: 0, height: 5, header: Hash::ZERO, vote }],
         );
         assert_eq!(fetcher.missing(), Some((5, 2)));
+        cluster.counts_votes_to.store(6, Ordering::Release);
         let running = tokio::spawn(fetcher.run());
         let fetched = tokio::task::spawn_blocking(move || {
             let event = events.recv_timeout(Duration::from_secs(20)).expect("an event");
