@@ -41,7 +41,8 @@ const PAYMENTS_PER_REQUEST: u64 = 500;
 const RECEIVERS: u64 = 1_000;
 /// Number of blocks listed in the report.
 const BLOCKS_SHOWN: usize = 10;
-/// Timeout for the two nodes to catch up.
+/// Timeout for the two nodes to catch up, from the last payment. Until then, a machine that cannot
+/// keep the pace has no CPU time to spare for them.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Request timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -338,13 +339,11 @@ impl PassRunner<'_> {
         note("both nodes restarted");
         members.resume(&OFFLINE_NODES)?;
         note("both nodes have loaded their data and are catching up");
-        if !wait_until(RECOVERY_TIMEOUT, || {
-            OFFLINE_NODES.iter().all(|index| members.is_caught_up(*index))
-        }) {
-            return Err(CliError::new(
-                "resynchronise",
-                "the nodes had not caught up after an hour",
-            ));
+        let are_back = || OFFLINE_NODES.iter().all(|index| members.is_caught_up(*index));
+        wait_until(Duration::MAX, || has_ended() || are_back());
+        if !wait_until(RECOVERY_TIMEOUT, are_back) {
+            let what = "the nodes had not caught up an hour after the last payment";
+            return Err(CliError::new("resynchronise", what));
         }
         note("both nodes caught up and rejoined the quorum");
         let recovery_time = watch.elapsed().saturating_sub(to);
