@@ -5,10 +5,11 @@
 //! - The output depends only on the commit's files and time and on the versions of the tools: not
 //!   on paths, the clock, the user or the umask.
 
-use crate::process::{cargo, output, run};
+use crate::process::{cargo, output, run, workspace_root};
 use crate::{tools, web};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use pulldown_cmark::{Event, LinkType, Options as Syntax, Parser, Tag};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf, absolute};
@@ -152,6 +153,12 @@ fn stage(binaries: &Path, web: &Path, root: &Path) -> Result<()> {
         false => output(Command::new("find").args(SOURCES).args(["-type", "f", "-print0"]))?,
     };
     output(Command::new("cp").arg("--parents").args(tracked.split_terminator('\0')).arg(root))?;
+    for page in tracked.split_terminator('\0').filter(|file| file.ends_with(".md")) {
+        fs::write(
+            root.join(page),
+            without_source_links(Path::new(page), &fs::read_to_string(page)?)?,
+        )?;
+    }
 
     let kanjo = || Command::new(bin.join("kanjo"));
     output(kanjo().arg("man-pages").arg(root.join("share/man/man1")))?;
@@ -161,6 +168,36 @@ fn stage(binaries: &Path, web: &Path, root: &Path) -> Result<()> {
         fs::write(file, output(kanjo().args(["completions", shell]))? + "\n")?;
     }
     write_manifest(root, &output(kanjo().arg("--version"))?)
+}
+
+/// Returns `markdown`, the text of `page`, with each link to a file that does not ship replaced by
+/// its text and the file's path in the source tree. `page` is relative to the workspace root.
+fn without_source_links(page: &Path, markdown: &str) -> Result<String> {
+    let root = workspace_root().canonicalize()?;
+    let (mut result, mut copied) = (String::new(), 0);
+    for (event, range) in Parser::new_ext(markdown, Syntax::ENABLE_TABLES).into_offset_iter() {
+        let Event::Start(Tag::Link { link_type: LinkType::Inline, dest_url, .. }) = event else {
+            continue;
+        };
+        let file = dest_url.split('#').next().unwrap_or_default();
+        if file.is_empty() {
+            continue;
+        }
+        // A URL names no file, and a broken link is left to the test that finds it.
+        let Ok(target) = root.join(page).with_file_name(file).canonicalize() else { continue };
+        if let Ok(target) = target.strip_prefix(&root)
+            && !SOURCES.iter().any(|shipped| target.starts_with(shipped))
+            && let Some((text, _)) = markdown[range.start + 1..range.end].rsplit_once("](")
+        {
+            result += &markdown[copied..range.start];
+            result += &match Path::new(text.trim_matches('`')) == target {
+                true => format!("{text} (in the source)"),
+                false => format!("{text} (`{}` in the source)", target.display()),
+            };
+            copied = range.end;
+        }
+    }
+    Ok(result + &markdown[copied..])
 }
 
 /// Writes `MANIFEST`: the protocol version, and the entries of `root` and its `bin`.
@@ -217,6 +254,18 @@ fn prune_lock(lock: &str, tree: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_link_to_a_file_that_does_not_ship_becomes_its_path() {
+        let convert = |markdown| without_source_links(Path::new("docs/start.md"), markdown);
+        let kept = "[a](../spec/README.md) [b](#y) [c](https://example.org) `[d](../xtask)`";
+        assert_eq!(convert(kept).unwrap(), kept);
+        assert_eq!(
+            convert("See [`dist`](../xtask/src/dist.rs), [ARCHITECTURE.md](../ARCHITECTURE.md#x).")
+                .unwrap(),
+            "See `dist` (`xtask/src/dist.rs` in the source), ARCHITECTURE.md (in the source)."
+        );
+    }
 
     #[test]
     fn a_crate_compiles_to_the_same_bytes_in_two_directories() {

@@ -1,6 +1,7 @@
 //! Checks that relative links and anchors in Markdown files resolve, and that the pages which
 //! source files refer to exist.
 
+use pulldown_cmark::{Event, Options, Parser, Tag};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -23,27 +24,28 @@ fn files(dir: &Path, extensions: &[&str]) -> Vec<PathBuf> {
     found
 }
 
-/// Returns the lines outside code blocks.
-fn prose(markdown: &str) -> impl Iterator<Item = &str> {
-    let mut in_code = false;
-    markdown.lines().filter(move |line| {
-        in_code ^= line.trim_start().starts_with("```");
-        !in_code
-    })
+fn parse(markdown: &str) -> Parser<'_> {
+    Parser::new_ext(markdown, Options::ENABLE_TABLES)
 }
 
-/// Returns the anchor that GitHub gives a heading.
-fn anchor(heading: &str) -> String {
-    let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-    text.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
+/// Returns the anchors that GitHub gives the headings of a Markdown text.
+fn anchors(markdown: &str) -> Vec<String> {
+    let is_heading = |event: &Event| matches!(event, Event::Start(Tag::Heading { .. }));
+    let headings = parse(markdown).into_offset_iter().filter(|(event, _)| is_heading(event));
+    let anchor = |heading: &str| {
+        let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        text.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
+    };
+    headings.map(|(_, range)| anchor(&markdown[range])).collect()
 }
 
-/// Returns the targets of the relative links in a Markdown text.
-fn links(markdown: &str) -> Vec<&str> {
-    let outside_code = prose(markdown).flat_map(|line| line.split('`').step_by(2));
-    let targets = outside_code.flat_map(|text| text.split("](").skip(1));
-    let targets = targets.filter_map(|rest| rest.split(')').next());
-    targets.filter(|target| !target.contains(':')).collect()
+/// Returns the targets of the relative links and images in a Markdown text.
+fn links(markdown: &str) -> Vec<String> {
+    let targets = parse(markdown).filter_map(|event| match event {
+        Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => Some(dest_url),
+        _ => None,
+    });
+    targets.filter(|target| !target.contains(':')).map(String::from).collect()
 }
 
 /// Returns the paths below `docs/` and `spec/` that a source text mentions.
@@ -61,8 +63,7 @@ fn resolves(dir: &Path, page: &Path, target: &str) -> bool {
     if fragment.is_empty() {
         return file.exists();
     }
-    fs::read_to_string(file)
-        .is_ok_and(|text| prose(&text).any(|it| it.starts_with('#') && anchor(it) == fragment))
+    fs::read_to_string(file).is_ok_and(|text| anchors(&text).iter().any(|it| it == fragment))
 }
 
 #[test]
@@ -70,7 +71,7 @@ fn markdown_links_resolve() {
     let mut broken = Vec::new();
     for page in files(&root(), &["md"]) {
         for target in links(&fs::read_to_string(&page).unwrap()) {
-            if !resolves(page.parent().unwrap(), &page, target) {
+            if !resolves(page.parent().unwrap(), &page, &target) {
                 broken.push(format!("{}: {target}", page.display()));
             }
         }
