@@ -32,7 +32,7 @@ pub enum ClusterCommand {
     /// Admit a node, given its certificate.
     Add(govern::AddArgs),
     /// Remove a node permanently.
-    Remove(govern::MemberArgs),
+    Remove(govern::RemoveArgs),
     /// Remove a node and admit its successor, for example after its disk and its keys were lost.
     Replace(replace::ReplaceArgs),
     /// Readmit a quarantined node.

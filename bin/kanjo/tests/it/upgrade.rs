@@ -51,6 +51,10 @@ impl Site {
         crate::deploy::run(shell.env("KANJO", program()).env("SENTINEL", sentinel()))
     }
 
+    fn path(&self, file: &str) -> String {
+        self.dir.path().join(file).display().to_string()
+    }
+
     fn command(&self, release: &str, args: &[&str]) -> Command {
         let upgrade = ["upgrade", release, "--release-key=kanjo.pub", "--shell=sh -c"];
         let mut command = self.harness.command_to(&self.harness.apis.join(","), &upgrade);
@@ -189,14 +193,12 @@ fn a_member_is_ready_only_while_its_vote_counts() {
     site.harness.pay(0, "1");
     site.harness.wait_for_status(0, "c", "left");
     wait("it still serves current data", || is_refused() && site.harness.balance(2) == "1000000");
-    site.harness
-        .cli(0, &["cluster", "allow", &site.dir.path().join("c/bin/kanjo").display().to_string()]);
+    site.harness.cli(0, &["cluster", "allow", &site.path("c/bin/kanjo")]);
     wait("it is ready", || site.probe(2).ends_with("200"));
     assert_eq!(site.harness.status(2)["nodes"][2]["status"], "voting");
 
     // A draft can be older than a rollback, so its submission is checked too.
-    let (old, draft) = (program().display().to_string(), site.dir.path().join("retire.json"));
-    let draft = draft.display().to_string();
+    let (old, draft) = (program().display().to_string(), site.path("retire.json"));
     site.harness.cli(0, &["cluster", "disallow", &old, "--force", "--draft", &draft]);
     site.harness.cli(0, &["tx", "sign", &draft, "--key=operator"]);
     let submit =
@@ -205,6 +207,43 @@ fn a_member_is_ready_only_while_its_vote_counts() {
     assert!(submit(&["--force"]).0);
     // A draft that is recorded already changes nothing, so its outcome is reported again.
     assert!(submit(&[]).0);
+}
+
+#[test]
+fn no_change_of_the_membership_costs_the_quorum_while_a_member_is_down() {
+    let mut site = Site::new();
+    site.sh("mkdir -p old/kanjo/bin; ln -s $KANJO $SENTINEL old/kanjo/bin");
+    site.start(&NAMES);
+    let (harness, old) = (&site.harness, program().display().to_string());
+    site.sh("{ cat $KANJO; echo; } > other; chmod +x other; mv other a/bin/kanjo");
+    harness.cli(0, &["cluster", "allow", &site.path("a/bin/kanjo")]);
+    site.sh("sh -e restart a");
+    wait("all are ready", || (0..3).all(|at| site.probe(at).ends_with("200")));
+    // It is drafted while all are up, and submitted while one is down.
+    let draft = site.path("remove.json");
+    wait("it can be drafted", || {
+        harness.try_cli(1, &["cluster", "remove", "b", "--reason=test", "--draft", &draft]).0
+    });
+    harness.cli(1, &["tx", "sign", &draft, "--key=operator"]);
+    site.sh("kill -9 $(cat c.pid); rm c.pid");
+    wait("the others go on without it", || {
+        let status = harness.status(1);
+        let has_leader = status["leader"].as_u64().is_some_and(|leader| leader != 2);
+        status["nodes"][2]["connected"] == false && has_leader && status["not_ready"].is_null()
+    });
+
+    for change in [
+        &["cluster", "disallow", &old][..],
+        &["cluster", "remove", "b", "--reason=test"],
+        &["cluster", "floor", "--signers=3", "--executors=2", "--reason=test"],
+        &["tx", "submit", &draft],
+    ] {
+        let error = &harness.try_cli(1, change).1["error"];
+        assert_eq!(error["code"], "too_few_voters", "{change:?}");
+        assert!(error["message"].as_str().unwrap().contains("c is not connected"), "{error}");
+    }
+    harness.cli(1, &["cluster", "remove", "c", "--reason=test"]);
+    harness.pay(1, "1");
 }
 
 /// Submits a payment in the format of the test version, and returns whether it was accepted.

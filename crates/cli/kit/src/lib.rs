@@ -13,7 +13,7 @@
 //! | `progress`, `context` | the state of one invocation |
 //! | `args`, `policy`, `describe` | ledger objects from text and as text |
 //! | `draft`, `submit`, `dry_run`, `roles`, `keyring` | signing and submitting transactions |
-//! | `approvals`, `governors` | actions that several users approve |
+//! | `approvals`, `governors`, `quorum` | actions that several users approve |
 //! | `settings`, `server`, `sql` | options of servers, and the SQL server's supervisor |
 //! | `stability` | the marks "stable" and "experimental" in `--help` |
 
@@ -38,6 +38,7 @@ pub mod policy;
 pub mod process;
 pub mod progress;
 pub mod proven;
+pub mod quorum;
 pub mod roles;
 pub mod server;
 pub mod settings;

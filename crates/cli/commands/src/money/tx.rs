@@ -10,11 +10,11 @@ use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::describe::{Labels, describe, operation_text};
 use kanjo_cli_kit::dry_run::{DryRunArgs, dry_run};
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::governors::check_quorum_remains;
 use kanjo_cli_kit::home::AddressBook;
 use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::output::text::{bold, dim, green, parse_duration, red, utc};
 use kanjo_cli_kit::proven::ProvenRecords;
+use kanjo_cli_kit::quorum::check_quorum_remains;
 use kanjo_cli_kit::submit::{
     DRAFT_VALID_FOR, SignArgs, fit_validity, orders_of, sign_locally, submit_tracked,
 };
@@ -82,7 +82,7 @@ pub struct SubmitArgs {
     /// would fail. Its signatures are neither needed nor sent.
     #[arg(long)]
     dry_run: bool,
-    /// Submit a change of the allowed binaries even if fewer than a quorum of voters would run one.
+    /// Submit a change of the members, the floor or the binaries even if it leaves no quorum.
     #[arg(long, conflicts_with = "dry_run")]
     force: bool,
 }
@@ -154,8 +154,8 @@ fn is_recorded(client: &Client, body: &TransactionBody) -> CliResult<bool> {
     }
 }
 
-/// Repeats the quorum check of a drafted membership change, because the members may have changed
-/// their binaries since. A draft that the ledger will not execute is left to the node's answer.
+/// Repeats the quorum check of a drafted membership change, because members may have stopped or
+/// changed their binaries since. A draft that the ledger will not execute is left to the node.
 fn check_membership_changes(ctx: &Context, client: &Client, body: &TransactionBody) -> CliResult {
     let changes = Vec::from_iter(body.operations.iter().filter_map(|operation| {
         let Operation::ChangeMembership { change } = operation else { return None };

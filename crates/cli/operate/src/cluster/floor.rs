@@ -1,14 +1,13 @@
 //! `kanjo cluster floor`: changes the quorum floor.
 
 use super::govern::change_membership;
-use super::quorum::count;
 use clap::Args;
-use kanjo_api::cluster::ClusterStatus;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::governors::GovernArgs;
 use kanjo_cli_kit::output::text::note;
-use kanjo_types::membership::{MemberStatus, MembershipChange};
+use kanjo_cli_kit::quorum::check_quorum_remains;
+use kanjo_types::membership::MembershipChange;
 use kanjo_types::quorum::Quorum;
 
 /// Options of `kanjo cluster floor`.
@@ -47,19 +46,20 @@ pub fn run(ctx: &Context, args: &FloorArgs) -> CliResult {
             return Err(CliError::usage("--executors must be from 1 to the number of --signers"));
         }
         Some(floor) => {
-            check(&ctx.client()?.cluster()?, floor)?;
+            warn_if_lower(ctx.client()?.cluster()?.quorum_rules.floor, floor);
             format!("The quorum floor is {floor}")
         }
         None => "The quorum floor follows the genesis".to_owned(),
     };
     let change = MembershipChange::SetFloor { floor, reason: args.reason.clone() };
+    check_quorum_remains(ctx, [&change]).map_err(|error| match &*error.code {
+        "too_few_voters" => error.hint("start or add members first"),
+        _ => error,
+    })?;
     change_membership(ctx, change, &args.govern, &done)
 }
 
-/// Warns about a lower floor, and refuses a higher one that would stall the cluster, because not
-/// even a transaction that lowers it again could become final.
-fn check(status: &ClusterStatus, floor: Quorum) -> CliResult {
-    let current = status.quorum_rules.floor;
+fn warn_if_lower(current: Quorum, floor: Quorum) {
     if !floor.meets(current) {
         note(&format!(
             "warning: this lowers the quorum floor from {current} to {floor}. Once so few have \
@@ -67,11 +67,4 @@ fn check(status: &ClusterStatus, floor: Quorum) -> CliResult {
                 later proofs that fall below the genesis floor unless they opt in."
         ));
     }
-    let voters = status.nodes.iter().filter(|node| node.status == MemberStatus::Voting);
-    let up = count(voters.filter(|node| node.connected != Some(false)).map(|node| node.kind));
-    if up.meets(floor) {
-        return Ok(());
-    }
-    Err(CliError::new("too_few_voters", format!("the reachable voters are only {up}"))
-        .hint("start or add members first"))
 }

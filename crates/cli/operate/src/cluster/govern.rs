@@ -4,10 +4,9 @@ use clap::Args;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
-use kanjo_cli_kit::governors::{
-    GovernArgs, check_quorum_remains, governors, governors_or_operators,
-};
+use kanjo_cli_kit::governors::{GovernArgs, governors, governors_or_operators};
 use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::quorum::check_quorum_remains;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{
     DRAFT_VALID_FOR, SendOutcome, SignArgs, fit_validity, pick_signers, send_cosigned,
@@ -33,8 +32,7 @@ pub struct AddArgs {
 
 /// Options of the commands that act on one member.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  kanjo cluster remove node-4 --reason \"machine sold\"\n  \
-    kanjo cluster readmit node-2 --reason \"memory replaced\"")]
+#[command(after_help = "Example:\n  kanjo cluster readmit node-2 --reason \"memory replaced\"")]
 pub struct MemberArgs {
     /// Name of the node.
     // Not named `node`, which would clash with the global option.
@@ -45,6 +43,17 @@ pub struct MemberArgs {
     reason: String,
     #[command(flatten)]
     govern: GovernArgs,
+}
+
+/// Options of `kanjo cluster remove`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo cluster remove node-4 --reason \"machine sold\"")]
+pub struct RemoveArgs {
+    #[command(flatten)]
+    target: MemberArgs,
+    /// Proceed even if the voters that are up would no longer be a quorum.
+    #[arg(long)]
+    force: bool,
 }
 
 /// Options of `kanjo cluster allow`.
@@ -68,7 +77,7 @@ pub struct AllowArgs {
 pub struct DisallowArgs {
     /// Path of the binary, or its SHA-256 as 64 hexadecimal digits.
     binary: String,
-    /// Proceed even if fewer than a quorum of voters would run an allowed binary.
+    /// Proceed even if fewer than a quorum of voters would be up with an allowed binary.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -114,11 +123,14 @@ pub fn add(ctx: &Context, args: &AddArgs) -> CliResult {
 }
 
 /// Runs `kanjo cluster remove`.
-pub fn remove(ctx: &Context, args: &MemberArgs) -> CliResult {
-    let (member, reason) = (member_number(ctx, &args.member)?, args.reason.clone());
+pub fn remove(ctx: &Context, RemoveArgs { target, force }: &RemoveArgs) -> CliResult {
+    let member = member_number(ctx, &target.member)?;
+    let change = MembershipChange::Remove { member, reason: target.reason.clone() };
+    if !force {
+        check_quorum_remains(ctx, [&change])?;
+    }
     super::quorum::warn_about_removal(&ctx.client()?.cluster()?, member);
-    let change = MembershipChange::Remove { member, reason };
-    change_membership(ctx, change, &args.govern, &format!("{} is removed", args.member))
+    change_membership(ctx, change, &target.govern, &format!("{} is removed", target.member))
 }
 
 /// Runs `kanjo cluster readmit`.

@@ -4,6 +4,7 @@ use clap::{Args, ValueEnum};
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::note;
+use kanjo_cli_kit::quorum::count;
 use kanjo_types::Membership;
 use kanjo_types::membership::{MemberKind, MemberStatus};
 use kanjo_types::quorum::{FinalityMode, Quorum, QuorumRules};
@@ -128,11 +129,4 @@ pub fn warn_about_removal(status: &ClusterStatus, member: u16) {
     if count(voters.map(|node| node.kind)).signers == after.signers {
         note(&format!("warning: the floor of {after} will need every remaining voter"));
     }
-}
-
-pub(super) fn count(kinds: impl Iterator<Item = MemberKind>) -> Quorum {
-    kinds.fold(Quorum { signers: 0, executors: 0 }, |count, kind| Quorum {
-        signers: count.signers.saturating_add(1),
-        executors: count.executors.saturating_add(u16::from(kind == MemberKind::Executor)),
-    })
 }

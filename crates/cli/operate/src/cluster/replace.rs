@@ -3,7 +3,6 @@
 
 use super::enroll;
 use super::govern::{member_number, read_certificate, send_changes};
-use super::quorum::count;
 use crate::attestor::AttestorChoice;
 use crate::error::member_error;
 use crate::member::NewMember;
@@ -15,12 +14,12 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::read_genesis;
 use kanjo_cli_kit::governors::GovernArgs;
 use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::quorum::require_quorum;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::SendOutcome;
 use kanjo_node::member::{self, Endpoints};
 use kanjo_proof::LightClient;
 use kanjo_types::membership::{Attestor, MemberStatus, MembershipChange, NodeCertificate};
-use kanjo_types::quorum::Quorum;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -212,22 +211,13 @@ fn spare_member(ctx: &Context, status: &ClusterStatus, old: &str, new: &str) -> 
         let what = format!("the cluster has or had a member named {new}");
         return Err(CliError::new("member_exists", what).hint("see 'kanjo cluster status'"));
     }
-    let rest = || {
-        let voters = status.nodes.iter().filter(|node| node.status == MemberStatus::Voting);
-        voters.filter(|node| node.number != member)
-    };
-    let up = rest().filter(|node| node.connected != Some(false) && node.recovering != Some(true));
-    let (up, all) = (count(up.map(|node| node.kind)), count(rest().map(|node| node.kind)));
-    let majority = Quorum { signers: all.signers / 2 + 1, executors: 1 };
-    let needed = status.quorum_rules.floor.at_least(majority);
-    if up.meets(needed) {
-        return Ok(member);
-    }
-    let what = format!("without {old}, the available voters are {up}, but the quorum is {needed}");
-    Err(CliError::new("too_few_voters", what).hint(
-        "bring the other members back first, or add the new node with 'kanjo cluster add' and \
-        remove the old one once it votes",
-    ))
+    let rest = status.nodes.iter().filter(|node| node.number != member);
+    require_quorum(rest, status.quorum_rules.floor).map(|()| member).map_err(|error| {
+        error.hint(
+            "bring the other members back first, or add the new node with 'kanjo cluster add' and \
+            remove the old one once it votes",
+        )
+    })
 }
 
 /// Sends the change. `finish` does what must follow it, and returns the operator's next steps.

@@ -3,6 +3,7 @@
 use super::platform::Target;
 use kanjo_api::cluster::{ClusterStatus, NodeView};
 use kanjo_cli_kit::error::CliError;
+use kanjo_cli_kit::quorum::outage;
 use kanjo_client::ClientError;
 use kanjo_types::Hash;
 use kanjo_types::membership::MemberStatus;
@@ -57,16 +58,6 @@ pub(super) fn runs(status: &ClusterStatus, target: &Target, expected: Expected) 
 /// Returns whether a member adds nothing to the quorum, so that restarting it costs nothing.
 pub(super) fn is_down(status: &ClusterStatus, target: &Target) -> bool {
     view(status, target).is_some_and(|node| outage(node).is_some())
-}
-
-fn outage(node: &NodeView) -> Option<&'static str> {
-    match node {
-        NodeView { connected: Some(false), .. } => Some("is not connected"),
-        NodeView { allowed: Some(false), .. } => Some("runs a binary that is not allowed"),
-        NodeView { recovering: Some(true), .. } => Some("is recovering"),
-        NodeView { status: MemberStatus::Voting, .. } => None,
-        _ => Some("is not a voter"),
-    }
 }
 
 fn fault(status: &ClusterStatus, node: &NodeView) -> Option<&'static str> {
