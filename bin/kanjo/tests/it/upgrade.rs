@@ -246,6 +246,47 @@ fn no_change_of_the_membership_costs_the_quorum_while_a_member_is_down() {
     harness.pay(1, "1");
 }
 
+#[test]
+fn a_backup_or_file_of_another_release_gets_advice_that_works() {
+    let mut site = Site::new();
+    site.sh("mkdir -p old/kanjo/bin; ln -s $KANJO $SENTINEL old/kanjo/bin");
+    site.start(&["a"]);
+    let (harness, proof, draft) = (&site.harness, site.path("proof"), site.path("draft"));
+    harness.cli(0, &["proof", "block", "1", "--out", &proof]);
+    harness.cli(0, &["cluster", "allow", &"1".repeat(64), "--draft", &draft]);
+    site.sh("export KANJO_HOME=h; $KANJO key new k --no-passphrase; $KANJO backup keygen keys
+        $KANJO backup --data data/a --to backup --key keys/backup.key
+        { cat $KANJO; echo; } > other; chmod +x other");
+    let run = |command: &str| -> Value {
+        let output = site.sh(&format!("KANJO_HOME=h {command} --json 2> stderr || true"));
+        serde_json::from_str(&output).expect(&output)
+    };
+
+    // After an upgrade, an earlier backup allows only the earlier binary.
+    let restore = "restore --from backup --key keys/restore.key --skip-audit --site";
+    assert_eq!(run(&format!("$KANJO {restore} same"))["binary_allowed"], true);
+    assert_eq!(run(&format!("./other {restore} upgraded"))["binary_allowed"], false);
+    assert!(site.sh("cat stderr").contains(&hash_binary(&program()).unwrap().to_string()));
+
+    let later = r#"s/"version": [12]/"new_field": 0, "version": 9/"#;
+    let check = "proof check later --genesis data/a/genesis.json";
+    let object = "$(find backup/blocks -type f | head -n 1)";
+    for (change, command) in [
+        (format!("sed '0,/\"version/ {later}' draft > later"), "tx review later"),
+        (format!("sed -i '{later}' h/keys/k.*"), "tx sign draft --key k"),
+        (r#"sed 's/"kanjo_proof": *2/"kanjo_proof": 3/' proof > later"#.to_owned(), check),
+        (r#"sed 's/"version": *1/"version": 2/' proof > later"#.to_owned(), check),
+        (
+            format!("printf 9 | dd of={object} bs=1 seek=8 conv=notrunc"),
+            "verify --backup backup --key keys/backup.key",
+        ),
+    ] {
+        site.sh(&change);
+        let output = run(&format!("$KANJO {command}"));
+        assert_eq!(output["error"]["code"], "unsupported_format", "{change}: {output}");
+    }
+}
+
 /// Submits a payment in the format of the test version, and returns whether it was accepted.
 fn pay_in_next_format(load: &Load) -> bool {
     match load.submit_in_version(protocol::TEST) {

@@ -77,7 +77,7 @@ impl SignerProgress {
 pub enum CosignError {
     /// The file has an unsupported version.
     #[error("unsupported file version {0}; this software supports version 2")]
-    Version(u8),
+    Version(u64),
     /// The file's signers are not the users who must sign.
     #[error(
         "the file's signers do not match the transaction: expected the author, then its \
@@ -127,6 +127,15 @@ impl Cosigning {
             Self { version: VERSION, body, signers, signatures: Vec::new(), proofs: None };
         started.check_signers()?;
         Ok(started)
+    }
+
+    /// Checks the version of a draft file, before the rest of `json` is parsed.
+    ///
+    /// # Errors
+    /// [`CosignError::Version`] if the file has another version.
+    pub fn check_version(json: &str) -> Result<(), CosignError> {
+        let other = crate::version::other_version(json.as_bytes(), VERSION);
+        other.map_or(Ok(()), |version| Err(CosignError::Version(version)))
     }
 
     /// Attaches proofs for the signers.
@@ -226,7 +235,7 @@ impl Cosigning {
     /// The first problem found.
     pub fn check(&self) -> Result<(), CosignError> {
         if self.version != VERSION {
-            return Err(CosignError::Version(self.version));
+            return Err(CosignError::Version(self.version.into()));
         }
         self.body.validate().map_err(|error| CosignError::Invalid(error.to_string()))?;
         self.check_signers()?;

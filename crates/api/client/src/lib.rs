@@ -59,6 +59,7 @@ mod stream;
 mod submit;
 mod tls;
 mod transport;
+mod version;
 pub mod zones;
 
 pub use attribute::AttributeOpening;

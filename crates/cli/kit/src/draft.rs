@@ -44,6 +44,7 @@ fn write(path: &Path, draft: &Cosigning, options: &mut OpenOptions) -> CliResult
 /// Reads a draft file and verifies the signatures in it.
 pub fn read(path: &Path) -> CliResult<Cosigning> {
     let text = read_text(path, DOCUMENT_BYTES_MAX)?;
+    Cosigning::check_version(&text)?;
     let draft: Cosigning = serde_json::from_str(&text).map_err(|error| {
         CliError::new("damaged_draft", format!("{} is not a draft: {error}", path.display()))
             .hint("write one with: kanjo tx draft FROM TO AMOUNT --token SYMBOL --out FILE")

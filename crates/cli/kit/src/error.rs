@@ -52,6 +52,15 @@ impl CliError {
         }
     }
 
+    /// Creates the error for a file whose format version this release does not know. It is no
+    /// finding of damage, so nobody should delete or replace the file for it.
+    pub fn unsupported_format(message: impl Display) -> Self {
+        Self::new("unsupported_format", message).hint(
+            "keep the file, and use the release that wrote it; it is damaged only if no release \
+            has that version",
+        )
+    }
+
     /// Creates the error for a transaction that may or may not be recorded.
     pub fn outcome_unknown(id: TransactionId, cause: &str) -> Self {
         let error =
@@ -353,6 +362,7 @@ impl From<KeyError> for CliError {
                 .hint("run it in a terminal, pass --passphrase-file FILE or set KANJO_PASSPHRASE"),
             KeyError::EmptyPassphrase => Self::new("empty_passphrase", message)
                 .hint("enter a passphrase, or create an unencrypted key with --no-passphrase"),
+            KeyError::Version { .. } => Self::unsupported_format(message),
             KeyError::Damaged { .. } => {
                 Self::new("damaged_key", message).hint("restore the key file from a backup")
             }
@@ -391,7 +401,8 @@ impl From<CosignError> for CliError {
             CosignError::ForeignKey(_) => ("wrong_key", "list your keys: kanjo key list"),
             CosignError::SignedAlready(_) => ("signed_already", "sign with a different key"),
             CosignError::BadSignature(_) => ("bad_signature", "draft it again: kanjo tx draft"),
-            CosignError::Version(_) | CosignError::Signers | CosignError::Invalid(_) => {
+            CosignError::Version(_) => return Self::unsupported_format(message),
+            CosignError::Signers | CosignError::Invalid(_) => {
                 ("damaged_draft", "draft it again: kanjo tx draft")
             }
         };

@@ -95,6 +95,9 @@ pub fn proof_error(error: &ProofError) -> CliError {
             "fetch a new proof; an idle ledger makes no blocks, so its time stands still".to_owned()
         }
         ProofError::InTheFuture { .. } => "check this machine's clock".to_owned(),
+        ProofError::HeaderVersion(_) => {
+            return CliError::unsupported_format(format!("The proof cannot be checked: {error}."));
+        }
         ProofError::WrongSubject { .. } => "ask for a proof of the expected subject".to_owned(),
         _ => {
             return CliError::new("invalid_proof", format!("The proof is invalid: {error}."))

@@ -1,10 +1,11 @@
 //! `kanjo backup` and `kanjo restore`, and the backup options of `kanjo node`.
 
 use crate::audit::{bar, unsupported_protocol, verification_error};
+use crate::measurement::own_measurement;
 use clap::{ArgGroup, Args, Subcommand};
 use indicatif::ProgressBar;
 use kanjo_auth::files::{private_dir, read_private, write_private};
-use kanjo_backup::{Backup, BackupError, Key, RestoreKey, Target, Tip};
+use kanjo_backup::{Backup, BackupError, Damage, Key, RestoreKey, Target, Tip};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::format;
@@ -205,6 +206,9 @@ impl ContinuousArgs {
 /// Converts an error of a backup repository to the error of a command.
 pub(crate) fn repository_error(error: BackupError) -> CliError {
     let code = match error {
+        BackupError::Damaged { damage: Damage::Version(_), .. } => {
+            return CliError::unsupported_format(error);
+        }
         BackupError::WrongKey | BackupError::InvalidKey => "wrong_key",
         BackupError::WrongLedger { .. } => "wrong_chain",
         BackupError::Damaged { .. } | BackupError::MissingBlocks(_) => "backup_damaged",
@@ -434,6 +438,27 @@ pub(crate) fn warn_of_missing(members: &[String]) {
     }
 }
 
+/// Warns if the restored block does not allow this binary, as after an upgrade since the backup.
+/// Returns whether it does.
+pub(crate) fn check_binary(report: &RestoreReport) -> CliResult<bool> {
+    if !report.is_cluster || report.measurements.is_empty() {
+        return Ok(true);
+    }
+    let own = own_measurement()?.binary_hash;
+    if report.measurements.iter().any(|it| it.binary_hash == own) {
+        return Ok(true);
+    }
+    let allowed =
+        report.measurements.iter().map(|it| format!("\n  {} {:?}", it.binary_hash, it.note));
+    note(&format!(
+        "warning: this binary is not allowed as of the restored block. Unless other members have \
+        later blocks, nothing becomes final until a quorum runs one of the binaries below. Start \
+        the members with that release, and then upgrade them.{}",
+        String::from_iter(allowed)
+    ));
+    Ok(false)
+}
+
 fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliResult {
     let mut nodes = Vec::new();
     for node in &report.nodes {
@@ -467,11 +492,13 @@ fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliRe
         }));
     }
     warn_of_missing(&report.missing);
+    let is_allowed = check_binary(report)?;
     let tip = tip_json(Some(report.tip));
     ctx.output(
         &json!({
             "chain": chain, "first_height": report.first_height, "tip": tip, "nodes": nodes,
-            "missing_members": report.missing,
+            "missing_members": report.missing, "measurements": report.measurements,
+            "binary_allowed": is_allowed,
         }),
         || {
             for node in &report.nodes {

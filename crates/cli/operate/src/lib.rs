@@ -5,6 +5,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `error`, `config`, `audit` | a member's errors and settings, the progress of an audit |
+//! | `measurement` | the hash of a binary |
 //! | `init`, `api_key`, `tls` | a new ledger, its credentials and certificates |
 //! | `attestor`, `broker`, `clock`, `confinement`, `crypto`, `sign_up`, `split`, `web` | options |
 //! | `archive`, `backup`, `verify`, `books` | copies of a ledger, and their verification |
@@ -29,6 +30,7 @@ pub mod disaster;
 pub mod error;
 pub mod gateway;
 pub mod init;
+pub mod measurement;
 pub mod member;
 pub mod node;
 pub mod provision;

@@ -8,7 +8,7 @@ use kanjo_consensus::entry::{Content, Entry};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::witness::membership_created_by;
 use kanjo_transport::keys::TransportKey;
-use kanjo_types::membership::{Member, MemberStatus, Membership};
+use kanjo_types::membership::{Measurement, Member, MemberStatus, Membership};
 use kanjo_types::stored::decode_block;
 use kanjo_types::{ChainId, Genesis, Hash, codec};
 use std::path::Path;
@@ -47,6 +47,11 @@ impl Members {
     /// Checks that this build can read the next block.
     pub(super) fn check_protocol(&self) -> Result<(), data::DataError> {
         Ok(kanjo_types::protocol::check(self.membership.protocol)?)
+    }
+
+    /// Returns the binaries that may vote. If there are none, every binary may.
+    pub(super) fn measurements(&self) -> &[Measurement] {
+        &self.membership.measurements
     }
 
     /// Returns the members that have not been removed.

@@ -19,6 +19,7 @@ use kanjo_store::BlockRef;
 use kanjo_store::disk::{Disk as _, RealDisk};
 use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_types::Genesis;
+use kanjo_types::membership::Measurement;
 use kanjo_types::stored::encode_block;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::Write as _;
@@ -95,6 +96,8 @@ pub struct RestoreReport {
     pub nodes: Vec<RestoredNode>,
     /// The members of a site that are not in the backup.
     pub missing: Vec<String>,
+    /// The binaries that may vote as of the last restored block. If there are none, every one may.
+    pub measurements: Vec<Measurement>,
 }
 
 /// The result of [`verify`].
@@ -181,6 +184,7 @@ pub fn restore(
         is_cluster,
         nodes: restored,
         missing,
+        measurements: ledger.members.measurements().to_vec(),
     })
 }
 

@@ -61,6 +61,14 @@ pub enum KeyError {
         /// Description of the problem.
         problem: String,
     },
+    /// The key file has an unsupported format version.
+    #[error("{path} has version {version}; this software supports version {KEY_FILE_VERSION}")]
+    Version {
+        /// The file.
+        path: PathBuf,
+        /// Its version.
+        version: u64,
+    },
     /// The file is encrypted and no passphrase was given.
     #[error("the key '{0}' is encrypted; its passphrase is needed")]
     PassphraseNeeded(String),

@@ -63,7 +63,7 @@ impl KeyStore {
     /// Reads the key `name`.
     ///
     /// # Errors
-    /// [`KeyError::Unknown`], [`KeyError::Damaged`] or [`KeyError::Io`].
+    /// [`KeyError::Unknown`], [`KeyError::Version`], [`KeyError::Damaged`] or [`KeyError::Io`].
     pub fn load(&self, name: &str) -> Result<KeyFile, KeyError> {
         let path = self.path(name)?;
         match Self::load_file(&path) {
@@ -78,22 +78,19 @@ impl KeyStore {
     /// Reads the key file at `path`, which need not be in a store.
     ///
     /// # Errors
-    /// [`KeyError::Damaged`] or [`KeyError::Io`].
+    /// [`KeyError::Version`], [`KeyError::Damaged`] or [`KeyError::Io`].
     pub fn load_file(path: &Path) -> Result<KeyFile, KeyError> {
         let mut bytes = Zeroizing::new(Vec::with_capacity(2048));
         fs::File::open(path)
             .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
             .map_err(io(path))?;
-        let damaged = |problem: String| KeyError::Damaged { path: path.to_path_buf(), problem };
-        let key: KeyFile =
-            serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
-        if key.version != KEY_FILE_VERSION {
-            return Err(damaged(format!(
-                "unsupported version {}; this software supports version {KEY_FILE_VERSION}",
-                key.version
-            )));
+        if let Some(version) = crate::version::other_version(&bytes, KEY_FILE_VERSION) {
+            return Err(KeyError::Version { path: path.to_path_buf(), version });
         }
-        Ok(key)
+        serde_json::from_slice(&bytes).map_err(|error| KeyError::Damaged {
+            path: path.to_path_buf(),
+            problem: error.to_string(),
+        })
     }
 
     /// Returns all keys, sorted by name. Files that are not valid key files are skipped.
@@ -179,12 +176,13 @@ mod tests {
         let text = fs::read_to_string(&path).expect("read");
         for (damage, text) in [
             ("cut", text.get(..40).expect("longer").to_owned()),
-            ("version", text.replace("\"version\": 1", "\"version\": 9")),
             ("not a point", text.replace("ed25519:", "p256:")),
         ] {
             fs::write(&path, text).expect("write");
             assert!(matches!(store.load("alice"), Err(KeyError::Damaged { .. })), "{damage}");
         }
+        fs::write(&path, r#"{"version": 9, "new_field": 1}"#).expect("write");
+        assert!(matches!(store.load("alice"), Err(KeyError::Version { version: 9, .. })));
         assert!(store.list().expect("read").is_empty());
     }
 }

@@ -15,6 +15,7 @@ use kanjo_cli_kit::proven::ProvenRecords;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::trust::{TrustArgs, link_to, parse_trusted_header, proof_error};
 use kanjo_client::Client;
+use kanjo_proof::file::FileError;
 use kanjo_proof::statement::{Fact, Statement};
 use kanjo_proof::{ProofFile, Subject, TrustPolicy, TrustedHeader};
 use kanjo_types::journal::{Balances, Posting};
@@ -221,11 +222,11 @@ impl Document {
             related: Vec<ProofFile>,
         }
         let text = read_text(file, DOCUMENT_BYTES_MAX)?;
-        let malformed = |error: String| bad_proof(format!("{}: {error}", file.display()));
         // This comes first, because it limits the memory for parsing the text.
-        let proof = ProofFile::from_json(&text).map_err(|error| malformed(error.to_string()))?;
+        let proof = parse(file.display(), &text)?;
         let rest = serde_json::from_str::<Rest>(&text);
-        Ok(Self { proof, related: rest.map_err(|error| malformed(error.to_string()))?.related })
+        let rest = rest.map_err(|error| bad_proof(format!("{}: {error}", file.display())))?;
+        Ok(Self { proof, related: rest.related })
     }
 
     fn link(&mut self, client: &Client, trusted: TrustedHeader) -> CliResult {
@@ -288,7 +289,7 @@ fn captured_holds(client: &Client, id: TransactionId) -> CliResult<Vec<ProofFile
         let (table, key) = (Table::PendingPayments, RowKey::item(hold.id.0));
         for version in row.version().saturating_sub(1).max(1)..=row.version() {
             let text = client.proof_of_record_version(table, key, version)?;
-            proofs.push(ProofFile::from_json(&text).map_err(bad_proof)?);
+            proofs.push(parse("the node's proof", &text)?);
         }
     }
     Ok(proofs)
@@ -316,7 +317,7 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
     }
     let trusted = args.trust.trusted_header();
     if trusted.is_some() || !related.is_empty() {
-        let proof = ProofFile::from_json(&text).map_err(bad_proof)?;
+        let proof = parse("the node's proof", &text)?;
         let mut document = Document { proof, related };
         if let Some(trusted) = trusted {
             document.link(&session.client, trusted)?;
@@ -325,8 +326,7 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
         related = document.related;
     }
     let verified = args.genesis.as_deref().map(|path| -> CliResult<_> {
-        let (genesis, proof) =
-            (read_genesis(path)?, ProofFile::from_json(&text).map_err(bad_proof)?);
+        let (genesis, proof) = (read_genesis(path)?, parse("the node's proof", &text)?);
         let policy = TrustPolicy { subject: Some(subject), ..args.trust.policy() };
         let statement = proof.check_with_policy(&genesis, &policy);
         let statement = statement.map_err(|error| proof_error(&error))?;
@@ -343,6 +343,17 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
 
 fn bad_proof(error: impl std::fmt::Display) -> CliError {
     CliError::new("bad_proof", error).hint("fetch it again: kanjo proof … --out FILE")
+}
+
+/// Parses a proof file. An error names its `source`.
+fn parse(source: impl std::fmt::Display, text: &str) -> CliResult<ProofFile> {
+    ProofFile::from_json(text).map_err(|error| {
+        let message = format!("{source}: {error}");
+        match matches!(error, FileError::Version(_)) {
+            true => CliError::unsupported_format(message),
+            false => bad_proof(message),
+        }
+    })
 }
 
 /// Reads a proof file, without verifying it.

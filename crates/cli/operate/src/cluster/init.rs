@@ -10,6 +10,7 @@ use crate::init::{
     GenesisPlan, OPERATOR, RuleArgs, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
     wallet_with_vsm,
 };
+use crate::measurement::{measure, own_measurement};
 use crate::member::validate_name;
 use clap::Args;
 use kanjo_cli_kit::context::{Context, shell_quote};
@@ -17,7 +18,6 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::say;
 use kanjo_node::member::{self, Endpoints, NewMember};
-use kanjo_sentinel::measure::hash_binary;
 use kanjo_types::genesis::{Cluster, Voter, VoterEndpoint};
 use kanjo_types::membership::{Measurement, MemberKind, NodeCertificate};
 use kanjo_types::quorum::{FinalityMode, Quorum};
@@ -55,17 +55,6 @@ pub struct ClusterPlan {
     pub floor: Option<Quorum>,
     /// The number of copies of each old block, if the history is sharded.
     pub copies: Option<u16>,
-}
-
-/// Returns the measurement (hash) of the running binary, for the allow list.
-pub fn own_measurement() -> CliResult<Measurement> {
-    measure(&std::env::current_exe().map_err(|error| CliError::new("binary", error))?)
-}
-
-/// Returns the measurement (hash) of the `kanjo` binary at `path`, for the allow list.
-pub fn measure(path: &Path) -> CliResult<Measurement> {
-    let binary_hash = hash_binary(path).map_err(|error| CliError::file(path, error))?;
-    Ok(Measurement { binary_hash, note: format!("kanjo {}", env!("CARGO_PKG_VERSION")) })
 }
 
 /// Port range for [`free_endpoints`]. It lies below the ephemeral range, so that an outgoing

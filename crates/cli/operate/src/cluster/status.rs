@@ -275,8 +275,9 @@ fn print_self(status: &ClusterStatus) {
             if allowed { green("allowed") } else { red("NOT allowed: the node cannot vote") };
         say!("  binary     {word}, {program}");
         if !allowed {
-            say!("             have a governor allow it: kanjo cluster allow {program}");
-            say!("             or restart the node with an allowed binary");
+            say!("             restart the node with an allowed binary, or have governors allow");
+            say!("             this one, which needs a quorum of members with allowed binaries:");
+            say!("             kanjo cluster allow {program}");
         }
     }
 }

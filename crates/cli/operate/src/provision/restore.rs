@@ -4,7 +4,7 @@
 //! - An existing member or sentinel is never replaced, and an interrupted run can be repeated.
 //! - No vote key stays in the node's directory, unless its sentinel belongs there.
 
-use crate::backup::{backup_error, read_restore_key, repository_error, required};
+use crate::backup::{backup_error, check_binary, read_restore_key, repository_error, required};
 use crate::error::member_error;
 use clap::Args;
 use kanjo_auth::files::{private_dir, read_private, write_private};
@@ -60,7 +60,7 @@ impl RestoreArgs {
                 note(&format!("warning: the backup lacks the vote key of {name}"));
             }
         }
-        Ok(())
+        check_binary(&report).map(drop)
     }
 }
 
