@@ -26,6 +26,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+/// Lead of a postdater's blocks. Payments must still be valid then, or it would make no blocks.
+pub(crate) const POSTDATE_MS: u64 = 45_000;
 /// Number of intercepted messages retained.
 const INTERCEPTED_MAX: usize = 64;
 

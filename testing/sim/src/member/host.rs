@@ -3,7 +3,7 @@
 use super::sequencer::SequencerMessage;
 use super::start::has_bug;
 use super::{Event, ExitReason, Member};
-use crate::byzantine::ByzantineBehaviour;
+use crate::byzantine::{ByzantineBehaviour, POSTDATE_MS};
 use crate::context::InjectedBug;
 use crate::time::{Rt, ms, sleep};
 use crate::{byzantine, equivocator, fixtures};
@@ -21,8 +21,6 @@ use std::time::Duration;
 
 /// Interval at which a member without a leader queries its peers for the membership.
 const DISCOVERY_INTERVAL: Duration = ms(500);
-/// Lead of a postdater's blocks. Payments must still be valid then, or it would make no blocks.
-const POSTDATE_MS: u64 = 45_000;
 
 impl Host for Member {
     type Runtime = Rt;
