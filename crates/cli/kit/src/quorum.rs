@@ -73,14 +73,10 @@ pub fn check_quorum_remains<'a>(
             .hint("first bring enough voters up, with a binary that stays allowed, or pass --force")
     })?;
     for (old, new) in before.nodes.iter().zip(&after.nodes) {
-        if new.status == MemberStatus::Voting && old.allowed != new.allowed {
-            match (new.allowed, new.binary_hash) {
-                (Some(true) | None, _) => {}
-                (_, Some(_)) => {
-                    note(&format!("warning: the binary of {} loses its vote", new.name))
-                }
-                (_, None) => note(&format!("warning: the binary of {} is not known", new.name)),
-            }
+        let is_excluded = new.allowed == Some(false) && old.allowed != Some(false);
+        if is_excluded && new.status == MemberStatus::Voting {
+            let what = if new.binary_hash.is_some() { "loses its vote" } else { "is not known" };
+            note(&format!("warning: the binary of {} {what}", new.name));
         }
     }
     Ok(())

@@ -84,13 +84,15 @@ impl KeyStore {
         fs::File::open(path)
             .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
             .map_err(io(path))?;
-        if let Some(version) = crate::version::other_version(&bytes, KEY_FILE_VERSION) {
-            return Err(KeyError::Version { path: path.to_path_buf(), version });
+        let path = path.to_path_buf();
+        match serde_json::from_slice::<KeyFile>(&bytes) {
+            Ok(key) if key.version == KEY_FILE_VERSION => Ok(key),
+            Ok(key) => Err(KeyError::Version { path, version: key.version.into() }),
+            Err(error) => Err(match crate::version::other_version(&bytes, KEY_FILE_VERSION) {
+                Some(version) => KeyError::Version { path, version },
+                None => KeyError::Damaged { path, problem: error.to_string() },
+            }),
         }
-        serde_json::from_slice(&bytes).map_err(|error| KeyError::Damaged {
-            path: path.to_path_buf(),
-            problem: error.to_string(),
-        })
     }
 
     /// Returns all keys, sorted by name. Files that are not valid key files are skipped.
@@ -181,8 +183,15 @@ mod tests {
             fs::write(&path, text).expect("write");
             assert!(matches!(store.load("alice"), Err(KeyError::Damaged { .. })), "{damage}");
         }
-        fs::write(&path, r#"{"version": 9, "new_field": 1}"#).expect("write");
-        assert!(matches!(store.load("alice"), Err(KeyError::Version { version: 9, .. })));
+        // serde also reads a struct from an array of its fields.
+        let key = plain("alice");
+        let array = serde_json::json!([9, key.name, key.kind, key.public, key.secret]).to_string();
+        let later = r#"{"version": 9, "new_field": 1}"#.to_owned();
+        for text in [text.replace("\"version\": 1", "\"version\": 9"), later, array] {
+            fs::write(&path, &text).expect("write");
+            let loaded = store.load("alice");
+            assert!(matches!(loaded, Err(KeyError::Version { version: 9, .. })), "{text}");
+        }
         assert!(store.list().expect("read").is_empty());
     }
 }
