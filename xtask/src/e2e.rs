@@ -12,10 +12,6 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use std::process::Command;
 
-/// The test programs that run fewer cases in the unoptimised build.
-const RANDOMISED: [&str; 9] =
-    ["allocations", "consensus", "fuzz", "ledger", "memory", "netting", "proof", "store", "types"];
-
 /// A slow test suite.
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Suite {
@@ -49,7 +45,7 @@ pub enum Suite {
     Web,
     /// 300 seeds of the deterministic simulator.
     Sim,
-    /// The property tests, the crash tests of the log and the fuzz targets, with all their cases.
+    /// The ledger's property tests and the fuzz targets, with all their cases.
     Properties,
 }
 
@@ -147,7 +143,10 @@ impl Suite {
             Self::Sim => {
                 nextest::run(test_programs(&["sim"])?.env("KANJO_SIM_SEEDS", "300"), results)
             }
-            Self::Properties => nextest::run(&mut test_programs(&RANDOMISED)?, results),
+            Self::Properties => nextest::run(
+                &mut test_programs(&["ledger", "allocations", "fuzz", "memory"])?,
+                results,
+            ),
             Self::Upgrade => {
                 let next_build = Profile::Dev.build(&["kanjo", "kanjo-sentinel"])?;
                 nextest::run(

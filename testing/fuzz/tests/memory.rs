@@ -30,8 +30,6 @@ static ALONE: Mutex<()> = Mutex::new(());
 
 /// Number of offsets per input at which a bogus length is written.
 const OFFSETS: usize = 400;
-/// Number of inputs that are sampled evenly from each target's corpus, at most.
-const INPUTS: usize = if cfg!(debug_assertions) { 4 } else { 24 };
 
 /// Returns the allocation limit for an input size. Targets decode more than once, and Borsh
 /// reserves up to 1 MiB for a string before reading it.
@@ -51,7 +49,8 @@ fn a_bogus_length_causes_no_large_allocation() {
         if *name == "verify_signatures" {
             continue;
         }
-        for valid in own.iter().step_by(own.len().div_ceil(INPUTS)) {
+        // Sample at most 24 inputs evenly from the target's corpus.
+        for valid in own.iter().step_by(own.len().div_ceil(24)) {
             for at in (0..valid.len()).step_by(valid.len().div_ceil(OFFSETS).max(1)) {
                 for (width, value) in [(4, 0x3f), (4, 0xff), (8, 0x7f), (8, 0xff)] {
                     let mut input = (*valid).clone();

@@ -14,7 +14,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 /// Rounds of the fixed run, each with its own seed. A timed run does as many as fit.
-const ROUNDS: u64 = if cfg!(debug_assertions) { 4 } else { 60 };
+const ROUNDS: u64 = if cfg!(debug_assertions) { 10 } else { 60 };
 /// Mutated inputs per round, over all targets.
 const ROUND_INPUTS: usize = 30_000;
 /// Maximum input length. Mutations that grow an input are truncated to it.

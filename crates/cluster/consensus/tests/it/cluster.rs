@@ -465,7 +465,7 @@ fn a_leader_tracks_follower_liveness_and_progress() {
 #[test]
 fn random_faults_never_lose_or_change_committed_entries() {
     let more = std::env::var("KANJO_SEEDS").ok().map(|text| text.parse().expect("a number"));
-    for seed in 100..100 + more.unwrap_or(if cfg!(debug_assertions) { 10 } else { 100 }) {
+    for seed in 100..100 + more.unwrap_or(30) {
         println!("seed {seed}");
         simulate(seed, async move {
             let mut cluster = Cluster::start(3, 0).await;

@@ -293,7 +293,7 @@ fn changing_an_account_during_a_round_excludes_the_bank() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::harness::cases(32)))]
+    #![proptest_config(ProptestConfig::with_cases(32))]
     /// Arbitrary banks misbehave repeatedly at arbitrary times.
     #[test]
     fn honest_banks_are_never_blamed(

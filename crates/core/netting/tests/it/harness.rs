@@ -13,12 +13,6 @@ use zeroize::Zeroizing;
 
 pub const TIMES: Timeouts = Timeouts { gathering_ms: 1_000, proving_ms: 1_000 };
 
-/// Scales a number of cases. The unoptimised build runs a quarter of them, and
-/// `cargo xtask e2e properties` runs all.
-pub const fn cases(full: u32) -> u32 {
-    if cfg!(debug_assertions) { full / 4 } else { full }
-}
-
 fn key(party: u16) -> SecretKey {
     let mut seed = [1; 32];
     seed[..2].copy_from_slice(&party.to_le_bytes());

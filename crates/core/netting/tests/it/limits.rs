@@ -184,7 +184,7 @@ fn a_limit_that_changes_in_a_round_keeps_the_bank_out_of_it() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::harness::cases(32)))]
+    #![proptest_config(ProptestConfig::with_cases(32))]
     #[test]
     fn all_limits_hold_and_no_bank_is_excluded(
         funds in proptest::collection::vec(0u64..150, 4),

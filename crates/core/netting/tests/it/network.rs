@@ -191,7 +191,7 @@ fn settlement_is_atomic_whenever_a_bank_goes_offline() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::harness::cases(48)))]
+    #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
     fn partitions_and_crashes_never_split_a_settlement(
         funds in proptest::collection::vec(0u64..80, usize::from(BANKS)),

@@ -103,7 +103,7 @@ fn payments(banks: u16) -> impl Strategy<Value = Vec<Obligation>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::harness::cases(24)))]
+    #![proptest_config(ProptestConfig::with_cases(24))]
     /// A confidential round settles the same payments as plaintext gridlock resolution.
     #[test]
     fn a_round_matches_plaintext_gridlock_resolution(

@@ -220,15 +220,13 @@ fn is_other_true_statement(ledger: &Ledger, statement: &Statement) -> bool {
 
 #[test]
 fn no_byte_of_a_proof_can_be_changed() {
-    // The unoptimised build tries one change of each byte.
-    let tried = if cfg!(debug_assertions) { 1 } else { 3 };
     let ledger = sample(1);
     for (name, proof) in proofs(&ledger) {
         let bytes = bytes(&proof);
         let truth = check_bytes(&bytes, &ledger.genesis).expect(name);
         let mut passed = 0;
         for position in 0..bytes.len() {
-            for change in [0x01, 0x80, 0xff].into_iter().cycle().skip(position % 3).take(tried) {
+            for change in [0x01, 0x80, 0xff] {
                 let mut bytes = bytes.clone();
                 bytes[position] ^= change;
                 let Ok(statement) = check_bytes(&bytes, &ledger.genesis) else { continue };
@@ -242,7 +240,7 @@ fn no_byte_of_a_proof_can_be_changed() {
             }
         }
         // Only the bytes of the query may change: a key, or the two bounds of a range.
-        assert!(passed <= tried * 64, "{name}: {passed}");
+        assert!(passed <= 3 * 64, "{name}: {passed}");
         for length in 0..bytes.len() {
             assert!(check_bytes(&bytes[..length], &ledger.genesis).is_err());
         }

@@ -370,9 +370,7 @@ fn every_single_changed_byte_is_refused_or_gives_another_block() {
     for (name, block) in samples() {
         let bytes = encode_block(&block);
         for at in 0..bytes.len() {
-            // The unoptimised build tries one change of each byte.
-            let tried = if cfg!(debug_assertions) { 1 } else { 4 };
-            for change in [0x01, 0x02, 0x80, 0xff].into_iter().cycle().skip(at % 4).take(tried) {
+            for change in [0x01, 0x02, 0x80, 0xff] {
                 let mut changed = bytes.clone();
                 changed[at] ^= change;
                 let Ok(other) = decode_block(&changed, CHAIN) else { continue };

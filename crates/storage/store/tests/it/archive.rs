@@ -2,7 +2,7 @@
 //! no crash during archiving loses a block.
 
 use crate::common;
-use crate::common::{append, assert_holds, cases, group, open, segment_path};
+use crate::common::{append, assert_holds, group, open, segment_path};
 use kanjo_store::Block;
 use kanjo_store::disk::Disk;
 use kanjo_store::faults::{FaultyDisk, SeededRng};
@@ -166,7 +166,7 @@ fn a_corrupt_stub_and_a_missing_last_segment_are_rejected() {
 #[test]
 fn no_crash_during_archiving_loses_a_block() {
     let (mut interrupted, mut half_way) = (0, 0);
-    for seed in 0..cases(600) {
+    for seed in 0..600 {
         let mut rng = SeededRng::new(seed);
         let disk = FaultyDisk::new(seed);
         let (log, blocks) = filled(&disk);
@@ -183,8 +183,5 @@ fn no_crash_during_archiving_loses_a_block() {
         log.preparer().archive(100, Some(Path::new(ARCHIVE)), &|| true).expect(&context);
         assert_holds(&log, &blocks, &context);
     }
-    assert!(
-        interrupted > cases(100) && half_way > cases(50),
-        "{interrupted} interrupted, {half_way} half-way"
-    );
+    assert!(interrupted > 100 && half_way > 50, "{interrupted} interrupted, {half_way} half-way");
 }

@@ -2,14 +2,12 @@
 //! harmless.
 
 use crate::common;
-use crate::common::{append, block, cases, open, segment_path, sidecar_path};
+use crate::common::{append, block, open, segment_path, sidecar_path};
 use kanjo_store::Block;
 use kanjo_store::faults::{Fault, FaultyDisk};
 use std::path::Path;
 
 const SEGMENT_BYTES: u64 = 4 * 1_024;
-/// How many bits of each byte are flipped, one at a time.
-const BITS_PER_BYTE: u64 = cases(8);
 
 /// Creates two segments, the first sealed and with a sidecar. One block is all zeros.
 fn small_log() -> (FaultyDisk, Vec<Block>) {
@@ -101,7 +99,7 @@ fn flip_every_bit(disk: &FaultyDisk, path: &Path, blocks: &[Block]) -> Outcomes 
     let mut outcomes = Outcomes::default();
     let len = disk.get(path).unwrap().len() as u64;
     for offset in 0..len {
-        for bit in (offset..offset + BITS_PER_BYTE).map(|bit| bit % 8) {
+        for bit in 0..8 {
             let copy = disk.snapshot();
             copy.flip(path, offset, 1 << bit).unwrap();
             let context = format!("{} byte {offset} bit {bit}", path.display());
@@ -122,11 +120,7 @@ fn any_bit_flip_in_the_last_segment_is_detected_or_harmless() {
         let used = bytes.chunks(512).filter(|s| s.iter().any(|b| *b != 0)).count();
         // A flip in any frame is detected, including superseded frames, which the hash chain
         // covers. Flips in blank space and in the segment header's padding are harmless.
-        assert_eq!(
-            outcomes.refused_at_open,
-            ((used as u64 - 1) * 512 + 112) * BITS_PER_BYTE,
-            "{outcomes:?}"
-        );
+        assert_eq!(outcomes.refused_at_open, (used as u64 - 1) * 4_096 + 112 * 8, "{outcomes:?}");
         assert_eq!(outcomes.refused_at_read, 0, "{outcomes:?}");
     }
 }

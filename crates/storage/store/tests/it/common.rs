@@ -10,12 +10,6 @@ use std::sync::Arc;
 pub const CHAIN: [u8; 32] = [7; 32];
 pub const DIR: &str = "data/log";
 
-/// Scales a number of cases. The unoptimised build runs an eighth of them, and
-/// `cargo xtask e2e properties` runs all.
-pub const fn cases(full: u64) -> u64 {
-    if cfg!(debug_assertions) { full / 8 } else { full }
-}
-
 pub fn options(segment_bytes: u64) -> LogOptions {
     LogOptions { segment_bytes, first_height: 0 }
 }

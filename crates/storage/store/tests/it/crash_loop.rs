@@ -1,12 +1,12 @@
 //! Crash loop: append, crash at a random point, reopen, check and repeat. No acknowledged block may
 //! be lost.
 
-use crate::common::{append, assert_holds, cases, group, open};
+use crate::common::{append, assert_holds, group, open};
 use kanjo_store::Block;
 use kanjo_store::faults::{Fault, FaultyDisk, SeededRng};
 use kanjo_store::log::AppendError;
 
-const SEEDS: u64 = cases(2_000);
+const SEEDS: u64 = 2_000;
 const CRASHES_PER_SEED: u64 = 6;
 const SEGMENT_BYTES: u64 = 8 * 1_024;
 
@@ -119,16 +119,8 @@ fn acknowledged_blocks_survive_any_crash() {
         seen = model.coverage;
         seen.blocks += model.acknowledged.len() as u64;
     }
-    assert!(
-        seen.torn_discarded > cases(200)
-            && seen.kept_whole > cases(200)
-            && seen.dropped > cases(200),
-        "{seen:?}"
-    );
-    assert!(
-        seen.disk_full > cases(200) && seen.segments_max > 10 && seen.blocks > cases(50_000),
-        "{seen:?}"
-    );
+    assert!(seen.torn_discarded > 200 && seen.kept_whole > 200 && seen.dropped > 200, "{seen:?}");
+    assert!(seen.disk_full > 200 && seen.segments_max > 10 && seen.blocks > 50_000, "{seen:?}");
 }
 
 #[test]

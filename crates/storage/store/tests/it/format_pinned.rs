@@ -85,7 +85,7 @@ fn the_slot_format_is_unchanged() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::common::cases(3_000) as u32))]
+    #![proptest_config(ProptestConfig::with_cases(3_000))]
 
     #[test]
     fn decoders_never_panic_on_any_bytes(bytes in prop::collection::vec(any::<u8>(), 0..3_000)) {

@@ -295,7 +295,7 @@ fn any_bytes() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::common::cases(200) as u32))]
+    #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
     fn appended_blocks_are_read_back(

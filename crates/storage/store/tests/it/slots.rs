@@ -1,7 +1,6 @@
 //! Slot files: after any crash, the last acknowledged record or a newer one is read. After any
 //! corruption, that record is read or an error is returned.
 
-use crate::common::cases;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::faults::{Fault, FaultyDisk, SeededRng};
 use kanjo_store::slots::{FILE_BYTES, PAYLOAD_BYTES_MAX, SlotError, SlotFault, SlotFile, decode};
@@ -138,7 +137,7 @@ fn a_record_read_after_a_failed_fsync_is_durable() {
 #[test]
 fn acknowledged_records_survive_any_crash() {
     let (mut kept, mut lost, mut mixed) = (0, 0, 0);
-    for seed in 0..cases(3_000) {
+    for seed in 0..3_000 {
         let mut rng = SeededRng::new(seed);
         let mut disk = FaultyDisk::new(seed);
         let (mut acknowledged, mut in_doubt) = (None, None);
@@ -187,10 +186,7 @@ fn acknowledged_records_survive_any_crash() {
             }
         }
     }
-    assert!(
-        kept > cases(500) && lost > cases(500) && mixed > cases(200),
-        "{kept} kept, {lost} lost, {mixed}"
-    );
+    assert!(kept > 500 && lost > 500 && mixed > 200, "{kept} kept, {lost} lost, {mixed}");
 }
 
 /// Returns the sectors that a write changed.
@@ -263,8 +259,6 @@ fn sectors_of_two_torn_writes_are_never_put_together() {
 
 #[test]
 fn any_flipped_bit_is_refused_or_the_newest_record_is_read() {
-    // The unoptimised build flips about one bit of each byte.
-    const STEP: usize = if cfg!(debug_assertions) { 9 } else { 1 };
     for records in [
         vec![vec![1; 20]],
         vec![vec![1; 20], vec![2; 20]],
@@ -276,7 +270,7 @@ fn any_flipped_bit_is_refused_or_the_newest_record_is_read() {
         let newest = decode(&bytes).unwrap().unwrap();
         assert_eq!(Some(&newest.payload), records.last());
         let (mut refused, mut right) = (0, 0);
-        for bit in (0..bytes.len() * 8).step_by(STEP) {
+        for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             match decode(&flipped) {
@@ -292,7 +286,7 @@ fn any_flipped_bit_is_refused_or_the_newest_record_is_read() {
                 Err(fault) => panic!("bit {bit}: {fault}"),
             }
         }
-        assert!(refused >= 4_096 / STEP && right > 0, "{refused} refused, {right} read");
+        assert!(refused >= 4_096 && right > 0, "{refused} refused, {right} read");
     }
 }
 

@@ -465,7 +465,7 @@ fn any_step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(common::cases(400) as u32))]
+    #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
     fn a_log_is_a_vec_with_push_and_truncate(

@@ -1,12 +1,12 @@
 //! Crash loop with truncation. Every acknowledged block that was not truncated must survive, and
 //! anything above it must come from an earlier state of the log.
 
-use crate::common::{append, assert_holds, cases, group, open};
+use crate::common::{append, assert_holds, group, open};
 use kanjo_store::Block;
 use kanjo_store::faults::{Fault, FaultyDisk, SeededRng};
 use kanjo_store::log::{AppendError, BlockLog, OpenError, TruncateError};
 
-const SEEDS: u64 = cases(2_500);
+const SEEDS: u64 = 2_500;
 const CRASHES_PER_SEED: u64 = 8;
 const SEGMENT_BYTES: u64 = 6 * 1_024;
 
@@ -204,15 +204,9 @@ fn acknowledged_blocks_below_a_truncation_survive_any_crash() {
         coverage = model.coverage;
         coverage.blocks += model.blocks.len() as u64;
     }
-    assert!(
-        coverage.truncated > cases(10_000) && coverage.truncations_failed > cases(200),
-        "{coverage:?}"
-    );
-    assert!(
-        coverage.all_reappeared > cases(200) && coverage.some_reappeared > cases(200),
-        "{coverage:?}"
-    );
-    assert!(coverage.appends_that_superseded_lost > cases(200), "{coverage:?}");
-    assert!(coverage.appends_that_superseded_kept > cases(200), "{coverage:?}");
-    assert!(coverage.segments_max > 5 && coverage.blocks > cases(20_000), "{coverage:?}");
+    assert!(coverage.truncated > 10_000 && coverage.truncations_failed > 200, "{coverage:?}");
+    assert!(coverage.all_reappeared > 200 && coverage.some_reappeared > 200, "{coverage:?}");
+    assert!(coverage.appends_that_superseded_lost > 200, "{coverage:?}");
+    assert!(coverage.appends_that_superseded_kept > 200, "{coverage:?}");
+    assert!(coverage.segments_max > 5 && coverage.blocks > 20_000, "{coverage:?}");
 }
