@@ -465,8 +465,10 @@ mod tests {
 
         /// Delivers messages in the order that `pick` chooses, each once or twice.
         fn run(&mut self, mut pick: impl FnMut(usize) -> (usize, bool)) {
-            for _ in 0..100_000 {
+            for step in 0..100_000 {
                 let (place, again) = pick(self.in_flight.len().max(1));
+                // `pick` may never choose the oldest message, but a network delivers it eventually.
+                let place = if step % 1_000 == 999 { 0 } else { place };
                 let Some((from, to, message)) = self.in_flight.remove(place) else { return };
                 match self.handle(from, to, &message) {
                     Ok(outgoing) => self.send(to, outgoing),
