@@ -12,6 +12,7 @@ use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use futures_util::future::BoxFuture;
 use kanjo_api::AT_LEAST_HEADER;
 use kanjo_api::retry::highest_block;
 use kanjo_api::timeline::TIMELINE_HEADER;
@@ -157,7 +158,12 @@ impl GatewayHandle {
 /// # Errors
 /// Returns [`StartError`] if the node list is empty or invalid, access control cannot be set up, or
 /// the address cannot be bound.
-pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
+pub fn start(config: Config) -> BoxFuture<'static, Result<GatewayHandle, StartError>> {
+    // Boxed, because the caller's crate would compile the body of an `async fn`.
+    Box::pin(bind_and_serve(config))
+}
+
+async fn bind_and_serve(config: Config) -> Result<GatewayHandle, StartError> {
     if config.nodes.is_empty() {
         return Err(StartError::NoNodes);
     }

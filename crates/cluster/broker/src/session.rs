@@ -6,6 +6,7 @@
 
 use crate::{BrokerError, BrokerMetrics, Endpoint, Login, SettingError, amqp, mqtt};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use rumqttc::v5::MqttOptions;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -144,7 +145,12 @@ impl Broker {
     ///
     /// # Errors
     /// Returns [`BrokerError`] if the broker is unreachable or refuses.
-    pub async fn open(&self, to: Subscription) -> Result<(Publisher, Inbox), BrokerError> {
+    pub fn open(&self, to: Subscription) -> BoxFuture<'_, Result<(Publisher, Inbox), BrokerError>> {
+        // Boxed, because the caller's crate would compile the body of an `async fn`.
+        Box::pin(self.connect(to))
+    }
+
+    async fn connect(&self, to: Subscription) -> Result<(Publisher, Inbox), BrokerError> {
         // One window for messages with flow control, and one for those without.
         let (sender, deliveries) = mpsc::channel(2 * usize::from(WINDOW));
         let (name, mut task) = (&self.namespace, JoinSet::new());

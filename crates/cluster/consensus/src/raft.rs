@@ -583,6 +583,19 @@ impl<R: AsyncRuntime> RaftNode<R> {
 }
 
 impl RaftNode<TokioRuntime> {
+    /// Runs [`RaftNode::start`] on `runtime`, and blocks until Raft is running. This function is
+    /// not generic, so openraft is compiled here and not again in the caller's crate.
+    ///
+    /// # Errors
+    /// See [`RaftNode::start`].
+    pub fn start_on(
+        runtime: &tokio::runtime::Runtime,
+        config: RaftConfig,
+        parts: RaftParts,
+    ) -> Result<Self, ConsensusError> {
+        runtime.block_on(Self::start(config, parts))
+    }
+
     /// Starts Raft on a dedicated thread and runtime, so that the node's other work never delays a
     /// heartbeat. Blocks until Raft is running.
     ///

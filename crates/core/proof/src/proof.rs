@@ -219,6 +219,7 @@ pub struct ReversalProof {
 /// Proof of the next epoch's membership: its row was created in a block that the previous epoch's
 /// voters certified.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct MembershipProof {
     /// The block that created the row.
     pub at: SignedHeader,
@@ -231,6 +232,8 @@ pub struct MembershipProof {
     /// Receipt of the transaction that created the row.
     pub receipt: ProvenReceipt,
 }
+
+kanjo_types::compiled_once!(MembershipProof);
 
 impl MembershipProof {
     /// Converts a version proof. Returns `None` if its record is not a membership.
@@ -256,7 +259,7 @@ pub struct ProofBundle {
 /// A proof that can be verified from a genesis and the memberships derived from it. The binary
 /// format is [`ProofBundle`], and the file format is [`crate::ProofFile`].
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
-#[serde(tag = "kind", rename_all = "snake_case")]
+#[serde(remote = "Self", tag = "kind", rename_all = "snake_case")]
 pub enum Proof {
     /// A record is current.
     State(StateProof),
@@ -281,6 +284,8 @@ pub enum Proof {
     /// A wallet's journal is complete in a range of time.
     Statement(Box<StatementProof>),
 }
+
+kanjo_types::compiled_once!(Proof);
 
 impl Proof {
     /// Returns the signed headers that the proof contains: one to three.

@@ -23,11 +23,13 @@ macro_rules! codes {
             BorshSerialize, BorshDeserialize, Serialize, Deserialize,
         )]
         #[borsh(use_discriminant = true)]
-        #[serde(rename_all = "snake_case")]
+        #[serde(remote = "Self", rename_all = "snake_case")]
         #[repr(u8)]
         pub enum $name {
             $(#[doc = $message] $(#[$attribute])* $variant = $number,)*
         }
+
+        crate::compiled_once!($name);
 
         impl $name {
             /// All codes, in numeric order.

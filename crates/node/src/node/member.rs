@@ -156,8 +156,7 @@ pub(crate) fn start_member(
     let raft_config = options.raft.clone();
     let raft_config = if cluster.is_witness { raft_config.for_witness() } else { raft_config };
     let raft_runtime = runtime("kanjo-raft", 1)?;
-    let raft = raft_runtime
-        .block_on(RaftNode::<TokioRuntime>::start(raft_config, parts))
+    let raft = RaftNode::<TokioRuntime>::start_on(&raft_runtime, raft_config, parts)
         .map_err(StartError::Raft)?;
 
     let credentials = Arc::new(CredentialSync::new(gate.clone(), cluster.clone()));

@@ -195,19 +195,22 @@ impl Connection {
 /// Serves `handlers` on `listener` until `stopped` becomes `true`, then gives in-flight requests a
 /// short grace period. Handlers receive the client as a [`kanjo_auth::Principal`] and a
 /// [`kanjo_limits::Caller`] in the request's extensions.
-pub async fn serve_connections(
+pub fn serve_connections(
     listener: TcpListener,
     handlers: Handlers,
     gate: Arc<Gate>,
     limiter: Arc<Limiter>,
     stopped: watch::Receiver<bool>,
-) {
+) -> BoxFuture<'static, ()> {
     let state = Arc::new(Guard::new(gate.clone(), handlers));
     let guarded = any(move |request| guard(state.clone(), request));
     let router = allow_origins(guarded, &gate).with_state(());
     let (tls, proxies) = (gate.tls().map(TlsAcceptor::from), gate.proxies().clone());
-    tokio::spawn(maintain(gate, stopped.clone()));
-    accept_loop(listener, router, tls, proxies, limiter, stopped).await;
+    // Boxed, because the caller's crate would compile the body of an `async fn`.
+    Box::pin(async move {
+        tokio::spawn(maintain(gate, stopped.clone()));
+        accept_loop(listener, router, tls, proxies, limiter, stopped).await;
+    })
 }
 
 /// Serves `router` as it is, within the limits on connections, until `stopped` becomes `true`.

@@ -131,13 +131,14 @@ impl NeedsRecheck {
 /// No lock is held while the disk works. For `limits`, see [`kanjo_ledger::State::predict_reads`].
 pub fn prefetch<'a, 't>(
     ledger: &'a RwLock<Ledger>,
-    transactions: impl Iterator<Item = &'t PreparedTransaction> + Clone,
+    transactions: impl Iterator<Item = &'t PreparedTransaction>,
     limits: (u64, usize),
 ) -> RwLockReadGuard<'a, Ledger> {
+    let transactions: Vec<_> = transactions.collect();
     let name = |prefetch: &mut Prefetch| {
         let ledger = ledger.read();
-        ledger.warm(transactions.clone());
-        transactions.clone().for_each(|it| ledger.predict_reads(it, limits, prefetch));
+        ledger.warm(&transactions);
+        transactions.iter().for_each(|it| ledger.predict_reads(it, limits, prefetch));
         ledger
     };
     let mut prefetch = Prefetch::default();

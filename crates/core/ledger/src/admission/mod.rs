@@ -513,7 +513,8 @@ impl State {
     }
 
     /// Loads what admitting a few hundred transactions will read into the CPU cache.
-    pub fn warm<'a>(&self, transactions: impl Iterator<Item = &'a PreparedTransaction> + Clone) {
+    pub fn warm(&self, transactions: &[&PreparedTransaction]) {
+        let transactions = transactions.iter().copied();
         self.users().warm(transactions.clone().map(|it| it.transaction.body.author));
         self.windows.warm(transactions.clone().map(|it| (it.id, it.fingerprint())));
         let states = transactions.filter_map(transfer_states).flatten();

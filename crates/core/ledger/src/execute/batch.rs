@@ -82,7 +82,17 @@ impl Ledger {
         &mut self,
         block: BlockContext,
         position: u32,
-        transactions: impl Iterator<Item = &'a VerifiedTransaction>,
+        mut transactions: impl Iterator<Item = &'a VerifiedTransaction>,
+    ) -> Vec<Result<Entry, RefusalError>> {
+        self.execute_batch_dyn(block, position, &mut transactions)
+    }
+
+    /// Not generic, so that it is compiled once, with this crate's optimisation level.
+    fn execute_batch_dyn(
+        &mut self,
+        block: BlockContext,
+        position: u32,
+        transactions: &mut dyn Iterator<Item = &VerifiedTransaction>,
     ) -> Vec<Result<Entry, RefusalError>> {
         let transfers = self.conflict_free_transfers(transactions);
         if transfers.len() < 2 || !FastPath::SimpleTransfers.enter() {

@@ -101,7 +101,18 @@ impl Ledger {
         &mut self,
         block: BlockContext,
         position: u32,
-        transactions: impl Iterator<Item = &'a VerifiedTransaction>,
+        mut transactions: impl Iterator<Item = &'a VerifiedTransaction>,
+        parallelism: Parallelism<'_>,
+    ) -> Vec<Result<Entry, RefusalError>> {
+        self.execute_parallel_dyn(block, position, &mut transactions, parallelism)
+    }
+
+    /// Not generic, so that it is compiled once, with this crate's optimisation level.
+    fn execute_parallel_dyn<'a>(
+        &mut self,
+        block: BlockContext,
+        position: u32,
+        transactions: &mut dyn Iterator<Item = &'a VerifiedTransaction>,
         Parallelism { sub_chains, threads }: Parallelism<'_>,
     ) -> Vec<Result<Entry, RefusalError>> {
         if !sub_chains.is_split() || !FastPath::SimpleTransfers.enter() {

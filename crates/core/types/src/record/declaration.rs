@@ -224,6 +224,17 @@ macro_rules! tables {
             $(#[doc = concat!("A row of `", $name, "`.")] $variant(Box<$type>),)*
         }
 
+        // A derived `clone` is marked `#[inline]`, so every codegen unit would compile a copy.
+        impl Clone for Record {
+            fn clone(&self) -> Self {
+                match self {
+                    $(Self::$core_variant(record) => Self::$core_variant(record.clone()),)*
+                    Self::Transaction(record) => Self::Transaction(record.clone()),
+                    $(Self::$variant(record) => Self::$variant(record.clone()),)*
+                }
+            }
+        }
+
         const _: () = assert!(Table::ALL.len() <= super::TABLES_MAX);
 
         impl Table {

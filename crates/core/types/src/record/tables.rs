@@ -53,7 +53,7 @@ tables! {
     pub enum Table;
 
     /// A version of a row of any table.
-    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(Debug, PartialEq, Eq)]
     #[derive(BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
     #[serde(remote = "Self", tag = "table", rename_all = "snake_case")]
     pub enum Record;
