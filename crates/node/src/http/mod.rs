@@ -63,6 +63,7 @@ use error::ApiError;
 use kanjo_auth::PlannerAddress;
 use kanjo_auth::{AuthError, Denial, Gate};
 use kanjo_gateway::Forwarder;
+use kanjo_http::openapi::Document;
 use kanjo_http::server::{Handlers, HttpService};
 use kanjo_http::{QueryRules, WebApp};
 use kanjo_limits::{Caller, Limiter};
@@ -77,17 +78,8 @@ const POST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for completed responses to be sent before a rollback closes the connections.
 const FLUSH_GRACE: Duration = Duration::from_millis(100);
 
-/// What the OpenAPI document provides to the server.
-struct Contract {
-    rules: QueryRules,
-    /// Serve the document and the reference page.
-    routes: Router<Arc<Api>>,
-}
-
-static CONTRACT: LazyLock<Contract> = LazyLock::new(|| {
-    let document = openapi::document();
-    Contract { rules: QueryRules::of(&document), routes: document.routes() }
-});
+/// The query parameters that the OpenAPI document allows.
+static QUERY_RULES: LazyLock<QueryRules> = LazyLock::new(|| QueryRules::of(&openapi::document()));
 
 /// The state of the HTTP handlers.
 pub(crate) struct Api {
@@ -212,8 +204,10 @@ pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Ser
 }
 
 fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
+    // Otherwise the first request would wait for them.
+    LazyLock::force(&QUERY_RULES);
     kanjo_auth::node_routes!(router)
-        .merge(CONTRACT.routes.clone())
+        .merge(Document::routes(openapi::document))
         .merge(kanjo_gateway::access::routes(api.gate.clone(), false))
         .fallback(async || ApiError::from(Denial::Path))
         .method_not_allowed_fallback(async || ApiError::from(Denial::Method))
@@ -249,7 +243,7 @@ async fn check_and_run(api: Arc<Api>, mut request: Request, next: Next) -> Respo
     if let Some(file) = api.web.respond(&request) {
         return file;
     }
-    if let Err(refused) = CONTRACT.rules.check(&request) {
+    if let Err(refused) = QUERY_RULES.check(&request) {
         return refused.into_response();
     }
     let path = request.uri().path();

@@ -19,6 +19,7 @@ use kanjo_api::{ErrorBody, TokenRef};
 use kanjo_auth::routes::Right;
 use serde_json::{Map, Value, json};
 use std::slice;
+use std::sync::{Arc, OnceLock};
 use utoipa::ToSchema as _;
 use utoipa::openapi::{ComponentsBuilder, OpenApi};
 
@@ -95,14 +96,18 @@ impl Document {
     }
 
     /// Returns the routes that serve the document at [`DOCUMENT_PATH`] and its reference page at
-    /// [`PAGE_PATH`].
-    pub fn routes<S: Clone + Send + Sync + 'static>(&self) -> Router<S> {
-        let media_type = [(header::CONTENT_TYPE, "application/json")];
-        let document = (media_type, Bytes::from(self.json.to_string()));
-        let page = (page::headers(), Bytes::from(page::render(self)));
+    /// [`PAGE_PATH`]. Each calls `build` once, on its first request, which most servers never get.
+    pub fn routes<S: Clone + Send + Sync + 'static>(build: fn() -> Self) -> Router<S> {
+        let lazily = |render: fn(&Self) -> String| {
+            let body = Arc::new(OnceLock::new());
+            move || body.get_or_init(|| Bytes::from(render(&build()))).clone()
+        };
+        let document = lazily(|document| document.json.to_string());
+        let page = lazily(page::render);
+        let media_type = || [(header::CONTENT_TYPE, "application/json")];
         Router::new()
-            .route(DOCUMENT_PATH, get(move || std::future::ready(document.clone())))
-            .route(PAGE_PATH, get(move || std::future::ready(page.clone())))
+            .route(DOCUMENT_PATH, get(move || std::future::ready((media_type(), document()))))
+            .route(PAGE_PATH, get(move || std::future::ready((page::headers(), page()))))
     }
 }
 

@@ -95,7 +95,6 @@ impl Caller {
 }
 
 pub(crate) fn router(bank: Arc<Bank>, gate: Arc<Gate>, limiter: Arc<Limiter>) -> Router {
-    let document = document();
     let router = Router::new()
         .route("/health/live", get(monitoring::live))
         .route("/health/ready", get(monitoring::ready))
@@ -112,8 +111,8 @@ pub(crate) fn router(bank: Arc<Bank>, gate: Arc<Gate>, limiter: Arc<Limiter>) ->
         .route("/v1/requests/{id}/cancel", post(requests::cancel))
         .route("/v1/reconciliations", post(monitoring::reconcile))
         .route("/v1/reconciliations/{date}", get(monitoring::daily_report))
-        .merge(document.routes());
-    kanjo_http::refuse_unknown_parameters(router, &document)
+        .merge(Document::routes(document));
+    kanjo_http::refuse_unknown_parameters(router, &document())
         .fallback(async || ApiError::from(Denial::Path))
         .with_state(Arc::new(Api {
             bank,

@@ -143,7 +143,6 @@ async fn change(
 }
 
 pub(super) fn router(journal: DurableState<Accounts>) -> Router {
-    let document = document();
     let router = Router::new()
         .route("/v1/debits", post(debit))
         .route("/v1/credits", post(credit))
@@ -151,8 +150,8 @@ pub(super) fn router(journal: DurableState<Accounts>) -> Router {
         .route("/v1/bookings/{key}/cancel", post(cancel))
         .route("/v1/accounts/{account}", get(balance))
         .route("/v1/admin/accounts/{account}", post(change))
-        .merge(document.routes());
-    kanjo_http::refuse_unknown_parameters(router, &document)
+        .merge(Document::routes(document));
+    kanjo_http::refuse_unknown_parameters(router, &document())
         .fallback(async || ApiError::from(Denial::Path))
         .with_state(Arc::new(Mutex::new(journal)))
 }

@@ -130,7 +130,6 @@ impl Manager {
 
 pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -> Router {
     let api = Arc::new(Api { manager, gate, limiter, monitor: Default::default() });
-    let document = document();
     let router = Router::new()
         .route("/health/live", get(monitoring::live))
         .route("/health/ready", get(monitoring::ready))
@@ -169,8 +168,8 @@ pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -
         .route("/v1/dry-runs/refunds", post(dry_runs::refund))
         .route("/v1/dry-runs/exchanges", post(dry_runs::exchange))
         .route("/v1/transactions/{id}", get(statements::outcome))
-        .merge(document.routes());
-    kanjo_http::refuse_unknown_parameters(router, &document)
+        .merge(Document::routes(document));
+    kanjo_http::refuse_unknown_parameters(router, &document())
         .route_layer(axum::middleware::from_fn_with_state(api.clone(), monitoring::count))
         .fallback(async || ApiError::from(kanjo_auth::Denial::Path))
         .with_state(api)
