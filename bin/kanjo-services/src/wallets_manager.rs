@@ -351,7 +351,7 @@ pub struct DevArgs {
 /// Serves as the operator of a development ledger, without writing to that ledger. Announces no
 /// address, and exits, if the home directory lacks the operator's unencrypted key.
 fn dev(ctx: &Context, DevArgs { data, listen, stop_with_stdin }: &DevArgs) -> CliResult {
-    log_to_stderr();
+    kanjo_cli_kit::server::log_as_child();
     let shutdown = ShutdownSignal::listen(*stop_with_stdin)?;
     let listener = match listen {
         Some(address) => bind(*address, "--wallets")?,

@@ -44,7 +44,7 @@ const LOADING_WAIT: Duration = Duration::from_secs(20);
 
 /// Runs the SQL process.
 pub fn run() -> ExitCode {
-    kanjo_cli_kit::server::log_to_stderr();
+    kanjo_cli_kit::server::log_as_child();
     match serve() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

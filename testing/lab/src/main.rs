@@ -13,6 +13,7 @@ mod svg;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use kanjo_cli_kit::allocator::{self, Allocator};
 use kanjo_cli_kit::context::Global;
+use kanjo_cli_kit::error::CliError;
 use kanjo_cli_kit::stability;
 use std::process::ExitCode;
 
@@ -25,6 +26,9 @@ static ALLOCATOR: Allocator = Allocator;
 struct Cli {
     #[command(flatten)]
     global: Global,
+    /// Run although this is not a release build. Its times and rates do not describe Kanjo.
+    #[arg(long, global = true)]
+    allow_debug_build: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -43,9 +47,18 @@ fn main() -> ExitCode {
     allocator::configure();
     let matches = stability::mark(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    kanjo_cli_kit::context::run_command(cli.global, |ctx| match &cli.command {
-        Command::Bench(command) => bench::run(ctx, command),
-        Command::Drill(command) => drill::run(ctx, command),
+    kanjo_cli_kit::context::run_command(cli.global, |ctx| {
+        if cfg!(debug_assertions) && !cli.allow_debug_build {
+            let message = "this is a debug build, whose times and rates would mislead";
+            return Err(CliError::new("debug_build", message).hint(
+                "run 'cargo build --release' and use target/release/kanjo, or add \
+                --allow-debug-build at the end",
+            ));
+        }
+        match &cli.command {
+            Command::Bench(command) => bench::run(ctx, command),
+            Command::Drill(command) => drill::run(ctx, command),
+        }
     })
 }
 

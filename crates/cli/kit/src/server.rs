@@ -89,8 +89,15 @@ const DEFAULT_LOG_FILTER: &str = "warn,kanjo_node::cluster::monitor=info,kanjo_n
     kanjo_node::persist::archive=info,kanjo_node::cluster::history=info,kanjo_replica::history=info,\
     lapin=off";
 
-/// Sets up logging to standard error. Exits with a usage error if its settings are invalid.
+/// Sets up a server's logging to standard error, and warns if this is a debug build. Exits with a
+/// usage error if the settings are invalid.
 pub fn log_to_stderr() {
+    log_as_child();
+    kanjo_logging::warn_if_debug_build();
+}
+
+/// Like [`log_to_stderr`], for a process whose parent has logged the warning to the same stream.
+pub fn log_as_child() {
     init_logging_or_exit(DEFAULT_LOG_FILTER, kanjo_logging::Format::Text);
 }
 
@@ -109,6 +116,7 @@ pub fn init_logging(ctx: &Context) {
         return log_to_stderr();
     }
     init_logging_or_exit("info", kanjo_logging::Format::Json);
+    kanjo_logging::warn_if_debug_build();
 }
 
 /// Number of ports to try, starting at a service's default, before falling back to any free port.

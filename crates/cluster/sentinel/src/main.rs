@@ -219,6 +219,7 @@ fn init(args: &Init) -> CliResult {
 
 fn run(args: Run) -> CliResult {
     kanjo_logging::init("info", kanjo_logging::Format::Text)?;
+    kanjo_logging::warn_if_debug_build();
     // Block ptrace and core dumps by other processes of this user: we hold the vote key.
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     let opened = directory::open(&args.dir, args.tpm.as_deref())?;

@@ -66,6 +66,17 @@ pub fn init(default_filter: &str, default_format: Format) -> Result<(), InitErro
     thread.spawn(summarize).map(drop).map_err(InitError::Thread)
 }
 
+/// Logs a warning with the event `debug_build`, unless this is a release build. Every server calls
+/// it when it starts.
+pub fn warn_if_debug_build() {
+    if cfg!(debug_assertions) {
+        tracing::warn!(
+            event = "debug_build",
+            "this is a debug build, which is slow; for production, use 'cargo build --release'"
+        );
+    }
+}
+
 fn variable(name: &str) -> Option<String> {
     let value = std::env::var_os(name).filter(|value| !value.is_empty())?;
     Some(value.to_string_lossy().into_owned())

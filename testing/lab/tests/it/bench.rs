@@ -124,3 +124,15 @@ fn help_and_usage_errors_come_from_the_lab() {
     assert_eq!(run(&["bench"]).status.code(), Some(2));
     assert_eq!(run(&["bench", "emoney", "--accounts", "0"]).status.code(), Some(2));
 }
+
+#[cfg(debug_assertions)]
+#[test]
+fn a_debug_build_asks_for_a_release_build() {
+    for args in [["bench", "netting"], ["drill", "tamper"]] {
+        let mut kanjo = std::process::Command::new(kanjo_testing::binaries::kanjo());
+        let output = kanjo.args(args).output().expect("it runs");
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{message}");
+        assert!(message.contains("cargo build --release"), "{message}");
+    }
+}

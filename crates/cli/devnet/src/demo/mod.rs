@@ -121,6 +121,7 @@ fn report(
     let all_paid = outcome.failed == 0 && outcome.payments == args.payments;
     if ctx.json {
         print_json(&json!({
+            "debug_build": cfg!(debug_assertions),
             "payments": outcome.payments,
             "payments_per_second": format::per_second(outcome.payments, outcome.elapsed),
             "latency_ms": {

@@ -113,6 +113,9 @@ impl Screen {
             grouped(frame as u64)
         );
         say!("  {}", dim(&how));
+        if cfg!(debug_assertions) {
+            say!("  This is a debug build. A release build is faster: cargo run --release -- demo");
+        }
         if outcome.failed > 0 {
             say!("  {} {} payments failed", red("✗"), grouped(outcome.failed));
         }

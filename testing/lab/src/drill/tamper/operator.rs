@@ -147,7 +147,9 @@ fn last_message(log: &Path) -> Option<String> {
 
 fn first_warning(log: &Path) -> Option<String> {
     let text = std::fs::read_to_string(log).ok()?;
-    let mut warnings = text.lines().filter_map(|line| line.split_once(" WARN "));
+    // Every start of a debug build logs a warning, which must not count as a detection.
+    let about_data = text.lines().filter(|line| !line.contains("debug_build"));
+    let mut warnings = about_data.filter_map(|line| line.split_once(" WARN "));
     warnings.next().map(|(_, warning)| warning.trim().to_owned())
 }
 
@@ -217,6 +219,8 @@ mod tests {
         std::fs::write(&log, "09:00Z  WARN a\n09:01Z  WARN b\n").expect("written");
         assert_eq!(start_failure_reason(&Value::Null, &log), "09:01Z  WARN b");
         assert_eq!(first_warning(&log).as_deref(), Some("a"));
+        std::fs::write(&log, "09:00Z  WARN slow event=\"debug_build\"\n").expect("written");
+        assert_eq!(first_warning(&log), None);
         let output = json!({ "error": { "message": "e" } });
         assert_eq!(start_failure_reason(&output, &log), "e");
     }
