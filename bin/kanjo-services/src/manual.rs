@@ -21,6 +21,7 @@ pub struct CompletionsArgs {
 #[command(after_help = "Example:\n  kanjo man-pages ~/.local/share/man/man1\n  man kanjo-pay")]
 pub struct ManPagesArgs {
     /// Directory for the pages. It is created if necessary, and older pages are replaced.
+    #[arg(id = "out", value_name = "DIR")]
     dir: PathBuf,
 }
 

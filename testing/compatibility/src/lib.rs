@@ -81,14 +81,24 @@ impl Fixture {
     /// Unpacks each release in turn.
     pub fn all() -> impl Iterator<Item = Self> {
         releases().into_iter().map(|source| {
-            let dir = tempfile::tempdir().expect("a directory");
-            let mut tar = Command::new("tar");
-            tar.args(["--extract", "--no-same-owner", "--preserve-permissions", "--file"]);
-            run(tar.arg(source.join("data.tar.xz")).current_dir(&dir));
-            std::os::unix::fs::symlink(source.join("proofs"), dir.path().join("proofs"))
+            let fixture = Self::unpack(name_of(&source), &source.join("data.tar.xz"));
+            std::os::unix::fs::symlink(source.join("proofs"), fixture.path("proofs"))
                 .expect("a link");
-            Self { release: name_of(&source).to_owned(), dir }
+            fixture
         })
+    }
+
+    /// Unpacks the data of a build with genesis version 1, which this build must refuse.
+    pub fn of_earlier_build() -> Self {
+        Self::unpack("earlier build", &fixtures_dir().join("earlier-build.tar.xz"))
+    }
+
+    fn unpack(release: &str, archive: &Path) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut tar = Command::new("tar");
+        tar.args(["--extract", "--no-same-owner", "--preserve-permissions", "--file"]);
+        run(tar.arg(archive).current_dir(&dir));
+        Self { release: release.to_owned(), dir }
     }
 
     /// Returns the absolute path of a file in the copy.

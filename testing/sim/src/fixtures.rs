@@ -3,7 +3,9 @@
 use crate::economy::HOLDERS;
 use crate::random::Run;
 use crate::time::START_MS;
-use kanjo_types::genesis::{Cluster, GenesisUser, GenesisWallet, Rules, Voter, VoterEndpoint};
+use kanjo_types::genesis::{
+    Cluster, GENESIS_VERSION, GenesisUser, GenesisWallet, Rules, Voter, VoterEndpoint,
+};
 use kanjo_types::membership::{Measurement, MemberKind, NodeCertificate};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
@@ -92,7 +94,7 @@ pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
         if number < executors { MemberKind::Executor } else { MemberKind::Witness }
     };
     let mut genesis = Genesis {
-        version: 1,
+        version: GENESIS_VERSION,
         name: "simulated".to_owned(),
         time_ms: START_MS,
         rules: Rules {

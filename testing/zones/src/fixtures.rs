@@ -1,7 +1,7 @@
 //! Keys and genesis files that follow from names.
 
 use kanjo_types::genesis::{
-    Cluster, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter, VoterEndpoint,
+    Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter, VoterEndpoint,
 };
 use kanjo_types::hash::{TAG_ITEM, digest};
 use kanjo_types::quota::Quotas;
@@ -50,7 +50,7 @@ pub fn genesis(name: &str, voters: u16, symbol: &str, holders: &[(&str, u128)]) 
         balances: (balance > 0).then(|| (symbol.to_owned(), Amount(balance))).into_iter().collect(),
     };
     Genesis {
-        version: 1,
+        version: GENESIS_VERSION,
         name: name.to_owned(),
         time_ms: START_MS,
         rules: Rules {

@@ -1,7 +1,8 @@
 //! Bounded reads of the files that a user names, which may be devices or pipes without an end.
 
 use crate::error::{CliError, CliResult};
-use kanjo_types::Genesis;
+use kanjo_types::{Genesis, genesis};
+use std::fmt::Display;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
@@ -34,18 +35,37 @@ pub fn read_bytes(path: &Path, bytes_max: u64) -> CliResult<Vec<u8>> {
 
 /// Reads and validates a genesis file.
 pub fn read_genesis(path: &Path) -> CliResult<Genesis> {
-    let read = || {
-        let genesis = serde_json::from_str(&read_text(path, GENESIS_BYTES_MAX)?);
-        let genesis: Genesis = genesis.map_err(|error| {
-            CliError::new("genesis", format!("{} is not a genesis: {error}", path.display()))
-        })?;
-        genesis.check().map_err(|error| CliError::file(path, error))?;
-        Ok(genesis)
-    };
-    read().map_err(|error: CliError| {
-        CliError::new("genesis", error.message).hint(
+    let unusable = |message: String| {
+        CliError::new("genesis", message).hint(
             "use genesis.json from the data directory of a node you trust, or fetch it \
                 with 'kanjo genesis --out FILE'",
         )
+    };
+    let json = read_text(path, GENESIS_BYTES_MAX).map_err(|error| unusable(error.message))?;
+    check_genesis_version(json.as_bytes(), path.display())?;
+    let genesis: Genesis = serde_json::from_str(&json)
+        .map_err(|error| unusable(format!("{} is not a genesis: {error}", path.display())))?;
+    genesis.check().map_err(|error| unusable(CliError::file(path, error).message))?;
+    Ok(genesis)
+}
+
+/// Fails with `unsupported_format` if a genesis is that of another build. `source` says where it
+/// is from.
+pub fn check_genesis_version(json: &[u8], source: impl Display) -> CliResult {
+    genesis::check_version(json).map_err(|error| {
+        CliError::unsupported_format(format!("{source}: {error}")).hint(
+            "nothing was changed; use the build that created the ledger, or create a new ledger \
+                in another directory",
+        )
     })
+}
+
+/// Like [`check_genesis_version`], for a directory that may belong to a node or service.
+/// A genesis that cannot be read is left to the command that needs it.
+pub fn check_directory_version(dir: &Path) -> CliResult {
+    let path = dir.join("genesis.json");
+    match path.is_file().then(|| read_text(&path, GENESIS_BYTES_MAX)) {
+        Some(Ok(json)) => check_genesis_version(json.as_bytes(), dir.display()),
+        Some(Err(_)) | None => Ok(()),
+    }
 }

@@ -1,16 +1,21 @@
 //! Parses the command line of this process, together with a server's [settings](kanjo_settings).
 
-use crate::error::CliError;
+use crate::error::{CliError, CliResult};
+use crate::files::check_directory_version;
 use crate::output::report;
-use clap::{Command, FromArgMatches};
+use clap::{ArgMatches, Command, FromArgMatches};
 use kanjo_seal::SealError;
 use kanjo_settings::{Environment, SettingsError};
 use std::env;
 use std::ffi::OsString;
+use std::path::PathBuf;
+
+/// The ids of the arguments that name the directory of a node, service or cluster.
+const DIRECTORY_ARGUMENTS: [&str; 3] = ["data", "dir", "site"];
 
 /// Parses the arguments that `expand`, such as [`kanjo_settings::expand`], makes of those of this
-/// process. Like clap, it prints the error and exits if an argument or a setting is invalid, or
-/// if the container is [sealed](kanjo_seal).
+/// process. Like clap, it prints the error and exits if an argument or a setting is invalid,
+/// if it names the data of another build, or if the container is [sealed](kanjo_seal).
 pub fn parse<T: FromArgMatches, E: Into<CliError>>(
     tree: Command,
     expand: impl FnOnce(&Command, Vec<OsString>, &Environment) -> Result<Vec<OsString>, E>,
@@ -18,11 +23,30 @@ pub fn parse<T: FromArgMatches, E: Into<CliError>>(
     let args = kanjo_seal::claim().map_err(CliError::from).and_then(|()| {
         expand(&tree, env::args_os().collect(), &env::vars_os().collect()).map_err(Into::into)
     });
-    let args = args.unwrap_or_else(|error: CliError| {
+    let matches = args.and_then(|args| {
+        let matches = tree.get_matches_from(args);
+        check_directories(&matches).map(|()| matches)
+    });
+    let matches = matches.unwrap_or_else(|error: CliError| {
         report(&error, env::args_os().any(|arg| arg == "--json"));
         std::process::exit(error.exit.into())
     });
-    T::from_arg_matches(&tree.get_matches_from(args)).unwrap_or_else(|error| error.exit())
+    T::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+}
+
+/// Refuses the data directories of another build before a command runs. The node refuses them too,
+/// but many commands write credentials, certificates or locks without opening the ledger.
+fn check_directories(matches: &ArgMatches) -> CliResult {
+    let values = |id| matches.try_get_many::<PathBuf>(id).ok().flatten();
+    for dir in DIRECTORY_ARGUMENTS.into_iter().filter_map(values).flatten() {
+        check_directory_version(dir)?;
+        // The directory of a cluster or of several zones has a genesis in each subdirectory.
+        if !dir.join("genesis.json").exists() {
+            let mut inside = dir.read_dir().into_iter().flatten().flatten();
+            inside.try_for_each(|entry| check_directory_version(&entry.path()))?;
+        }
+    }
+    matches.subcommand().map_or(Ok(()), |(_, subcommand)| check_directories(subcommand))
 }
 
 impl From<SettingsError> for CliError {

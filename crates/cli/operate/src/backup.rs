@@ -5,9 +5,10 @@ use crate::measurement::own_measurement;
 use clap::{ArgGroup, Args, Subcommand};
 use indicatif::ProgressBar;
 use kanjo_auth::files::{private_dir, read_private, write_private};
-use kanjo_backup::{Backup, BackupError, Damage, Key, RestoreKey, Target, Tip};
+use kanjo_backup::{Backup, BackupError, BackupKey, Damage, Key, RestoreKey, Target, Tip};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::check_genesis_version;
 use kanjo_cli_kit::output::format;
 use kanjo_cli_kit::output::text::{dim, green, grouped, note, parse_duration, parse_time, utc};
 use kanjo_cli_kit::say;
@@ -57,6 +58,7 @@ enum BackupCommand {
     #[command(after_help = "Example:\n  kanjo backup keygen ./keys")]
     Keygen {
         /// Directory for backup.key and restore.key.
+        #[arg(id = "out", value_name = "DIR")]
         dir: PathBuf,
     },
     /// Show a backup's ledger, newest block and nodes.
@@ -203,6 +205,17 @@ impl ContinuousArgs {
     }
 }
 
+/// Opens a backup for reading, unless its ledger is that of another build.
+pub(crate) fn open_backup(
+    target: &Target,
+    key: &BackupKey,
+    chain: Option<ChainId>,
+) -> CliResult<Backup> {
+    let backup = Backup::open(target, key, chain).map_err(repository_error)?;
+    check_genesis_version(&backup.ledger().genesis, "the backup")?;
+    Ok(backup)
+}
+
 /// Converts an error of a backup repository to the error of a command.
 pub(crate) fn repository_error(error: BackupError) -> CliError {
     let code = match error {
@@ -311,10 +324,7 @@ pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
             note("The new blocks are stored. Deleting the expired ones…");
             backup::expire(data, to, &key, keep, Duration::ZERO).map_err(backup_error)?
         }
-        None => Backup::open(to, &key, None)
-            .map_err(repository_error)?
-            .first_height()
-            .map_err(repository_error)?,
+        None => open_backup(to, &key, None)?.first_height().map_err(repository_error)?,
     };
     let json = json!({
         "first_height": first_height,
@@ -348,8 +358,7 @@ fn keygen(ctx: &Context, dir: &Path) -> CliResult {
 }
 
 fn show(ctx: &Context, from: &Target, key: &Path) -> CliResult {
-    let backup =
-        Backup::open(from, &read_key(key)?.backup_key(), None).map_err(repository_error)?;
+    let backup = open_backup(from, &read_key(key)?.backup_key(), None)?;
     let (chain, first_height, tip) = (
         backup.ledger().chain,
         backup.first_height().map_err(repository_error)?,
@@ -387,8 +396,7 @@ pub fn restore(ctx: &Context, args: &RestoreArgs) -> CliResult {
             });
         }
         Some(RestoreCommand::Blocks { from, key, data, height }) => {
-            let backup =
-                Backup::open(from, &read_key(key)?.backup_key(), None).map_err(repository_error)?;
+            let backup = open_backup(from, &read_key(key)?.backup_key(), None)?;
             let restored =
                 with_progress(ctx, |it| backup::restore_blocks(&backup, data, *height, it))
                     .map_err(backup_error)?;
@@ -411,8 +419,7 @@ pub fn restore(ctx: &Context, args: &RestoreArgs) -> CliResult {
     let key = read_restore_key(required(args.key.as_ref(), "--key")?)?;
     let point = args.height.map(RestorePoint::Height).or(args.time.map(RestorePoint::Time));
     let point = point.unwrap_or(RestorePoint::Latest);
-    let backup =
-        Backup::open(from, &key.backup_key(), args.expect_chain).map_err(repository_error)?;
+    let backup = open_backup(from, &key.backup_key(), args.expect_chain)?;
     let options = RestoreOptions { destination, point, audits: !args.skip_audit };
     let report = with_progress(ctx, |progress| backup::restore(&backup, &key, &options, progress))
         .map_err(backup_error)?;

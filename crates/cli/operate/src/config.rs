@@ -22,6 +22,8 @@ pub fn expand(
     };
     let is_node = settings.command_name() == "kanjo node";
     if let Some(data) = settings.data_dir().filter(|data| is_node && member::is_member(data)) {
+        // The member file of another build may not parse.
+        kanjo_cli_kit::files::check_directory_version(&data)?;
         let file = member::read(&data).map_err(member_error)?;
         for (key, address) in [("listen", file.listen()), ("peer-listen", file.peer_listen())] {
             address.iter().for_each(|address| settings.set_default(key, address.to_string()));

@@ -1,10 +1,10 @@
 //! `kanjo verify`: re-executes and verifies a whole ledger from its genesis.
 
 use crate::audit::{bar, unsupported_protocol, verification_error};
-use crate::backup::{self, backup_error, read_key, repository_error};
+use crate::backup::{self, backup_error, open_backup, read_key};
 use clap::Args;
 use indicatif::ProgressBar;
-use kanjo_backup::{Backup, Target};
+use kanjo_backup::Target;
 use kanjo_cli_commands::ethereum::{RpcArgs, ethereum_error};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -71,7 +71,7 @@ fn audit(
     let workspace = Workspace { cache_bytes, scratch: scratch.to_owned() };
     if let Some((target, key)) = args.backup.as_ref().zip(args.key.as_ref()) {
         let key = read_key(key)?;
-        let backup = Backup::open(target, &key.backup_key(), None).map_err(repository_error)?;
+        let backup = open_backup(target, &key.backup_key(), None)?;
         let report = kanjo_node::backup::verify(&backup, &key, &workspace, progress)
             .map_err(backup_error)?;
         return Ok((report.audit, Some(report.missing)));

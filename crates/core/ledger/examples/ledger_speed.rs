@@ -16,7 +16,9 @@
 use kanjo_ledger::block::{genesis_block, roots};
 use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare, verify};
 use kanjo_proof::state::StateTree;
-use kanjo_types::genesis::{Cluster, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter};
+use kanjo_types::genesis::{
+    Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
+};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::append_entry;
 use kanjo_types::{
@@ -66,7 +68,7 @@ fn genesis(accounts: usize, step: usize) -> Genesis {
         balances: balances.clone(),
     };
     Genesis {
-        version: 1,
+        version: GENESIS_VERSION,
         name: "speed".to_owned(),
         time_ms: TIME_MS,
         rules: Rules {

@@ -5,7 +5,7 @@ use crate::block::{genesis_block, roots};
 use crate::ops::money::reversal::inclusion;
 use crate::{BlockContext, Ledger, prepare_value, verify_one};
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header};
-use kanjo_types::genesis::{Cluster, GenesisUser, GenesisWallet, Rules, Voter};
+use kanjo_types::genesis::{Cluster, GENESIS_VERSION, GenesisUser, GenesisWallet, Rules, Voter};
 use kanjo_types::money::{ActionRequest, AdminAction, Grant, Reason, ReversalEvidence, Role};
 use kanjo_types::policy::Policy;
 use kanjo_types::quota::{QUOTA_MAX, Quotas};
@@ -64,7 +64,7 @@ impl TestLedger {
             balances: BTreeMap::new(),
         };
         let genesis = Genesis {
-            version: 1,
+            version: GENESIS_VERSION,
             name: "test".to_owned(),
             time_ms: START_MS,
             rules: Rules {

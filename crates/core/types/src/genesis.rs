@@ -24,7 +24,39 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The current genesis version.
-pub const GENESIS_VERSION: u8 = 1;
+///
+/// Until the first tagged release, formats and rules change in place, and each such change raises
+/// this number. Every data directory, backup and proof belongs to a genesis, so the data of an
+/// earlier build is refused before anything can mistake it for damage.
+pub const GENESIS_VERSION: u8 = 2;
+
+/// A ledger has another genesis version than [`GENESIS_VERSION`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "this ledger was created by {} build of Kanjo: its genesis has version {version}, and this \
+        build reads only version {GENESIS_VERSION}",
+    if *version < GENESIS_VERSION { "an earlier" } else { "a later" }
+)]
+pub struct UnsupportedGenesis {
+    /// The version in the genesis.
+    pub version: u8,
+}
+
+/// Checks the version of a genesis in JSON, whatever its other fields are. Call it before parsing,
+/// because the genesis of another build may not parse.
+///
+/// # Errors
+/// Returns [`UnsupportedGenesis`]. Text without a version passes, and is left to the parser.
+pub fn check_version(json: &[u8]) -> Result<(), UnsupportedGenesis> {
+    #[derive(Deserialize)]
+    struct Versioned {
+        version: u8,
+    }
+    match serde_json::from_slice(json) {
+        Ok(Versioned { version: GENESIS_VERSION }) | Err(_) => Ok(()),
+        Ok(Versioned { version }) => Err(UnsupportedGenesis { version }),
+    }
+}
 
 /// Rules that are fixed for the lifetime of the ledger.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
@@ -224,8 +256,8 @@ crate::compiled_once!(Genesis);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GenesisError {
     /// The genesis version is not supported.
-    #[error("unsupported genesis version {0}; this software supports version 1")]
-    Version(u8),
+    #[error(transparent)]
+    Version(#[from] UnsupportedGenesis),
     /// The replay window is outside 1 s … 7 days.
     #[error("rules.replay_window_ms is {0}; it must be 1,000 (1 s) to 604,800,000 (7 days)")]
     ReplayWindow(u64),
@@ -374,7 +406,7 @@ impl Genesis {
     /// Returns the first violation.
     pub fn check(&self) -> Result<(), GenesisError> {
         if self.version != GENESIS_VERSION {
-            return Err(GenesisError::Version(self.version));
+            return Err(UnsupportedGenesis { version: self.version }.into());
         }
         if !(1_000..=604_800_000).contains(&self.rules.replay_window_ms) {
             return Err(GenesisError::ReplayWindow(self.rules.replay_window_ms));

@@ -18,7 +18,7 @@ use kanjo_auth::files::private_dir;
 use kanjo_files::Readers;
 use kanjo_transport::keys::TransportKey;
 use kanjo_types::block::{Certificate, Header, Vote, challenge, integrity_answer, vote_digest};
-use kanjo_types::genesis::GenesisError;
+use kanjo_types::genesis::{GenesisError, check_version};
 use kanjo_types::membership::{Notice, NoticeSignature, notice_digest};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{ChainId, Genesis, Hash};
@@ -221,9 +221,11 @@ pub fn read_genesis(path: &Path) -> Result<Genesis, DataError> {
     if bytes.len() as u64 > GENESIS_BYTES_MAX {
         return Err(invalid(format!("the file exceeds the limit of {GENESIS_BYTES_MAX} bytes")));
     }
+    let refused = |source| DataError::Genesis { path: path.to_owned(), source };
+    check_version(&bytes).map_err(|error| refused(error.into()))?;
     let genesis: Genesis =
         serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
-    genesis.check().map_err(|source| DataError::Genesis { path: path.to_owned(), source })?;
+    genesis.check().map_err(refused)?;
     Ok(genesis)
 }
 

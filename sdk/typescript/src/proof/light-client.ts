@@ -82,7 +82,7 @@ function firstMembership({ version, voters, cluster }: Genesis): Membership {
   const base = meets(floor, defaultFloor(finality, size)) ? floor : null;
   const isDistinct = (field: "name" | "key") => new Set(voters.map((voter) => voter[field])).size === voters.length;
   const isValidFloor = floor.executors >= 1 && floor.executors <= floor.signers && meets(size, floor);
-  ensure(version === 1, "genesis", "the version of the genesis is not 1");
+  ensure(version === 2, "genesis", "the ledger was created by another build of Kanjo");
   ensure(isDistinct("name") && isDistinct("key"), "genesis", "two voters have the same name or key");
   ensure(
     voters.every(({ key }) => isStrongKey(key)),

@@ -1,14 +1,15 @@
 //! Every test runs for each directory in `testing/fixtures`. A failure means that users of that
-//! release could not upgrade: fix the code, and never the fixture.
+//! release could not upgrade: fix the code, and never the fixture of a tagged release.
 
 use kanjo_compatibility::{Fixture, assert_contains, entries, name_of, releases};
 use sha2::{Digest as _, Sha256};
 use std::fs;
 use std::path::Path;
 
-/// The digest of each release's files. Add a line for a new release, and never change one.
+/// The digest of each release's files. That of a tagged release never changes. Before the first
+/// tag, whoever regenerates fixtures because the old ones fail must raise `GENESIS_VERSION` too.
 const PINS: &[(&str, &str)] =
-    &[("0.1.0", "0dd3222bd809123654d5e06077d65f27a1715c3bbc236b990086d87c6ffd63cb")];
+    &[("0.1.0", "a7331f1aa0b741fce17ea1519c7a3e3110fa64887a278b55a535009e7dc33db7")];
 
 fn hash_tree(dir: &Path) -> String {
     let mut listing = String::new();
@@ -41,6 +42,42 @@ fn offline_commands_print_what_the_release_printed() {
             assert_contains(&fixture.cli(words), &record["output"], &place);
         }
     }
+}
+
+#[test]
+fn the_data_of_an_earlier_build_is_refused_and_stays_untouched() {
+    let fixture = Fixture::of_earlier_build();
+    // The genesis of an earlier build can also have fields that this one does not know.
+    let genesis = fixture.path("ledgers/business/node/genesis.json");
+    let text = fs::read_to_string(&genesis).unwrap();
+    fs::write(genesis, text.replacen('{', r#"{"removed_field": 0,"#, 1)).unwrap();
+    fs::copy(releases()[0].join("proofs/business/wallet.proof"), fixture.path("proof")).unwrap();
+    let before = hash_tree(&fixture.path(""));
+    for words in [
+        "node --data ledgers/financial/node --stop-with-stdin",
+        "node --data ledgers/business/node --stop-with-stdin",
+        "node --data ledgers/cluster/a --stop-with-stdin",
+        "dev --data ledgers/financial/node",
+        "cluster dev --dir ledgers/cluster",
+        "verify --data ledgers/cluster/e",
+        "verify --backup backups/cluster --key keys/restore.key",
+        "backup --data ledgers/financial/node --to backups/financial --key keys/backup.key",
+        "restore --from backups/financial --key keys/restore.key --data restored",
+        "restore confirm --data ledgers/financial/node --accept-data-loss",
+        "api-key create shop --scope submit --data ledgers/financial/node",
+        "proof check proof --genesis ledgers/business/node/genesis.json",
+    ] {
+        let error = fixture.try_cli(words).unwrap_err();
+        for part in ["unsupported_format", "created by an earlier build"] {
+            assert!(error.contains(part), "{error}");
+        }
+    }
+    for ledger in ["financial", "business"] {
+        let config = kanjo_node::Config::new(&fixture.nodes(ledger)[0]);
+        let error = kanjo_node::start(config).err().expect("a refusal").to_string();
+        assert!(error.contains("created by an earlier build"), "{error}");
+    }
+    assert_eq!(hash_tree(&fixture.path("")), before);
 }
 
 fn assert_answers_and_continues(fixture: &Fixture, ledger: &str) {

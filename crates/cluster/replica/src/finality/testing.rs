@@ -11,7 +11,7 @@ use kanjo_ledger::block::{genesis_block, roots};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::Frontier;
 use kanjo_types::block::{Vote, vote_digest};
-use kanjo_types::genesis::{Cluster, Rules, Voter, VoterEndpoint};
+use kanjo_types::genesis::{Cluster, GENESIS_VERSION, Rules, Voter, VoterEndpoint};
 use kanjo_types::membership::{MemberKind, Membership, Notice, NoticeSignature, notice_digest};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::{Block, encode_block};
@@ -38,7 +38,7 @@ pub(crate) fn genesis(kinds: &[MemberKind]) -> Genesis {
         Voter { kind: *kind, endpoint, ..Voter::standalone(&format!("node-{number}"), vote_key) }
     };
     Genesis {
-        version: 1,
+        version: GENESIS_VERSION,
         name: "test".to_owned(),
         time_ms: 5,
         rules: Rules {

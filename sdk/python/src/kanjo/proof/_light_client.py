@@ -82,7 +82,7 @@ def _founder(voter: t.Voter) -> t.Member:
 def _first_membership(genesis: t.Genesis) -> t.Membership:
     """Returns epoch 0, after checking the parts of the genesis on which certificates depend."""
     keys = [voter.key for voter in genesis.voters]
-    require(genesis.version == 1, "genesis", "the version of the genesis is not supported")
+    require(genesis.version == 2, "genesis", "the ledger was created by another build of Kanjo")
     are_valid = len(set(keys)) == len(keys) and all(map(_ed25519.is_key, keys))
     require(are_valid, "genesis", "the keys of the voters must be valid and distinct")
     members, finality = tuple(map(_founder, genesis.voters)), genesis.cluster.finality

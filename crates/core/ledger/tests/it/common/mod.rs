@@ -32,7 +32,9 @@ use kanjo_proof::payment::PaymentEvidence;
 use kanjo_proof::proof::ProvenReceipt;
 use kanjo_proof::state::{LeafUpdate, StateTree};
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header, SupplyChange};
-use kanjo_types::genesis::{Cluster, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter};
+use kanjo_types::genesis::{
+    Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
+};
 use kanjo_types::hash::{TAG_SIGNERS, digest};
 use kanjo_types::id::PaymentId;
 use kanjo_types::journal::{PostingIndex, StateJournal};
@@ -124,7 +126,7 @@ pub fn empty_genesis() -> Genesis {
         quotas: kanjo_types::quota::Quotas::DEFAULT,
     };
     Genesis {
-        version: 1,
+        version: GENESIS_VERSION,
         name: "test".to_owned(),
         time_ms: START_MS,
         rules,

@@ -17,7 +17,8 @@ use kanjo_types::block::{
     Certificate, Header, Receipt, SupplyChange, TokenAmount, Vote, vote_digest,
 };
 use kanjo_types::genesis::{
-    Cluster, Genesis, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter, VoterEndpoint,
+    Cluster, GENESIS_VERSION, Genesis, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
+    VoterEndpoint,
 };
 use kanjo_types::journal::{Account, Item, NumberedPosting, Posting, PostingKind, StateJournal};
 use kanjo_types::membership::MemberKind;
@@ -59,7 +60,7 @@ pub fn genesis() -> Genesis {
     let user = |name: &str, access| GenesisUser { name: name.to_owned(), access };
     let balances = BTreeMap::from([("JPY".to_owned(), Amount(1_000_000))]);
     Genesis {
-        version: 1,
+        version: GENESIS_VERSION,
         name: "example".to_owned(),
         time_ms: 1_767_225_600_000,
         rules: Rules {
