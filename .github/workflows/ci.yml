@@ -16,7 +16,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    # The tests install Debian 12's packages, such as PostgreSQL 15. `--init` reaps their orphans.
+    # The tests unpack Debian 12's packages, such as PostgreSQL 15. `--init` reaps their orphans.
     container:
       image: rust:1.95.0-bookworm
       options: --init

@@ -43,6 +43,7 @@ jobs:
           - e2e web
           - e2e sim
           - e2e properties
+          - e2e fresh
     steps:
       - uses: actions/checkout@v5
         with:
@@ -52,9 +53,4 @@ jobs:
           cache: release
           # This suite builds both profiles.
           save: ${{ matrix.task == 'e2e upgrade' }}
-      - uses: actions/setup-go@v6
-        if: contains(fromJSON('["e2e sql", "e2e zones", "e2e kubernetes"]'), matrix.task)
-        with:
-          go-version: stable
-          cache-dependency-path: testing/**/go.sum
       - run: cargo xtask ${{ matrix.task }}

@@ -6,12 +6,15 @@
 //! # Invariants
 //! - Every task, `cargo build` and `cargo run` give a crate the same features. [`check_features`]
 //!   enforces that.
-//! - Every task gives a profile the same compiler and flags.
+//! - No task changes the compiler or its flags, so each reuses what `cargo run` has built.
+//! - Every library and binary has a unit test program, through which `.cargo/rustc-wrapper` lints
+//!   it with clippy.
 
 use crate::process::{self, output, run};
 use crate::workspace::{Package, Target};
 use anyhow::{Result, ensure};
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -35,10 +38,7 @@ impl Profile {
     /// Makes a command of cargo or nextest build in this profile.
     pub fn apply(self, command: &mut Command) -> &mut Command {
         match self {
-            // Clippy runs while compiling. `cargo clippy` would analyse every crate a second time.
-            Self::Dev => command
-                .env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver")
-                .env("CLIPPY_ARGS", "-Dwarnings"),
+            Self::Dev => command,
             Self::Release => command.arg("--release"),
         }
     }
@@ -64,6 +64,16 @@ impl Profile {
         run(self.cargo(&["build", "--workspace"]).args(targets))?;
         self.dir()
     }
+}
+
+/// Builds the selected test programs, and fails if the compiler or clippy warns about any crate.
+pub fn build_tests(selection: &[impl AsRef<OsStr>]) -> Result<()> {
+    let mut build = process::cargo(&["test", "--no-run"]);
+    run(build.args(selection))?;
+    // `-Dwarnings` would compile everything again, whereas cargo repeats a fresh crate's warnings.
+    let messages = output(build.arg("--message-format=json"))?;
+    ensure!(!messages.contains(r#""reason":"compiler-message""#), "fix the warnings above");
+    Ok(())
 }
 
 /// Returns cargo's options that select the test programs of one package.
@@ -124,6 +134,18 @@ fn differences(tree: &str, unified: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(debug_assertions)]
+    #[test]
+    fn clippy_sees_every_crate() {
+        let advice = "install clippy, unset RUSTC_WORKSPACE_WRAPPER, and `cargo clean --workspace`";
+        assert!(std::hint::black_box(cfg!(clippy)), "tests are compiled without clippy: {advice}");
+        for package in crate::workspace::Workspace::load().unwrap().packages {
+            for Target { name, kind: [kind], test } in package.targets {
+                assert!(test || kind == "example", "`test = false` hides {name} from clippy");
+            }
+        }
+    }
 
     #[test]
     fn a_crate_with_fewer_features_than_in_the_workspace_is_reported() {

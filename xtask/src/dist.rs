@@ -63,8 +63,7 @@ pub fn dist(options: &Options) -> Result<()> {
         return stage(&binaries, &web, &options.out);
     }
     let commit_time_s = commit_time_s()?;
-    let syft = tools::conda_tool("syft", "syft=1.44.0")?;
-    tools::install_packages(&[("umoci", "umoci")])?;
+    tools::require(&[&tools::table::SYFT, &tools::table::UMOCI])?;
     let name = format!("kanjo-{VERSION}-linux-{}", env::consts::ARCH);
     let (archive, sbom_file) = (format!("{name}.tar.gz"), format!("{name}.cdx.json"));
     fs::create_dir_all(&options.out)?;
@@ -77,7 +76,7 @@ pub fn dist(options: &Options) -> Result<()> {
     tar.args(["--owner=0", "--group=0", "--numeric-owner", "--use-compress-program=gzip -n"]);
     tar.arg(format!("--mtime=@{commit_time_s}")).args(["--file", &archive, &name]);
     run(tar.current_dir(&staging).env_remove("TAR_OPTIONS").env_remove("GZIP"))?;
-    fs::write(path(&sbom_file), sbom(&syft, &path("locks"))?)?;
+    fs::write(path(&sbom_file), sbom(&path("locks"))?)?;
     let mut images = Command::new("deploy/images/build.sh");
     images.arg(path(&name).join("bin")).arg(VERSION).arg(staging.path());
     run(images.env("SOURCE_DATE_EPOCH", &commit_time_s))?;
@@ -122,7 +121,8 @@ fn remapped_build(source: &Path, target: &Path) -> Result<Command> {
         (Path::new(&rustc("--print=sysroot")?).join("lib/rustlib/src/rust"), library.as_str()),
     ];
     // The name of a registry's directory depends on the mirror.
-    let home = env::var_os("CARGO_HOME").context("CARGO_HOME is not set: use `cargo xtask`")?;
+    let default = || env::home_dir().map(|home| home.join(".cargo").into());
+    let home = env::var_os("CARGO_HOME").or_else(default).context("set CARGO_HOME")?;
     for registry in fs::read_dir(Path::new(&home).join("registry/src"))? {
         prefixes.push((registry?.path(), "/registry"));
     }
@@ -134,7 +134,9 @@ fn remapped_build(source: &Path, target: &Path) -> Result<Command> {
     let mut build = cargo(&["build", "--target-dir"]);
     build.arg(target).current_dir(source).env("CARGO_INCREMENTAL", "0");
     build.env("CARGO_ENCODED_RUSTFLAGS", flags("--remap-path-prefix").join("\x1f"));
-    build.env("CFLAGS", c_flags.join(" ")).env_remove("RUSTC_WORKSPACE_WRAPPER");
+    build.env("CFLAGS", c_flags.join(" "));
+    // Cargo would hash the wrapper's absolute path into the names of symbols.
+    build.env("RUSTC_WORKSPACE_WRAPPER", "");
     Ok(build)
 }
 
@@ -217,14 +219,14 @@ fn write_manifest(root: &Path, version: &str) -> Result<()> {
 }
 
 /// Returns the CycloneDX document of the release. `scratch` is created for Syft's input.
-fn sbom(syft: &Path, scratch: &Path) -> Result<String> {
+fn sbom(scratch: &Path) -> Result<String> {
     let tree = ["tree", "--locked", "--edges=normal,build", "--prefix=none"];
     let tree = output(cargo(&tree).args(PACKAGES))?;
     fs::create_dir(scratch)?;
     fs::write(scratch.join("Cargo.lock"), prune_lock(&fs::read_to_string("Cargo.lock")?, &tree))?;
     fs::copy("web/package-lock.json", scratch.join("package-lock.json"))?;
 
-    let mut syft = Command::new(syft);
+    let mut syft = Command::new("syft");
     syft.args(["scan", "dir:.", "--output=cyclonedx-json", "--source-name=kanjo"]);
     syft.args(["--source-version", VERSION]).current_dir(scratch);
     syft.env("SYFT_CHECK_FOR_APP_UPDATE", "false").env("SYFT_FILE_METADATA_SELECTION", "none");

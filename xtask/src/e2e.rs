@@ -6,8 +6,10 @@
 //! container suites run scripts.
 
 use crate::compile::{PROGRAMS, Profile};
+use crate::process::{exports, run};
 use crate::report::{Report, Results};
-use crate::{containers, nextest, sdks, tools, web};
+use crate::tools::table::{self, system};
+use crate::{containers, libraries, nextest, tools, web};
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 use std::process::Command;
@@ -47,6 +49,8 @@ pub enum Suite {
     Sim,
     /// The ledger's property tests and the fuzz targets, with all their cases.
     Properties,
+    /// The README's two commands, as an ordinary user of a minimal Debian 12. Needs root.
+    Fresh,
 }
 
 /// Returns a command that runs the test programs with these names.
@@ -88,27 +92,37 @@ impl Suite {
             | Self::SecurityModules
             | Self::Web
             | Self::Sim
-            | Self::Properties => None,
+            | Self::Properties
+            | Self::Fresh => None,
         }
     }
 
     /// Installs the suite's tools, apart from those that its script installs.
-    fn install(self) -> Result<()> {
-        if self.slow_tests().is_some() {
-            tools::try_install_system_tools();
+    fn install(self, results: &mut Results) -> Result<()> {
+        if self.slow_tests().is_some() || matches!(self, Self::Web) {
+            let mut missing = tools::provide(table::TESTS)?;
+            if matches!(self, Self::Sql | Self::Apps) {
+                libraries::install(&mut missing)?;
+            }
+            missing.deny_in_ci()?;
+            // A suite needs few of the tools, and a test that lacks its tool fails by itself.
+            results.notes.extend(missing.reasons());
         }
         match self {
-            Self::Sql => tools::install_sql_suite_tools(),
+            Self::Sql => libraries::install_for_sql_suite(),
             Self::Apps => {
-                tools::install_test_tools().and_then(|()| sdks::install_javascript_runtimes())
+                tools::require(&[&table::CHROMIUM])?;
+                libraries::install_npm_packages("contracts/tools")?;
+                libraries::install_npm_packages("sdk/typescript/test/runtimes")
             }
-            Self::Recovery => tools::conda_tool("weed", "seaweedfs").map(drop),
-            Self::Zones => tools::install_go_modules("testing/ibc-go"),
-            Self::Web => web::prepare_tests(),
+            Self::Recovery => tools::require(&[&table::SEAWEEDFS]),
+            Self::Zones => libraries::install_go_modules("testing/ibc-go"),
+            Self::Web => tools::require(&[&table::CHROMIUM]).and_then(|()| web::build()),
             Self::Deploy => {
-                tools::install_packages(&[("podman", "podman"), ("systemd-analyze", "systemd")])?;
+                tools::install_in_system(&[system::GUEST, system::DEPLOY].concat())?;
                 web::install()
             }
+            Self::Fresh => tools::require(&[&table::DEBOOTSTRAP]),
             Self::Crash
             | Self::Cluster
             | Self::Upgrade
@@ -131,8 +145,9 @@ impl Suite {
     }
 
     fn run(self, results: &mut Results) -> Result<()> {
-        self.install()?;
+        self.install(results)?;
         match self {
+            Self::Fresh => results.count(run(&mut Command::new("testing/fresh-machine.sh"))),
             Self::Containers => results.count(containers::test_compose()),
             Self::Kubernetes => results.count(containers::test_kubernetes()),
             Self::SecurityModules => results.count(containers::test_security_modules()),
@@ -175,6 +190,8 @@ impl Suite {
 pub fn run_suites(suites: &[Suite]) -> Result<()> {
     let mut report = Report::start();
     for suite in if suites.is_empty() { Suite::value_variants() } else { suites } {
+        // Some suites copy programs from the `PATH` into images, where our scripts cannot run.
+        exports().clear();
         report.run(&suite.name(), |results| suite.run(results));
     }
     report.finish()

@@ -2,8 +2,10 @@
 
 use crate::process::{cargo, run};
 use crate::report::Results;
+use crate::tools::MissingTools;
+use crate::tools::table::{ACTIONLINT, CARGO_DENY, RUSTFMT, SHELLCHECK};
 use crate::workspace::Package;
-use crate::{compile, layers, modules, tools, wildcards};
+use crate::{compile, layers, modules, wildcards};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,33 +17,27 @@ const CODE_COLUMNS_MAX: usize = 140;
 
 /// Checks formatting, the direction of dependencies between crates and between the node's modules,
 /// the features, licenses and sources of dependencies, and the workflows.
-pub fn without_clippy(results: &mut Results) -> Result<()> {
+pub fn without_clippy(missing: &MissingTools, results: &mut Results) -> Result<()> {
     results.count(modules::check())?;
     results.count(layers::check())?;
     results.count(wildcards::check())?;
-    results.count(format(None))?;
+    results.unless_missing(missing.among(&[&RUSTFMT]), |it| it.count(format(None)))?;
     results.count(compile::check_features())?;
     // `advisories` is left out: it downloads a database, and its verdict changes without a commit.
-    results.count(dependencies(&["bans", "licenses", "sources"]))?;
-    if ["actionlint", "shellcheck"].into_iter().all(tools::is_installed)
-        || tools::is_installed("micromamba")
-    {
-        return results.count(workflows());
-    }
-    results.skip(1, "the check of the workflows needs micromamba, or actionlint and ShellCheck");
-    Ok(())
+    results.unless_missing(missing.among(&[&CARGO_DENY]), |it| {
+        it.count(dependencies(&["bans", "licenses", "sources"]))
+    })?;
+    // actionlint silently skips the scripts if it cannot start ShellCheck.
+    results.unless_missing(missing.among(&[&ACTIONLINT, &SHELLCHECK]), |it| it.count(workflows()))
 }
 
 /// Runs checks of cargo-deny, which `deny.toml` configures.
 pub fn dependencies(checks: &[&str]) -> Result<()> {
-    run(Command::new(tools::cargo_deny()?).args(["--workspace", "check"]).args(checks))
+    run(Command::new("cargo-deny").args(["--workspace", "check"]).args(checks))
 }
 
 fn workflows() -> Result<()> {
-    // actionlint silently skips the scripts if it cannot start ShellCheck.
-    let shellcheck = tools::conda_tool("shellcheck", "shellcheck=0.11.0")?;
-    let mut lint = Command::new(tools::conda_tool("actionlint", "actionlint=1.7.12")?);
-    lint.arg("-shellcheck").arg(shellcheck);
+    let mut lint = Command::new("actionlint");
     // Without arguments, it works only in a git repository.
     for workflow in fs::read_dir(".github/workflows")? {
         lint.arg(workflow?.path());
@@ -59,19 +55,23 @@ pub fn format(package: Option<&Package>) -> Result<()> {
 /// Reports lines that are too long.
 pub fn line_lengths() -> Result<()> {
     let mut long_lines = Vec::new();
-    for dir in ["bin", "crates", "testing", "xtask"] {
-        for path in rust_files(Path::new(dir))? {
-            for (number, line) in (1..).zip(fs::read_to_string(&path)?.lines()) {
-                let is_comment = line.trim_start().starts_with("//");
-                let max = if is_comment { COMMENT_COLUMNS_MAX } else { CODE_COLUMNS_MAX };
-                if line.chars().count() > max {
-                    long_lines.push(format!("{}:{number}: over {max} columns", path.display()));
-                }
+    for path in all_rust_files()? {
+        for (number, line) in (1..).zip(fs::read_to_string(&path)?.lines()) {
+            let is_comment = line.trim_start().starts_with("//");
+            let max = if is_comment { COMMENT_COLUMNS_MAX } else { CODE_COLUMNS_MAX };
+            if line.chars().count() > max {
+                long_lines.push(format!("{}:{number}: over {max} columns", path.display()));
             }
         }
     }
     ensure!(long_lines.is_empty(), "{}", long_lines.join("\n"));
     Ok(())
+}
+
+/// Returns the Rust files of the workspace.
+pub fn all_rust_files() -> Result<Vec<PathBuf>> {
+    let each = ["bin", "crates", "testing", "xtask"].map(|dir| rust_files(Path::new(dir)));
+    Ok(each.into_iter().collect::<Result<Vec<_>>>()?.concat())
 }
 
 /// Returns the Rust files below `dir`, except build output.

@@ -8,6 +8,7 @@ mod containers;
 mod dist;
 mod e2e;
 mod layers;
+mod libraries;
 mod lint;
 mod modules;
 mod nextest;
@@ -15,7 +16,6 @@ mod planted_bugs;
 mod process;
 mod regular;
 mod report;
-mod sdks;
 mod tools;
 mod types;
 mod web;
@@ -27,8 +27,9 @@ use clap::{Args, Parser};
 use compile::Profile::{Dev, Release};
 use compile::{ALL_FEATURES, PROGRAMS};
 use process::{cargo, run};
-use report::Report;
+use report::{Report, Results};
 use std::process::{Command, ExitCode};
+use tools::table;
 
 /// Builds, lints and tests Kanjo.
 #[derive(Parser)]
@@ -56,7 +57,7 @@ enum Task {
         /// The suites to run; all of them by default.
         suites: Vec<e2e::Suite>,
     },
-    /// Build the release binaries and the web application, and start `kanjo dev`.
+    /// Build the programs and the web application, and start `kanjo dev`.
     Dev(Forwarded),
     /// Build the explorer, console and wallet for this checkout's nodes and gateways to serve.
     Web,
@@ -95,8 +96,9 @@ enum Task {
     Vectors,
     /// Regenerate spec/types.json, and from it the types and codecs of the SDKs.
     Types,
-    /// Install the test tools and build the SDKs, as the tests of `kanjo-apps` need.
-    Sdks,
+    /// Install the test tools, build the SDKs, and print the variables that tests need.
+    #[command(after_help = "Example:\n  eval \"$(cargo xtask tools | grep ^export)\"")]
+    Tools,
 }
 
 /// Arguments for the binary that a task starts.
@@ -124,9 +126,18 @@ fn ignored_tests(profile: compile::Profile, selection: &[&str]) -> Result<Comman
     Ok(command)
 }
 
+fn install_tools() -> Result<()> {
+    let mut missing =
+        tools::provide(&[table::TESTS, &[&table::NEXTEST, &table::CHROMIUM]].concat())?;
+    libraries::install(&mut missing)?;
+    for (name, value) in process::exports().iter() {
+        println!("export {name}='{}'", value.to_string_lossy().replace('\'', r"'\''"));
+    }
+    missing.deny()
+}
+
 fn execute(task: Task) -> Result<()> {
     std::env::set_current_dir(process::workspace_root()).context("the workspace root")?;
-    let kanjo = || Release.build(&PROGRAMS).map(|dir| Command::new(dir.join("kanjo")));
     match task {
         Task::Check { package, filter } => regular::check(package.as_deref(), filter),
         Task::Test(filter) => regular::test(filter),
@@ -134,16 +145,27 @@ fn execute(task: Task) -> Result<()> {
         Task::Web => web::install(),
         Task::Dev(args) => {
             web::install()?;
-            run(kanjo()?.arg("dev").args(args.args))
+            run(Command::new(Dev.build(&PROGRAMS)?.join("kanjo")).arg("dev").args(args.args))
         }
         Task::Fmt => run(&mut cargo(&["fmt", "--all"])).and_then(|()| lint::line_lengths()),
         Task::Lint => {
+            let missing = tools::provide(table::LINTS)?;
+            missing.deny_in_ci()?;
             let mut report = Report::start();
-            report.run("lints", lint::without_clippy);
-            report.run("clippy", |results| results.count(regular::build()));
+            report.run("lints", |results| {
+                results.notes = missing.reasons();
+                lint::without_clippy(&missing, results)
+            });
+            report.run("clippy", |results| {
+                let build = |it: &mut Results| it.count(compile::build_tests(&["--workspace"]));
+                results.unless_missing(missing.among(&[&table::CLIPPY]), build)
+            });
             report.finish()
         }
-        Task::Advisories => lint::dependencies(&["advisories"]),
+        Task::Advisories => {
+            tools::require(&[&table::CARGO_DENY])?;
+            lint::dependencies(&["advisories"])
+        }
         Task::Docs => {
             let mut doc = cargo(&["doc", "--workspace", "--lib", "--no-deps", "--keep-going"]);
             run(doc.env("RUSTDOCFLAGS", "-D warnings"))
@@ -152,7 +174,8 @@ fn execute(task: Task) -> Result<()> {
         Task::Demo => regular::demo(&Release.build(&["kanjo"])?),
         Task::Bench(args) => {
             let default = ["emoney", "--accounts", "1000000", "--payments", "1000000"];
-            run(kanjo()?.arg("bench").args(args.or(&default)))
+            let kanjo = Release.build(&PROGRAMS)?.join("kanjo");
+            run(Command::new(kanjo).arg("bench").args(args.or(&default)))
         }
         Task::Sim(args) => {
             let binaries = Release.build(&["kanjo-sim"])?;
@@ -160,6 +183,7 @@ fn execute(task: Task) -> Result<()> {
         }
         Task::PlantedBugs(args) => planted_bugs::measure(args),
         Task::Chaos(args) => {
+            tools::require(&[&table::IPROUTE, &table::PROCPS])?;
             let binaries = Release.build(&["kanjo", "kanjo-sentinel", "kanjo-chaos"])?;
             run(Command::new(binaries.join("kanjo-chaos")).args(args.args))
         }
@@ -181,14 +205,14 @@ fn execute(task: Task) -> Result<()> {
             let servers = ["node", "wallets", "bank"].map(|it| format!("--package=kanjo-{it}"));
             run(ignored_tests(Dev, &[ALL_FEATURES, "--lib", "write_openapi"])?.args(servers))
         }
-        Task::Sdks => tools::install_test_tools(),
+        Task::Tools => install_tools(),
         Task::Types => {
             let description = types::describe(&process::workspace_root())?;
             // The servers embed this file, so writing it compiles them again.
             if !std::fs::read_to_string(types::FILE).is_ok_and(|old| old == description) {
                 std::fs::write(types::FILE, description)?;
             }
-            sdks::generate()
+            libraries::generate_sdks()
         }
     }
 }

@@ -6,14 +6,15 @@
 use crate::compile::Profile;
 use crate::process::{output, without_package_variables};
 use crate::report::Results;
-use crate::tools;
+use crate::tools::{self, MissingTools, table};
 use anyhow::Result;
 use std::path::Path;
 use std::process::Command;
 
 /// Returns `cargo nextest SUBCOMMAND`, after installing nextest if necessary.
 pub fn command(profile: Profile, subcommand: &str) -> Result<Command> {
-    let mut command = without_package_variables(Command::new(tools::cargo_nextest()?));
+    tools::require(&[&table::NEXTEST])?;
+    let mut command = without_package_variables(Command::new("cargo-nextest"));
     profile.apply(command.args(["nextest", subcommand]));
     Ok(command)
 }
@@ -25,14 +26,30 @@ pub fn run(command: &mut Command, results: &mut Results) -> Result<()> {
         ("NEXTEST_PROFILE", "default"),
         ("KANJO_PREBUILT", "1"),
     ]);
+    // Otherwise every Python test would compile its libraries again.
+    command.env_remove("PYTHONDONTWRITEBYTECODE");
     results.run(command, Path::new("target/nextest/default/junit.xml"))
 }
 
-/// Runs the selected tests that are not marked `#[ignore]`, and reports the others as skipped.
-pub fn run_regular(selection: &[String], options: &[String], results: &mut Results) -> Result<()> {
-    let status = run(command(Profile::Dev, "run")?.args(selection).args(options), results);
-    let mut list = command(Profile::Dev, "list")?;
-    list.args(selection).args(["--run-ignored=only", "--message-format=oneline"]);
+/// Runs the selected tests, except those that are marked `#[ignore]` or need a missing tool, which
+/// it reports as skipped.
+pub fn run_regular(
+    selection: &[String],
+    options: &[String],
+    missing: &MissingTools,
+    results: &mut Results,
+) -> Result<()> {
+    let count = |option: &str| {
+        let mut list = command(Profile::Dev, "list")?;
+        list.args(selection).args([option, "--message-format=oneline"]);
+        output(&mut list).map(|tests| tests.lines().count())
+    };
+    let mut tests = command(Profile::Dev, "run")?;
+    if let Some(filter) = missing.tests() {
+        results.skip(count(&format!("--filterset={filter}"))?, "they need an unavailable tool");
+        tests.arg(format!("--filterset=not ({filter})"));
+    }
     let reason = "slow tests (cargo xtask e2e), generators, and tests that need outside files";
-    status.and(output(&mut list).map(|ignored| results.skip(ignored.lines().count(), reason)))
+    results.skip(count("--run-ignored=only")?, reason);
+    run(tests.args(selection).args(options), results)
 }

@@ -1,14 +1,20 @@
 //! The regular tests: `cargo xtask check` and `cargo xtask test`.
 
 use crate::compile::{self, PROGRAMS, Profile};
-use crate::process::{output, run};
+use crate::process::output;
 use crate::report::{Phase, Report, Results};
+use crate::tools::MissingTools;
+use crate::tools::table::{CHROMIUM, CLIPPY, LINTS, NEXTEST, NODE, RUSTFMT, TESTS};
 use crate::workspace::Workspace;
-use crate::{lint, nextest, tools, web};
+use crate::{libraries, lint, nextest, tools, web};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::path::Path;
 use std::process::Command;
+
+/// The packages whose tests need the [`libraries`].
+const USERS_OF_LIBRARIES: [&str; 5] =
+    ["kanjo", "kanjo-apps", "kanjo-bank-files", "kanjo-services", "kanjo-sql-server"];
 
 /// Which Rust tests to run, and how.
 #[derive(Args)]
@@ -25,78 +31,100 @@ pub struct Filter {
 pub fn check(name: Option<&str>, filter: Filter) -> Result<()> {
     let workspace = Workspace::load()?;
     let package = name.map(|name| workspace.resolve(name)).transpose()?;
-    let mut selection = vec!["--workspace".to_owned(), "--lib".to_owned()];
-    if let Some(package) = package {
-        let name = package.name.as_str();
-        ensure!(
-            package.targets.iter().any(|it| it.test),
-            "{name} has no tests; check a crate that uses it"
-        );
-        selection = compile::test_targets(package);
-        if package.uses("kanjo-harness") || matches!(name, "kanjo-lab" | "kanjo-services") {
-            Profile::Dev.build(&PROGRAMS)?;
-        }
-    }
+    let all_libraries = || vec!["--workspace".to_owned(), "--lib".to_owned()];
+    let selection = package.map_or_else(all_libraries, compile::test_targets);
+    tools::require(&[&RUSTFMT, &CLIPPY, &NEXTEST])?;
     lint::format(package)?;
-    match package.map(|it| it.name.as_str()) {
-        Some(
-            "kanjo-apps" | "kanjo-bank-files" | "kanjo-services" | "kanjo-sql-server" | "kanjo",
-        ) => tools::install_test_tools()?,
-        _ if package.is_none_or(|it| it.uses("kanjo-testing")) => tools::try_install_system_tools(),
-        _ => {}
+    let name = package.map_or("", |it| &it.name);
+    let starts_programs = package.is_some_and(|it| it.uses("kanjo-harness"))
+        || matches!(name, "kanjo-lab" | "kanjo-services");
+    let needs_libraries = USERS_OF_LIBRARIES.contains(&name);
+    if starts_programs || needs_libraries || package.is_none_or(|it| it.uses("kanjo-testing")) {
+        let mut missing = tools::provide(TESTS)?;
+        if needs_libraries {
+            libraries::install(&mut missing)?;
+        }
+        // Most tests need few of the tools, and one that lacks its tool fails by itself.
+        missing.reasons().iter().for_each(|reason| eprintln!("\nwarning: {reason}"));
+    }
+    compile::build_tests(&selection)?;
+    if starts_programs {
+        Profile::Dev.build(&PROGRAMS)?;
     }
     let mut command = nextest::command(Profile::Dev, "run")?;
     command.args(selection).args(filter.text).args(filter.options);
     nextest::run(&mut command, &mut Results::default())
 }
 
-/// Compiles every library, binary, test and example, with clippy.
-pub fn build() -> Result<()> {
-    // This includes the binaries, since each package with a binary has integration tests.
-    run(&mut Profile::Dev.cargo(&["test", "--workspace", "--no-run"]))
-}
-
 /// Runs everything that CI runs, and prints a summary.
 pub fn test(filter: Filter) -> Result<()> {
     let mut report = Report::start();
-    report.run("lints", lint::without_clippy);
-    if report.has_failed() {
-        return report.finish();
-    }
-    // The installers mostly wait for the network, so they run beside the compiler.
-    let mut installation = None;
-    std::thread::scope(|scope| {
-        scope.spawn(|| installation = Some(Phase::run("tools", |_| install_tools())));
-        report.run("build", |_| build());
-    });
-    report.phases.extend(installation);
+    let mut missing = MissingTools::default();
+    prepare(&mut report, &mut missing);
     if report.has_failed() {
         return report.finish();
     }
     let selection: Vec<_> =
         ["--workspace".to_owned()].into_iter().chain(filter.text.clone()).collect();
     report.run("Rust tests", |results| {
-        let mut options = filter.options.clone();
-        if !tools::has_helm() {
-            results.skip(1, "the tests of the chart need helm or micromamba");
-            options.insert(0, "--filterset=not test(/^deploy::chart::/)".to_owned());
-        }
-        nextest::run_regular(&selection, &options, results)
+        results.notes.extend(reduced_tests()?);
+        nextest::run_regular(&selection, &filter.options, &missing, results)
     });
     if filter.text.is_none() {
         report.run("doc tests", doc_tests);
         report.run("browser tests", |results| {
-            web::test(Profile::Dev, &["--grep", "@smoke"], results)
+            results.unless_missing(missing.among(&[&NODE, &CHROMIUM]), |results| {
+                web::test(Profile::Dev, &["--grep", "@smoke"], results)
+            })
         });
         report.run("demo", |results| results.count(demo(&Profile::Dev.dir()?)));
     }
     report.finish()
 }
 
-fn install_tools() -> Result<()> {
-    tools::cargo_nextest()?;
-    tools::install_test_tools()?;
-    web::prepare_tests()
+/// Runs the phases before the tests, the quickest first, and stops at a failure.
+fn prepare(report: &mut Report, missing: &mut MissingTools) {
+    report.run("tools", |results| {
+        *missing = tools::provide(&[&[&NEXTEST], LINTS, TESTS, &[&CHROMIUM]].concat())?;
+        missing.deny_in_ci()?;
+        results.notes = missing.reasons();
+        ensure!(missing.among(&[&NEXTEST]).is_none(), "no test can run without cargo-nextest");
+        Ok(())
+    });
+    if !report.has_failed() {
+        report.run("lints", |results| lint::without_clippy(missing, results));
+    }
+    if report.has_failed() {
+        return;
+    }
+    let install = |results: &mut Results| {
+        let listed = missing.reasons().len();
+        libraries::install(missing)?;
+        missing.deny_in_ci()?;
+        results.notes = missing.reasons().split_off(listed);
+        results.unless_missing(missing.among(&[&NODE]), |_| web::build())
+    };
+    // The installers mostly wait for the network, so they run beside the compiler.
+    let mut installation = None;
+    std::thread::scope(|scope| {
+        scope.spawn(|| installation = Some(Phase::run("libraries", install)));
+        // This includes the binaries, since each package with a binary has integration tests.
+        report.run("build", |_| compile::build_tests(&["--workspace"]));
+    });
+    report.phases.extend(installation);
+}
+
+/// Returns a note for each file that gives tests fewer random cases in the dev profile.
+fn reduced_tests() -> Result<Vec<String>> {
+    let mut notes = Vec::new();
+    for file in lint::all_rust_files()? {
+        let is_test = file.iter().any(|part| part == "tests");
+        if is_test && std::fs::read_to_string(&file)?.contains("if cfg!(debug_assertions)") {
+            let file = file.display();
+            notes.push(format!("{file} selects fewer cases than `cargo xtask e2e properties`"));
+        }
+    }
+    Ok(notes)
 }
 
 /// Runs the examples in doc comments, which nextest does not support.

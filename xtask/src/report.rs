@@ -21,8 +21,8 @@ pub struct Results {
     /// The names of the failed tests.
     pub failed: Vec<String>,
     pub skipped: usize,
-    /// Why tests were skipped.
-    notes: Vec<String>,
+    /// Lines for the summary, such as why tests were skipped.
+    pub notes: Vec<String>,
     times: Vec<(Duration, String)>,
 }
 
@@ -53,6 +53,17 @@ impl Results {
     pub fn skip(&mut self, count: usize, reason: &str) {
         self.skipped += count;
         self.notes.extend((count > 0).then(|| format!("{count} skipped: {reason}")));
+    }
+
+    /// Runs a check, or skips it if `missing` names a tool that it needs.
+    pub fn unless_missing(
+        &mut self,
+        missing: Option<&str>,
+        check: impl FnOnce(&mut Self) -> Result<()>,
+    ) -> Result<()> {
+        let Some(tool) = missing else { return check(self) };
+        self.skip(1, &format!("it needs {tool}"));
+        Ok(())
     }
 
     /// Counts a script or another check as one test.

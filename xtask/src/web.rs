@@ -3,7 +3,8 @@
 use crate::compile::Profile;
 use crate::process::{run, target_dir, workspace_root};
 use crate::report::Results;
-use crate::{sdks, tools};
+use crate::tools::table::NODE;
+use crate::{libraries, tools};
 use anyhow::{Context, Result};
 use std::fs;
 use std::process::Command;
@@ -20,9 +21,9 @@ fn npm(args: &[&str]) -> Command {
 
 /// Builds the application in [`OUTPUT`].
 pub fn build() -> Result<()> {
-    tools::install_packages(&[("node", "nodejs"), ("npm", "npm")])?;
-    sdks::install_npm_packages("sdk/typescript")?;
-    sdks::install_npm_packages(PROJECT)?;
+    tools::require(&[&NODE])?;
+    libraries::install_npm_packages("sdk/typescript")?;
+    libraries::install_npm_packages(PROJECT)?;
     run(&mut npm(&["build"]))
 }
 
@@ -45,14 +46,8 @@ pub fn install() -> Result<()> {
     Ok(())
 }
 
-/// Installs a browser, and builds the application.
-pub fn prepare_tests() -> Result<()> {
-    tools::install_packages(&[("chromium", "chromium")])?;
-    build()
-}
-
 /// Checks the application, and runs the browser tests that `args` select against the binaries of
-/// `profile`. Call [`prepare_tests`] first.
+/// `profile`. It needs Chromium, and the output of [`build`].
 pub fn test(profile: Profile, args: &[&str], results: &mut Results) -> Result<()> {
     results.count(run(&mut npm(&["check"])))?;
     let mut test = npm(&[&["test", "--", "--reporter=list,junit"], args].concat());

@@ -1,5 +1,5 @@
 name: Set up
-description: Installs what `cargo xtask` cannot install itself, and restores the caches.
+description: Installs micromamba, and restores the caches.
 
 inputs:
   cache:
@@ -14,11 +14,7 @@ runs:
   steps:
     - shell: bash
       run: |
-        rustup component add clippy rustfmt
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
-    - uses: actions/setup-node@v5
-      with:
-        node-version: 20.20.2
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
@@ -31,6 +27,3 @@ runs:
           ~/.cache/pip
           ~/.npm
           /root/.m2/repository
-    # That action keeps the directories of these tools, but not their files.
-    - shell: bash
-      run: rm -rf target/tools

@@ -1,7 +1,7 @@
 //! Fixtures for tests that use Kanjo as an application does: through an SDK, an example or a
 //! service, against the binaries that ship.
 //!
-//! `cargo xtask sdks` installs and builds what these tests run; they download nothing.
+//! `cargo xtask tools` installs and builds what these tests run; they download nothing.
 #![forbid(unsafe_code)]
 #![allow(
     clippy::disallowed_methods,
@@ -29,7 +29,7 @@ pub fn checkout(path: &str) -> PathBuf {
 pub fn output(command: &mut Command) -> String {
     let output = command.stdin(Stdio::null()).output();
     let output =
-        output.unwrap_or_else(|error| panic!("{command:?}: {error}; run `cargo xtask sdks`"));
+        output.unwrap_or_else(|error| panic!("{command:?}: {error}; run `cargo xtask tools`"));
     let (stdout, stderr) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{command:?}: {}\n{stdout}{stderr}", output.status);

@@ -65,8 +65,7 @@ impl Rabbit {
              default_user = relay\ndefault_pass = s3cret\ndisk_free_limit.absolute = 1MB\n\
              max_message_size = {MESSAGE_BYTES_MAX}\n"
         );
-        // The script in /usr/sbin would switch to the system's user and directories.
-        let mut command = Command::new("/usr/lib/rabbitmq/bin/rabbitmq-server");
+        let mut command = Command::new("rabbitmq-server");
         command.current_dir(path(dir, "")).envs([
             ("HOME", path(dir, "")),
             ("ERL_EPMD_PORT", self.mapper_port.to_string()),
@@ -129,7 +128,7 @@ pub fn mosquitto(dir: &Path, port: u16, acl: &str) -> Daemon {
          max_packet_size {MESSAGE_BYTES_MAX}\n\
          listener {port} 127.0.0.1\ncertfile {tls}.crt\nkeyfile {tls}.key\n"
     );
-    let broker = spawn("/usr/sbin/mosquitto", &["-c", &write(dir, "mosquitto.conf", &config)]);
+    let broker = spawn("mosquitto", &["-c", &write(dir, "mosquitto.conf", &config)]);
     wait("Mosquitto listens", || TcpStream::connect(("127.0.0.1", port)).is_ok());
     broker
 }

@@ -21,8 +21,8 @@ const USER: &str = "operator";
 /// Timeout for server start-up and shutdown.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns the binary directory of a Debian installation, preferably of the reference version, or
-/// else of one on `PATH`.
+/// Returns the binary directory of the server on the `PATH`, where `cargo xtask` puts its own, or
+/// else of a Debian installation, preferably of the reference version.
 #[must_use]
 pub fn find() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -35,7 +35,7 @@ fn find_in(debian: &Path, path: impl Iterator<Item = PathBuf>) -> Option<PathBuf
     let mut versions: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
     versions.sort_by_key(|dir| (version(dir) == Some(REFERENCE_VERSION), version(dir)));
     let debian = versions.into_iter().rev().map(|dir| dir.join("bin"));
-    debian.chain(path).find(|dir| ["initdb", "postgres"].iter().all(|it| dir.join(it).is_file()))
+    path.chain(debian).find(|dir| ["initdb", "postgres"].iter().all(|it| dir.join(it).is_file()))
 }
 
 /// The Unix user and group to run the server as. PostgreSQL refuses to run as root.
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefers_version_15_then_the_newest_complete_installation() {
+    fn prefers_the_path_then_version_15_then_the_newest_complete_installation() {
         let dir = tempfile::tempdir().expect("a directory");
         let install = |subdir: &str, binaries: &[&str]| {
             let bin = dir.path().join(subdir);
@@ -197,9 +197,10 @@ mod tests {
         install("postgresql/9/bin", &["initdb", "postgres"]);
         let newest = install("postgresql/16/bin", &["initdb", "postgres"]);
         install("postgresql/17/bin", &["psql"]);
-        assert_eq!(find(&local), Some(newest));
+        assert_eq!(find(&path), Some(newest));
         let reference = install("postgresql/15/bin", &["initdb", "postgres"]);
-        assert_eq!(find(&local), Some(reference));
+        assert_eq!(find(&path), Some(reference));
+        assert_eq!(find(&local), Some(local.clone()));
     }
 
     #[test]

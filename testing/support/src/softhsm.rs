@@ -6,6 +6,15 @@ use std::process::Command;
 /// The user PIN of the token.
 pub const PIN: &str = "correct horse";
 
+/// The path of the PKCS#11 module on Debian, which the documentation shows.
+pub const DEBIAN_MODULE: &str = "/usr/lib/softhsm/libsofthsm2.so";
+
+/// Returns the path of the PKCS#11 module that `cargo xtask` has installed, or else Debian's.
+#[must_use]
+pub fn module() -> String {
+    std::env::var("KANJO_SOFTHSM_MODULE").unwrap_or_else(|_| DEBIAN_MODULE.to_owned())
+}
+
 /// A token with the label `kanjo`.
 #[derive(Debug)]
 pub struct SoftHsm {
@@ -40,7 +49,7 @@ impl SoftHsm {
     /// Returns the URI of the key with the label `object`.
     #[must_use]
     pub fn uri(object: &str) -> String {
-        format!("pkcs11:token=kanjo;object={object}?module-path=/usr/lib/softhsm/libsofthsm2.so")
+        format!("pkcs11:token=kanjo;object={object}?module-path={}", module())
     }
 
     /// Gives a `kanjo` command the token and its PIN.

@@ -39,8 +39,7 @@ impl Swtpm {
         command.args(["--ctrl", &format!("type=tcp,bindaddr=127.0.0.1,port={control}")]);
         let child =
             command.stdin(Stdio::null()).stderr(Stdio::null()).spawn().map_err(|error| {
-                let needed =
-                    "swtpm must be on PATH: apt-get install swtpm (cargo xtask installs it)";
+                let needed = "swtpm must be on the PATH, where `cargo xtask` puts it";
                 io::Error::new(error.kind(), format!("{needed}: {error}"))
             })?;
         let mut running = Self { child, address: format!("swtpm:127.0.0.1:{data}:{control}") };

@@ -31,7 +31,7 @@ pub fn valid_xml(rig: &Rig, line: &str, schema: &str) -> String {
     let mut xmllint = Command::new("xmllint");
     let checked =
         xmllint.args(["--noout", "--nonet", "--schema", &schema]).arg(rig.path("out.xml")).output();
-    let checked = checked.expect("`cargo xtask sdks` installs xmllint and the schemas");
+    let checked = checked.expect("`cargo xtask tools` installs xmllint and the schemas");
     assert!(checked.status.success(), "{checked:?}");
     String::from_utf8(output.stdout).unwrap()
 }

@@ -25,7 +25,8 @@ assert all(it.documentation for it in families)
 print(json.dumps({it.name + '_total' * (it.type == 'counter'): it.type for it in families}))";
 
 fn exported_types(member: &Member) -> BTreeMap<String, String> {
-    let mut python = Command::new("/usr/bin/python3");
+    let mut python = Command::new("python3");
+    python.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/clients/metrics"));
     python.args(["-c", PARSER]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let (mut python, text) = (python.spawn().unwrap(), member.client().unwrap().metrics().unwrap());
     python.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
@@ -129,6 +130,7 @@ fn assert_logs_are_quiet(member: &Member) {
         let events: BTreeSet<_> =
             lines.iter().filter_map(|line| line["fields"]["event"].as_str()).collect();
         assert!(!events.contains("log_suppressed"), "{text}");
+        assert_eq!(events.contains("debug_build"), cfg!(debug_assertions), "{text}");
         assert!(events.iter().all(|event| GUIDE.contains(&format!("`{event}`"))), "{events:?}");
     }
 }

@@ -539,9 +539,7 @@ fn start_s3(site: &mut Site) -> kanjo_cli_kit::process::Process {
         r#"mkdir weed; echo '{"identities": [{"name": "k", "actions": ["Admin", "Read", "Write", "List"],
             "credentials": [{"accessKey": "kanjo", "secretKey": "secret"}]}]}' > s3.json"#,
     );
-    let installed = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../target/tools/seaweedfs/bin/weed");
-    let mut weed = Command::new(if installed.exists() { installed } else { "weed".into() });
+    let mut weed = Command::new("weed");
     weed.current_dir(&site.dir).args([
         "server",
         "-dir=weed",

@@ -319,7 +319,7 @@ impl Haproxy {
         std::fs::write(&file, config).unwrap();
         let (address, socket) =
             (listener.local_addr().unwrap(), std::os::fd::OwnedFd::from(listener));
-        let child = Command::new("/usr/sbin/haproxy").arg("-f").arg(file).stdin(socket).spawn();
+        let child = Command::new("haproxy").arg("-f").arg(file).stdin(socket).spawn();
         Self(child.expect("haproxy is installed"), address)
     }
 }

@@ -16,7 +16,7 @@ impl Driver {
     pub fn start(command: &mut Command) -> Self {
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child =
-            child.unwrap_or_else(|error| panic!("{command:?}: {error}; run `cargo xtask sdks`"));
+            child.unwrap_or_else(|error| panic!("{command:?}: {error}; run `cargo xtask tools`"));
         let lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
         let (sender, responses) = mpsc::channel();
         std::thread::spawn(move || {

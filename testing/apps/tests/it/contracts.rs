@@ -108,7 +108,7 @@ fn hardhat_forge_metamask_and_ponder_work_through_a_gateway() {
     };
     let customer_url = url(&format!("customer --scope submit,read-own --user {customer}"));
 
-    let mut tests = Command::new(checkout("target/tools/nodejs-22/bin/node"));
+    let mut tests = Command::new("node");
     tests.arg(checkout("contracts/tools/tools.test.mjs"));
     tests.env("KANJO_RPC_URL", url("staff --scope submit,read-all")).env("KANJO_ETH_KEY", KEY);
     tests.env("KANJO_CUSTOMER_URL", customer_url).env("KANJO_CUSTOMER_KEY", key);

@@ -8,21 +8,21 @@ use std::process::Command;
 /// Makes a short-lived JVM start sooner.
 const QUICK_START: &str = "-XX:TieredStopAtLevel=1";
 
-/// Runs the tests that `cargo xtask sdks` compiled. Compiling here would replace classes that other
-/// tests are using.
+/// Runs the tests that `cargo xtask tools` compiled. Compiling here would replace classes that
+/// other tests are using.
 fn run_junit(project: &str) {
     let mut maven = Command::new("mvn");
     maven.args(["--batch-mode", "--offline", "surefire:test"]).current_dir(checkout(project));
     let log =
         output(maven.env("MAVEN_OPTS", QUICK_START).env("KANJO_BINARY", kanjo_harness::program()));
-    assert!(log.contains("Tests run:"), "no tests ran; run `cargo xtask sdks`\n{log}");
+    assert!(log.contains("Tests run:"), "no tests ran; run `cargo xtask tools`\n{log}");
 }
 
 /// Adds the arguments that put the SDK, its test programs and its dependencies on the class path.
 fn with_sdk(mut java: Command) -> Command {
     let target = checkout("sdk/java/kanjo-sdk/target");
     let libraries = fs::read_to_string(target.join("classpath")).unwrap_or_default();
-    assert!(!libraries.is_empty(), "run `cargo xtask sdks`");
+    assert!(!libraries.is_empty(), "run `cargo xtask tools`");
     let target = target.display();
     java.args([QUICK_START, "-cp", &format!("{target}/classes:{target}/test-classes:{libraries}")]);
     java

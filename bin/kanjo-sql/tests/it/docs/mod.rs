@@ -1,22 +1,18 @@
 //! Runs the commands that `README.md` and the pages under `docs/` show, each page in an empty
 //! directory, and checks their exit status and output. `CONTRIBUTING.md` describes the convention.
 //!
-//! `KANJO_PAGE=guides/sql` selects the pages whose path contains that text, and with `--no-capture`
-//! prints their transcript to copy output from.
+//! Each page is a test. With `--no-capture`, it prints the transcript to copy output from.
 
 mod output;
 mod page;
+mod pages;
 mod shell;
 
 use output::Ids;
 use page::{Mode, Step};
 use shell::{Process, Shell, eventually};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::{env, fs, thread};
-
-/// Pages that run at the same time. Most of them spend their time waiting for a child process.
-const PAGES_AT_ONCE: usize = 3;
 
 /// One page in progress. Servers are declared first so that they end before their directory.
 struct Reader<'a> {
@@ -24,7 +20,6 @@ struct Reader<'a> {
     servers: Vec<Process>,
     shell: Shell,
     ids: Ids,
-    transcript: String,
     failures: Vec<String>,
 }
 
@@ -32,7 +27,7 @@ impl Reader<'_> {
     /// Performs one step. Returns false if its exit status makes the rest of the page pointless.
     fn follow(&mut self, step: &Step) -> bool {
         let script = self.ids.substitute(&step.script);
-        let shown: Vec<_> = step.shown.iter().map(|(_, it)| self.shell.map_ports(it)).collect();
+        let shown: Vec<_> = step.shown.iter().map(|(_, it)| self.shell.localise(it)).collect();
         let (as_expected, output) = match step.mode {
             Mode::Succeed => self.run(&script, true),
             Mode::Fail => self.run(&script, false),
@@ -51,7 +46,7 @@ impl Reader<'_> {
             }
         };
         let name = self.name;
-        self.transcript += &format!("── {name}:{}\n$ {}\n{output}", step.line, step.script);
+        print!("── {name}:{}\n$ {}\n{output}", step.line, step.script);
         if !as_expected {
             let (line, mode) = (step.line, step.mode);
             self.failures.push(format!("{name}:{line}: did not {mode:?}:\n$ {script}\n{output}"));
@@ -85,14 +80,11 @@ impl Reader<'_> {
 /// Runs a page and returns its failures.
 fn run_page(name: &str, markdown: &str) -> Vec<String> {
     let steps = page::parse(name, markdown);
-    let runnable = name == "docs/start.md" || name.starts_with("docs/guides/");
-    assert!(!runnable || !steps.is_empty(), "{name} must have commands that run");
     let mut reader = Reader {
         name,
         servers: Vec::new(),
         shell: Shell::new(),
         ids: Ids::default(),
-        transcript: String::new(),
         failures: Vec::new(),
     };
     let uses_postgres = steps.iter().any(|step| step.script.contains("127.0.0.1:5432"));
@@ -105,10 +97,6 @@ fn run_page(name: &str, markdown: &str) -> Vec<String> {
     while let Some(mut server) = reader.servers.pop() {
         server.stop();
     }
-    // The transcripts of all pages would bury the failures.
-    if env::var_os("KANJO_PAGE").is_some() {
-        print!("{}", reader.transcript);
-    }
     reader.failures
 }
 
@@ -119,29 +107,24 @@ fn markdown_files(dir: &Path) -> Vec<PathBuf> {
     files.filter(|path| path.extension().is_some_and(|it| it == "md")).collect()
 }
 
-#[test]
-fn pages_run_as_shown() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
-    let filter = env::var("KANJO_PAGE").unwrap_or_default();
-    let paths = markdown_files(&root.join("docs")).into_iter().chain([root.join("README.md")]);
-    let names = paths.map(|path| path.strip_prefix(&root).unwrap().display().to_string());
-    let mut names: Vec<_> = names.filter(|name| name.contains(&filter)).collect();
-    assert!(!names.is_empty(), "no page matches KANJO_PAGE={filter}");
-    names.sort();
-    let (queue, failures) = (Mutex::new(names), Mutex::new(Vec::new()));
-    let next_page = || queue.lock().unwrap().pop();
-    thread::scope(|scope| {
-        for _ in 0..PAGES_AT_ONCE {
-            scope.spawn(|| {
-                while let Some(name) = next_page() {
-                    let found = run_page(&name, &fs::read_to_string(root.join(&name)).unwrap());
-                    failures.lock().unwrap().extend(found);
-                }
-            });
-        }
-    });
-    let failures = failures.into_inner().unwrap();
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn assert_runs_as_shown(name: &str) {
+    let failures = run_page(name, &fs::read_to_string(root().join(name)).unwrap());
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+}
+
+#[test]
+fn every_page_with_commands_has_a_test() {
+    for path in markdown_files(&root().join("docs")).into_iter().chain([root().join("README.md")]) {
+        let name = path.strip_prefix(root()).unwrap().to_str().unwrap();
+        let has_commands = !page::parse(name, &fs::read_to_string(&path).unwrap()).is_empty();
+        let is_tutorial = name == "docs/start.md" || name.starts_with("docs/guides/");
+        assert!(has_commands || !is_tutorial, "{name} must have commands that run");
+        assert_eq!(pages::ALL.contains(&name), has_commands, "update pages.rs for {name}");
+    }
 }
 
 #[test]

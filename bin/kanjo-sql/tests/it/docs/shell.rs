@@ -2,8 +2,8 @@
 //! commands.
 
 use crate::client_tools::psql;
-use kanjo_testing::binaries;
 use kanjo_testing::postgres::Postgres;
+use kanjo_testing::{binaries, softhsm};
 use regex_lite::{Captures, Regex};
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -61,7 +61,8 @@ impl Process {
 
     /// Returns whether a server has printed something and listens on all of its addresses.
     pub fn has_started(&self) -> bool {
-        !self.output().trim().is_empty()
+        // The warning about the build comes before anything has started.
+        self.output().lines().any(|line| !line.trim().is_empty() && !line.contains("debug_build"))
             && self.addresses.iter().all(|address| TcpStream::connect(address).is_ok())
     }
 
@@ -110,7 +111,7 @@ impl Shell {
         let mut shell = Self { root, ports: HashMap::new(), commands: 0 };
         let state = "export KANJO_NODE=http://127.0.0.1:8480\n\
             export KANJO_SQL=postgresql://127.0.0.1:5433/kanjo\nexport PWD=$HOME/work\n";
-        let state = shell.map_ports(state);
+        let state = shell.localise(state);
         fs::write(shell.root.path().join("state"), state).unwrap();
         shell
     }
@@ -123,13 +124,14 @@ impl Shell {
         server
     }
 
-    /// Replaces the port of each loopback address with this page's free port for it.
-    pub fn map_ports(&mut self, text: &str) -> String {
+    /// Replaces the port of each loopback address with this page's free port for it, and the path
+    /// of SoftHSM's module with that of the tests' copy.
+    pub fn localise(&mut self, text: &str) -> String {
         let mapped = ADDRESS.replace_all(text, |address: &Captures| {
             let port = self.ports.entry(address[1].to_owned());
             format!("127.0.0.1:{}", port.or_insert_with(kanjo_testing::free_port))
         });
-        mapped.into_owned()
+        mapped.replace(&format!("={}", softhsm::DEBIAN_MODULE), &format!("={}", softhsm::module()))
     }
 
     /// Starts a script. Its exported variables and its directory carry over to later ones.
@@ -150,14 +152,14 @@ impl Shell {
             let address = "127.0.0.1:8545";
             command += &format!(
                 " --port {} # {address}",
-                self.map_ports(address).replace("127.0.0.1:", "")
+                self.localise(address).replace("127.0.0.1:", "")
             );
         }
         self.spawn(&format!("exec {command}"))
     }
 
     fn spawn(&mut self, script: &str) -> Process {
-        let script = format!("source \"$HOME/state\"; cd \"$PWD\"\n{}", self.map_ports(script));
+        let script = format!("source \"$HOME/state\"; cd \"$PWD\"\n{}", self.localise(script));
         self.commands += 1;
         let log = self.root.path().join(format!("{}.log", self.commands));
         let file = File::create(&log).unwrap();

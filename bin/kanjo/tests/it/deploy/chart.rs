@@ -9,8 +9,7 @@ const DIGEST: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef012
 const ALL_PODS: &str = "--set services.w.kind=wallets-manager,maintenance.args={status}";
 
 fn helm(options: &str) -> Command {
-    let installed = source(".").join("target/tools/kubernetes-helm-4/bin/helm");
-    let mut helm = Command::new(if installed.exists() { installed } else { "helm".into() });
+    let mut helm = Command::new("helm");
     helm.args(["template", "bank"]).arg(source("deploy/helm/kanjo"));
     helm.args(options.split_whitespace());
     helm

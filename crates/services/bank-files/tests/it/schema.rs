@@ -13,7 +13,7 @@ pub fn assert_valid(document: &str, schema: &str) {
     let mut command = Command::new("xmllint");
     command.args(["--noout", "--nonet", "--schema", &schema, "-"]);
     let xmllint = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let mut xmllint = xmllint.expect("`cargo xtask sdks` installs xmllint and the schemas");
+    let mut xmllint = xmllint.expect("`cargo xtask tools` installs xmllint and the schemas");
     let sent = xmllint.stdin.take().expect("a pipe").write_all(document.as_bytes());
     let output = xmllint.wait_with_output().expect("it ends");
     let errors = String::from_utf8_lossy(&output.stderr);

@@ -30,7 +30,7 @@ const TABLES: [&str; 15] = [
 
 /// Starts the newest PostgreSQL, which `cargo xtask e2e sql` installs.
 pub fn newest_postgres() -> Postgres {
-    let binaries = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools/postgresql-18/bin");
+    let binaries = std::env::var_os("KANJO_NEWEST_POSTGRES").expect("a directory of programs");
     Postgres::start_in(binaries.as_ref(), &std::env::temp_dir()).expect("PostgreSQL 18 starts")
 }
 

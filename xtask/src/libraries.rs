@@ -1,0 +1,163 @@
+//! The libraries that tests use from npm, PyPI, Maven and Go, and the SDKs that are built on them.
+//!
+//! Only these steps and [`tools`] use the network. Their output is ignored by git.
+
+use crate::process::{output, run};
+use crate::tools::table::{GO, JDK, NEWEST_POSTGRESQL, NODE, PYTHON, system};
+use crate::tools::{self, MissingTools, Tool};
+use anyhow::{Context, Result};
+use std::path::Path;
+use std::process::Command;
+use std::{fmt, fs};
+
+const CLIENTS: &str = "testing/pg-clients";
+const PIP_INSTALL: [&str; 7] =
+    ["-m", "pip", "install", "--quiet", "--root-user-action=ignore", "--no-compile", "--no-deps"];
+
+/// Marks an error that skips tests, unlike an SDK that does not compile.
+#[derive(Debug)]
+struct DownloadError;
+
+impl fmt::Display for DownloadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("its libraries cannot be installed")
+    }
+}
+
+/// Runs each SDK's generator on `spec/types.json`.
+pub fn generate_sdks() -> Result<()> {
+    tools::require(&[&NODE, &PYTHON])?;
+    run(Command::new("node").arg("sdk/typescript/scripts/generate.js"))?;
+    run(Command::new("python3").arg("sdk/python/tools/generate.py"))
+}
+
+/// Installs the libraries of the regular tests, and builds the SDKs from the checkout. A language
+/// is left out if its tool is missing, and counts as missing if its downloads fail.
+pub fn install(missing: &mut MissingTools) -> Result<()> {
+    let mut install = |tool: &'static Tool, steps: fn() -> Result<()>| {
+        if missing.among(&[tool]).is_none() {
+            match steps() {
+                Err(error) if error.is::<DownloadError>() => missing.add(tool, error),
+                result => result?,
+            }
+        }
+        anyhow::Ok(())
+    };
+    install(&JDK, install_java)?;
+    install(&NODE, install_javascript)?;
+    install(&PYTHON, install_python)
+}
+
+/// Installs the Java SDK in the local Maven repository, and compiles its tests and its users.
+fn install_java() -> Result<()> {
+    maven(
+        "sdk/java",
+        &["install", "dependency:build-classpath", "-Dmdep.outputFile=target/classpath"],
+    )?;
+    maven("examples/spring", &["test"])?;
+    maven(&format!("{CLIENTS}/java"), &["test"])
+}
+
+fn install_javascript() -> Result<()> {
+    install_npm_packages("sdk/typescript")?;
+    run(Command::new("npm").args(["run", "--silent", "build"]).current_dir("sdk/typescript"))?;
+    let projects = ["examples/typescript", "contracts", &format!("{CLIENTS}/node"), "web"];
+    projects.into_iter().try_for_each(install_npm_packages)
+}
+
+fn install_python() -> Result<()> {
+    install_environment("testing/openapi/requirements.txt", "target/sdks/schemathesis")?;
+    install_environment("sdk/python/requirements-dev.txt", "target/sdks/python")?;
+    // Only the ISO 20022 schemas in these packages are used, so none of their code may run.
+    let schemas = "crates/services/bank-files/tests/schemas.txt";
+    install_python_packages(schemas, "target/schemas", &["--only-binary=:all:"])?;
+    install_python_packages("bin/kanjo/tests/requirements.txt", "target/clients/metrics", &[])?;
+    install_python_clients("python")
+}
+
+/// Installs what only the slow suite `sql` needs.
+pub fn install_for_sql_suite() -> Result<()> {
+    tools::require(&[&NEWEST_POSTGRESQL])?;
+    tools::install_in_system(system::RAILS)?;
+    // dbt pins other versions of packages that the other Python clients use too.
+    install_python_clients("dbt")?;
+    install_go_modules(&format!("{CLIENTS}/go"))?;
+    maven(&format!("{CLIENTS}/spring-boot"), &["test"])
+}
+
+/// Installs Go, and downloads the dependencies of a module.
+pub fn install_go_modules(module: &str) -> Result<()> {
+    tools::require(&[&GO])?;
+    run(Command::new("go").args(["mod", "download"]).current_dir(module))
+}
+
+fn maven(project: &str, goals: &[&str]) -> Result<()> {
+    eprintln!("\n▸ mvn {} in {project}", goals.join(" "));
+    let mut maven = Command::new("mvn");
+    maven.args(["--batch-mode", "--quiet", "-DskipTests"]).args(goals).current_dir(project);
+    match output(maven.env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1")) {
+        // Maven downloads while it builds, so only its message tells the two failures apart.
+        Err(error) if error.to_string().contains("Could not transfer") => {
+            Err(error.context(DownloadError))
+        }
+        result => result.map(drop),
+    }
+}
+
+/// Installs exactly the packages of a project's lock file.
+pub fn install_npm_packages(project: &str) -> Result<()> {
+    let lock_file = format!("{project}/package-lock.json");
+    unless_installed(&NODE, &lock_file, &format!("{project}/node_modules"), || {
+        let install = ["ci", "--no-audit", "--no-fund", "--ignore-scripts"];
+        run(Command::new("npm").args(install).current_dir(project))?;
+        // npm 10 drops the link to a program, such as anvil, if an optional package for another
+        // platform declares the same program.
+        run(Command::new("npm")
+            .args(["rebuild", "--silent", "--ignore-scripts"])
+            .current_dir(project))
+    })
+}
+
+fn install_python_clients(suite: &str) -> Result<()> {
+    let requirements = format!("{CLIENTS}/{suite}/requirements.txt");
+    install_python_packages(&requirements, &format!("target/clients/{suite}"), &[])
+}
+
+/// Installs exactly the pinned Python packages in a directory for `PYTHONPATH`.
+fn install_python_packages(requirements: &str, target: &str, options: &[&str]) -> Result<()> {
+    unless_installed(&PYTHON, requirements, target, || {
+        let selection = ["--upgrade", "--target", target, "-r", requirements];
+        run(Command::new("python3").args(PIP_INSTALL).args(options).args(selection))
+    })
+}
+
+/// Creates a virtual environment with exactly the pinned Python packages.
+fn install_environment(requirements: &str, environment: &str) -> Result<()> {
+    let python = Path::new(environment).join("bin/python");
+    // The link dangles if the tools have moved.
+    if python.is_symlink() && !python.exists() {
+        fs::remove_dir_all(environment)?;
+    }
+    unless_installed(&PYTHON, requirements, environment, || {
+        run(Command::new("python3").args(["-m", "venv", "--clear", environment]))?;
+        run(Command::new(python).args(PIP_INSTALL).args(["-r", requirements]))
+    })
+}
+
+/// Runs `install`, unless `destination` already holds this lock file's packages for this tool.
+fn unless_installed(
+    tool: &Tool,
+    lock_file: &str,
+    destination: &str,
+    install: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let locked =
+        fs::read_to_string(lock_file).with_context(|| format!("cannot read {lock_file}"))?;
+    let wanted = format!("{}\n{locked}", tool.id());
+    let installed = Path::new(destination).join(".installed");
+    if fs::read_to_string(&installed).is_ok_and(|installed| installed == wanted) {
+        return Ok(());
+    }
+    install().context(DownloadError)?;
+    Ok(fs::write(installed, wanted)?)
+}

@@ -1,0 +1,349 @@
+//! The programs that tasks and tests start: checks their versions, and installs them.
+//!
+//! [`table`] declares every tool. Each one gets a prefix of its own in a cache outside the
+//! checkout, and small scripts that put only its listed programs on the `PATH` of our children.
+//!
+//! # Invariants
+//! - A tool is used only after it has printed a version that the table accepts.
+//! - Our own copy is preferred, so that all machines test with the same programs. The machine's
+//!   copy is used only if ours cannot be installed.
+//! - Everything is announced before the first download, and no service is started or enabled.
+
+mod conda;
+mod debian;
+pub mod table;
+
+pub use debian::install_in_system;
+
+use crate::process::{self, cargo, output, run};
+use anyhow::{Context, Result, anyhow, ensure};
+use semver::{Version, VersionReq};
+use std::fs::{self, File, Permissions};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fmt};
+
+/// The directory in a prefix that holds a start script for each program.
+const SCRIPTS: &str = "start";
+
+/// A row of the [`table`].
+pub struct Tool {
+    name: &'static str,
+    /// The versions that work, in Cargo's syntax.
+    versions: &'static str,
+    /// A command whose output starts with the version, apart from words.
+    probe: &'static str,
+    source: Source,
+    /// The programs, relative to the prefix.
+    programs: &'static [&'static str],
+    /// Shell commands that run before each program. They can use `$prefix`.
+    prologue: &'static str,
+    /// An environment variable for the tests, and the path in the prefix that it names.
+    variable: Option<(&'static str, &'static str)>,
+    /// Completes an installation, given its prefix.
+    finish: fn(&Path) -> Result<()>,
+    /// The regular Rust tests that need the tool, as nextest's filter expressions.
+    tests: &'static [&'static str],
+}
+
+/// Where a tool comes from.
+#[derive(Hash)]
+enum Source {
+    /// Pinned packages of conda-forge.
+    Conda(&'static [&'static str]),
+    /// This version of the conda-forge package with the tool's name, or else of that crate.
+    Crate(&'static str),
+    /// Packages of the machine's apt sources, which are unpacked without running their scripts.
+    Debian(&'static [&'static str]),
+    /// The component of the Rust toolchain with the tool's name.
+    Rustup,
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Conda(packages) => write!(f, "conda-forge: {}", packages.join(" ")),
+            Self::Crate(version) => write!(f, "conda-forge or crates.io: {version}"),
+            Self::Debian(packages) => write!(f, "apt, only unpacked: {}", packages.join(" ")),
+            Self::Rustup => write!(f, "rustup, into the Rust toolchain"),
+        }
+    }
+}
+
+impl Tool {
+    /// Returns the name of the prefix. It changes with the packages and scripts, so checkouts with
+    /// different tables can share the cache.
+    pub fn id(&self) -> String {
+        let mut hasher = DefaultHasher::new();
+        (&self.source, self.programs, self.prologue).hash(&mut hasher);
+        format!("{}-{:08x}", self.name, hasher.finish() >> 32)
+    }
+
+    /// Checks the version of the copy in `dir`. An empty path stands for the `PATH`.
+    fn check(&self, dir: &Path) -> Result<()> {
+        let mut words = self.probe.split(' ');
+        let program = dir.join(words.next().unwrap_or_default());
+        // Some tools print their version to standard error, or exit with an error afterwards.
+        let printed = Command::new(program).args(words).output();
+        let printed = printed.with_context(|| format!("cannot run `{}`", self.probe))?;
+        let text = String::from_utf8_lossy(&[printed.stdout, printed.stderr].concat()).into_owned();
+        let has_started = printed.status.code().is_some_and(|code| code < 126);
+        let found = first_version(&text).filter(|_| has_started);
+        let found = found.with_context(|| format!("`{}` printed: {}", self.probe, text.trim()))?;
+        let is_accepted = VersionReq::parse(self.versions)?.matches(&found);
+        ensure!(is_accepted, "its version is {found}, but {} is required", self.versions);
+        Ok(())
+    }
+
+    fn check_own_copy(&self, prefix: &Path) -> Result<()> {
+        match self.source {
+            Source::Rustup => self.check_machine_copy(),
+            Source::Conda(_) | Source::Crate(_) | Source::Debian(_) => {
+                self.check(&prefix.join(SCRIPTS))
+            }
+        }
+    }
+
+    fn check_machine_copy(&self) -> Result<()> {
+        self.check(Path::new(""))?;
+        for name in self.programs.iter().map(|program| file_name(program)) {
+            ensure!(is_on_path(name), "{name} is not on the PATH");
+        }
+        Ok(())
+    }
+
+    fn install(&self, cache: &Path) -> Result<()> {
+        let prefix = cache.join(self.id());
+        if prefix.exists() {
+            fs::remove_dir_all(&prefix)?;
+        }
+        let mut libraries = "";
+        match self.source {
+            Source::Conda(packages) => conda::create(cache, &prefix, packages)?,
+            Source::Crate(version) => {
+                let prebuilt =
+                    conda::create(cache, &prefix, &[&format!("{}={version}", self.name)]);
+                prebuilt.or_else(|error| {
+                    eprintln!("{error:#}\nCompiling it instead, which takes a few minutes once.");
+                    compile(self.name, version, &prefix)
+                })?;
+            }
+            Source::Debian(packages) => {
+                debian::unpack(cache, &prefix, packages)?;
+                libraries = debian::LIBRARY_PATH;
+            }
+            Source::Rustup => {
+                output(Command::new("rustup").args(["component", "add", self.name]))?;
+                return self.check_machine_copy();
+            }
+        }
+        (self.finish)(&prefix)?;
+        self.write_scripts(&prefix, libraries)?;
+        self.check_own_copy(&prefix)
+    }
+
+    /// The scripts appear last and all at once, so an interrupted installation is repeated.
+    #[expect(clippy::disallowed_methods, reason = "a cache need not be durable")]
+    fn write_scripts(&self, prefix: &Path, libraries: &str) -> Result<()> {
+        let staging = prefix.join("staging");
+        fs::create_dir(&staging)?;
+        for program in self.programs {
+            ensure!(prefix.join(program).is_file(), "its packages lack {program}");
+            let lines = [
+                "#!/bin/sh",
+                &format!("prefix=${{0%/{SCRIPTS}/*}} arch={}", env::consts::ARCH),
+                libraries,
+                self.prologue,
+                &format!("exec \"$prefix/{program}\" \"$@\"\n"),
+            ];
+            let script = staging.join(file_name(program));
+            fs::write(&script, lines.join("\n"))?;
+            fs::set_permissions(script, Permissions::from_mode(0o755))?;
+        }
+        Ok(fs::rename(staging, prefix.join(SCRIPTS))?)
+    }
+
+    /// Makes every later child process use the copy in `prefix`.
+    fn activate(&self, prefix: &Path) -> Result<()> {
+        if let Some((name, path)) = self.variable {
+            process::export(name, prefix.join(path).into());
+        }
+        process::prepend_to_path(&prefix.join(SCRIPTS))
+    }
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// Returns the first number with a dot: 15.20.0 for `postgres (PostgreSQL) 15.20`.
+fn first_version(text: &str) -> Option<Version> {
+    text.split(|it: char| !it.is_ascii_digit() && it != '.').find_map(|word| {
+        let mut numbers = word.split('.').map_while(|number| number.parse().ok());
+        Some(Version::new(numbers.next()?, numbers.next()?, numbers.next().unwrap_or(0)))
+    })
+}
+
+fn is_on_path(program: &str) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&path).any(|dir| dir.join(program).is_file())
+}
+
+fn compile(name: &str, version: &str, prefix: &Path) -> Result<()> {
+    let mut install = cargo(&["install", "--locked", "--debug", name, "--version", version]);
+    // Unoptimised and without debug information, it compiles in a fraction of the time.
+    install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_PROFILE_DEV_OPT_LEVEL", "0");
+    run(install.arg("--root").arg(prefix))
+}
+
+/// Returns the directory of all prefixes.
+fn cache_dir() -> Result<PathBuf> {
+    let variable = |name| env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+    if let Some(chosen) = variable("KANJO_TOOLS") {
+        return Ok(std::path::absolute(chosen)?);
+    }
+    // PostgreSQL refuses to run as root, and no other user can read root's home directory.
+    let of_root = rustix::process::geteuid().is_root().then(|| "/var/cache".into());
+    let caches =
+        of_root.or(variable("XDG_CACHE_HOME")).or(variable("HOME").map(|it| it.join(".cache")));
+    Ok(caches.context("set KANJO_TOOLS to a directory for the test tools")?.join("kanjo-tools"))
+}
+
+/// The tools that are unavailable, each with the reason.
+#[derive(Default)]
+pub struct MissingTools(Vec<(&'static Tool, anyhow::Error)>);
+
+impl MissingTools {
+    pub fn add(&mut self, tool: &'static Tool, reason: anyhow::Error) {
+        self.0.push((tool, reason));
+    }
+
+    /// Returns the name of the first of these tools that is missing.
+    pub fn among(&self, tools: &[&Tool]) -> Option<&'static str> {
+        let mut names = tools.iter().map(|tool| tool.name);
+        names.find(|name| self.0.iter().any(|(missing, _)| missing.name == *name))
+    }
+
+    /// Returns a filter expression for the Rust tests that cannot run, if there are any.
+    pub fn tests(&self) -> Option<String> {
+        let filters: Vec<_> = self.0.iter().flat_map(|(tool, _)| tool.tests).copied().collect();
+        (!filters.is_empty()).then(|| filters.join(" | "))
+    }
+
+    /// Returns one sentence for each tool.
+    pub fn reasons(&self) -> Vec<String> {
+        self.0.iter().map(|(tool, why)| format!("{} is unavailable: {why:#}", tool.name)).collect()
+    }
+
+    /// Fails if a tool is missing.
+    pub fn deny(&self) -> Result<()> {
+        ensure!(self.0.is_empty(), "{}", self.reasons().join("\n"));
+        Ok(())
+    }
+
+    /// Fails if a tool is missing and the variable `CI` is set.
+    pub fn deny_in_ci(&self) -> Result<()> {
+        if env::var("CI").is_ok_and(|value| !["", "0", "false"].contains(&&*value)) {
+            return self.deny().context("CI must not skip a test");
+        }
+        Ok(())
+    }
+}
+
+/// Provides these tools to every later child process, and fails if one is unavailable.
+pub fn require(tools: &[&'static Tool]) -> Result<()> {
+    provide(tools)?.deny()
+}
+
+/// Provides these tools to every later child process, and returns those that are unavailable.
+pub fn provide(tools: &[&'static Tool]) -> Result<MissingTools> {
+    let cache = cache_dir()?;
+    provide_in(&cache, tools)
+        .with_context(|| format!("cannot use {}; KANJO_TOOLS selects another", cache.display()))
+}
+
+fn provide_in(cache: &Path, tools: &[&'static Tool]) -> Result<MissingTools> {
+    fs::create_dir_all(cache)?;
+    let lock = File::create(cache.join("lock"))?;
+    if lock.try_lock().is_err() {
+        eprintln!("Waiting for another task that is installing tools.");
+        lock.lock()?;
+    }
+    let prefix = |tool: &Tool| cache.join(tool.id());
+    let (present, absent): (Vec<&Tool>, Vec<&Tool>) =
+        tools.iter().partition(|tool| tool.check_own_copy(&prefix(tool)).is_ok());
+    present.iter().try_for_each(|tool| tool.activate(&prefix(tool)))?;
+    if !absent.is_empty() {
+        eprintln!("\nInstalling in {}, which you can delete at any time:", cache.display());
+        absent.iter().for_each(|tool| eprintln!("  {:<15}{}", tool.name, tool.source));
+        conda::announce_installer(&absent);
+    }
+    let mut missing = MissingTools::default();
+    for tool in absent {
+        eprintln!("▸ installing {}", tool.name);
+        let Err(own) = tool.install(cache) else {
+            tool.activate(&prefix(tool))?;
+            continue;
+        };
+        eprintln!("  failed: {own:#}");
+        match tool.check_machine_copy() {
+            Ok(()) => eprintln!("  using this machine's copy, whose version is suitable"),
+            Err(other) => missing.add(tool, anyhow!("{own:#}; on the PATH: {other:#}")),
+        }
+    }
+    Ok(missing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::table::{DEFAULTS, NODE, POSTGRESQL};
+    use super::*;
+
+    /// Checks a copy of `tool` whose programs all run `script`.
+    fn check_copy(tool: &Tool, script: &str) -> Result<()> {
+        let prefix = tempfile::tempdir().unwrap();
+        for program in tool.programs.iter().map(|it| prefix.path().join(it)) {
+            fs::create_dir_all(program.parent().unwrap()).unwrap();
+            fs::write(&program, format!("#!/bin/sh\n{script}")).unwrap();
+            fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
+        }
+        assert!(tool.check_own_copy(prefix.path()).is_err(), "the installation is incomplete");
+        tool.write_scripts(prefix.path(), "").unwrap();
+        tool.check_own_copy(prefix.path())
+    }
+
+    #[test]
+    fn a_tool_is_accepted_only_in_a_required_version() {
+        for (tool, script, is_accepted) in [
+            (&POSTGRESQL, "echo 'postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)'", false),
+            (&POSTGRESQL, "echo 'postgres (PostgreSQL) 15.20 (Debian 15.20-0+deb12u1)'", true),
+            (&POSTGRESQL, "echo 'postgres (PostgreSQL) 15.3'", false),
+            (&POSTGRESQL, "echo 'postgres (PostgreSQL) 16.21'", false),
+            (&NODE, "echo v18.20.4", false),
+            (&NODE, "echo v22.22.3 >&2", true),
+            (&NODE, "echo 'cannot load libnode-22.22.so'; exit 127", false),
+            (&NODE, "true", false),
+        ] {
+            assert_eq!(check_copy(tool, script).is_ok(), is_accepted, "{script}");
+        }
+    }
+
+    #[test]
+    fn a_tool_that_cannot_be_installed_is_listed_with_its_reason_and_its_tests() {
+        const OLD: Tool = Tool {
+            name: "--no-such-component",
+            versions: ">=2",
+            probe: "echo 1.9",
+            tests: &["test(a)", "test(b)"],
+            ..DEFAULTS
+        };
+        const NEW: Tool = Tool { name: "new", probe: "echo 2.1", tests: &["test(c)"], ..OLD };
+        let missing = provide_in(tempfile::tempdir().unwrap().path(), &[&OLD, &NEW]).unwrap();
+        assert_eq!(missing.among(&[&NEW, &OLD]), Some(OLD.name));
+        assert_eq!(missing.tests().unwrap(), "test(a) | test(b)");
+        let reason = missing.deny().unwrap_err().to_string();
+        assert!(reason.contains("its version is 1.9.0, but >=2 is required"), "{reason}");
+    }
+}

@@ -1,0 +1,505 @@
+//! Every tool that a task or a test starts, with the versions that work and where it comes from.
+//!
+//! Beyond these, the tests need only Rust, a C compiler, and the programs that every Linux has:
+//! bash, coreutils, findutils, grep, sed, awk, tar and util-linux. `cargo xtask e2e fresh` checks
+//! that. Libraries are pinned by their own lock files.
+
+use super::Source::{Conda, Crate, Debian, Rustup};
+use super::{Tool, conda, debian};
+
+/// The tools of the lints.
+pub const LINTS: &[&Tool] = &[&RUSTFMT, &CLIPPY, &CARGO_DENY, &ACTIONLINT, &SHELLCHECK];
+
+/// The tools that the Rust tests start.
+pub const TESTS: &[&Tool] = &[
+    &CURL,
+    &FAKETIME,
+    &HAPROXY,
+    &HELM,
+    &IPROUTE,
+    &JDK,
+    &JQ,
+    &MINISIGN,
+    &MOSQUITTO,
+    &NODE,
+    &POSTGRESQL,
+    &PROCPS,
+    &PROMETHEUS,
+    &PYTHON,
+    &RABBITMQ,
+    &SOFTHSM,
+    &SWTPM,
+    &XMLLINT,
+    &XZ,
+];
+
+pub(super) const DEFAULTS: Tool = Tool {
+    name: "",
+    versions: "",
+    probe: "",
+    source: Rustup,
+    programs: &[],
+    prologue: "",
+    variable: None,
+    finish: |_| Ok(()),
+    tests: &[],
+};
+
+/// The tests that run the commands of the documentation, which use many tools.
+const PAGES: &str = "binary(sql_server) & test(/^docs::pages::/)";
+
+pub const RUSTFMT: Tool = Tool {
+    name: "rustfmt",
+    versions: ">=1.9",
+    probe: "rustfmt --version",
+    source: Rustup,
+    ..DEFAULTS
+};
+
+pub const CLIPPY: Tool = Tool {
+    name: "clippy",
+    versions: ">=0.1.95",
+    probe: "cargo-clippy --version",
+    source: Rustup,
+    tests: &["test(clippy_sees_every_crate)"],
+    ..DEFAULTS
+};
+
+pub const NEXTEST: Tool = Tool {
+    name: "cargo-nextest",
+    versions: "^0.9.132",
+    probe: "cargo-nextest --version",
+    source: Crate("0.9.132"),
+    programs: &["bin/cargo-nextest"],
+    ..DEFAULTS
+};
+
+pub const CARGO_DENY: Tool = Tool {
+    name: "cargo-deny",
+    versions: "^0.19",
+    probe: "cargo-deny --version",
+    source: Crate("0.19.0"),
+    programs: &["bin/cargo-deny"],
+    ..DEFAULTS
+};
+
+pub const ACTIONLINT: Tool = Tool {
+    name: "actionlint",
+    versions: "^1.7.12",
+    probe: "actionlint --version",
+    source: Conda(&["actionlint=1.7.12"]),
+    programs: &["bin/actionlint"],
+    ..DEFAULTS
+};
+
+pub const SHELLCHECK: Tool = Tool {
+    name: "shellcheck",
+    versions: "^0.11",
+    probe: "shellcheck --version",
+    source: Conda(&["shellcheck=0.11.0"]),
+    programs: &["bin/shellcheck"],
+    ..DEFAULTS
+};
+
+pub const CHROMIUM: Tool = Tool {
+    name: "chromium",
+    versions: ">=130",
+    probe: "chromium --version",
+    source: Debian(&["chromium", "chromium-common", "fontconfig-config", "fonts-dejavu-core"]),
+    programs: &["usr/lib/chromium/chromium"],
+    prologue: r#"export FONTCONFIG_FILE="$prefix/fonts.conf"
+        LD_LIBRARY_PATH="$LD_LIBRARY_PATH:$prefix/usr/lib/$arch-linux-gnu/pulseaudio""#,
+    finish: debian::configure_fonts,
+    ..DEFAULTS
+};
+
+const CURL: Tool = Tool {
+    name: "curl",
+    versions: ">=7.88",
+    probe: "curl --version",
+    source: Conda(&["curl=8.23.0"]),
+    programs: &["bin/curl"],
+    tests: &[
+        PAGES,
+        "binary(apps) & test(/^(openapi|wallets)::/)",
+        "binary(cli) & test(/^(recovery|recovery_runbooks|security|upgrade|web)::/)",
+        "binary(node) & test(/^passkeys::/)",
+    ],
+    ..DEFAULTS
+};
+
+const FAKETIME: Tool = Tool {
+    name: "faketime",
+    versions: "^0.9.7",
+    probe: "faketime --version",
+    source: Conda(&["libfaketime=0.9.8"]),
+    programs: &["bin/faketime"],
+    tests: &["binary(apps) & test(/^retirement::/)", "binary(cli) & test(/^clock::/)"],
+    ..DEFAULTS
+};
+
+const HAPROXY: Tool = Tool {
+    name: "haproxy",
+    versions: ">=2.6",
+    probe: "haproxy -v",
+    source: Debian(&["haproxy"]),
+    programs: &["usr/sbin/haproxy"],
+    tests: &["binary(node) & test(/^passkeys::/)"],
+    ..DEFAULTS
+};
+
+pub const HELM: Tool = Tool {
+    name: "helm",
+    versions: "^4",
+    probe: "helm version --short",
+    source: Conda(&["kubernetes-helm=4.2.0"]),
+    programs: &["bin/helm"],
+    tests: &["binary(cli) & test(/^deploy::chart::/)"],
+    ..DEFAULTS
+};
+
+pub const IPROUTE: Tool = Tool {
+    name: "iproute2",
+    versions: ">=5.15",
+    probe: "ip -V",
+    source: Debian(&["iproute2"]),
+    programs: &["bin/ip"],
+    ..DEFAULTS
+};
+
+pub const JDK: Tool = Tool {
+    name: "jdk",
+    versions: "^17",
+    probe: "javac --version",
+    source: Conda(&["openjdk=17.0.18", "maven=3.9.11"]),
+    programs: &["bin/java", "bin/javac", "bin/mvn"],
+    prologue: r#"export JAVA_HOME="$prefix/lib/jvm""#,
+    finish: conda::trust_machine_authorities,
+    tests: &[
+        "binary(apps) & test(/^(java|retirement|zones)::/)",
+        "binary(sql_server) & test(/^clients::/)",
+    ],
+    ..DEFAULTS
+};
+
+const JQ: Tool = Tool {
+    name: "jq",
+    versions: "^1.6",
+    probe: "jq --version",
+    source: Conda(&["jq=1.8.1"]),
+    programs: &["bin/jq"],
+    tests: &[PAGES, "binary(apps) & test(/^(openapi|wallets)::/)"],
+    ..DEFAULTS
+};
+
+const MINISIGN: Tool = Tool {
+    name: "minisign",
+    versions: ">=0.11",
+    probe: "minisign -v",
+    source: Debian(&["minisign"]),
+    programs: &["usr/bin/minisign"],
+    tests: &["binary(cli) & test(/^upgrade::/)"],
+    ..DEFAULTS
+};
+
+const MOSQUITTO: Tool = Tool {
+    name: "mosquitto",
+    versions: "^2.0.11",
+    probe: "mosquitto -h",
+    source: Conda(&["mosquitto=2.0.20"]),
+    programs: &[
+        "sbin/mosquitto",
+        "bin/mosquitto_passwd",
+        "bin/mosquitto_pub",
+        "bin/mosquitto_rr",
+        "bin/mosquitto_sub",
+    ],
+    tests: &[
+        "test(pages::operating_message_queue)",
+        "binary(cli) & test(/^message_queue::/)",
+        "binary(events) & test(/^mqtt::/)",
+    ],
+    ..DEFAULTS
+};
+
+/// The web application does not build with Node.js 18, and Hardhat needs 22.
+pub const NODE: Tool = Tool {
+    name: "node",
+    versions: ">=22.12",
+    probe: "node --version",
+    source: Conda(&["nodejs=22.22.3"]),
+    programs: &["bin/node", "bin/npm", "bin/npx"],
+    tests: &[
+        PAGES,
+        "binary(apps) & test(/^(contracts|retirement|typescript|zones)::/)",
+        "binary(kanjo_services) & test(/^bridge::/)",
+        "binary(sql_server) & test(/^clients::/)",
+    ],
+    ..DEFAULTS
+};
+
+/// The oracle of the differential tests. Release 15.18 overflows in `right('abc', -2147483648)`.
+pub(super) const POSTGRESQL: Tool = Tool {
+    name: "postgresql",
+    versions: "^15.20",
+    probe: "postgres --version",
+    source: Debian(&["postgresql-15", "postgresql-client-15", "libpq5"]),
+    programs: &[
+        "usr/lib/postgresql/15/bin/initdb",
+        "usr/lib/postgresql/15/bin/pg_dump",
+        "usr/lib/postgresql/15/bin/pg_isready",
+        "usr/lib/postgresql/15/bin/pg_restore",
+        "usr/lib/postgresql/15/bin/pgbench",
+        "usr/lib/postgresql/15/bin/postgres",
+        "usr/lib/postgresql/15/bin/psql",
+    ],
+    tests: &[
+        PAGES,
+        "binary(cli) & test(/^upgrade::/)",
+        "binary(sql) & test(/^(differential|journal::mirrored|locks::scenarios|mirror|retirement)::/)",
+        "binary(sql_server) & test(/^(clients|mirror|process|sql|sql_access)::/)",
+    ],
+    ..DEFAULTS
+};
+
+pub const PROCPS: Tool = Tool {
+    name: "procps",
+    versions: ">=3.3",
+    probe: "pgrep --version",
+    source: Debian(&["procps"]),
+    programs: &["bin/kill", "bin/ps", "usr/bin/pgrep", "usr/bin/pkill"],
+    tests: &["binary(/^(apps|cli|events|relay|sentinel|sql|sql_server)$/)"],
+    ..DEFAULTS
+};
+
+const PROMETHEUS: Tool = Tool {
+    name: "prometheus",
+    versions: "^2.42",
+    probe: "promtool --version",
+    source: Debian(&["prometheus"]),
+    programs: &["usr/bin/prometheus", "usr/bin/promtool"],
+    tests: &["binary(cli) & test(/^deploy::prometheus::/)"],
+    ..DEFAULTS
+};
+
+pub const PYTHON: Tool = Tool {
+    name: "python",
+    versions: "~3.11",
+    probe: "python3 --version",
+    source: Conda(&["python=3.11.14", "pip=25.3"]),
+    programs: &["bin/python3"],
+    tests: &[
+        PAGES,
+        "binary(apps) & test(/^(openapi|python|retirement|wallets|zones)::/)",
+        "binary(bank_files)",
+        "binary(cli) & test(/^(bank|bank_interbank|monitoring)::/)",
+        "binary(sql_server) & test(/^clients::/)",
+    ],
+    ..DEFAULTS
+};
+
+const RABBITMQ: Tool = Tool {
+    name: "rabbitmq",
+    versions: "^3.10",
+    probe: "rabbitmqctl version",
+    source: Conda(&["rabbitmq-server=3.13.7"]),
+    programs: &["bin/epmd", "lib/rabbitmq/sbin/rabbitmq-server", "lib/rabbitmq/sbin/rabbitmqctl"],
+    prologue: r#"PATH="$prefix/bin:$PATH""#,
+    tests: &["binary(cli) & test(/^message_queue::/)", "binary(events) & test(/^amqp::/)"],
+    ..DEFAULTS
+};
+
+const SOFTHSM: Tool = Tool {
+    name: "softhsm",
+    versions: "^2.6",
+    probe: "softhsm2-util --version",
+    source: Debian(&["softhsm2", "libsofthsm2"]),
+    programs: &["usr/bin/softhsm2-util"],
+    prologue: r#"set -- --module "$prefix/usr/lib/softhsm/libsofthsm2.so" "$@""#,
+    variable: Some(("KANJO_SOFTHSM_MODULE", "usr/lib/softhsm/libsofthsm2.so")),
+    tests: &[
+        "test(pages::operating_wallets_manager)",
+        "binary(apps) & test(/^wallets::/)",
+        "binary(sql_server) & test(/^sql_access::/)",
+    ],
+    ..DEFAULTS
+};
+
+const SWTPM: Tool = Tool {
+    name: "swtpm",
+    versions: ">=0.7",
+    probe: "swtpm --version",
+    source: Debian(&["swtpm"]),
+    programs: &["usr/bin/swtpm"],
+    prologue: r#"LD_LIBRARY_PATH="$LD_LIBRARY_PATH:$prefix/usr/lib/$arch-linux-gnu/swtpm""#,
+    tests: &["binary(cli) & test(/^attestor::/)", "binary(sentinel) & test(/^tpm::/)"],
+    ..DEFAULTS
+};
+
+const XMLLINT: Tool = Tool {
+    name: "xmllint",
+    versions: "^2.9",
+    probe: "xml2-config --version",
+    source: Conda(&["libxml2=2.15.1", "libxml2-devel=2.15.1"]),
+    programs: &["bin/xml2-config", "bin/xmllint"],
+    tests: &["binary(bank_files)", "binary(cli) & test(/^(bank|bank_interbank)::/)"],
+    ..DEFAULTS
+};
+
+const XZ: Tool = Tool {
+    name: "xz",
+    versions: "^5.2",
+    probe: "xz --version",
+    source: Conda(&["xz=5.8.3"]),
+    programs: &["bin/xz"],
+    tests: &["binary(compatibility)"],
+    ..DEFAULTS
+};
+
+/// The installer of conda packages on a machine without micromamba.
+pub(super) const RATTLER: &str = "py-rattler==0.30.0";
+
+/// The Python that installs and runs [`RATTLER`].
+pub(super) const BOOTSTRAP_PYTHON: Tool = Tool {
+    name: "pip",
+    versions: ">=22",
+    probe: "python3 -m pip --version",
+    source: Debian(&[
+        "python3-minimal",
+        "python3.11-minimal",
+        "libpython3.11-minimal",
+        "libpython3.11-stdlib",
+        "python3-pip",
+    ]),
+    programs: &["usr/bin/python3"],
+    ..DEFAULTS
+};
+
+// The tools of the slow suites and of `cargo xtask dist`.
+
+pub const GO: Tool = Tool {
+    name: "go",
+    versions: "^1.25",
+    probe: "go version",
+    source: Conda(&["go-nocgo=1.26.3"]),
+    programs: &["bin/go"],
+    prologue: r#"export CGO_ENABLED=0 GOROOT="$prefix/go""#,
+    ..DEFAULTS
+};
+
+/// The mirror is also tested with the newest major version.
+pub const NEWEST_POSTGRESQL: Tool = Tool {
+    name: "postgresql-18",
+    versions: "^18",
+    probe: "pg_config --version",
+    source: Conda(&["postgresql=18.6"]),
+    programs: &["bin/pg_config"],
+    variable: Some(("KANJO_NEWEST_POSTGRES", "bin")),
+    ..DEFAULTS
+};
+
+pub const SEAWEEDFS: Tool = Tool {
+    name: "seaweedfs",
+    versions: "^4",
+    probe: "weed version",
+    source: Conda(&["seaweedfs=4.18"]),
+    programs: &["bin/weed"],
+    ..DEFAULTS
+};
+
+pub const SYFT: Tool = Tool {
+    name: "syft",
+    versions: "^1.44",
+    probe: "syft --version",
+    source: Conda(&["syft=1.44.0"]),
+    programs: &["bin/syft"],
+    ..DEFAULTS
+};
+
+pub const UMOCI: Tool = Tool {
+    name: "umoci",
+    versions: ">=0.4.7",
+    probe: "umoci --version",
+    source: Debian(&["umoci"]),
+    programs: &["usr/bin/umoci"],
+    ..DEFAULTS
+};
+
+pub const COMPOSE: Tool = Tool {
+    name: "docker-compose",
+    versions: "^5",
+    probe: "docker-compose version",
+    source: Conda(&["docker-compose=5.5.1"]),
+    programs: &["bin/docker-compose"],
+    ..DEFAULTS
+};
+
+pub const KUBERNETES: Tool = Tool {
+    name: "kubernetes",
+    versions: "~1.34",
+    probe: "kubelet --version",
+    source: Conda(&[
+        "coredns=1.8",
+        "kubernetes-client=1.34",
+        "kubernetes-node=1.34",
+        "kubernetes-server=1.34",
+    ]),
+    programs: &[
+        "bin/coredns",
+        "bin/kube-apiserver",
+        "bin/kube-controller-manager",
+        "bin/kube-proxy",
+        "bin/kube-scheduler",
+        "bin/kubeadm",
+        "bin/kubectl",
+        "bin/kubelet",
+    ],
+    ..DEFAULTS
+};
+
+pub const DEBOOTSTRAP: Tool = Tool {
+    name: "debootstrap",
+    versions: "^1.0.128",
+    probe: "debootstrap --version",
+    source: Debian(&["debootstrap", "wget"]),
+    programs: &["usr/sbin/debootstrap"],
+    prologue: r#"export DEBOOTSTRAP_DIR="$prefix/usr/share/debootstrap" PATH="$PATH:$prefix/usr/bin""#,
+    ..DEFAULTS
+};
+
+/// The Debian packages that slow suites [install in the system](super::install_in_system).
+pub mod system {
+    /// What containers and emulated machines take from this machine's `/usr`.
+    pub const GUEST: &[&str] = &[
+        "curl (>= 7.88)",
+        "iproute2 (>= 6.1)",
+        "iptables (>= 1.8)",
+        "jq (>= 1.6)",
+        "minisign (>= 0.11)",
+        "postgresql-15 (>= 15)",
+        "procps (>= 2:4)",
+        "runc (>= 1.1)",
+        "umoci (>= 0.4.7)",
+        "xz-utils (>= 5.4)",
+    ];
+    pub const DEPLOY: &[&str] = &["podman (>= 4.3)", "systemd (>= 252)"];
+    pub const COMPOSE: &[&str] =
+        &["aardvark-dns (>= 1.4)", "netavark (>= 1.4)", "podman (>= 4.3)", "prometheus (>= 2.42)"];
+    pub const KUBERNETES: &[&str] = &[
+        "containerd (>= 1.6)",
+        "containernetworking-plugins (>= 1.1)",
+        "etcd-server (>= 3.4)",
+        "mosquitto (>= 2.0)",
+        "mosquitto-clients (>= 2.0)",
+        "openssl (>= 3.0)",
+        "prometheus (>= 2.42)",
+    ];
+    pub const SECURITY_MODULES: &[&str] = &[
+        "e2fsprogs (>= 1.47)",
+        "policycoreutils (>= 3.4)",
+        "qemu-system-x86 (>= 1:7.2)",
+        "systemd (>= 252)",
+    ];
+    pub const RAILS: &[&str] =
+        &["ruby-activerecord (>= 2:6.1)", "ruby-pg (>= 1.4)", "ruby-railties (>= 2:6.1)"];
+}
