@@ -7,6 +7,7 @@
 #     testing/fresh-machine.sh DIRECTORY COMMAND
 # runs a command in it.
 set -euo pipefail
+umask 022
 cd "$(dirname "$0")/.."
 authorities=/etc/ssl/certs/ca-certificates.crt
 
@@ -49,7 +50,7 @@ mapfile -t commands < <(grep --max-count=2 '^cargo ' README.md | sed 's/ *#.*//'
 
 root=$(mktemp --directory --tmpdir kanjo-fresh.XXXXXX)
 chmod 755 "$root"
-trap 'echo "The machine is kept in $root." >&2' ERR
+trap '[ ! -d "$root" ] || echo "The machine is kept in $root." >&2' EXIT
 unshare --mount debootstrap --variant=minbase --include=gcc,libc6-dev,ca-certificates bookworm "$root" | tail -n 1
 # Debian's installer enables the security updates too, but debootstrap does not.
 read -r _ mirror _ < "$root/etc/apt/sources.list"
@@ -66,5 +67,5 @@ for command in "${commands[@]}"; do
     echo "▸ on the fresh machine: $command"
     as_user "time $command" 2>&1 < /dev/null | tee "$root/output"
 done
-if grep -E '^- (tools|libraries): ' "$root/output"; then false; fi
+if grep -E '^- (tools|libraries): ' "$root/output"; then exit 1; fi
 rm --recursive --force --one-file-system "$root"

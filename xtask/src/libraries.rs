@@ -14,13 +14,22 @@ const CLIENTS: &str = "testing/pg-clients";
 const PIP_INSTALL: [&str; 7] =
     ["-m", "pip", "install", "--quiet", "--root-user-action=ignore", "--no-compile", "--no-deps"];
 
+/// What Maven, pip and npm print if they cannot reach their registry.
+const NETWORK_ERRORS: [&str; 5] = [
+    "Could not transfer",
+    "after connection broken",
+    "npm error network",
+    "EAI_AGAIN",
+    "ECONNREFUSED",
+];
+
 /// Marks an error that skips tests, unlike an SDK that does not compile.
 #[derive(Debug)]
 struct DownloadError;
 
 impl fmt::Display for DownloadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("its libraries cannot be installed")
+        f.write_str("its libraries cannot be downloaded")
     }
 }
 
@@ -92,16 +101,19 @@ pub fn install_go_modules(module: &str) -> Result<()> {
 }
 
 fn maven(project: &str, goals: &[&str]) -> Result<()> {
-    eprintln!("\n▸ mvn {} in {project}", goals.join(" "));
     let mut maven = Command::new("mvn");
     maven.args(["--batch-mode", "--quiet", "-DskipTests"]).args(goals).current_dir(project);
-    match output(maven.env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1")) {
-        // Maven downloads while it builds, so only its message tells the two failures apart.
-        Err(error) if error.to_string().contains("Could not transfer") => {
-            Err(error.context(DownloadError))
-        }
-        result => result.map(drop),
-    }
+    download(project, maven.env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1"))
+}
+
+/// Runs a package manager. Only its message tells a [`DownloadError`] from a fault of the checkout,
+/// such as an outdated lock file.
+fn download(project: &str, installer: &mut Command) -> Result<()> {
+    eprintln!("▸ installing the libraries of {project}");
+    output(installer).map(drop).map_err(|error| {
+        let is_network = NETWORK_ERRORS.iter().any(|text| error.to_string().contains(text));
+        if is_network { error.context(DownloadError) } else { error }
+    })
 }
 
 /// Installs exactly the packages of a project's lock file.
@@ -109,7 +121,7 @@ pub fn install_npm_packages(project: &str) -> Result<()> {
     let lock_file = format!("{project}/package-lock.json");
     unless_installed(&NODE, &lock_file, &format!("{project}/node_modules"), || {
         let install = ["ci", "--no-audit", "--no-fund", "--ignore-scripts"];
-        run(Command::new("npm").args(install).current_dir(project))?;
+        download(project, Command::new("npm").args(install).current_dir(project))?;
         // npm 10 drops the link to a program, such as anvil, if an optional package for another
         // platform declares the same program.
         run(Command::new("npm")
@@ -126,8 +138,11 @@ fn install_python_clients(suite: &str) -> Result<()> {
 /// Installs exactly the pinned Python packages in a directory for `PYTHONPATH`.
 fn install_python_packages(requirements: &str, target: &str, options: &[&str]) -> Result<()> {
     unless_installed(&PYTHON, requirements, target, || {
-        let selection = ["--upgrade", "--target", target, "-r", requirements];
-        run(Command::new("python3").args(PIP_INSTALL).args(options).args(selection))
+        let selection = ["--target", target, "-r", requirements];
+        download(
+            requirements,
+            Command::new("python3").args(PIP_INSTALL).args(options).args(selection),
+        )
     })
 }
 
@@ -139,8 +154,8 @@ fn install_environment(requirements: &str, environment: &str) -> Result<()> {
         fs::remove_dir_all(environment)?;
     }
     unless_installed(&PYTHON, requirements, environment, || {
-        run(Command::new("python3").args(["-m", "venv", "--clear", environment]))?;
-        run(Command::new(python).args(PIP_INSTALL).args(["-r", requirements]))
+        run(Command::new("python3").args(["-m", "venv", environment]))?;
+        download(requirements, Command::new(python).args(PIP_INSTALL).args(["-r", requirements]))
     })
 }
 
@@ -158,6 +173,10 @@ fn unless_installed(
     if fs::read_to_string(&installed).is_ok_and(|installed| installed == wanted) {
         return Ok(());
     }
-    install().context(DownloadError)?;
+    // Otherwise a package that is no longer listed would stay.
+    if Path::new(destination).exists() {
+        fs::remove_dir_all(destination)?;
+    }
+    install()?;
     Ok(fs::write(installed, wanted)?)
 }

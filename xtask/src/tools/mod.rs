@@ -4,7 +4,7 @@
 //! checkout, and small scripts that put only its listed programs on the `PATH` of our children.
 //!
 //! # Invariants
-//! - A tool is used only after it has printed a version that the table accepts.
+//! - A tool is provided only after it has printed a version that the table accepts.
 //! - Our own copy is preferred, so that all machines test with the same programs. The machine's
 //!   copy is used only if ours cannot be installed.
 //! - Everything is announced before the first download, and no service is started or enabled.
@@ -16,7 +16,9 @@ pub mod table;
 pub use debian::install_in_system;
 
 use crate::process::{self, cargo, output, run};
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use rustix::fs::Mode;
+use rustix::process::{geteuid, umask};
 use semver::{Version, VersionReq};
 use std::fs::{self, File, Permissions};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -73,8 +75,8 @@ impl fmt::Display for Source {
 }
 
 impl Tool {
-    /// Returns the name of the prefix. It changes with the packages and scripts, so checkouts with
-    /// different tables can share the cache.
+    /// Returns the name of the prefix. It changes with the packages, programs and prologue, so
+    /// checkouts with different tables can share the cache.
     pub fn id(&self) -> String {
         let mut hasher = DefaultHasher::new();
         (&self.source, self.programs, self.prologue).hash(&mut hasher);
@@ -110,6 +112,9 @@ impl Tool {
         self.check(Path::new(""))?;
         for name in self.programs.iter().map(|program| file_name(program)) {
             ensure!(is_on_path(name), "{name} is not on the PATH");
+        }
+        if let Some((name, _)) = self.variable {
+            ensure!(env::var_os(name).is_some(), "{name} is not set");
         }
         Ok(())
     }
@@ -150,7 +155,10 @@ impl Tool {
         let staging = prefix.join("staging");
         fs::create_dir(&staging)?;
         for program in self.programs {
-            ensure!(prefix.join(program).is_file(), "its packages lack {program}");
+            // Later distributions have moved the programs of `/bin` to `/usr/bin`.
+            let places = [(*program).to_owned(), format!("usr/{program}")];
+            let found = places.iter().find(|place| prefix.join(place).is_file());
+            let program = found.with_context(|| format!("its packages lack {program}"))?;
             let lines = [
                 "#!/bin/sh",
                 &format!("prefix=${{0%/{SCRIPTS}/*}} arch={}", env::consts::ARCH),
@@ -205,7 +213,7 @@ fn cache_dir() -> Result<PathBuf> {
         return Ok(std::path::absolute(chosen)?);
     }
     // PostgreSQL refuses to run as root, and no other user can read root's home directory.
-    let of_root = rustix::process::geteuid().is_root().then(|| "/var/cache".into());
+    let of_root = geteuid().is_root().then(|| "/var/cache".into());
     let caches =
         of_root.or(variable("XDG_CACHE_HOME")).or(variable("HOME").map(|it| it.join(".cache")));
     Ok(caches.context("set KANJO_TOOLS to a directory for the test tools")?.join("kanjo-tools"))
@@ -260,8 +268,15 @@ pub fn require(tools: &[&'static Tool]) -> Result<()> {
 /// Provides these tools to every later child process, and returns those that are unavailable.
 pub fn provide(tools: &[&'static Tool]) -> Result<MissingTools> {
     let cache = cache_dir()?;
-    provide_in(&cache, tools)
-        .with_context(|| format!("cannot use {}; KANJO_TOOLS selects another", cache.display()))
+    // Root's tests run PostgreSQL as another user, who must be able to read it.
+    let is_private = |dir: &&Path| dir.metadata().is_ok_and(|it| it.permissions().mode() & 1 == 0);
+    if let Some(dir) = cache.ancestors().find(is_private).filter(|_| geteuid().is_root()) {
+        bail!("only root can enter {}; set KANJO_TOOLS to a directory outside it", dir.display());
+    }
+    let mask = umask(Mode::WGRP | Mode::WOTH);
+    let missing = provide_in(&cache, tools);
+    umask(mask);
+    missing.with_context(|| format!("cannot use {}; KANJO_TOOLS selects another", cache.display()))
 }
 
 fn provide_in(cache: &Path, tools: &[&'static Tool]) -> Result<MissingTools> {
