@@ -77,10 +77,11 @@ pub fn install_in_system(requirements: &[&str]) -> Result<()> {
         apt.args(requirements).env("DEBIAN_FRONTEND", "noninteractive");
         apt
     };
+    let list = requirements.join(", ");
+    ensure!(is_on_path("apt-get"), "this suite runs only on Debian 12, where it needs {list}");
     if output(&mut satisfy("--simulate")).is_ok_and(|plan| !plan.contains("\nInst ")) {
         return Ok(());
     }
-    let list = requirements.join(", ");
     eprintln!("\nInstalling in the system, without starting or enabling a service: {list}");
     let helpers = tempfile::tempdir()?;
     SERVICE_HELPERS.iter().try_for_each(|name| symlink("/bin/true", helpers.path().join(name)))?;

@@ -75,11 +75,11 @@ impl fmt::Display for Source {
 }
 
 impl Tool {
-    /// Returns the name of the prefix. It changes with the packages, programs and prologue, so
+    /// Returns the name of the prefix. It changes with the tool's row in the table, so
     /// checkouts with different tables can share the cache.
     pub fn id(&self) -> String {
         let mut hasher = DefaultHasher::new();
-        (&self.source, self.programs, self.prologue).hash(&mut hasher);
+        (&self.source, self.versions, self.programs, self.prologue).hash(&mut hasher);
         format!("{}-{:08x}", self.name, hasher.finish() >> 32)
     }
 
@@ -121,6 +121,11 @@ impl Tool {
 
     fn install(&self, cache: &Path) -> Result<()> {
         let prefix = cache.join(self.id());
+        // Another checkout may be using a complete copy that fails only in our environment.
+        if prefix.join(SCRIPTS).exists() {
+            let advice = || format!("delete {} to install it again", prefix.display());
+            return self.check_own_copy(&prefix).with_context(advice);
+        }
         if prefix.exists() {
             fs::remove_dir_all(&prefix)?;
         }
@@ -146,7 +151,8 @@ impl Tool {
         }
         (self.finish)(&prefix)?;
         self.write_scripts(&prefix, libraries)?;
-        self.check_own_copy(&prefix)
+        // The next run tries again, because the source may have a suitable version by then.
+        self.check_own_copy(&prefix).inspect_err(|_| drop(fs::remove_dir_all(&prefix)))
     }
 
     /// The scripts appear last and all at once, so an interrupted installation is repeated.
@@ -281,7 +287,8 @@ pub fn provide(tools: &[&'static Tool]) -> Result<MissingTools> {
 
 fn provide_in(cache: &Path, tools: &[&'static Tool]) -> Result<MissingTools> {
     fs::create_dir_all(cache)?;
-    let lock = File::create(cache.join("lock"))?;
+    // The directory itself is the lock, so that a complete cache can be read-only.
+    let lock = File::open(cache)?;
     if lock.try_lock().is_err() {
         eprintln!("Waiting for another task that is installing tools.");
         lock.lock()?;
@@ -343,6 +350,16 @@ mod tests {
         ] {
             assert_eq!(check_copy(tool, script).is_ok(), is_accepted, "{script}");
         }
+    }
+
+    #[test]
+    fn a_complete_copy_that_fails_is_reported_and_kept() {
+        let cache = tempfile::tempdir().unwrap();
+        let scripts = cache.path().join(NODE.id()).join(SCRIPTS);
+        fs::create_dir_all(&scripts).unwrap();
+        let error = format!("{:#}", NODE.install(cache.path()).unwrap_err());
+        assert!(error.contains("cannot run `node --version`"), "{error}");
+        assert!(scripts.exists());
     }
 
     #[test]

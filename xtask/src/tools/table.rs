@@ -366,9 +366,8 @@ pub(super) const BOOTSTRAP_PYTHON: Tool = Tool {
     probe: "python3 -m pip --version",
     source: Debian(&[
         "python3-minimal",
-        "python3.11-minimal",
-        "libpython3.11-minimal",
-        "libpython3.11-stdlib",
+        // An apt pattern for the installed parts, which apt would not download as dependencies.
+        r#"?installed?name("^(lib)?python3.*-(minimal|stdlib)$")"#,
         "python3-pip",
     ]),
     programs: &["usr/bin/python3"],
