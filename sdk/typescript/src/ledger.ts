@@ -1929,6 +1929,8 @@ export const Restore: c.Codec<Restore> = c.struct({ timeline: c.u64, height: c.u
 export type Status = {
   /** Version of the node software. */
   version: string;
+  /** Version of the genesis. A client that reads another version must not use this node. */
+  genesis_version: number;
   /** Name of the ledger. */
   ledger: string;
   /** Chain id. */
@@ -1956,7 +1958,7 @@ export type Status = {
   /** The restores that led to it, oldest first. */
   restores: Restore[];
 };
-export const Status: c.Codec<Status> = c.struct({ version: c.string, ledger: c.string, chain: ChainId, height: c.u64, header_hash: Hash, time_ms: c.u64, transactions: c.u64, rows: RowCounts, replay_window_ms: c.u64, state: c.string, not_ready: c.option(Problem), clock: ClockStatus, timeline: c.u64, restores: c.list(Restore) });
+export const Status: c.Codec<Status> = c.struct({ version: c.string, genesis_version: c.u8, ledger: c.string, chain: ChainId, height: c.u64, header_hash: Hash, time_ms: c.u64, transactions: c.u64, rows: RowCounts, replay_window_ms: c.u64, state: c.string, not_ready: c.option(Problem), clock: ClockStatus, timeline: c.u64, restores: c.list(Restore) });
 
 /** The holders of one role of a token. */
 export type AuthorityView = {

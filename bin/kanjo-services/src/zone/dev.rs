@@ -8,6 +8,7 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::output::text::{bold, dim, line, note};
 use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::log_to_stderr;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::sql::ClusterServeArgs;
 use serde_json::{Map, Value, json};
@@ -63,6 +64,7 @@ pub(super) fn own_binaries() -> CliResult<Binaries> {
 
 /// Runs `kanjo zone dev`.
 pub fn run(ctx: &Context, args: &DevArgs) -> CliResult {
+    log_to_stderr();
     let business_nodes = args.business_nodes.or(args.nodes);
     if args.nodes.max(business_nodes) > Some(1) {
         Binary::Sentinel.path()?;

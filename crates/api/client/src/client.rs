@@ -88,9 +88,11 @@ impl Client {
     /// Fetches the status of the node and its ledger.
     ///
     /// # Errors
-    /// Any [`ClientError`].
+    /// Any [`ClientError`]; [`ClientError::Genesis`] if another build created the ledger.
     pub fn status(&self) -> Result<Status, ClientError> {
-        self.transport.get_json("/v1/status")
+        let json = self.transport.get("/v1/status")?;
+        crate::version::check_status(&json)?;
+        self.transport.parse_json(&json)
     }
 
     /// Fetches the clients that the node or gateway is refusing repeatedly.
@@ -106,7 +108,9 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`].
     pub fn genesis(&self) -> Result<Genesis, ClientError> {
-        self.transport.get_json("/v1/genesis")
+        let json = self.transport.get("/v1/genesis")?;
+        kanjo_types::genesis::check_version(&json)?;
+        self.transport.parse_json(&json)
     }
 
     /// Fetches a final transaction.

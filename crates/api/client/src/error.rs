@@ -48,6 +48,9 @@ pub enum ClientError {
         /// Description of the problem.
         problem: String,
     },
+    /// The node runs a ledger of another build, whose formats may differ.
+    #[error(transparent)]
+    Genesis(#[from] kanjo_types::genesis::UnsupportedGenesis),
     /// TLS cannot be set up, or the server is not the one that it claims to be. Nothing was sent.
     #[error("no TLS connection to {url}: {problem}")]
     Tls {
@@ -114,7 +117,10 @@ impl ClientError {
         match self {
             Self::Unreachable { .. } | Self::Timeout { .. } | Self::OutcomeUnknown { .. } => true,
             Self::Refused { status, .. } => matches!(status, 429 | 503 | 507),
-            Self::BadResponse { .. } | Self::Tls { .. } | Self::BadUrl { .. } => false,
+            Self::BadResponse { .. }
+            | Self::Genesis(_)
+            | Self::Tls { .. }
+            | Self::BadUrl { .. } => false,
         }
     }
 }

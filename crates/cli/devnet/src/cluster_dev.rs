@@ -16,6 +16,7 @@ use kanjo_cli_kit::output::text::{bold, dim, note};
 use kanjo_cli_kit::parse::parse_listen;
 use kanjo_cli_kit::process::{Process, gateway_command};
 use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::log_to_stderr;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::sql::ClusterServeArgs;
 use kanjo_cli_operate::attestor::AttestorArgs;
@@ -83,6 +84,7 @@ pub struct DevArgs {
 
 /// Runs `kanjo cluster dev`.
 pub fn run(ctx: &Context, args: &DevArgs) -> CliResult {
+    log_to_stderr();
     let own = std::env::current_exe().map_err(|error| CliError::new("binary", error))?;
     let binaries = Binaries::find(Some(own), args.sentinel.clone())?;
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.dir.join("home")) };

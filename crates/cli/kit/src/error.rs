@@ -3,6 +3,7 @@
 use kanjo_auth::AuthError;
 use kanjo_client::keys::KeyError;
 use kanjo_client::{BuildError, ClientError, CosignError};
+use kanjo_types::genesis::UnsupportedGenesis;
 use kanjo_types::{OrderId, TransactionId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -153,6 +154,14 @@ impl From<kanjo_custody::SigningKeyError> for CliError {
     }
 }
 
+impl From<UnsupportedGenesis> for CliError {
+    fn from(error: UnsupportedGenesis) -> Self {
+        Self::unsupported_format(error).hint(
+            "use the build that created the ledger, or create a new ledger in another directory",
+        )
+    }
+}
+
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let message = error.to_string();
@@ -172,6 +181,7 @@ impl From<ClientError> for CliError {
             ClientError::Timeout { .. } => Self::new("timeout", message).hint("see 'kanjo status'"),
             ClientError::BadResponse { .. } => Self::new("bad_response", message)
                 .hint("check --node URL; it must be the address of a Kanjo node"),
+            ClientError::Genesis(error) => error.into(),
             ClientError::Tls { .. } => Self::new("tls", message).hint(
                 "pass the node's certificate authority with --tls-ca FILE, and check that the URL \
                  has the right scheme and a name from the node's certificate",

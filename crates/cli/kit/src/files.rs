@@ -52,12 +52,8 @@ pub fn read_genesis(path: &Path) -> CliResult<Genesis> {
 /// Fails with `unsupported_format` if a genesis is that of another build. `source` says where it
 /// is from.
 pub fn check_genesis_version(json: &[u8], source: impl Display) -> CliResult {
-    genesis::check_version(json).map_err(|error| {
-        CliError::unsupported_format(format!("{source}: {error}")).hint(
-            "nothing was changed; use the build that created the ledger, or create a new ledger \
-                in another directory",
-        )
-    })
+    genesis::check_version(json)
+        .map_err(|error| CliError { message: format!("{source}: {error}"), ..error.into() })
 }
 
 /// Like [`check_genesis_version`], for a directory that may belong to a node or service.

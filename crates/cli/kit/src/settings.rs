@@ -8,10 +8,7 @@ use kanjo_seal::SealError;
 use kanjo_settings::{Environment, SettingsError};
 use std::env;
 use std::ffi::OsString;
-use std::path::PathBuf;
-
-/// The ids of the arguments that name the directory of a node, service or cluster.
-const DIRECTORY_ARGUMENTS: [&str; 3] = ["data", "dir", "site"];
+use std::path::{Path, PathBuf};
 
 /// Parses the arguments that `expand`, such as [`kanjo_settings::expand`], makes of those of this
 /// process. Like clap, it prints the error and exits if an argument or a setting is invalid,
@@ -34,18 +31,36 @@ pub fn parse<T: FromArgMatches, E: Into<CliError>>(
     T::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
+/// A backup's genesis is encrypted, so a command would take it for a directory without a ledger.
+fn refuse_backup(dir: &Path) -> CliResult {
+    if dir.join("ledger").is_file() && dir.join("blocks").is_dir() {
+        let message = format!("{} is a backup, not a data directory", dir.display());
+        return Err(CliError::usage(message).hint("see 'kanjo restore --help'"));
+    }
+    Ok(())
+}
+
 /// Refuses the data directories of another build before a command runs. The node refuses them too,
 /// but many commands write credentials, certificates or locks without opening the ledger.
 fn check_directories(matches: &ArgMatches) -> CliResult {
-    let values = |id| matches.try_get_many::<PathBuf>(id).ok().flatten();
-    for dir in DIRECTORY_ARGUMENTS.into_iter().filter_map(values).flatten() {
-        check_directory_version(dir)?;
-        // The directory of a cluster or of several zones has a genesis in each subdirectory.
-        if !dir.join("genesis.json").exists() {
-            let mut inside = dir.read_dir().into_iter().flatten().flatten();
-            inside.try_for_each(|entry| check_directory_version(&entry.path()))?;
+    let paths = |id| matches.try_get_many::<PathBuf>(id).ok().flatten().into_iter().flatten();
+    for id in ["ca", "data", "dir", "site"] {
+        for dir in paths(id) {
+            refuse_backup(dir)?;
+            check_directory_version(dir)?;
+            // The directory of a cluster or of several zones has a genesis in each subdirectory.
+            if matches!(id, "dir" | "site") || dir.join("auth/chain-id").exists() {
+                let mut inside = dir.read_dir().into_iter().flatten().flatten();
+                inside.try_for_each(|entry| check_directory_version(&entry.path()))?;
+            }
         }
     }
+    // A node's credentials are in DIR/auth.
+    let folders = paths("credentials").filter_map(|file| file.parent());
+    folders
+        .filter(|it| it.ends_with("auth"))
+        .filter_map(Path::parent)
+        .try_for_each(check_directory_version)?;
     matches.subcommand().map_or(Ok(()), |(_, subcommand)| check_directories(subcommand))
 }
 

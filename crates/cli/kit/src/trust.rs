@@ -78,6 +78,9 @@ pub fn link_to(client: &Client, file: &mut ProofFile, trusted: TrustedHeader) ->
 /// Converts a failed check to an error with advice. A proof that is well-formed but does not meet
 /// the policy gets the code of that check; all others get `invalid_proof`.
 pub fn proof_error(error: &ProofError) -> CliError {
+    let invalid = |hint: &str| {
+        CliError::new("invalid_proof", format!("The proof is invalid: {error}.")).hint(hint)
+    };
     let hint = match error {
         ProofError::WeakLink { least, .. } => format!(
             "these signers alone could have invented it, including any record that governors \
@@ -99,9 +102,11 @@ pub fn proof_error(error: &ProofError) -> CliError {
             return CliError::unsupported_format(format!("The proof cannot be checked: {error}."));
         }
         ProofError::WrongSubject { .. } => "ask for a proof of the expected subject".to_owned(),
+        ProofError::WrongChain { .. } => {
+            return invalid("do not rely on it, unless you also trust that ledger's genesis");
+        }
         _ => {
-            return CliError::new("invalid_proof", format!("The proof is invalid: {error}."))
-                .hint("do not rely on it; fetch it again, or find out where it was modified");
+            return invalid("do not rely on it; fetch it again, or find out where it was modified");
         }
     };
     CliError::new(error.code(), format!("The proof is refused: {error}.")).hint(&hint)

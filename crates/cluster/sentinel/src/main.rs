@@ -220,6 +220,10 @@ fn init(args: &Init) -> CliResult {
 fn run(args: Run) -> CliResult {
     kanjo_logging::init("info", kanjo_logging::Format::Text)?;
     kanjo_logging::warn_if_debug_build();
+    // A sentinel's directory is usually inside its node's, which says what build created both.
+    if let Ok(genesis) = std::fs::read(args.dir.join("../genesis.json")) {
+        kanjo_types::genesis::check_version(&genesis)?;
+    }
     // Block ptrace and core dumps by other processes of this user: we hold the vote key.
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     let opened = directory::open(&args.dir, args.tpm.as_deref())?;

@@ -165,6 +165,7 @@ pub(super) async fn status(State(api): State<Arc<Api>>, caller: Caller) -> ApiRe
     let timelines = api.reader.timelines.read().clone();
     Ok(Json(Status {
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        genesis_version: api.reader.genesis.version,
         ledger: api.reader.genesis.name.clone(),
         chain: api.reader.chain(),
         height: tip.height,

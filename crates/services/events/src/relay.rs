@@ -75,8 +75,10 @@ impl Relay {
             .map_err(|source| RelayError::System { action: "listen for metrics", source })?;
         let file = CursorFile::lock(&config.cursor_file)?;
         let saved = Cursor::read(&config.cursor_file)?.map_or_else(|| config.new_cursor(), Ok)?;
-        if let Ok(status) = config.client.status() {
-            saved.check_chain(status.chain)?;
+        match config.client.status() {
+            Ok(status) => saved.check_chain(status.chain)?,
+            Err(error @ ClientError::Genesis(_)) => return Err(error.into()),
+            Err(_) => {}
         }
         // A cursor that cannot be written must fail before anything is delivered.
         file.write(saved)?;

@@ -3399,6 +3399,7 @@ class Restore:
 class Status:
     "The status of the node and its ledger."
     version: str  # Version of the node software.
+    genesis_version: int  # Version of the genesis. A client that reads another version must not use this node.
     ledger: str  # Name of the ledger.
     chain: ChainId  # Chain id.
     height: int  # Height of the latest final block.

@@ -5,6 +5,7 @@ use kanjo_compatibility::{Fixture, assert_contains, entries, name_of, releases};
 use sha2::{Digest as _, Sha256};
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 /// The digest of each release's files. That of a tagged release never changes. Before the first
 /// tag, whoever regenerates fixtures because the old ones fail must raise `GENESIS_VERSION` too.
@@ -65,6 +66,10 @@ fn the_data_of_an_earlier_build_is_refused_and_stays_untouched() {
         "restore --from backups/financial --key keys/restore.key --data restored",
         "restore confirm --data ledgers/financial/node --accept-data-loss",
         "api-key create shop --scope submit --data ledgers/financial/node",
+        "api-key create shop --scope submit --credentials ledgers/financial/node/auth/credentials.json",
+        "tls init --data new --ca ledgers/financial/node --host bank.example",
+        "tx review financial.draft",
+        "tx sign financial.draft --key alice",
         "proof check proof --genesis ledgers/business/node/genesis.json",
     ] {
         let error = fixture.try_cli(words).unwrap_err();
@@ -77,7 +82,18 @@ fn the_data_of_an_earlier_build_is_refused_and_stays_untouched() {
         let error = kanjo_node::start(config).err().expect("a refusal").to_string();
         assert!(error.contains("created by an earlier build"), "{error}");
     }
+    let error = fixture.try_cli("init backups/financial").unwrap_err();
+    assert!(error.contains("is a backup"), "{error}");
+    let mut sentinel = Command::new(kanjo_harness::binaries().sentinel);
+    sentinel.args(["run", "--dir=ledgers/cluster/a/sentinel", "--socket=s", "--stop-with-stdin"]);
+    let ended = sentinel.args(["--node-key", &"9".repeat(64)]).current_dir(fixture.path(""));
+    let error = String::from_utf8(ended.output().unwrap().stderr).unwrap();
+    assert!(error.contains("created by an earlier build"), "{error}");
     assert_eq!(hash_tree(&fixture.path("")), before);
+
+    // A directory is not refused for an unrelated ledger below it.
+    let error = fixture.try_cli("verify --data ledgers/financial").unwrap_err();
+    assert!(error.contains("holds no ledger"), "{error}");
 }
 
 fn assert_answers_and_continues(fixture: &Fixture, ledger: &str) {

@@ -118,6 +118,7 @@ impl MirrorError {
                 ClientError::Refused { status: 401 | 403, .. }
                     | ClientError::Tls { .. }
                     | ClientError::BadUrl { .. }
+                    | ClientError::Genesis(_)
             ),
             Self::Database(error) => error.code() == Some(&SqlState::INVALID_PASSWORD),
             Self::Busy | Self::Thread(_) => false,
