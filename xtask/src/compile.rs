@@ -21,7 +21,7 @@ use std::process::Command;
 /// Stands in for `--workspace` where a task needs the unit tests of only some libraries, which
 /// cargo cannot select by name. This package enables all features that the workspace does. It has
 /// no library, so `--lib` builds nothing of it.
-pub const ALL_FEATURES: &str = "--package=kanjo-sql-server";
+pub const ALL_FEATURES: &str = "--package=kanjo-sql";
 
 /// The programs that a user runs.
 pub const PROGRAMS: [&str; 5] =

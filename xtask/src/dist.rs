@@ -22,7 +22,7 @@ const PACKAGES: [&str; 4] = [
     "--package=kanjo",
     "--package=kanjo-sentinel",
     "--package=kanjo-services",
-    "--package=kanjo-sql-server",
+    "--package=kanjo-sql",
 ];
 /// Their binaries.
 pub const BINARIES: [&str; 4] = ["kanjo", "kanjo-sentinel", "kanjo-services", "kanjo-sql"];

@@ -49,7 +49,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("kanjo", "kanjo-relay", MEASURED),
     ("kanjo", "kanjo-terminal", MEASURED),
     ("kanjo", "kanjo-wallets", MEASURED),
-    ("kanjo-sql-server", "kanjo-node", "the SQL server reaches a node only through its API"),
+    ("kanjo-sql", "kanjo-node", "the SQL server reaches a node only through its API"),
     ("kanjo-cli-commands", "kanjo-ledger", "a client does not execute transactions"),
     ("kanjo-sql-engine", "kanjo-types", "the SQL engine knows nothing of the ledger"),
     ("kanjo-client", "kanjo-ledger", "a client does not execute transactions"),
@@ -61,6 +61,10 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
 
 impl Workspace {
     fn layer<'a>(&self, package: &'a Package) -> &'a str {
+        // Users run the lab, but its drills are built from the test libraries.
+        if package.name == "kanjo-lab" {
+            return "testing";
+        }
         let path = package.manifest_path.strip_prefix(&self.workspace_root).ok();
         let mut directories = path.into_iter().flatten().filter_map(|name| name.to_str());
         directories.find(|name| *name != "crates").unwrap_or("")
@@ -121,16 +125,16 @@ mod tests {
     #[test]
     fn only_dev_dependencies_may_point_upwards() {
         let node = ("node", "crates/node", "tokio", None);
-        assert!(violations(&[node, ("sql", "crates/sql/sql", "node", Some("dev"))]).is_empty());
+        assert!(violations(&[node, ("sql", "crates/sql/server", "node", Some("dev"))]).is_empty());
         assert_eq!(
-            violations(&[node, ("sql", "crates/sql/sql", "node", None)]),
+            violations(&[node, ("sql", "crates/sql/server", "node", None)]),
             ["sql (sql) must not use node (node)"]
         );
     }
 
     #[test]
     fn the_sql_engine_cannot_reach_the_node_binary_indirectly() {
-        let sql = ("sql", "crates/sql/sql", "kanjo-sql-engine", None);
+        let sql = ("sql", "crates/sql/server", "kanjo-sql-engine", None);
         assert_eq!(
             violations(&[sql, ("kanjo", "bin/kanjo", "sql", None)]),
             ["kanjo must not use kanjo-sql-engine: SQL runs in a process of its own"]

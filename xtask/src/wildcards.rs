@@ -34,7 +34,7 @@ const EXEMPT: [(&str, &str); 5] = [
     ("crates/node/src/query/facts.rs", "add_change"),
     ("crates/node/src/query/facts.rs", "add_request"),
     // Any other failure is a failed transaction, and no failed payment or hold.
-    ("crates/api/api/src/payments/history.rs", "attempts"),
+    ("crates/api/types/src/payments/history.rs", "attempts"),
     // It reads back the payments that the service itself makes, and any other is an error.
     ("crates/services/wallets/src/http/payments.rs", "payment_of"),
     // It reads the operations that make up a netting's bulletin board.

@@ -10,7 +10,7 @@ use cap::Cap;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::sql::control::{self, LimitArgs};
 use kanjo_limits::Memory;
-use kanjo_sql::{Limits, RowMemory};
+use kanjo_sql_server::{Limits, RowMemory};
 use mimalloc::MiMalloc;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::path::Path;

@@ -18,7 +18,7 @@ use kanjo_cli_kit::sql::control::{self, Halt, LimitArgs, WorkerConfig, WorkerEve
 use kanjo_cli_kit::sql::{anonymous_client, is_served};
 use kanjo_client::{ApiKey, Client, ClientAuth};
 use kanjo_custody::KeySource;
-use kanjo_sql::{
+use kanjo_sql_server::{
     FollowError, Follower, Limits, RefusalServer, Role, Roles, RowMemory, Service, SqlError,
     SqlServer,
 };
@@ -162,7 +162,9 @@ fn halt_for(args: &LimitArgs, error: FollowError) -> CliResult<Halt> {
 /// Returns the error that clients get: PostgreSQL's `out_of_memory` or `feature_not_supported`.
 fn error_for(halt: Halt) -> SqlError {
     match halt {
-        Halt::OutOfMemory(message) => SqlError::new("53200", message).hint(kanjo_sql::MIRROR_HINT),
+        Halt::OutOfMemory(message) => {
+            SqlError::new("53200", message).hint(kanjo_sql_server::MIRROR_HINT)
+        }
         Halt::UnsupportedProtocol(message) => SqlError::new("0A000", message),
     }
 }
@@ -270,7 +272,7 @@ impl Prepared {
         let (store, log, client) = (follower.store(), follower.log(), Some(Arc::new(client)));
         let service = Service { store, log, chain: source.chain, client, roles, limits };
         let server =
-            kanjo_sql::serve_with_auth(listener, service, authenticator).map_err(failed)?;
+            kanjo_sql_server::serve_with_auth(listener, service, authenticator).map_err(failed)?;
         server.serve_plans(planner, &secret).map_err(failed)?;
         Ok((follower, server))
     }

@@ -1,7 +1,7 @@
 //! The hash of the running binary, for Proof of Integrity on a single-node ledger. In a cluster the
 //! sentinel measures the binary from outside the process instead.
 
-use kanjo_sentinel::measure::hash_binary;
+use kanjo_integrity::measure::hash_binary;
 use kanjo_types::Hash;
 use std::path::Path;
 use std::sync::OnceLock;

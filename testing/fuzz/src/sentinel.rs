@@ -1,13 +1,13 @@
 //! Fuzz targets for the sentinel's inputs: node messages, its persisted guard state, attestation
 //! reports and TPM responses.
 
-use kanjo_sentinel::appraisal::{AppraisalContext, appraise};
-use kanjo_sentinel::evidence::{Claims, EVIDENCE_MAX};
-use kanjo_sentinel::message::{Reply, Request};
-use kanjo_sentinel::rules::GuardState;
-use kanjo_sentinel::tpm::quote::read_attest;
-use kanjo_sentinel::tpm::wire::{Reader, response};
-use kanjo_sentinel::tpm::{Pcrs, command};
+use kanjo_integrity::appraisal::{AppraisalContext, appraise};
+use kanjo_integrity::evidence::{Claims, EVIDENCE_MAX};
+use kanjo_integrity::message::{Reply, Request};
+use kanjo_integrity::rules::GuardState;
+use kanjo_integrity::tpm::quote::read_attest;
+use kanjo_integrity::tpm::wire::{Reader, response};
+use kanjo_integrity::tpm::{Pcrs, command};
 use kanjo_types::id::ChainId;
 use kanjo_types::membership::{MemberKind, NodeCertificate};
 use kanjo_types::{Hash, codec};

@@ -18,51 +18,47 @@ use std::sync::{Mutex, PoisonError};
 
 /// Returns the path of `kanjo`.
 pub fn kanjo() -> PathBuf {
-    current("kanjo", "kanjo")
+    current("kanjo")
 }
 
 /// Returns the path of `kanjo-sentinel`.
 pub fn sentinel() -> PathBuf {
-    current("kanjo-sentinel", "kanjo-sentinel")
+    current("kanjo-sentinel")
 }
 
 /// Returns the path of `kanjo-services`.
 pub fn services() -> PathBuf {
-    current("kanjo-services", "kanjo-services")
+    current("kanjo-services")
 }
 
 /// Returns the path of `kanjo-sql`.
 pub fn sql() -> PathBuf {
-    current("kanjo-sql-server", "kanjo-sql")
+    current("kanjo-sql")
 }
 
 /// Returns the path of `kanjo-lab`.
 pub fn lab() -> PathBuf {
-    current("kanjo-lab", "kanjo-lab")
+    current("kanjo-lab")
 }
 
-/// Returns the path of the binary `name` of `package`, after bringing it up to date.
-fn current(package: &'static str, name: &str) -> PathBuf {
+/// Returns the path of the binary of the package `name`, after bringing it up to date.
+fn current(name: &'static str) -> PathBuf {
     static BUILT: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
     let test = env::current_exe().expect("the path of the running test");
     let profile_dir = test.ancestors().nth(2).expect("a test runs as TARGET/PROFILE/deps/NAME");
     let is_prebuilt = env::var_os("KANJO_PREBUILT").is_some_and(|value| value == "1");
     // Cargo builds the binaries of the package under test before it runs the test.
-    let is_under_test = env::var_os("CARGO_PKG_NAME").is_some_and(|tested| tested == package);
+    let is_under_test = env::var_os("CARGO_PKG_NAME").is_some_and(|tested| tested == name);
     if !is_prebuilt && !is_under_test {
         // After a failed build the package is not in the set, so every test fails the same way.
         let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-        if !built.contains(package) {
+        if !built.contains(name) {
             build(name, profile_dir);
-            built.insert(package);
+            built.insert(name);
         }
     }
     let path = profile_dir.join(name);
-    assert!(
-        path.is_file(),
-        "{} is missing: build {package} or unset KANJO_PREBUILT",
-        path.display()
-    );
+    assert!(path.is_file(), "{} is missing: build {name} or unset KANJO_PREBUILT", path.display());
     path
 }
 

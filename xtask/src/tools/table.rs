@@ -46,7 +46,7 @@ pub(super) const DEFAULTS: Tool = Tool {
 };
 
 /// The tests that run the commands of the documentation, which use many tools.
-const PAGES: &str = "binary(sql_server) & test(/^docs::pages::/)";
+const PAGES: &str = "binary(sql) & test(/^docs::pages::/)";
 
 pub const RUSTFMT: Tool = Tool {
     name: "rustfmt",
@@ -177,7 +177,7 @@ pub const JDK: Tool = Tool {
     finish: conda::trust_machine_authorities,
     tests: &[
         "binary(apps) & test(/^(java|retirement|zones)::/)",
-        "binary(sql_server) & test(/^clients::/)",
+        "binary(sql) & test(/^clients::/)",
     ],
     ..DEFAULTS
 };
@@ -233,7 +233,7 @@ pub const NODE: Tool = Tool {
         PAGES,
         "binary(apps) & test(/^(contracts|retirement|typescript|zones)::/)",
         "binary(kanjo_services) & test(/^bridge::/)",
-        "binary(sql_server) & test(/^clients::/)",
+        "binary(sql) & test(/^clients::/)",
     ],
     ..DEFAULTS
 };
@@ -256,8 +256,8 @@ pub(super) const POSTGRESQL: Tool = Tool {
     tests: &[
         PAGES,
         "binary(cli) & test(/^upgrade::/)",
-        "binary(sql) & test(/^(differential|journal::mirrored|locks::scenarios|mirror|retirement)::/)",
-        "binary(sql_server) & test(/^(clients|mirror|process|sql|sql_access)::/)",
+        "binary(sql_server) & test(/^(differential|journal::mirrored|locks::scenarios|mirror|retirement)::/)",
+        "binary(sql) & test(/^(clients|mirror|process|sql|sql_access)::/)",
     ],
     ..DEFAULTS
 };
@@ -293,7 +293,7 @@ pub const PYTHON: Tool = Tool {
         "binary(apps) & test(/^(openapi|python|retirement|wallets|zones)::/)",
         "binary(bank_files)",
         "binary(cli) & test(/^(bank|bank_interbank|monitoring)::/)",
-        "binary(sql_server) & test(/^clients::/)",
+        "binary(sql) & test(/^clients::/)",
     ],
     ..DEFAULTS
 };
@@ -320,7 +320,7 @@ const SOFTHSM: Tool = Tool {
     tests: &[
         "test(pages::operating_wallets_manager)",
         "binary(apps) & test(/^wallets::/)",
-        "binary(sql_server) & test(/^sql_access::/)",
+        "binary(sql) & test(/^sql_access::/)",
     ],
     ..DEFAULTS
 };

@@ -22,7 +22,7 @@ use translator::Translator;
 pub const FILE: &str = "spec/types.json";
 
 const LEDGER_CRATES: [&str; 2] = ["crates/core/types/src", "crates/core/proof/src"];
-const API_CRATE: &str = "crates/api/api/src";
+const API_CRATE: &str = "crates/api/types/src";
 
 /// The roots of the member `types`.
 const LEDGER_ROOTS: &[&str] = &[

@@ -54,8 +54,9 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], consent: &Consent) 
     check_plan(&plan, &sql, chain, user)?;
     // The server's own description is not trusted.
     let labels = Labels::of(&session);
-    let words = kanjo_sql::summarize(&plan.body, &plan.records, &|it| operation_text(it, &labels))
-        .map_err(|error| CliError::new("invalid_plan", error))?;
+    let words =
+        kanjo_sql_server::summarize(&plan.body, &plan.records, &|it| operation_text(it, &labels))
+            .map_err(|error| CliError::new("invalid_plan", error))?;
     if !ctx.json {
         say!("{}", bold("To be signed"));
         say!("  author  {}", plan.body.author);

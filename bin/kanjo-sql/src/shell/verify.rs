@@ -18,7 +18,7 @@ use kanjo_cli_kit::trust::{TrustArgs, link_to, proof_error};
 use kanjo_client::Client;
 use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, ProofFile, TrustReport, VerifiedRange};
-use kanjo_sql::{Range, Recheck, RecheckError, RecheckResult, Rows};
+use kanjo_sql_server::{Range, Recheck, RecheckError, RecheckResult, Rows};
 use kanjo_types::Genesis;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

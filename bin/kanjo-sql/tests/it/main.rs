@@ -12,7 +12,7 @@ mod client_tools;
 mod clients;
 mod cluster_sql;
 mod docs;
-#[path = "../../../../crates/sql/sql/tests/it/common/histories.rs"]
+#[path = "../../../../crates/sql/server/tests/it/common/histories.rs"]
 mod histories;
 mod mirror;
 mod process;

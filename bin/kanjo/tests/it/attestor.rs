@@ -2,7 +2,7 @@
 //! the other members appraise its quotes, and a changed PCR is reported as a suspected fault.
 
 use kanjo_harness::{Harness, signal};
-use kanjo_sentinel::tpm::Tpm;
+use kanjo_integrity::tpm::Tpm;
 use kanjo_testing::Swtpm;
 use kanjo_types::Hash;
 use serde_json::Value;

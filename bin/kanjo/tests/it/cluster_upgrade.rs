@@ -90,7 +90,7 @@ fn new_binary(temporary: &Path) -> (PathBuf, String) {
     let mut file = std::fs::OpenOptions::new().append(true).open(&path).expect("open");
     file.write_all(b"another build").expect("written");
     drop(file);
-    let hash = kanjo_sentinel::measure::hash_binary(&path).expect("a hash");
+    let hash = kanjo_integrity::measure::hash_binary(&path).expect("a hash");
     (path, hash.to_string())
 }
 
@@ -100,7 +100,7 @@ fn a_rolling_upgrade_does_not_stop_the_cluster() {
     let temporary = tempfile::tempdir().expect("a directory");
     let mut nodes = start(temporary.path());
     let old = program();
-    let old_hash = kanjo_sentinel::measure::hash_binary(&old).expect("a hash").to_string();
+    let old_hash = kanjo_integrity::measure::hash_binary(&old).expect("a hash").to_string();
     let (new, new_hash) = new_binary(temporary.path());
 
     // A voter crashes and restarts with a binary that is not allowed.

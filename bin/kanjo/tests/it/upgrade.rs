@@ -4,7 +4,7 @@
 use kanjo_api::SubmitOutcome;
 use kanjo_harness::load::Load;
 use kanjo_harness::{Harness, RunningProcess, program, sentinel, wait};
-use kanjo_sentinel::measure::hash_binary;
+use kanjo_integrity::measure::hash_binary;
 use kanjo_types::protocol;
 use serde_json::{Value, json};
 use std::process::Command;

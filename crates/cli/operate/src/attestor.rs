@@ -5,10 +5,10 @@
 
 use clap::Args;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_sentinel::attestor::{AttestorKind, tpm2};
-use kanjo_sentinel::directory::{AttestorSettings, Settings};
-use kanjo_sentinel::tpm::Address;
-use kanjo_sentinel::tpm::quote::parse_registers;
+use kanjo_integrity::attestor::{AttestorKind, tpm2};
+use kanjo_integrity::directory::{AttestorSettings, Settings};
+use kanjo_integrity::tpm::Address;
+use kanjo_integrity::tpm::quote::parse_registers;
 
 /// Default TPM address: the Linux kernel's resource manager device.
 const DEVICE: &str = "device:/dev/tpmrm0";
@@ -84,7 +84,7 @@ impl AttestorArgs {
             None | Some("software") => Ok(AttestorChoice::SOFTWARE),
             Some("tpm2") => {
                 let usage =
-                    |error: kanjo_sentinel::tpm::TpmError| CliError::usage(error.to_string());
+                    |error: kanjo_integrity::tpm::TpmError| CliError::usage(error.to_string());
                 let tpm = value_for(&self.tpms, name).unwrap_or(DEVICE).to_owned();
                 tpm.parse::<Address>().map_err(usage)?;
                 let registers = parse_registers(&self.pcrs).map_err(usage)?;

@@ -1,7 +1,7 @@
 //! Measures `kanjo` binaries, for a cluster's allow list.
 
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_sentinel::measure::hash_binary;
+use kanjo_integrity::measure::hash_binary;
 use kanjo_types::membership::Measurement;
 use std::path::Path;
 

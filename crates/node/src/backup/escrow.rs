@@ -7,7 +7,7 @@
 use crate::backup::Error;
 use kanjo_backup::{BackupError, BackupKey, Damage, RestoreKey};
 use kanjo_files::Readers;
-use kanjo_sentinel::directory::{PORTABLE_FILES, portable_files};
+use kanjo_integrity::directory::{PORTABLE_FILES, portable_files};
 use std::path::Path;
 use std::{fs, io};
 use zeroize::Zeroizing;

@@ -29,7 +29,7 @@ use crate::member::MemberError;
 use crate::persist::data::DataError;
 use crate::persist::snapshot::SnapshotError;
 use kanjo_backup::{BackupError, Tip};
-use kanjo_sentinel::directory::DirectoryError;
+use kanjo_integrity::directory::DirectoryError;
 use kanjo_store::log::{AppendError, OpenError};
 use std::path::PathBuf;
 

@@ -12,9 +12,9 @@ use crate::persist::{data, repair, timelines, watermark};
 use kanjo_auth::{AuthDir, Credential, Credentials};
 use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
 use kanjo_consensus::entry::Entry;
+use kanjo_integrity::directory::PORTABLE_FILES;
 use kanjo_ledger::block::genesis_block;
 use kanjo_replica::history::mark_expired;
-use kanjo_sentinel::directory::PORTABLE_FILES;
 use kanjo_store::BlockRef;
 use kanjo_store::disk::{Disk as _, RealDisk};
 use kanjo_store::log::{BlockLog, LogOptions};
@@ -159,7 +159,7 @@ pub fn restore(
         }
         let has_sentinel = dir.join("sentinel/vote.key").exists();
         if has_sentinel {
-            kanjo_sentinel::directory::restore_guard(&dir.join("sentinel"))?;
+            kanjo_integrity::directory::restore_guard(&dir.join("sentinel"))?;
         }
         restored.push(RestoredNode {
             name: node.name().to_owned(),

@@ -159,7 +159,7 @@ impl Session {
             let file = member::read(dir)?;
             // A sentinel that was placed elsewhere is meant to be out of the node's reach.
             let is_inside = file.sentinel.dir == Path::new("sentinel");
-            let files = kanjo_sentinel::directory::portable_files(&dir.join("sentinel"))?;
+            let files = kanjo_integrity::directory::portable_files(&dir.join("sentinel"))?;
             let files = files.iter().filter(|_| is_inside).map(|name| format!("sentinel/{name}"));
             (file.certificate.name, read(data::transport_key_path(dir))?, files.collect())
         } else {

@@ -23,8 +23,8 @@ pub use survivor::{RecoveryRequest, apply, check_stopped, prepare};
 
 use crate::audit::Finding;
 use crate::member::MemberError;
+use kanjo_integrity::client::SignerError;
 use kanjo_ledger::ops::governance::membership::NoticeError;
-use kanjo_sentinel::client::SignerError;
 use kanjo_types::ChainId;
 use kanjo_types::membership::CertificateError;
 use kanjo_types::quorum::Quorum;

@@ -5,9 +5,9 @@ use crate::member::supervisor::ROLLBACKS_MAX;
 use crate::node::StartError;
 use crate::persist::data::DataError;
 use kanjo_client::ClientError;
+use kanjo_integrity::client::SignerError;
+use kanjo_integrity::directory::DirectoryError;
 use kanjo_proof::ProofError;
-use kanjo_sentinel::client::SignerError;
-use kanjo_sentinel::directory::DirectoryError;
 use kanjo_transport::ConnectionError;
 use std::path::PathBuf;
 

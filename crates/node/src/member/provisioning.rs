@@ -10,7 +10,7 @@ use crate::member::MemberError;
 use crate::member::directory::{self, Endpoints, io_error};
 use crate::persist::data::{self, DataError};
 use kanjo_auth::files::write_private;
-use kanjo_sentinel::directory::Settings;
+use kanjo_integrity::directory::Settings;
 use kanjo_store::disk::{Disk as _, RealDisk};
 use kanjo_types::membership::{MemberKind, NodeCertificate};
 use kanjo_types::{Genesis, Membership};

@@ -19,8 +19,8 @@ use crate::node::{Carryover, Repair, RunningNode, StartError, StopReason, start_
 use crate::persist::{data, protocol};
 use kanjo_auth::{AuthDir, ClientAuth};
 use kanjo_backup::archive::WithObjectStore;
+use kanjo_integrity::client::Signer;
 use kanjo_proof::LightClient;
-use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_types::Hash;
 use kanjo_types::membership::MemberStatus;

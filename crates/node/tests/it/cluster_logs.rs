@@ -32,7 +32,7 @@ fn catching_up_below_the_sentinels_votes_logs_one_line_and_hides_no_conflict() {
     assert_eq!(vote(1, Hash([1; 32])), (HEIGHTS, Vec::new()));
 
     let (signed, lines) = vote(1, Hash([1; 32]));
-    assert_eq!(signed, kanjo_sentinel::rules::VOTES_REMEMBERED as u64);
+    assert_eq!(signed, kanjo_integrity::rules::VOTES_REMEMBERED as u64);
     assert!(matches!(&lines[..], [line] if line.contains("WARN")), "{lines:?}");
 
     let (signed, lines) = vote(HEIGHTS, Hash([2; 32]));

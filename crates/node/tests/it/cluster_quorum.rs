@@ -1,8 +1,8 @@
 //! Tests of the quorum floor and of sentinel epochs on in-process clusters.
 
 use crate::common::cluster::Cluster;
-use kanjo_sentinel::client::{Signer, SignerError};
-use kanjo_sentinel::rules::{Refusal, VoteRequest};
+use kanjo_integrity::client::{Signer, SignerError};
+use kanjo_integrity::rules::{Refusal, VoteRequest};
 use kanjo_types::membership::{MembershipChange, Notice};
 use kanjo_types::{Hash, Operation, ResultCode};
 use std::time::{Duration, Instant};

@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 
-const _: () = assert!((VOTES_AHEAD as usize) < kanjo_sentinel::rules::VOTES_REMEMBERED);
+const _: () = assert!((VOTES_AHEAD as usize) < kanjo_integrity::rules::VOTES_REMEMBERED);
 
 /// Interval at which a witness checks whether its wait for the executors' votes has expired.
 const WITNESS_TICK: Duration = ms(50);

@@ -11,7 +11,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{
     DRAFT_VALID_FOR, SendOutcome, SignArgs, fit_validity, pick_signers, send_cosigned,
 };
-use kanjo_sentinel::measure::hash_binary;
+use kanjo_integrity::measure::hash_binary;
 use kanjo_types::membership::{
     Measurement, Member, MemberStatus, Membership, MembershipChange, NodeCertificate,
 };

@@ -12,9 +12,9 @@ use kanjo_backup::{Backup, Target};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::read_genesis;
 use kanjo_cli_kit::output::text::{note, utc};
+use kanjo_integrity::directory::{PORTABLE_FILES, restore_guard};
 use kanjo_node::backup::{self, Destination, RestoreOptions, RestorePoint};
 use kanjo_node::member;
-use kanjo_sentinel::directory::{PORTABLE_FILES, restore_guard};
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -4,7 +4,7 @@
 use super::platform::{is_word, run};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
-use kanjo_sentinel::measure::hash_binary;
+use kanjo_integrity::measure::hash_binary;
 use kanjo_types::Hash;
 use minisign_verify::{PublicKey, Signature};
 use semver::Version;

@@ -27,7 +27,7 @@ const IN_FLIGHT_BLOCKS_MIN: usize = 8;
 pub const IN_FLIGHT_BLOCKS_MAX: usize = 48;
 
 const _: () = assert!(
-    IN_FLIGHT_BLOCKS_MAX < kanjo_sentinel::rules::PROPOSALS_REMEMBERED,
+    IN_FLIGHT_BLOCKS_MAX < kanjo_integrity::rules::PROPOSALS_REMEMBERED,
     "Raft may ask the sentinel to sign all of them in one batch"
 );
 

@@ -34,7 +34,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::OwnedSemaphorePermit;
 
-const _: () = assert!((VOTES_AHEAD as usize) < kanjo_sentinel::rules::VOTES_REMEMBERED);
+const _: () = assert!((VOTES_AHEAD as usize) < kanjo_integrity::rules::VOTES_REMEMBERED);
 
 /// Interval at which a witness checks whether its wait for executors has timed out.
 const WITNESS_TICK: Duration = Duration::from_millis(50);

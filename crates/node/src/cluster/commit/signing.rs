@@ -5,9 +5,9 @@ use crate::cluster::commit::finality::Event;
 use crate::health::HealthMonitor;
 use crate::metrics::{Metrics, Stage};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use kanjo_integrity::client::Signer;
 pub(crate) use kanjo_replica::control::signing::ToSign;
 use kanjo_replica::control::signing::{Signing, Step};
-use kanjo_sentinel::client::Signer;
 use std::sync::Arc;
 
 /// The signing thread.

@@ -14,8 +14,8 @@ use crate::cluster::commit::signing::ToSign;
 use crate::cluster::error::{RequestError, SignError};
 use bytes::Bytes;
 use crossbeam_channel::Sender;
-use kanjo_sentinel::appraisal::{Appraisal, AppraisalContext, AppraisalError, appraise};
-use kanjo_sentinel::evidence::NONCE_LEN;
+use kanjo_integrity::appraisal::{Appraisal, AppraisalContext, AppraisalError, appraise};
+use kanjo_integrity::evidence::NONCE_LEN;
 use kanjo_transport::bus::{BusError, Topic};
 use kanjo_types::membership::MemberStatus;
 use kanjo_types::{ChainId, Hash};
@@ -298,7 +298,7 @@ mod tests {
     fn a_rejection_stays_until_a_valid_report_arrives() {
         let (attestations, certificate) = (Attestations::default(), Hash([1; 32]));
         let appraised = Appraisal {
-            attestor: kanjo_sentinel::attestor::AttestorKind::Software,
+            attestor: kanjo_integrity::attestor::AttestorKind::Software,
             is_pinned: true,
             measurement: Hash([2; 32]),
             count: 3,

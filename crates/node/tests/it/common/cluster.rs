@@ -2,14 +2,14 @@
 
 use super::*;
 use kanjo_api::cluster::NodeView;
+use kanjo_integrity::client::{LocalParts, LocalSigner, Signer, SignerError};
+use kanjo_integrity::rules::{ProposalRequest, VoteRequest};
+use kanjo_integrity::signing::Status;
 use kanjo_node::MemberOptions;
 use kanjo_node::clock::SystemClock;
 use kanjo_node::member::{
     Environment, MemberError, OperatorError, OperatorRequest, Supervisor, request,
 };
-use kanjo_sentinel::client::{LocalParts, LocalSigner, Signer, SignerError};
-use kanjo_sentinel::rules::{ProposalRequest, VoteRequest};
-use kanjo_sentinel::signing::Status;
 use kanjo_store::disk::{DiskFile, DiskLock};
 use kanjo_store::slots::SlotFile;
 use kanjo_transport::keys::TransportKey;
@@ -189,7 +189,7 @@ fn open_signer(dir: &Path, vote_seed: [u8; 32], genesis: &Genesis, n: usize) -> 
     std::fs::create_dir_all(&dir).expect("a directory");
     let slot = |name: &str| {
         let (file, value) = SlotFile::open(Arc::new(RealDisk), &dir.join(name)).expect("a slot");
-        (Box::new(file) as Box<dyn kanjo_sentinel::double_sign_guard::RecordStore>, value)
+        (Box::new(file) as Box<dyn kanjo_integrity::double_sign_guard::RecordStore>, value)
     };
     let parts = LocalParts {
         vote_seed,

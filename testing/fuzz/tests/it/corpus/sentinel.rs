@@ -1,14 +1,14 @@
 //! Seed corpus for the sentinel's inputs.
 
 use super::Corpus;
-use kanjo_sentinel::Refusal;
-use kanjo_sentinel::attestor::Attestation;
-use kanjo_sentinel::evidence::Claims;
-use kanjo_sentinel::message::{Reply, Request, VERSION};
-use kanjo_sentinel::rules::{GuardState, ProposalRequest, VoteRequest};
-use kanjo_sentinel::tpm::Quote;
-use kanjo_sentinel::tpm::quote::write_attest;
-use kanjo_sentinel::tpm::wire::Writer;
+use kanjo_integrity::Refusal;
+use kanjo_integrity::attestor::Attestation;
+use kanjo_integrity::evidence::Claims;
+use kanjo_integrity::message::{Reply, Request, VERSION};
+use kanjo_integrity::rules::{GuardState, ProposalRequest, VoteRequest};
+use kanjo_integrity::tpm::Quote;
+use kanjo_integrity::tpm::quote::write_attest;
+use kanjo_integrity::tpm::wire::Writer;
 use kanjo_types::block::Vote;
 use kanjo_types::id::ChainId;
 use kanjo_types::membership::{MemberKind, NodeCertificate, Notice, NoticeSignature};
