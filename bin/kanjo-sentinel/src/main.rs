@@ -6,7 +6,7 @@ use kanjo_integrity::attestor::{AttestorKind, tpm2};
 use kanjo_integrity::directory::{self, AttestorSettings, Settings};
 use kanjo_integrity::service::{Handle, Options, Service};
 use kanjo_integrity::tpm::quote::parse_registers;
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use rustix::process::DumpableBehavior;
 use std::error::Error;
 use std::fs;
@@ -146,12 +146,12 @@ fn read_key(path: &str) -> Result<[u8; 32], Box<dyn Error + Send + Sync>> {
 }
 
 fn main() -> ExitCode {
-    if let Err(error) = kanjo_seal::claim() {
+    if let Err(error) = kanjo_runtime::seal::claim() {
         eprintln!("error: {error}");
         return ExitCode::FAILURE;
     }
     let (args, environment) = (std::env::args_os().collect(), std::env::vars_os().collect());
-    let args = match kanjo_settings::expand(&Cli::command(), args, &environment) {
+    let args = match kanjo_runtime::settings::expand(&Cli::command(), args, &environment) {
         Ok(args) => args,
         Err(error) => {
             eprintln!("error: {error}");
@@ -169,7 +169,7 @@ fn main() -> ExitCode {
 }
 
 fn dispatch(command: Command) -> CliResult {
-    kanjo_seal::check_command(matches!(command, Command::Run(_)))?;
+    kanjo_runtime::seal::check_command(matches!(command, Command::Run(_)))?;
     match command {
         Command::Init(args) => init(&args),
         Command::Run(args) => run(args),
@@ -218,8 +218,8 @@ fn init(args: &Init) -> CliResult {
 }
 
 fn run(args: Run) -> CliResult {
-    kanjo_logging::init("info", kanjo_logging::Format::Text)?;
-    kanjo_logging::warn_if_debug_build();
+    kanjo_runtime::logging::init("info", kanjo_runtime::logging::Format::Text)?;
+    kanjo_runtime::logging::warn_if_debug_build();
     // A sentinel's directory is usually inside its node's, which says what build created both.
     if let Ok(genesis) = std::fs::read(args.dir.join("../genesis.json")) {
         kanjo_types::genesis::check_version(&genesis)?;

@@ -16,7 +16,7 @@ use kanjo_client::ClientError;
 use kanjo_events::secrets::Secrets;
 use kanjo_events::{AmqpOptions, BrokerOptions, Config, Cursor, Destination};
 use kanjo_events::{Relay, RelayError, Selection, TypePattern};
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::num::NonZeroU16;

@@ -33,7 +33,7 @@ use std::process::ExitCode;
 /// Runs the `kanjo-services` binary.
 #[must_use]
 pub fn main() -> ExitCode {
-    let cli: Cli = settings::parse(cli::command(), kanjo_settings::expand);
+    let cli: Cli = settings::parse(cli::command(), kanjo_runtime::settings::expand);
     run_command(cli.global, |ctx| run(ctx, cli.command))
 }
 

@@ -13,7 +13,7 @@ use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::submit::access_of;
 use kanjo_client::{Client, ClientAuth, ClientError, Limits, ServiceClient};
 use kanjo_relay::{Account, Config, DirectionStatus, Relayer, StartError, Status};
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -18,7 +18,7 @@ use kanjo_cli_operate::api_key::{self, Files};
 use kanjo_cli_operate::init::OPERATOR;
 use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Passphrase, Protection};
 use kanjo_custody::{KeySource, parse_limit, pkcs11};
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use kanjo_types::signature::KeyKind;
 use kanjo_types::{Access, PublicKey, UserId, WalletId};
 use kanjo_wallets::directory::{ANY_CLIENT, Directory, KEY_NAME, KeyEntry, client_of};

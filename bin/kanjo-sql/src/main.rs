@@ -44,7 +44,7 @@ enum Command {
 
 fn main() -> ExitCode {
     let tree = stability::mark(Cli::command());
-    let Cli { global, command } = settings::parse(tree, kanjo_settings::expand);
+    let Cli { global, command } = settings::parse(tree, kanjo_runtime::settings::expand);
     match command {
         Command::Sql(args) => run_command(global, |ctx| shell::sql(ctx, &args)),
         Command::Access(command) => run_command(global, |ctx| access::access(ctx, &command)),

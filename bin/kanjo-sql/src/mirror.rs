@@ -12,7 +12,7 @@ use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::trust::{TrustArgs, link_to, proof_error};
 use kanjo_client::now_ms;
 use kanjo_http::monitor::{self, Monitored};
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use kanjo_sql_server::FollowError;
 use kanjo_sql_server::mirror::{
     self, CheckReport, DatabaseAddress, Difference, DifferenceKind, Endpoints, Mirror, MirrorError,

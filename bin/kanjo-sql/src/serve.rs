@@ -9,7 +9,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::log_to_stderr;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::sql::ServeArgs;
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use kanjo_types::Genesis;
 use serde_json::json;
 use std::path::{Path, PathBuf};

@@ -55,7 +55,7 @@ fn is_for_node_image(command: &Command) -> bool {
 }
 
 fn run(ctx: &Context, command: Command) -> CliResult {
-    kanjo_seal::check_command(is_for_node_image(&command))?;
+    kanjo_runtime::seal::check_command(is_for_node_image(&command))?;
     match command {
         Command::Demo(args) => demo::run(ctx, &args),
         Command::Dev(args) => dev::dev(ctx, &args),

@@ -12,9 +12,9 @@
 use crate::config::Config;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_api::health::{ClockStatus, Problem};
-use kanjo_files::Readers;
 pub use kanjo_replica::clock::Reading;
 use kanjo_replica::clock::{ClockProblem, LedgerClock, Prior};
+use kanjo_runtime::files::Readers;
 use kanjo_types::{Header, codec};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::time::{ClockId, clock_gettime};
@@ -81,7 +81,7 @@ fn save(dir: &Path, source: &dyn Clock, checkpoint: Reading) -> io::Result<()> {
     let boot_id = source.boot_id().unwrap_or_default();
     let bytes = codec::to_bytes(&Record { boot_id, monotonic_ms, time_ms });
     let content = [bytes.as_slice(), &Sha256::digest(&bytes)].concat();
-    kanjo_files::replace(&path(dir), &content, Readers::Anyone)
+    kanjo_runtime::files::replace(&path(dir), &content, Readers::Anyone)
 }
 
 fn load(dir: &Path) -> Option<Record> {

@@ -13,7 +13,7 @@ use kanjo_cli_kit::parse::parse_listen;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::AccessArgs;
 use kanjo_http::server::HttpService;
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

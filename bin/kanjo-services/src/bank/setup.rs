@@ -16,7 +16,7 @@ use kanjo_cli_kit::submit::access_of;
 use kanjo_client::keys::KeyFile;
 use kanjo_client::{Client, ClientAuth};
 use kanjo_custody::{KeySource, pkcs11};
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use kanjo_types::{Access, UserId};
 use serde_json::json;
 use std::collections::BTreeMap;

@@ -17,7 +17,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::{AccessArgs, init_logging};
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_client::{ApiKey, ClientAuth};
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
 use serde_json::{Value, json};
 use std::net::{SocketAddr, TcpListener};

@@ -20,7 +20,7 @@ use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_client::api::TokenRef;
 use kanjo_client::keys::KeyFile;
 use kanjo_client::now_ms;
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use kanjo_terminal::config::{self, Arrangement, LedgerConfig, PeerInfo, SetupError};
 use kanjo_terminal::control::{
     self, BilateralPosition, ControlError, Instruction, Request, Response, send_request,

@@ -3,7 +3,7 @@
 use kanjo::help::command;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_operate::config::expand;
-use kanjo_settings::FILE;
+use kanjo_runtime::settings::FILE;
 use std::ffi::OsString;
 
 /// Returns what is appended to `kanjo node --data DIR ARGS`.

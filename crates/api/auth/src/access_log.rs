@@ -285,9 +285,9 @@ fn open(path: &Path, file_bytes_max: u64) -> io::Result<File> {
     if fs::metadata(path).is_ok_and(|file| file.len() >= file_bytes_max) {
         let rotated = |number: u32| path.with_added_extension(number.to_string());
         for number in (1..ROTATED_MAX).rev().filter(|number| rotated(*number).exists()) {
-            kanjo_files::rename(&rotated(number), &rotated(number + 1))?;
+            kanjo_runtime::files::rename(&rotated(number), &rotated(number + 1))?;
         }
-        kanjo_files::rename(path, &rotated(1))?;
+        kanjo_runtime::files::rename(path, &rotated(1))?;
     }
     OpenOptions::new().append(true).create(true).mode(0o600).open(path)
 }

@@ -14,10 +14,10 @@
 //! DATA/auth/access.log         the access log
 //! ```
 //! Directories have mode 0700 and files 0600, unless their volume is
-//! [relabelled](kanjo_files::is_relabelled).
+//! [relabelled](kanjo_runtime::files::is_relabelled).
 
 use crate::AuthError;
-use kanjo_files::Readers;
+use kanjo_runtime::files::Readers;
 use parking_lot::Mutex;
 use std::fmt::Display;
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -47,7 +47,7 @@ const STICKY: u32 = 0o1000;
 pub fn private_dir(dir: &Path) -> Result<(), AuthError> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(AuthError::io(dir))?;
     let metadata = fs::metadata(dir).map_err(AuthError::io(dir))?;
-    if kanjo_files::is_private(dir, &metadata) {
+    if kanjo_runtime::files::is_private(dir, &metadata) {
         return Ok(());
     }
     if metadata.mode() & STICKY != 0 {
@@ -66,11 +66,11 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), AuthError> {
         let error = std::io::Error::other("it is a symbolic link; change its target instead");
         return Err(AuthError::io(path)(error));
     }
-    kanjo_files::replace(path, bytes, Readers::Owner).map_err(AuthError::io(path))
+    kanjo_runtime::files::replace(path, bytes, Readers::Owner).map_err(AuthError::io(path))
 }
 
-/// Reads a file that is [private](kanjo_files::is_private), or that root shares with one group by
-/// mode 0440, as Kubernetes does with a mounted secret.
+/// Reads a file that is [private](kanjo_runtime::files::is_private), or that root shares with one
+/// group by mode 0440, as Kubernetes does with a mounted secret.
 ///
 /// # Errors
 /// Returns [`AuthError`] if the file is unreadable, too large or accessible to other users.
@@ -78,7 +78,7 @@ pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, AuthError> {
     let file = File::open(path).map_err(AuthError::io(path))?;
     let metadata = file.metadata().map_err(AuthError::io(path))?;
     let is_granted = metadata.uid() == 0 && metadata.mode() & 0o777 == 0o440;
-    if !kanjo_files::is_private(path, &metadata) && !is_granted {
+    if !kanjo_runtime::files::is_private(path, &metadata) && !is_granted {
         return Err(AuthError::Exposed(path.to_owned()));
     }
     read_bounded(path, file, FILE_BYTES_MAX)

@@ -7,7 +7,7 @@ use kanjo_api::events::{EventId, LAST_EVENT_ID_HEADER};
 use kanjo_api::timeline::{LEDGER_RESTORED, TIMELINE_HEADER};
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
 use kanjo_auth::{ClientAuth, is_safe_for_secrets};
-use kanjo_backoff::Backoff;
+use kanjo_runtime::backoff::Backoff;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;

@@ -19,7 +19,7 @@
 //! - If any transaction is in doubt at the deadline, the result is *unknown*.
 
 use crate::{ErrorBody, SubmitOutcome};
-use kanjo_backoff::Backoff;
+use kanjo_runtime::backoff::Backoff;
 use kanjo_types::outcome::Refusal;
 use std::time::Duration;
 

@@ -9,7 +9,7 @@
 
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::AttributeOpening;
-use kanjo_files::Readers;
+use kanjo_runtime::files::Readers;
 use kanjo_types::{ChainId, UserId};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -103,7 +103,7 @@ impl AttributeStore {
         let json = Zeroizing::new(json);
         let staged = staged(&path);
         erase_file(&staged)?;
-        kanjo_files::create(&staged, &json, Readers::Owner).map_err(failed)
+        kanjo_runtime::files::create(&staged, &json, Readers::Owner).map_err(failed)
     }
 
     /// Replaces the current attribute with the staged one if the ledger `accepted` the commitment,
@@ -115,7 +115,8 @@ impl AttributeStore {
             return Ok(());
         }
         erase_file(&path)?;
-        kanjo_files::rename(&staged(&path), &path).map_err(|error| CliError::file(&path, error))
+        kanjo_runtime::files::rename(&staged(&path), &path)
+            .map_err(|error| CliError::file(&path, error))
     }
 
     /// Loads an attribute. Returns `None` if it is not stored.
@@ -164,7 +165,7 @@ fn erase_file(path: &Path) -> CliResult<bool> {
     let zeros = vec![0u8; usize::try_from(length).unwrap_or(0)];
     file.write_all(&zeros).and_then(|()| file.sync_all()).map_err(failed)?;
     fs::remove_file(path).map_err(failed)?;
-    kanjo_files::sync_parent(path).map_err(failed)?;
+    kanjo_runtime::files::sync_parent(path).map_err(failed)?;
     Ok(true)
 }
 

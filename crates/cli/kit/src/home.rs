@@ -13,7 +13,7 @@ use crate::connect::Connection;
 use crate::error::{CliError, CliResult};
 use kanjo_client::keys::KeyStore;
 use kanjo_client::zones::ZonePair;
-use kanjo_files::Readers;
+use kanjo_runtime::files::Readers;
 use kanjo_types::{BridgeId, ChainId, Genesis, TokenId, UserId, WalletId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -155,7 +155,7 @@ pub fn save_atomically(path: &Path, value: &impl Serialize) -> CliResult {
     if let Some(directory) = path.parent() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed)?;
     }
-    kanjo_files::replace(path, &json, Readers::Anyone).map_err(failed)
+    kanjo_runtime::files::replace(path, &json, Readers::Anyone).map_err(failed)
 }
 
 const BOOK_VERSION: u8 = 1;

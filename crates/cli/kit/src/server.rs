@@ -93,18 +93,18 @@ const DEFAULT_LOG_FILTER: &str = "warn,kanjo_node::cluster::monitor=info,kanjo_n
 /// usage error if the settings are invalid.
 pub fn log_to_stderr() {
     log_as_child();
-    kanjo_logging::warn_if_debug_build();
+    kanjo_runtime::logging::warn_if_debug_build();
 }
 
 /// Like [`log_to_stderr`], for a process whose parent has logged the warning to the same stream.
 pub fn log_as_child() {
-    init_logging_or_exit(DEFAULT_LOG_FILTER, kanjo_logging::Format::Text);
+    init_logging_or_exit(DEFAULT_LOG_FILTER, kanjo_runtime::logging::Format::Text);
 }
 
 /// Sets up logging with the given defaults. Like an invalid argument, an invalid setting ends the
 /// process before the service starts.
-pub(crate) fn init_logging_or_exit(filter: &str, format: kanjo_logging::Format) {
-    if let Err(error) = kanjo_logging::init(filter, format) {
+pub(crate) fn init_logging_or_exit(filter: &str, format: kanjo_runtime::logging::Format) {
+    if let Err(error) = kanjo_runtime::logging::init(filter, format) {
         eprintln!("error: {error}");
         std::process::exit(crate::error::EXIT_USAGE.into());
     }
@@ -115,8 +115,8 @@ pub fn init_logging(ctx: &Context) {
     if !ctx.json {
         return log_to_stderr();
     }
-    init_logging_or_exit("info", kanjo_logging::Format::Json);
-    kanjo_logging::warn_if_debug_build();
+    init_logging_or_exit("info", kanjo_runtime::logging::Format::Json);
+    kanjo_runtime::logging::warn_if_debug_build();
 }
 
 /// Number of ports to try, starting at a service's default, before falling back to any free port.

@@ -1,23 +1,25 @@
-//! Parses the command line of this process, together with a server's [settings](kanjo_settings).
+//! Parses the command line of this process, together with a server's
+//! [settings](kanjo_runtime::settings).
 
 use crate::error::{CliError, CliResult};
 use crate::files::check_directory_version;
 use crate::output::report;
 use clap::{ArgMatches, Command, FromArgMatches};
-use kanjo_seal::SealError;
-use kanjo_settings::{Environment, SettingsError};
+use kanjo_runtime::seal::SealError;
+use kanjo_runtime::settings::{Environment, SettingsError};
 use std::env;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-/// Parses the arguments that `expand`, such as [`kanjo_settings::expand`], makes of those of this
-/// process. Like clap, it prints the error and exits if an argument or a setting is invalid,
-/// if it names the data of another build, or if the container is [sealed](kanjo_seal).
+/// Parses the arguments that `expand`, such as [`kanjo_runtime::settings::expand`], makes of those
+/// of this process. Like clap, it prints the error and exits if an argument or a setting is
+/// invalid, if it names the data of another build, or if the container is
+/// [sealed](kanjo_runtime::seal).
 pub fn parse<T: FromArgMatches, E: Into<CliError>>(
     tree: Command,
     expand: impl FnOnce(&Command, Vec<OsString>, &Environment) -> Result<Vec<OsString>, E>,
 ) -> T {
-    let args = kanjo_seal::claim().map_err(CliError::from).and_then(|()| {
+    let args = kanjo_runtime::seal::claim().map_err(CliError::from).and_then(|()| {
         expand(&tree, env::args_os().collect(), &env::vars_os().collect()).map_err(Into::into)
     });
     let matches = args.and_then(|args| {

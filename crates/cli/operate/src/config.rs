@@ -1,4 +1,4 @@
-//! What a node adds to the [settings of every server](kanjo_settings): a member's default
+//! What a node adds to the [settings of every server](kanjo_runtime::settings): a member's default
 //! addresses, and backup targets as relative paths.
 
 use crate::error::member_error;
@@ -6,12 +6,12 @@ use clap::{Arg, Command};
 use kanjo_backup::Target;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_node::member::{self, Endpoints};
-use kanjo_settings::{Environment, FILE, Settings};
+use kanjo_runtime::settings::{Environment, FILE, Settings};
 use std::any::TypeId;
 use std::ffi::OsString;
 use std::path::Path;
 
-/// Works like [`kanjo_settings::expand`], for a command line that may start a node.
+/// Works like [`kanjo_runtime::settings::expand`], for a command line that may start a node.
 pub fn expand(
     tree: &Command,
     args: Vec<OsString>,

@@ -10,7 +10,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::{AccessArgs, LimitArgs, init_logging};
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_gateway::{Config, GatewayHandle, StartError};
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -29,7 +29,7 @@ use crate::rules::GuardState;
 use crate::signing::GuardedKey;
 use crate::tpm::{Address, TpmError};
 use ed25519_zebra::{SigningKey, VerificationKeyBytes};
-use kanjo_files::Readers;
+use kanjo_runtime::files::Readers;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::slots::{SlotError, SlotFile};
 use kanjo_transport::keys::TransportKey;
@@ -370,7 +370,7 @@ fn file_error(path: &Path) -> impl Fn(io::Error) -> DirectoryError {
 
 fn make_private_dir(dir: &Path) -> Result<(), DirectoryError> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(file_error(dir))?;
-    if kanjo_files::is_private(dir, &fs::metadata(dir).map_err(file_error(dir))?) {
+    if kanjo_runtime::files::is_private(dir, &fs::metadata(dir).map_err(file_error(dir))?) {
         return Ok(());
     }
     fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(file_error(dir))
@@ -384,11 +384,11 @@ fn random_seed() -> Result<Zeroizing<[u8; 32]>, DirectoryError> {
 
 fn write_seed(path: &Path, seed: &[u8; 32]) -> Result<(), DirectoryError> {
     let text = Zeroizing::new(format!("{KEY_START}{}\n", hex::encode(seed)));
-    kanjo_files::create(path, text.as_bytes(), Readers::Owner).map_err(file_error(path))
+    kanjo_runtime::files::create(path, text.as_bytes(), Readers::Owner).map_err(file_error(path))
 }
 
 fn write_file(path: &Path, content: &[u8]) -> Result<(), DirectoryError> {
-    kanjo_files::replace(path, content, Readers::Owner).map_err(file_error(path))
+    kanjo_runtime::files::replace(path, content, Readers::Owner).map_err(file_error(path))
 }
 
 fn read_vote_seed(dir: &Path) -> Result<Zeroizing<[u8; 32]>, DirectoryError> {
@@ -399,7 +399,7 @@ fn read_vote_seed(dir: &Path) -> Result<Zeroizing<[u8; 32]>, DirectoryError> {
 fn read_seed(path: &Path) -> Result<Zeroizing<[u8; 32]>, DirectoryError> {
     let refused = |why: &str| DirectoryError::File { path: path.to_owned(), why: why.to_owned() };
     let file = fs::File::open(path).map_err(file_error(path))?;
-    if !kanjo_files::is_private(path, &file.metadata().map_err(file_error(path))?) {
+    if !kanjo_runtime::files::is_private(path, &file.metadata().map_err(file_error(path))?) {
         return Err(refused("accessible to other users; set its mode to 0600"));
     }
     let mut text = Zeroizing::new(String::new());

@@ -11,7 +11,7 @@ use crate::rules::{ProposalRequest, Refusal, VoteRequest};
 use crate::service::identity;
 use crate::signing::Status;
 use bytes::Bytes;
-use kanjo_backoff::Backoff;
+use kanjo_runtime::backoff::Backoff;
 use kanjo_transport::channel::BlockingChannel;
 use kanjo_transport::keys::{TransportKey, TransportPublicKey};
 use kanjo_transport::session::ConnectionError;

@@ -377,7 +377,7 @@ fn bind(path: &Path) -> Result<UnixListener, BindError> {
     let metadata = fs::metadata(dir)?;
     let mode = metadata.permissions().mode();
     // Allow group access, so that node and sentinel can run as different users.
-    if mode & 0o027 != 0 && !kanjo_files::is_relabelled(dir, &metadata) {
+    if mode & 0o027 != 0 && !kanjo_runtime::files::is_relabelled(dir, &metadata) {
         return Err(BindError::OpenDirectory(dir.to_owned()));
     }
     if let Ok(metadata) = fs::symlink_metadata(path) {

@@ -1,7 +1,7 @@
 //! Static X25519 transport keys. A node's public key is part of its certificate.
 
 use crate::session::ConnectionError;
-use kanjo_files::Readers;
+use kanjo_runtime::files::Readers;
 use snow::params::DHChoice;
 use snow::resolvers::{CryptoResolver, DefaultResolver};
 use std::fs;
@@ -111,7 +111,7 @@ impl TransportKey {
         text.extend_from_slice(FILE_START.as_bytes());
         text.extend_from_slice(digits.as_slice());
         text.push(b'\n');
-        kanjo_files::create(path, &text, Readers::Owner).map_err(refused)
+        kanjo_runtime::files::create(path, &text, Readers::Owner).map_err(refused)
     }
 }
 
@@ -130,7 +130,7 @@ pub fn is_usable(public: &TransportPublicKey) -> bool {
 
 #[cfg(unix)]
 fn open_to_others(path: &Path, about: &fs::Metadata) -> bool {
-    !kanjo_files::is_private(path, about)
+    !kanjo_runtime::files::is_private(path, about)
 }
 
 #[cfg(not(unix))]

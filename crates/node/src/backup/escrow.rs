@@ -6,8 +6,8 @@
 
 use crate::backup::Error;
 use kanjo_backup::{BackupError, BackupKey, Damage, RestoreKey};
-use kanjo_files::Readers;
 use kanjo_integrity::directory::{PORTABLE_FILES, portable_files};
+use kanjo_runtime::files::Readers;
 use std::path::Path;
 use std::{fs, io};
 use zeroize::Zeroizing;
@@ -28,7 +28,7 @@ pub fn escrow_sentinel(dir: &Path, sentinel: &Path, key: &BackupKey) -> Result<(
     }
     if !files.is_empty() {
         let path = dir.join(FILE);
-        kanjo_files::replace(&path, &key.escrow(&files)?, Readers::Owner)
+        kanjo_runtime::files::replace(&path, &key.escrow(&files)?, Readers::Owner)
             .map_err(BackupError::io(&path))?;
     }
     Ok(())

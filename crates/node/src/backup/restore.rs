@@ -377,7 +377,7 @@ fn distribute(shared: &Path, members: &[(&NodeBackup, PathBuf)]) -> std::io::Res
     let Some(((_, first), others)) = members.split_first() else { return Ok(()) };
     others.iter().try_for_each(|(_, dir)| copy_content(shared, dir))?;
     for entry in fs::read_dir(shared)?.collect::<Result<Vec<_>, _>>()? {
-        kanjo_files::rename(&entry.path(), &first.join(entry.file_name()))?;
+        kanjo_runtime::files::rename(&entry.path(), &first.join(entry.file_name()))?;
     }
     fs::remove_dir(shared)
 }
@@ -699,7 +699,8 @@ impl Staging {
 
     fn publish(mut self, destination: &Path) -> Result<(), BackupError> {
         sync_directories(&self.path).map_err(BackupError::io(&self.path))?;
-        kanjo_files::rename(&self.path, destination).map_err(BackupError::io(destination))?;
+        kanjo_runtime::files::rename(&self.path, destination)
+            .map_err(BackupError::io(destination))?;
         self.is_published = true;
         Ok(())
     }

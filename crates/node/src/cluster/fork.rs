@@ -14,10 +14,10 @@ use crate::persist::store::BlockStore;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kanjo_consensus::participation::Participation;
-use kanjo_files::Readers;
 use kanjo_replica::fork::{CertifiedHash, proves_fork};
 use kanjo_replica::recovery::PeerRequest;
 use kanjo_replica::witness::membership_created_by;
+use kanjo_runtime::files::Readers;
 use kanjo_transport::bus::Topic;
 use kanjo_types::codec;
 use kanjo_types::membership::Membership;
@@ -40,7 +40,7 @@ pub(crate) fn record(data: &Path, ours: &CertifiedHash, theirs: &CertifiedHash) 
     let evidence = json!({ "height": ours.height, "ours": side(ours), "theirs": side(theirs) });
     let path = evidence_path(data);
     let text = format!("{evidence:#}\n");
-    let place = match kanjo_files::replace(&path, text.as_bytes(), Readers::Anyone) {
+    let place = match kanjo_runtime::files::replace(&path, text.as_bytes(), Readers::Anyone) {
         Ok(()) => format!("both certificates are in {}", path.display()),
         Err(error) => format!("cannot write {}: {error}; they are {evidence}", path.display()),
     };

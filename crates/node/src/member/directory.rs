@@ -20,12 +20,12 @@ use crate::persist::data;
 use kanjo_auth::files::private_dir;
 use kanjo_auth::{AuthDir, ClientAuth};
 use kanjo_client::{Client, Limits};
-use kanjo_files::Readers;
 use kanjo_integrity::client::{Signer, SignerError};
 use kanjo_integrity::directory::{self, Settings};
 use kanjo_integrity::{RemoteSigner, RemoteSignerConfig};
 use kanjo_proof::LightClient;
 use kanjo_proof::proof::MembershipProof;
+use kanjo_runtime::files::Readers;
 use kanjo_transport::keys::TransportKey;
 use kanjo_types::membership::{MemberKind, Membership, NodeCertificate};
 use kanjo_types::{ChainId, Genesis};
@@ -191,7 +191,7 @@ impl NewMember {
 
 pub(super) fn write(path: &Path, content: &impl Serialize) -> Result<(), MemberError> {
     let text = serde_json::to_string_pretty(content).map_err(json_error(path))?;
-    kanjo_files::replace(path, format!("{text}\n").as_bytes(), Readers::Anyone)
+    kanjo_runtime::files::replace(path, format!("{text}\n").as_bytes(), Readers::Anyone)
         .map_err(io_error(path))
 }
 

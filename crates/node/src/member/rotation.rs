@@ -93,7 +93,8 @@ pub fn switch_keys(dir: &Path) -> Result<Option<MemberFile>, MemberError> {
     directory::write(&dir.join("certificate.json"), &file.certificate)?;
     for name in ["sentinel", "transport.key", "member.json"] {
         if next.join(name).exists() {
-            kanjo_files::rename(&next.join(name), &dir.join(name)).map_err(io_error(dir))?;
+            kanjo_runtime::files::rename(&next.join(name), &dir.join(name))
+                .map_err(io_error(dir))?;
         }
     }
     remove_dir(&next)?;

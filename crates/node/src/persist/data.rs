@@ -15,7 +15,7 @@
 
 use kanjo_auth::AuthError;
 use kanjo_auth::files::private_dir;
-use kanjo_files::Readers;
+use kanjo_runtime::files::Readers;
 use kanjo_transport::keys::TransportKey;
 use kanjo_types::block::{Certificate, Header, Vote, challenge, integrity_answer, vote_digest};
 use kanjo_types::genesis::{GenesisError, check_version};
@@ -191,7 +191,7 @@ pub fn create_member(dir: &Path, genesis: &Genesis, link: &TransportKey) -> Resu
 }
 
 fn write_durably(path: &Path, bytes: &[u8], readers: Readers) -> Result<(), DataError> {
-    kanjo_files::replace(path, bytes, readers).map_err(io_error(path))
+    kanjo_runtime::files::replace(path, bytes, readers).map_err(io_error(path))
 }
 
 /// Reads and validates the genesis of the ledger in `dir`. Everything that opens a data directory

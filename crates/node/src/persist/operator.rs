@@ -8,8 +8,8 @@
 //! # Invariants
 //! - A starting node discards both files, so no backup, flag or restart can repeat a request.
 
-use kanjo_files::Readers;
 use kanjo_replica::recovery::OperatorRequest;
+use kanjo_runtime::files::Readers;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
@@ -53,7 +53,7 @@ pub enum OperatorError {
 }
 
 fn write(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    kanjo_files::replace(&dir.join(name), bytes, Readers::Anyone)
+    kanjo_runtime::files::replace(&dir.join(name), bytes, Readers::Anyone)
 }
 
 /// Removes any request and answer.

@@ -8,7 +8,7 @@
 //! - The file names only a version whose activation is final.
 
 use crate::persist::data::DataError;
-use kanjo_files::Readers;
+use kanjo_runtime::files::Readers;
 use kanjo_types::protocol::{self, UnsupportedProtocol};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -60,7 +60,7 @@ impl ActiveProtocol {
             let text = encode(version);
             // On a full disk the node must go on. Its next start writes the file.
             if let Err(error) =
-                kanjo_files::replace(&path(&self.dir), text.as_bytes(), Readers::Anyone)
+                kanjo_runtime::files::replace(&path(&self.dir), text.as_bytes(), Readers::Anyone)
             {
                 tracing::warn!(%error, "cannot record the protocol version in the data directory");
             }

@@ -14,7 +14,6 @@ use crate::persist::snapshot::{Snapshot, SnapshotError, SnapshotFiles, remove_di
 use crate::persist::store::Tip;
 use crate::priority::run_at_low_priority;
 use kanjo_cache::{Storage, StoreError};
-use kanjo_files::Readers;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::block::genesis_block;
 use kanjo_proof::HistoryTree;
@@ -22,6 +21,7 @@ use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::state::StateTree;
 use kanjo_replica::history::{History, salvage};
 use kanjo_replica::storage::restore::{self, FoundBase, RecoveredState, Recovery, RestoreError};
+use kanjo_runtime::files::Readers;
 use kanjo_store::BlockRef;
 use kanjo_store::disk::Disk;
 use kanjo_store::index::{Index, IndexError};
@@ -387,7 +387,11 @@ fn open_store(config: &Config, chain: ChainId) -> Result<Arc<DiskStore>, StoreEr
                     std::fs::remove_file(entry)
                 }?;
             }
-            kanjo_files::replace(&data::state_chain_path(&config.data), &chain.0.0, Readers::Owner)
+            kanjo_runtime::files::replace(
+                &data::state_chain_path(&config.data),
+                &chain.0.0,
+                Readers::Owner,
+            )
         };
         claim().map_err(|error| StoreError::unavailable(format!("{}: {error}", path.display())))?;
     }

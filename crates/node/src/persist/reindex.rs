@@ -58,7 +58,7 @@ pub(crate) fn install(dir: &Path) -> Result<(), SnapshotError> {
     }
     if dir.join(COMPLETE).exists() && dir.join(NEXT).exists() {
         remove_dir(&index_path(dir))?;
-        kanjo_files::rename(&dir.join(NEXT), &index_path(dir)).map_err(io_error(dir))?;
+        kanjo_runtime::files::rename(&dir.join(NEXT), &index_path(dir)).map_err(io_error(dir))?;
     }
     unmark(dir, COMPLETE)
 }

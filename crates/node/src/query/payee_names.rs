@@ -9,8 +9,8 @@
 //! - The file of an erased or replaced name is deleted by the next [sweep](PayeeNames::sweep).
 
 use kanjo_api::payee_name::{PAYEE_NAME, PayeeNameOpening, is_valid_payee_name};
-use kanjo_files::Readers;
 use kanjo_ledger::Ledger;
+use kanjo_runtime::files::Readers;
 use kanjo_types::UserId;
 use parking_lot::{Mutex, RwLock};
 use std::path::{Path, PathBuf};
@@ -73,9 +73,11 @@ impl PayeeNames {
             let group = self.group(opening.user.0[0]);
             if !group.is_dir() {
                 fs::create_dir_all(&group)?;
-                [&group, &self.dir].into_iter().try_for_each(|it| kanjo_files::sync_parent(it))?;
+                [&group, &self.dir]
+                    .into_iter()
+                    .try_for_each(|it| kanjo_runtime::files::sync_parent(it))?;
             }
-            kanjo_files::replace(&path, &serde_json::to_vec(opening)?, Readers::Owner)?;
+            kanjo_runtime::files::replace(&path, &serde_json::to_vec(opening)?, Readers::Owner)?;
         }
         Ok(true)
     }

@@ -11,7 +11,7 @@ use crate::side::{Side, View};
 use crate::status::{Counters, DirectionStatus};
 use kanjo_api::health::Problem;
 use kanjo_api::relay::Backlog;
-use kanjo_backoff::Backoff;
+use kanjo_runtime::backoff::Backoff;
 use kanjo_types::zone::order::BindingId;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;

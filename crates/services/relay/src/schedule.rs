@@ -9,7 +9,7 @@
 //!   therefore ends up in a batch of its own, which is rarely tried and delays no other packet.
 
 use kanjo_api::relay::{EVIDENCE_RUNS_MAX, OpenPacket};
-use kanjo_backoff::Backoff;
+use kanjo_runtime::backoff::Backoff;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

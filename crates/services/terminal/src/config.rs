@@ -10,12 +10,12 @@
 
 use jiff::Timestamp;
 use kanjo_client::api::journal::Period;
-use kanjo_files::Readers;
 use kanjo_netting::bilateral::ChainError;
 use kanjo_netting::commitment::PairSecret;
 use kanjo_netting::roster::Member;
 use kanjo_netting::terminal::Terminal;
 use kanjo_netting::{Party, Roster};
+use kanjo_runtime::files::Readers;
 use kanjo_transport::TransportKey;
 use kanjo_types::hash::{Tag, digest};
 use kanjo_types::netting::NettingTimeouts;
@@ -403,7 +403,7 @@ pub fn create(
         why: "the operating system's random number generator failed".to_owned(),
     })?;
     let digits = Zeroizing::new(hex::encode(secret.as_slice()) + "\n");
-    kanjo_files::create(&path, digits.as_bytes(), Readers::Owner).map_err(|error| {
+    kanjo_runtime::files::create(&path, digits.as_bytes(), Readers::Owner).map_err(|error| {
         match error.kind() {
             ErrorKind::AlreadyExists => SetupError::AlreadyExists(dir.to_path_buf()),
             _ => io(&path)(error),
@@ -456,5 +456,6 @@ pub fn write_json(path: &Path, value: &impl Serialize) -> Result<(), SetupError>
         path: path.to_path_buf(),
         why: error.to_string(),
     })?;
-    kanjo_files::replace(path, format!("{text}\n").as_bytes(), Readers::Anyone).map_err(io(path))
+    kanjo_runtime::files::replace(path, format!("{text}\n").as_bytes(), Readers::Anyone)
+        .map_err(io(path))
 }

@@ -21,7 +21,6 @@ use crate::state_machine::{
     StateMachine, StateMachineError,
 };
 use bytes::Bytes;
-use kanjo_backoff::Backoff;
 use kanjo_client::Client;
 use kanjo_journal::{Journal, JournalError};
 use kanjo_netting::bilateral::{Acceptance, AcceptedOffer, ChainError, ObligationChain, Offer};
@@ -30,6 +29,7 @@ use kanjo_netting::obligation::REFERENCE_MAX;
 use kanjo_netting::round::{Message, Round};
 use kanjo_netting::settlement::{Pair, Payout};
 use kanjo_netting::{Obligation, Party};
+use kanjo_runtime::backoff::Backoff;
 use kanjo_store::disk::DiskLock;
 use kanjo_transport::mesh::Limits;
 use kanjo_transport::{

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kanjo_custody::Limits;
-use kanjo_files::Readers;
+use kanjo_runtime::files::Readers;
 use kanjo_types::UserId;
 use pgwire::api::auth::sasl::scram::{ScramSecret, gen_salted_password};
 use serde::{Deserialize, Serialize};
@@ -196,7 +196,7 @@ impl RoleFile {
         if let Some(directory) = path.parent() {
             kanjo_auth::files::private_dir(directory).map_err(std::io::Error::other).map_err(io)?;
         }
-        kanjo_files::replace(path, &json, Readers::Owner).map_err(io)
+        kanjo_runtime::files::replace(path, &json, Readers::Owner).map_err(io)
     }
 
     /// Returns the SCRAM secret for a role. An unknown role gets a mock secret that matches no

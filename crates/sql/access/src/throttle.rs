@@ -11,8 +11,8 @@
 //!   lock the role out, and each further address gains a single guess.
 //! - Throttled attempts are not counted, and roles that do not exist are treated like the others.
 
-use kanjo_backoff::Backoff;
 use kanjo_limits::{ClientId, RecentMap};
+use kanjo_runtime::backoff::Backoff;
 use parking_lot::Mutex;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;

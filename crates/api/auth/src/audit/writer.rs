@@ -339,7 +339,7 @@ fn open_file(path: &Path) -> io::Result<File> {
     let file =
         options.create(true).truncate(false).read(true).write(true).mode(0o600).open(path)?;
     // Syncing a new file does not make its name durable.
-    kanjo_files::sync_parent(path)?;
+    kanjo_runtime::files::sync_parent(path)?;
     Ok(file)
 }
 

@@ -1,7 +1,7 @@
 //! A directory of key files.
 
 use super::{KEY_FILE_VERSION, KeyError, KeyFile, check_name};
-use kanjo_files::Readers;
+use kanjo_runtime::files::Readers;
 use kanjo_types::PublicKey;
 use std::fs;
 use std::io::Read;
@@ -51,7 +51,7 @@ impl KeyStore {
             problem: error.to_string(),
         })?;
         let json = Zeroizing::new([Zeroizing::new(json).as_slice(), b"\n"].concat());
-        match kanjo_files::create(&path, &json, Readers::Owner) {
+        match kanjo_runtime::files::create(&path, &json, Readers::Owner) {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
                 Err(KeyError::Exists(key.name().to_owned()))
             }

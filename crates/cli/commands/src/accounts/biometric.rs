@@ -6,7 +6,7 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{bold, note};
 use kanjo_cli_kit::say;
 use kanjo_client::keys::{Features, KeyError, KeyFile, Sketch, SketchError};
-use kanjo_files::Readers;
+use kanjo_runtime::files::Readers;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::fs::File;
@@ -63,8 +63,12 @@ fn enroll(ctx: &Context, args: &BiometricArgs, features: &Features) -> CliResult
     }
     let (sketch, key) = Sketch::enroll(&args.name, features, &ctx.new_passphrase(&args.name)?)?;
     // Overwriting a sketch would lose the key that it belongs to.
-    kanjo_files::create(&args.sketch, format!("{:#}\n", json!(sketch)).as_bytes(), Readers::Owner)
-        .map_err(|error| CliError::file(&args.sketch, error).hint("name a new --sketch file"))?;
+    kanjo_runtime::files::create(
+        &args.sketch,
+        format!("{:#}\n", json!(sketch)).as_bytes(),
+        Readers::Owner,
+    )
+    .map_err(|error| CliError::file(&args.sketch, error).hint("name a new --sketch file"))?;
     ctx.home.keys().save(&key)?;
     Ok(key)
 }

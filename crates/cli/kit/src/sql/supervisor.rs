@@ -12,7 +12,7 @@ use super::control::{self, Halt, WorkerConfig, WorkerEvent, WorkerStatus};
 use crate::error::{CliError, CliResult};
 use crate::output::text::note;
 use kanjo_auth::PlannerAddress;
-use kanjo_backoff::Backoff;
+use kanjo_runtime::backoff::Backoff;
 use std::io::{self, BufReader};
 use std::net::{Shutdown, TcpListener};
 use std::os::fd::OwnedFd;

@@ -26,7 +26,7 @@ use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::sql::{ServeArgs, Sql};
 use kanjo_node::persist::data::DataError;
 use kanjo_node::{Config, OpenLedgerError, RunningNode, StartError, StopReason};
-use kanjo_settings::ConfigArg;
+use kanjo_runtime::settings::ConfigArg;
 use kanjo_store::log::OpenError;
 use serde_json::json;
 use std::net::SocketAddr;

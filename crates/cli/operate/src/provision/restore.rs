@@ -88,8 +88,10 @@ pub fn move_sentinel(data: &Path, sentinel: &Path) -> CliResult {
         let node_key = hex::encode(file.certificate.transport_key);
         write_private(&staging.join("node.pub"), node_key.as_bytes())?;
         restore_guard(&staging).map_err(|error| CliError::new("sentinel", error))?;
-        kanjo_files::rename(&staging, sentinel).map_err(|error| CliError::file(sentinel, error))?;
+        kanjo_runtime::files::rename(&staging, sentinel)
+            .map_err(|error| CliError::file(sentinel, error))?;
     }
-    let removed = fs::remove_dir_all(&restored).and_then(|()| kanjo_files::sync_parent(&restored));
+    let removed =
+        fs::remove_dir_all(&restored).and_then(|()| kanjo_runtime::files::sync_parent(&restored));
     removed.map_err(|error| CliError::file(&restored, error))
 }

@@ -95,7 +95,8 @@ impl SecretFiles {
             let content = BASE64_STANDARD.decode(content);
             write_private(&path, &content.map_err(|error| CliError::file(key.as_ref(), error))?)?;
         }
-        kanjo_files::rename(staging.path(), dir).map_err(|error| CliError::file(dir, error))
+        kanjo_runtime::files::rename(staging.path(), dir)
+            .map_err(|error| CliError::file(dir, error))
     }
 
     /// Parses the JSON of a Secret.
@@ -130,7 +131,8 @@ pub fn link(secret: &Path, data: &Path, except: &[&str]) -> CliResult<usize> {
             continue;
         } else if path.symlink_metadata().is_ok() {
             let kept = path.with_added_extension("replaced");
-            kanjo_files::rename(&path, &kept).map_err(|error| CliError::file(&path, error))?;
+            kanjo_runtime::files::rename(&path, &kept)
+                .map_err(|error| CliError::file(&path, error))?;
             note(&format!("warning: the Secret replaces a file, now {}", kept.display()));
         }
         std::os::unix::fs::symlink(&target, &path).map_err(|error| CliError::file(&path, error))?;

@@ -8,12 +8,12 @@
 
 use super::{ControlState, Effect, Host, SentinelState, sleep};
 use crate::recovery::SentinelMarks;
-use kanjo_backoff::Backoff;
 use kanjo_consensus::traits::{ProposalRequest, ProposalSigner, ProposalSignerError};
 use kanjo_consensus::vote::SignedVote;
 use kanjo_integrity::client::{Signer, SignerError};
 use kanjo_integrity::rules::{self, Refusal, VoteRequest};
 use kanjo_integrity::signing::Status;
+use kanjo_runtime::backoff::Backoff;
 use kanjo_transport::bus::BoxFuture;
 use kanjo_types::Hash;
 use kanjo_types::membership::{Notice, NoticeSignature};

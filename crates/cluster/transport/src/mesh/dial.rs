@@ -8,7 +8,7 @@ use crate::bus::BusError;
 use crate::session::{CompletedHandshake, ConnectionError, Handshake, Progress, Session};
 use crate::wire::Item;
 use bytes::Bytes;
-use kanjo_backoff::Backoff;
+use kanjo_runtime::backoff::Backoff;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;

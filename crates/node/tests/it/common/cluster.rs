@@ -270,7 +270,8 @@ impl Cluster {
         accounts: u64,
         change: impl FnOnce(&mut Genesis),
     ) -> Self {
-        kanjo_logging::init("warn", kanjo_logging::Format::Text).expect("valid log settings");
+        kanjo_runtime::logging::init("warn", kanjo_runtime::logging::Format::Text)
+            .expect("valid log settings");
         let temp_dir = tempfile::tempdir().expect("a directory");
         let mut genesis = genesis("Test cluster", accounts, VOTE_SECRET);
         genesis.voters.clear();

@@ -221,7 +221,7 @@ async fn server_and_client_follow_a_renewed_certificate() {
         ("trusted.crt", &certificate, true),
     ] {
         std::fs::write(path("new"), content).unwrap();
-        kanjo_files::rename(&path("new"), &path(name)).unwrap();
+        kanjo_runtime::files::rename(&path("new"), &path(name)).unwrap();
         assert_eq!(config.connect(trusted.clone()).await.is_ok(), connects, "after {name}");
     }
 }

@@ -5,7 +5,6 @@
 //! # Invariants
 //! - A delay depends only on the limits and the number of failures, so a simulation can replay it.
 //! - The delays never run out: the caller decides when to give up.
-#![forbid(unsafe_code)]
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use std::time::Duration;

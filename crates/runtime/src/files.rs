@@ -8,7 +8,6 @@
 //! # Invariants
 //! - On Unix, a change survives a power loss once its function has returned `Ok`.
 //! - A reader of a replaced file sees all of the old content or all of the new.
-#![forbid(unsafe_code)]
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

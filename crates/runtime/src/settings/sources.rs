@@ -1,6 +1,6 @@
 //! Reads and validates the settings in the environment and in a configuration file.
 
-use crate::error::{Result, SettingsError};
+use super::error::{Result, SettingsError};
 use clap::{Arg, ArgAction, Command};
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -18,10 +18,10 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Environment variables by name.
 pub type Environment = BTreeMap<OsString, OsString>;
 /// The values of options, by long name.
-pub(crate) type Values = BTreeMap<String, Vec<OsString>>;
+pub(super) type Values = BTreeMap<String, Vec<OsString>>;
 
 /// A command that takes settings.
-pub(crate) struct Server<'a> {
+pub(super) struct Server<'a> {
     /// The words that start it, such as `kanjo bank serve`.
     pub name: String,
     /// Its own options, and then the global ones.
@@ -31,11 +31,11 @@ pub(crate) struct Server<'a> {
 }
 
 impl Server<'_> {
-    pub(crate) fn variable_name(&self, key: &str) -> String {
+    pub(super) fn variable_name(&self, key: &str) -> String {
         format!("{} {key}", self.name).to_uppercase().replace([' ', '-'], "_")
     }
 
-    pub(crate) fn help_hint(&self) -> String {
+    pub(super) fn help_hint(&self) -> String {
         format!("the settings are the options of '{} --help'", self.name)
     }
 }
@@ -53,7 +53,7 @@ fn is_list(option: &Arg) -> bool {
     matches!(option.get_action(), ArgAction::Append)
 }
 
-pub(crate) fn from_environment(server: &Server<'_>, environment: &Environment) -> Result<Values> {
+pub(super) fn from_environment(server: &Server<'_>, environment: &Environment) -> Result<Values> {
     let mut settings = Values::new();
     let prefix = server.variable_name("");
     for (name, value) in environment {
@@ -72,7 +72,7 @@ pub(crate) fn from_environment(server: &Server<'_>, environment: &Environment) -
     Ok(settings)
 }
 
-pub(crate) fn from_file(server: &Server<'_>, file: &Path) -> Result<Values> {
+pub(super) fn from_file(server: &Server<'_>, file: &Path) -> Result<Values> {
     let text =
         read(file).map_err(|source| SettingsError::File { path: file.to_owned(), source })?;
     let source = file.display().to_string();

@@ -2,7 +2,6 @@
 //!
 //! The settings are environment variables, so that child processes such as the sentinel and the SQL
 //! server inherit them. `docs/operating/monitoring.md` describes them for operators.
-#![forbid(unsafe_code)]
 
 mod rate_limit;
 
@@ -136,8 +135,8 @@ fn dispatch(
 
 #[cfg(test)]
 mod tests {
+    use super::rate_limit::LINES_MAX;
     use super::*;
-    use crate::rate_limit::LINES_MAX;
     use parking_lot::Mutex;
     use serde_json::Value;
     use std::sync::Arc;

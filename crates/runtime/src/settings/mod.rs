@@ -2,14 +2,13 @@
 //!
 //! A command takes settings if it has a [`ConfigArg`]. Each of its options is then a setting:
 //! `--peer-listen` of `kanjo node` is the key `peer-listen` and the variable
-//! `KANJO_NODE_PEER_LISTEN`. This crate appends the settings to the command line, so there is one
+//! `KANJO_NODE_PEER_LISTEN`. This module appends the settings to the command line, so there is one
 //! parser, and a new option or server needs no code here.
 //!
 //! # Invariants
 //! - A setting comes from exactly one source: the command line, else the environment, else the
 //!   file. Lists are replaced, never merged.
 //! - An unknown key or variable is an error.
-#![forbid(unsafe_code)]
 
 mod error;
 mod sources;

@@ -13,11 +13,11 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 /// Length of a window.
-pub(crate) const WINDOW: Duration = Duration::from_secs(10);
+pub(super) const WINDOW: Duration = Duration::from_secs(10);
 /// Maximum number of lines from one call site in a window.
-pub(crate) const LINES_MAX: u64 = 20;
+pub(super) const LINES_MAX: u64 = 20;
 /// The target of the summaries, which are not limited themselves.
-pub(crate) const SUMMARY_TARGET: &str = "kanjo_logging";
+pub(super) const SUMMARY_TARGET: &str = "kanjo_logging";
 
 /// The lines that one call site has attempted in the current window.
 struct Usage {
@@ -27,11 +27,11 @@ struct Usage {
 
 /// A layer that drops the lines of a call site beyond [`LINES_MAX`] per window.
 #[derive(Clone, Default)]
-pub(crate) struct RateLimiter(Arc<Mutex<HashMap<Identifier, Usage>>>);
+pub(super) struct RateLimiter(Arc<Mutex<HashMap<Identifier, Usage>>>);
 
 impl RateLimiter {
     /// Starts a new window, and logs a summary for each call site that exceeded the last one.
-    pub(crate) fn end_window(&self) {
+    pub(super) fn end_window(&self) {
         let window = std::mem::take(&mut *self.0.lock());
         for Usage { site, lines } in window.into_values().filter(|it| it.lines > LINES_MAX) {
             tracing::warn!(

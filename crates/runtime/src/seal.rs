@@ -11,7 +11,6 @@
 //! # Invariants
 //! - Only the read-only image decides whether a process is sealed. No variable or option does.
 //! - A seal that cannot be checked refuses.
-#![forbid(unsafe_code)]
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};

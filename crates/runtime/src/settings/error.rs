@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 
-pub(crate) type Result<T = ()> = std::result::Result<T, SettingsError>;
+pub(super) type Result<T = ()> = std::result::Result<T, SettingsError>;
 
 /// Why a server's settings cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +30,7 @@ pub enum SettingsError {
 }
 
 impl SettingsError {
-    pub(crate) fn invalid(origin: &str, problem: impl Display, hint: Option<String>) -> Self {
+    pub(super) fn invalid(origin: &str, problem: impl Display, hint: Option<String>) -> Self {
         Self::Invalid { origin: origin.to_owned(), problem: problem.to_string(), hint }
     }
 
