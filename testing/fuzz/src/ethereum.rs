@@ -1,7 +1,7 @@
 //! Targets for Ethereum's encodings: signed transactions, and the batches of a bridge.
 
 use kanjo_evm::EthereumTransaction;
-use kanjo_evm::bridge::Batch;
+use kanjo_evm_abi::bridge::Batch;
 use kanjo_types::contract::ContractRules;
 
 /// Decodes and checks an EIP-2718 transaction. The decoder itself refuses non-canonical bytes.

@@ -9,8 +9,8 @@ use kanjo_bridge::{
     check_coverage, shared_history,
 };
 use kanjo_ethereum::contracts::IBridge;
-use kanjo_evm::bridge::{Batch, FungibleTokenPacketData, Packet};
-use kanjo_evm::to_alloy;
+use kanjo_evm_abi::bridge::{Batch, FungibleTokenPacketData, Packet};
+use kanjo_evm_abi::to_alloy;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
 use kanjo_types::bridge::{BridgeCounters, BridgeLimits, BridgeOperation, BridgeSigners};
 use kanjo_types::{Amount, WalletId};

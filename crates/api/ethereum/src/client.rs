@@ -4,7 +4,7 @@ use crate::error::{EthereumError, Result};
 use alloy_primitives::{B256, Bytes, U64};
 use alloy_sol_types::SolCall;
 use kanjo_auth::ClientAuth;
-use kanjo_evm::bridge::Head;
+use kanjo_evm_abi::bridge::Head;
 use kanjo_types::Address;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

@@ -54,6 +54,6 @@ pub fn revert_text(data: &Bytes) -> String {
         abi.errors().find(|it| data.starts_with(&it.selector().0)).map(|it| it.name.clone())
     };
     // A contract's message must not control the terminal.
-    let reason = kanjo_evm::revert_reason(data).map(|reason| format!("{reason:?}"));
+    let reason = kanjo_evm_abi::revert_reason(data).map(|reason| format!("{reason:?}"));
     reason.or_else(|| interfaces.into_iter().find_map(name_in)).unwrap_or_else(|| data.to_string())
 }

@@ -1,7 +1,8 @@
 //! revm's database, on the ledger's tables.
 
-use crate::{Host, facade, from_alloy, predeploy, word};
+use crate::{Host, facade, predeploy};
 use alloy_primitives::{Address as EvmAddress, B256, U256};
+use kanjo_evm_abi::{from_alloy, word};
 use kanjo_types::contract::{EvmAccountRecord, EvmCodeRecord, EvmStorageRecord};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::record::auxiliary::Links;

@@ -2,9 +2,10 @@
 
 use crate::database::{Abort, Database};
 use crate::precompile::{Precompiles, surviving_savepoints};
-use crate::{CallTracer, Host, from_alloy, to_alloy};
+use crate::{CallTracer, Host};
 use alloy_eips::eip2930::AccessList;
 use alloy_primitives::{Bytes, Log, U256};
+use kanjo_evm_abi::{from_alloy, to_alloy};
 use kanjo_types::contract::{ContractRules, EvmLog, EvmVersion};
 use kanjo_types::{Address, Hash, ResultCode};
 use revm::context::result::{EVMError, ExecutionResult, HaltReason, InvalidTransaction, Output};

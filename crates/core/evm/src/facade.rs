@@ -2,33 +2,15 @@
 
 use crate::engine::stored_log;
 use crate::predeploy::{account_of, code_of};
-use crate::{to_alloy, word};
 use alloy_primitives::{Log, U256};
-use alloy_sol_types::{SolEvent as _, sol};
+use alloy_sol_types::SolEvent as _;
+use kanjo_evm_abi::{IKanjoToken, to_alloy, word};
 use kanjo_types::contract::{EvmLog, EvmStorageRecord};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::zone::payload::OrderOutcome;
 use kanjo_types::{Address, Amount, Hash, OrderId, Record, ResultCode, TokenId};
 use revm::state::AccountInfo;
 use std::sync::LazyLock;
-
-sol! {
-    /// The ERC-20 part of `contracts/src/IKanjoToken.sol`.
-    #[allow(missing_docs)]
-    interface IKanjoToken {
-        event Transfer(address indexed from, address indexed to, uint256 value);
-        error ERC20InsufficientBalance(address sender, uint256 balance, uint256 needed);
-        function name() view returns (string);
-        function symbol() view returns (string);
-        function decimals() view returns (uint8);
-        function totalSupply() view returns (uint256);
-        function balanceOf(address owner) view returns (uint256);
-        function approve(address spender, uint256 value) returns (bool);
-        function allowance(address owner, address spender) view returns (uint256);
-        function transfer(address to, uint256 value) returns (bool);
-        function transferFrom(address from, address to, uint256 value) returns (bool);
-    }
-}
 
 /// The account of every facade.
 pub(crate) static ACCOUNT: LazyLock<AccountInfo> = LazyLock::new(|| {

@@ -5,11 +5,13 @@
 //! savepoints beyond that count are rolled back.
 
 use crate::database::{Abort, Database};
-use crate::facade::{self, IKanjoToken::ERC20InsufficientBalance};
-use crate::{Fee, Host, Order, Transfer, from_alloy, revert_data, to_alloy};
+use crate::facade;
+use crate::{Fee, Host, Order, Transfer};
 use ILedger::ILedgerCalls as Call;
 use alloy_primitives::{Address as EvmAddress, Bytes, U256};
 use alloy_sol_types::{SolCall as _, SolError as _, SolInterface as _, SolValue as _, sol};
+use kanjo_evm_abi::IKanjoToken::ERC20InsufficientBalance;
+use kanjo_evm_abi::{from_alloy, revert_data, to_alloy};
 use kanjo_types::zone::order::OrderKind;
 use kanjo_types::{Address, Amount, OrderId, ResultCode, TokenId};
 use revm::context::{BlockEnv, CfgEnv, JournalTr as _, TxEnv};

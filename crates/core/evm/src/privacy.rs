@@ -4,10 +4,10 @@
 //! without the check. Balances are guarded by the host, through which all of them are read.
 
 use crate::database::Database;
-use crate::{from_alloy, to_alloy};
 use Private::PrivateCalls;
 use alloy_primitives::{Address as EvmAddress, B256};
 use alloy_sol_types::{SolInterface as _, sol};
+use kanjo_evm_abi::{from_alloy, to_alloy};
 use kanjo_types::Address;
 use revm::context::{BlockEnv, CfgEnv, TxEnv};
 use revm::interpreter::CallInputs;

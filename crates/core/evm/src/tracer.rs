@@ -1,7 +1,7 @@
 //! geth's call tracer, from `revm-inspectors`, within limits on size and depth.
 
-use crate::to_alloy;
 use alloy_rpc_types_trace::geth::{CallConfig, CallFrame};
+use kanjo_evm_abi::to_alloy;
 use kanjo_types::Address;
 use revm_inspectors::tracing::{TraceLimits, TracingInspector, TracingInspectorConfig};
 

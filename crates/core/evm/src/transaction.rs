@@ -1,8 +1,9 @@
 //! Signed Ethereum transactions (EIP-2718).
 
-use crate::{Message, from_alloy, signature};
+use crate::Message;
 use alloy_consensus::{Transaction as _, TxEnvelope};
 use alloy_eips::{Decodable2718 as _, Encodable2718 as _};
+use kanjo_evm_abi::{from_alloy, signature};
 use kanjo_types::contract::{CREATION_CODE_BYTES_MAX, ContractRules, INPUT_BYTES_MAX};
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Address, Hash, Refusal};

@@ -1,7 +1,7 @@
 //! The interface between a chain and the signers and relayers.
 
 use crate::{BridgeError, Result};
-use kanjo_evm::bridge::{BATCH_ITEMS_MAX, Batch};
+use kanjo_evm_abi::bridge::{BATCH_ITEMS_MAX, Batch};
 use kanjo_types::bridge::{BridgeCounters, BridgeSigners, ForeignBlock};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;

@@ -8,7 +8,7 @@ use crate::{
 use alloy_primitives::B256;
 use kanjo_ethereum::anchor::latest;
 use kanjo_ethereum::contracts::{IAnchor, IBridge};
-use kanjo_evm::from_alloy;
+use kanjo_evm_abi::from_alloy;
 use kanjo_proof::Subject;
 use kanjo_proof::proof::Proof;
 use kanjo_types::bridge::BridgeDirection;

@@ -4,7 +4,7 @@ use crate::{EthereumAccount, Result};
 use alloy_primitives::B256;
 use alloy_sol_types::SolValue as _;
 use kanjo_ethereum::contracts::IBridge;
-use kanjo_evm::to_alloy;
+use kanjo_evm_abi::to_alloy;
 use kanjo_types::bridge::BridgeSigners;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::{Address, ChainId};

@@ -4,7 +4,7 @@ use crate::{Adapter, BridgeError, ChainState, Result, Selection};
 use kanjo_client::{
     Client, ClientError, ProveError, Prover, TransactionBuilder, VALID_FOR_DEFAULT,
 };
-use kanjo_evm::bridge::{Acknowledgement, Batch, Domain, Head, Packet};
+use kanjo_evm_abi::bridge::{Acknowledgement, Batch, Domain, Head, Packet};
 use kanjo_proof::proof::Proof;
 use kanjo_proof::{ProofFile, Subject, TrustPolicy};
 use kanjo_types::bridge::{

@@ -2,7 +2,7 @@
 
 use crate::adapter::has_replaced;
 use crate::{Adapter, AttestationRequest, Attester, BridgeError, ChainState, Result, Selection};
-use kanjo_evm::bridge::{Domain, attester};
+use kanjo_evm_abi::bridge::{Domain, attester};
 use kanjo_types::bridge::{BridgeDirection, BridgeSigners};
 use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};

@@ -3,8 +3,8 @@
 use crate::economy::{Business, Economy, FUNDS, Financial, MAKER, YEN, freeze, mirror_of, state};
 use alloy_primitives::{U256, hex};
 use alloy_sol_types::{SolCall, SolValue as _, sol};
-use kanjo_evm::facade::IKanjoToken;
-use kanjo_evm::{from_alloy, to_alloy};
+use kanjo_evm_abi::IKanjoToken;
+use kanjo_evm_abi::{from_alloy, to_alloy};
 use kanjo_types::contract::{ContractOperation, EvmCall};
 use kanjo_types::money::{Direction, FreezeTarget};
 use kanjo_types::{Address, Operation, ResultCode, WalletId};

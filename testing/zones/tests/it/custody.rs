@@ -9,8 +9,8 @@ use crate::economy::{
 };
 use alloy_primitives::{FixedBytes, U256, hex};
 use alloy_sol_types::{Revert, SolCall, SolError as _, SolValue as _, sol};
-use kanjo_evm::facade::IKanjoToken::{approveCall, transferCall, transferFromCall};
-use kanjo_evm::to_alloy;
+use kanjo_evm_abi::IKanjoToken::{approveCall, transferCall, transferFromCall};
+use kanjo_evm_abi::to_alloy;
 use kanjo_types::contract::{ContractOperation, EvmCall};
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
 use kanjo_types::policy::{ContractFeePolicy, Fee};
@@ -77,7 +77,7 @@ fn deploy_proxy(zones: &mut Economy) -> Address {
 #[track_caller]
 fn ok(zones: &mut Economy, name: &str, to: Address, input: impl SolCall) -> EvmCall {
     let (result, made) = call(zones, name, to, input);
-    assert_eq!(result, ResultCode::Ok, "{:?}", kanjo_evm::revert_reason(&made.output));
+    assert_eq!(result, ResultCode::Ok, "{:?}", kanjo_evm_abi::revert_reason(&made.output));
     made
 }
 

@@ -5,7 +5,7 @@ use alloy_json_abi::{Function, Param};
 use alloy_primitives::{B256, hex};
 use kanjo_cli_kit::context::Session;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_evm::to_alloy;
+use kanjo_evm_abi::to_alloy;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Address, OrderId, WalletId};
 use serde_json::{Value, json};

@@ -160,7 +160,7 @@ pub fn contract(ctx: &Context, command: &ContractCommand) -> CliResult {
         }
         ContractCommand::Address { name, key } => {
             let address = match key {
-                Some(key) => kanjo_evm::signature::address_of(&ctx.public_key(key)?)
+                Some(key) => kanjo_evm_abi::signature::address_of(&ctx.public_key(key)?)
                     .ok_or_else(|| not_ethereum(key))?,
                 None => abi::resolve(&ctx.session()?, name.as_deref().unwrap_or_default())?,
             };

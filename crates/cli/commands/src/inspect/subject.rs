@@ -152,7 +152,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
             [_, ""] => Err(not_a_key(table, text)),
             [account, slot] => Ok(RowKey::evm_storage(
                 account.parse().map_err(bad_id)?,
-                slot.parse().map(kanjo_evm::word).map_err(bad_id)?,
+                slot.parse().map(kanjo_evm_abi::word).map_err(bad_id)?,
             )),
         },
         KeyForm::Bridge => Ok(RowKey::item(book.bridge(only_part()?).0)),

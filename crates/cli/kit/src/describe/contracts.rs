@@ -3,8 +3,8 @@
 use super::{Labels, grant_text, policy_text};
 use alloy_primitives::{U256, keccak256};
 use alloy_sol_types::SolInterface as _;
-use kanjo_evm::facade::IKanjoToken::IKanjoTokenCalls as TokenCall;
-use kanjo_evm::from_alloy;
+use kanjo_evm_abi::IKanjoToken::IKanjoTokenCalls as TokenCall;
+use kanjo_evm_abi::from_alloy;
 use kanjo_types::bridge::{BridgeLimits, BridgeOperation, BridgeSigners};
 use kanjo_types::contract::ContractOperation;
 use kanjo_types::record::{Record, Table};

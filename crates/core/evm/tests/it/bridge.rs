@@ -1,8 +1,8 @@
 //! Batches and their attestations.
 
 use crate::key;
-use kanjo_evm::bridge::{Acknowledgement, Batch, Domain, is_attested};
-use kanjo_evm::signature::EthereumKey;
+use kanjo_evm_abi::bridge::{Acknowledgement, Batch, Domain, is_attested};
+use kanjo_evm_abi::signature::EthereumKey;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
 use kanjo_types::bridge::BridgeSigners;
 use kanjo_types::{Address, ChainId, Hash, ResultCode};

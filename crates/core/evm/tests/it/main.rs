@@ -5,7 +5,7 @@ mod bridge;
 mod engine;
 mod transactions;
 
-use kanjo_evm::signature::EthereumKey;
+use kanjo_evm_abi::signature::EthereumKey;
 use kanjo_types::signature::{KeyKind, SecretKey};
 
 fn key(seed: u8) -> EthereumKey {

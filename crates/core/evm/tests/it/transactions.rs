@@ -3,8 +3,8 @@
 use crate::key;
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Signature, U256, b256, hex, uint};
-use kanjo_evm::signature::recover;
 use kanjo_evm::{EthereumError, EthereumTransaction};
+use kanjo_evm_abi::signature::recover;
 use kanjo_types::Address;
 use kanjo_types::contract::ContractRules;
 

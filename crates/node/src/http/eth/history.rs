@@ -13,7 +13,7 @@ use crate::query::ethereum::{EthereumBlock, block_hashes, height_in};
 use crate::query::reader::Reader;
 use alloy_primitives::{B256, U64};
 use alloy_rpc_types_eth::{BlockId, BlockNumberOrTag, Filter, FilterBlockOption};
-use kanjo_evm::{from_alloy, to_alloy};
+use kanjo_evm_abi::{from_alloy, to_alloy};
 use kanjo_store::index::RowLocation;
 use kanjo_types::contract::EvmLog;
 use kanjo_types::record::{RowKey, Table};

@@ -5,7 +5,7 @@ use crate::common::GENESIS_BALANCE;
 use alloy_primitives::B256;
 use kanjo_api::SubmitOutcome;
 use kanjo_auth::Scope;
-use kanjo_evm::facade::IKanjoToken::{allowanceCall, approveCall, transferFromCall};
+use kanjo_evm_abi::IKanjoToken::{allowanceCall, approveCall, transferFromCall};
 use kanjo_store::disk::RealDisk;
 use kanjo_types::policy::ClassLimits;
 use kanjo_types::record::{RowKey, Table};

@@ -6,8 +6,8 @@ use kanjo_bridge::{
     Adapter, AttestationRequest, Attester, BridgeError, ChainState, Monitor, Relayer, Result,
     Selection, Signer,
 };
-use kanjo_evm::bridge::{Acknowledgement, Batch, Domain, Head, Packet, is_attested};
-use kanjo_evm::signature::EthereumKey;
+use kanjo_evm_abi::bridge::{Acknowledgement, Batch, Domain, Head, Packet, is_attested};
+use kanjo_evm_abi::signature::EthereumKey;
 use kanjo_http::monitor::Monitored as _;
 use kanjo_types::bridge::BridgeDirection::Outbound;
 use kanjo_types::bridge::{BridgeCounters, BridgeSigners, ForeignBlock, SIGNATURE_BYTES};

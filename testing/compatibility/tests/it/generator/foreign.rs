@@ -4,8 +4,10 @@ use super::ledger::secret;
 use super::script::typed;
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{B256, U256};
-use kanjo_evm::bridge::{Acknowledgement, Batch, Domain, FungibleTokenPacketData, Head, Packet};
-use kanjo_evm::signature::EthereumKey;
+use kanjo_evm_abi::bridge::{
+    Acknowledgement, Batch, Domain, FungibleTokenPacketData, Head, Packet,
+};
+use kanjo_evm_abi::signature::EthereumKey;
 use kanjo_types::bridge::BridgeDirection::Inbound;
 use kanjo_types::{Address, ChainId, Hash, SignedTransaction, TransactionBody};
 use serde_json::{Value, json};
@@ -21,7 +23,7 @@ pub fn ethereum_transaction(chain: ChainId, chain_id: u64, call: &Value) -> Sign
         chain_id,
         nonce: call["nonce"].as_u64().unwrap(),
         gas_limit: 200_000,
-        to: kanjo_evm::to_alloy(typed!(call["to"])).into(),
+        to: kanjo_evm_abi::to_alloy(typed!(call["to"])).into(),
         input: hex::decode(call["input"].as_str().unwrap()).unwrap().into(),
         ..Default::default()
     });

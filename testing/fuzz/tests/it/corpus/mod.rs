@@ -97,7 +97,7 @@ pub fn corpus() -> Corpus {
 
 /// Adds the example transaction of EIP-155, and a batch with one item of each kind.
 fn ethereum(corpus: &mut Corpus) {
-    use kanjo_evm::bridge;
+    use kanjo_evm_abi::bridge;
     use kanjo_types::{ResultCode, bridge::BridgeDirection::Inbound};
     let example = "f86c098504a817c800825208943535353535353535353535353535353535353535880de0b6b3a764\
         00008025a028ef61340bd939bc2195fe537567866003e1a15d3c71ff63e1590620aa636276a067cbe9d8997f761a\

@@ -9,8 +9,8 @@ use crate::economy::{
 };
 use alloy_primitives::U256;
 use alloy_sol_types::SolCall;
-use kanjo_evm::facade::IKanjoToken;
-use kanjo_evm::{revert_reason, to_alloy};
+use kanjo_evm_abi::IKanjoToken;
+use kanjo_evm_abi::{revert_reason, to_alloy};
 use kanjo_types::contract::ContractOperation;
 use kanjo_types::journal::Side::{Credit, Debit};
 use kanjo_types::money::{ActionRequest, AdminAction, OnInsufficientFunds, Role};

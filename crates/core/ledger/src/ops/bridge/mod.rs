@@ -25,7 +25,7 @@ use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
-use kanjo_evm::bridge::{GUEST_PREFIX, Packet};
+use kanjo_evm_abi::bridge::{GUEST_PREFIX, Packet};
 use kanjo_types::bridge::{
     BRIDGES_MAX, BridgeCounters, BridgeDirection, BridgeLimits, BridgeOperation, BridgeRecord,
     BridgeSigners, BridgeTokenRecord, BridgeTransferRecord, BridgeUsage, GUESTS_MAX, escrow_owner,

@@ -15,7 +15,9 @@ use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{CURVE_OPERATION, OPERATION};
-use kanjo_evm::bridge::{Acknowledgement, Batch, Domain, Packet, RETURNING_PREFIX, is_attested};
+use kanjo_evm_abi::bridge::{
+    Acknowledgement, Batch, Domain, Packet, RETURNING_PREFIX, is_attested,
+};
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
 use kanjo_types::bridge::{
     BridgeCounters, BridgeHaltReason, BridgeRecord, BridgeTokenRecord, BridgeTransferRecord,

@@ -4,7 +4,9 @@ use super::ethereum::key;
 use super::*;
 use crate::common::effects;
 use crate::language::NamedTransaction;
-use kanjo_evm::bridge::{Acknowledgement, Batch, Domain, FungibleTokenPacketData, Head, Packet};
+use kanjo_evm_abi::bridge::{
+    Acknowledgement, Batch, Domain, FungibleTokenPacketData, Head, Packet,
+};
 use kanjo_types::ResultCode::{self as Code, *};
 use kanjo_types::bridge::BridgeDirection::{self, Inbound, Outbound};
 use kanjo_types::bridge::{

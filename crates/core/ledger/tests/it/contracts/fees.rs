@@ -87,7 +87,7 @@ fn a_contract_has_no_credit() {
     let (mut state, [contract, _]) = with_contracts("free");
     let alice = state.address("alice");
     let nonce = state.chain().ledger.nonce(alice);
-    let future = kanjo_evm::from_alloy(to_alloy(alice).create(nonce));
+    let future = kanjo_evm_abi::from_alloy(to_alloy(alice).create(nonce));
     for (address, result) in [(contract, "policy_forbids"), (future, "ok")] {
         state.run("bank", ContractOperation::Register { address });
         let (wallet, credit, floor) = (address.wallet(state.chain_id()), Amount(50), Amount::ZERO);

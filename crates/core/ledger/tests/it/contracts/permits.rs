@@ -3,7 +3,7 @@
 use super::ethereum::key;
 use super::*;
 use alloy_sol_types::{SolStruct as _, eip712_domain, sol};
-use kanjo_evm::signature::EthereumKey;
+use kanjo_evm_abi::signature::EthereumKey;
 
 sol! {
     struct Permit { address owner; address spender; uint256 value; uint256 nonce; uint256 deadline; }

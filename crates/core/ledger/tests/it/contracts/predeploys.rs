@@ -49,7 +49,7 @@ fn multicall_makes_calls_and_neither_predeploy_gets_money_or_allowances() {
 fn the_deployer_creates_the_address_of_ethereum_once() {
     let (mut state, salt, code) = (ledger(&PLAIN), [7; 32], creation("5f5ff3"));
     let deployer = alloy_primitives::address!("4e59b44847b379578588920cA78FbF26c0B4956C");
-    let expected = kanjo_evm::from_alloy(deployer.create2_from_code(salt, &code));
+    let expected = kanjo_evm_abi::from_alloy(deployer.create2_from_code(salt, &code));
     let input = [&salt[..], &code].concat();
     let entry = state.call("alice", Address::CREATE2_DEPLOYER, input.clone());
     assert_eq!(last_call(&entry).output, expected.0);
