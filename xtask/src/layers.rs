@@ -49,7 +49,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("kanjo", "kanjo-relay", MEASURED),
     ("kanjo", "kanjo-terminal", MEASURED),
     ("kanjo", "kanjo-wallets", MEASURED),
-    ("kanjo-sql", "kanjo-node", "the SQL server reaches a node only through its API"),
+    ("kanjo-sql", "kanjo-node-data", "the SQL server reaches a node only through its API"),
     ("kanjo-sql", "revm", "only a node executes contracts"),
     ("kanjo-cli-commands", "kanjo-ledger", "a client does not execute transactions"),
     ("kanjo-sql-engine", "kanjo-types", "the SQL engine knows nothing of the ledger"),

@@ -202,7 +202,8 @@ fn execute(task: Task) -> Result<()> {
             run(&mut ignored_tests(Dev, &vectors)?)?;
             execute(Task::Types)?;
             // The documents embed the types, so they come last.
-            let servers = ["node", "wallets", "bank"].map(|it| format!("--package=kanjo-{it}"));
+            let servers =
+                ["node-http", "wallets", "bank"].map(|it| format!("--package=kanjo-{it}"));
             run(ignored_tests(Dev, &[ALL_FEATURES, "--lib", "write_openapi"])?.args(servers))
         }
         Task::Tools => install_tools(),

@@ -19,7 +19,9 @@ const SOURCES: &[&str] = &[
     "crates/core/cache/src",
     "crates/core/ledger/src",
     "crates/core/types/src",
-    "crates/node/src",
+    "crates/node/data/src",
+    "crates/node/engine/src",
+    "crates/node/server/src",
 ];
 
 /// Returns the layers in the first column of the crate documentation's table, in order. A layer is

@@ -31,8 +31,8 @@ const CORE_RECORDS: [&str; 5] = ["User", "Wallet", "Token", "WalletState", "Tran
 /// The files and functions that pick out more variants, and for which all others are irrelevant.
 const EXEMPT: [(&str, &str); 5] = [
     // What has no event of its own is `transaction.succeeded` or `transaction.failed`.
-    ("crates/node/src/query/facts.rs", "add_change"),
-    ("crates/node/src/query/facts.rs", "add_request"),
+    ("crates/node/data/src/query/facts.rs", "add_change"),
+    ("crates/node/data/src/query/facts.rs", "add_request"),
     // Any other failure is a failed transaction, and no failed payment or hold.
     ("crates/api/types/src/payments/history.rs", "attempts"),
     // It reads back the payments that the service itself makes, and any other is an error.

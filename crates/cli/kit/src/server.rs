@@ -85,9 +85,9 @@ impl LimitArgs {
 
 /// Log filter used when `KANJO_LOG` is not set: warnings, and the events of a cluster. The AMQP
 /// library would repeat, for every attempt to connect, what the node logs once.
-const DEFAULT_LOG_FILTER: &str = "warn,kanjo_node::cluster::monitor=info,kanjo_node::cluster::snapshot=info,\
-    kanjo_node::persist::archive=info,kanjo_node::cluster::history=info,kanjo_replica::history=info,\
-    lapin=off";
+const DEFAULT_LOG_FILTER: &str = "warn,kanjo_node_engine::cluster::monitor=info,\
+    kanjo_node_engine::cluster::snapshot=info,kanjo_node_engine::cluster::history=info,\
+    kanjo_node_data::persist::archive=info,kanjo_replica::history=info,lapin=off";
 
 /// Sets up a server's logging to standard error, and warns if this is a debug build. Exits with a
 /// usage error if the settings are invalid.

@@ -1,0 +1,492 @@
+//! Lists of payments and holds, newest first.
+//!
+//! A successful payment adds nothing to the index. A list reads the narrowest source that exists
+//! anyway, and filters it:
+//!
+//! | list | source |
+//! |---|---|
+//! | failed, refunded or reversed payments; holds | the index, which has only these |
+//! | the payments of a wallet | the version chains of its states |
+//! | the payments of a schedule | its versions |
+//! | all payments | the blocks |
+//!
+//! # Invariants
+//! - A page examines at most [`EXAMINED_MAX`] items and about [`READ_BYTES_MAX`], whatever the size
+//!   of the ledger. Its start is found by binary search.
+//! - A cursor names only a place that the client may know of.
+//! - A list that may continue in pruned blocks ends with an error, not silently.
+
+use crate::persist::blocks::HistoryError;
+use crate::persist::index_keys::{self, VERSION_STRIDE, find_state_version};
+use crate::query::payments::PaymentDraft;
+use crate::query::reader::Reader;
+use crate::query::state_history::ScanError;
+use crate::query::transactions::TransactionReader;
+use kanjo_api::payments::{PaymentStatus, StoredTransaction};
+use kanjo_ledger::state::table::Row as _;
+use kanjo_store::index::{RowLocation, Subject};
+use kanjo_store::log::ReadError;
+use kanjo_types::journal::{Item, Posting};
+use kanjo_types::record::RowKey;
+use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
+use kanjo_types::stored::Location;
+use kanjo_types::{Amount, Hash, Record, Table, TokenId, UserId, WalletId};
+use std::collections::BTreeSet;
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+
+/// Number of transactions, payments or holds after which a page ends.
+const EXAMINED_MAX: usize = 4_096;
+/// Bytes of blocks after which a page ends.
+const READ_BYTES_MAX: usize = 64 << 20;
+/// Number of index entries that are fetched at once.
+const INDEX_BATCH: usize = 128;
+
+/// A place in a list: an item of its source, and a posting of that item's transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "names and types describe the rest")]
+pub struct Place {
+    pub item: RowLocation,
+    pub posting: u32,
+}
+
+/// What the listed payments or holds have in common.
+#[derive(Clone)]
+#[expect(missing_docs, reason = "names and types describe the rest")]
+pub struct Filter {
+    pub wallet: Option<WalletId>,
+    pub token: Option<TokenId>,
+    pub status: Option<PaymentStatus>,
+    pub time_ms: Range<u64>,
+    pub amount: RangeInclusive<u128>,
+    /// The author and the external id of a failed payment.
+    pub author: Option<UserId>,
+    pub external_id: Option<String>,
+    /// The hold, bundle, request or schedule that made it.
+    pub item: Option<Item>,
+}
+
+impl Filter {
+    /// Returns whether the wallets, token, amount and time of a payment or hold pass the filter.
+    pub fn has_terms(
+        &self,
+        wallets: [Option<WalletId>; 2],
+        (token, amount): (TokenId, Amount),
+        time_ms: u64,
+    ) -> bool {
+        (self.wallet.is_none() || wallets.contains(&self.wallet))
+            && self.token.is_none_or(|it| it == token)
+            && self.amount.contains(&amount.0)
+            && self.time_ms.contains(&time_ms)
+    }
+
+    /// Returns whether a hold can match. Its refunds and reversals are not known yet.
+    fn admits(&self, hold: &PendingRecord) -> bool {
+        let is_unpaid = hold.captured == Amount::ZERO;
+        let has_status = match (self.status, hold.status) {
+            (None, _) => true,
+            (Some(status), PendingStatus::Open) => status == PaymentStatus::Held,
+            (Some(PaymentStatus::Held), _) => false,
+            (Some(PaymentStatus::Released), status) => status == PendingStatus::Voided && is_unpaid,
+            (Some(PaymentStatus::Expired), status) => status == PendingStatus::Expired && is_unpaid,
+            _ => !is_unpaid,
+        };
+        let wallets = [hold.from, hold.to].map(Some);
+        has_status && self.has_terms(wallets, (hold.token, hold.amount), hold.created_ms)
+    }
+}
+
+fn item_at(Location { height, position }: Location) -> RowLocation {
+    RowLocation { height, position, row: 0 }
+}
+
+/// Returns the first height whose block has at least this time, and whether the block before it is
+/// held. If not, earlier blocks may have that time too.
+pub fn first_height_from(reader: &Reader, time_ms: u64) -> Result<(u64, bool), HistoryError> {
+    let (mut low, mut high, mut is_exact, mut step) = (0, reader.tip().height + 1, true, 1_u64);
+    while low < high {
+        // Galloping back from the newest block reads none that is much older, and may be archived.
+        let middle = low.midpoint(high).max(high.saturating_sub(step));
+        match reader.store.log.signed_header(middle) {
+            Ok(signed) if signed.header.time_ms >= time_ms => {
+                (high, step) = (middle, step.saturating_mul(4))
+            }
+            Ok(_) => (low, is_exact) = (middle + 1, true),
+            Err(HistoryError::Read(ReadError::Dropped { .. })) => {
+                (low, is_exact) = (middle + 1, false)
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok((low, is_exact))
+}
+
+/// The part of a source that a page reads.
+#[derive(Clone, Copy)]
+pub struct Bounds {
+    /// The items are before this.
+    before: RowLocation,
+    /// They have at least this height.
+    floor: u64,
+}
+
+impl Bounds {
+    /// Returns the bounds of the items that are after `cursor` and were written within `time_ms`.
+    pub fn new(
+        reader: &Reader,
+        time_ms: &Range<u64>,
+        cursor: Option<Place>,
+    ) -> Result<Self, HistoryError> {
+        let end = match time_ms.end {
+            u64::MAX => reader.tip().height + 1,
+            to_ms => first_height_from(reader, to_ms)?.0,
+        };
+        let floor = match time_ms.start {
+            0 => 0,
+            from_ms => {
+                Some(first_height_from(reader, from_ms)?).filter(|it| it.1).map_or(0, |it| it.0)
+            }
+        };
+        let end = item_at(Location { height: end, position: 0 });
+        // An item is read again if earlier postings of it remain.
+        let resumed = cursor.map(|Place { item, posting }| RowLocation {
+            row: item.row.saturating_add((posting > 0).into()),
+            ..item
+        });
+        Ok(Self { before: resumed.map_or(end, |it| it.min(end)), floor })
+    }
+}
+
+/// A scan of one list of the index.
+pub struct IndexScan {
+    list: (Subject, u8),
+    bounds: Bounds,
+    /// The height from which the list is complete.
+    complete_from: u64,
+    /// The next entries, last first.
+    ahead: Vec<(RowLocation, [u8; 32])>,
+}
+
+impl IndexScan {
+    /// Begins a scan of one of a subject's lists.
+    pub fn new(list: (Subject, u8), bounds: Bounds, complete_from: u64) -> Self {
+        Self { list, bounds, complete_from, ahead: Vec::new() }
+    }
+
+    fn next(&mut self, reader: &Reader) -> Result<Option<(RowLocation, [u8; 32])>, ScanError> {
+        let ((subject, table), Bounds { before, floor }) = (self.list, self.bounds);
+        if self.ahead.is_empty() {
+            self.ahead = reader.store.index.rows_of(&subject, table, INDEX_BATCH, Some(before))?;
+            self.ahead.reverse();
+        }
+        match self.ahead.pop().filter(|(item, _)| item.height >= floor) {
+            Some(entry) => {
+                self.bounds.before = entry.0;
+                Ok(Some(entry))
+            }
+            None if self.complete_from > floor => {
+                Err(HistoryError::Read(ReadError::Dropped { height: self.complete_from - 1 })
+                    .into())
+            }
+            None => Ok(None),
+        }
+    }
+}
+
+/// The version chains of a wallet's states, merged.
+pub struct WalletScan {
+    wallet: WalletId,
+    /// The next version of each state.
+    heads: BTreeSet<(Location, TokenId)>,
+    bounds: Bounds,
+}
+
+impl WalletScan {
+    /// Starts at the last indexed version of each state that is not within `bounds` yet, or else at
+    /// its newest, whose number and location `states` has.
+    fn new(
+        reader: &Reader,
+        wallet: WalletId,
+        states: &[(TokenId, u64, Location)],
+        bounds: Bounds,
+    ) -> Result<Self, ScanError> {
+        let mut heads = BTreeSet::new();
+        for &(token, newest, mut at) in states {
+            let (mut low, mut high) = (1, newest.div_ceil(VERSION_STRIDE));
+            while low < high && item_at(at) >= bounds.before {
+                let middle = low.midpoint(high);
+                match find_state_version(
+                    &reader.store.index,
+                    (wallet, token),
+                    middle * VERSION_STRIDE,
+                )? {
+                    Some((found, _)) if item_at(found) >= bounds.before => {
+                        (high, at) = (middle, found)
+                    }
+                    None if reader.store.index_lacks_available_blocks() => {
+                        return Err(ScanError::NotIndexedYet);
+                    }
+                    // Only the oldest blocks can be missing from the index.
+                    _ => low = middle + 1,
+                }
+            }
+            heads.insert((at, token));
+        }
+        Ok(Self { wallet, heads, bounds })
+    }
+
+    fn next(
+        &mut self,
+        history: &mut TransactionReader<'_>,
+    ) -> Result<Option<Arc<StoredTransaction>>, ScanError> {
+        // Each state starts at most one stride before the bounds, or before a gap of the index.
+        for _ in 0..=self.heads.len() as u64 * 2 * VERSION_STRIDE {
+            // The genesis has no payments.
+            let next = self.heads.last().filter(|(at, _)| at.height >= self.bounds.floor.max(1));
+            let Some(&(at, _)) = next else { return Ok(None) };
+            let transaction = history.read(at)?;
+            for (_, token) in self.heads.split_off(&(at, TokenId(0))) {
+                let mut rows = transaction.entry.rows.iter();
+                let row =
+                    rows.find(|row| row.state().is_some_and(|it| it.key() == (self.wallet, token)));
+                let row = row.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
+                self.heads.extend((row.record.version() > 1).then_some((row.previous_at, token)));
+            }
+            if item_at(at) < self.bounds.before {
+                return Ok(Some(transaction));
+            }
+        }
+        Err(ScanError::NotIndexedYet)
+    }
+}
+
+/// The transactions that wrote a row, newest first.
+pub struct VersionScan {
+    row: (Table, RowKey),
+    next: Option<Location>,
+}
+
+impl VersionScan {
+    /// Starts at the row's `newest` version, or resumes at `cursor`. Returns `None` if that names
+    /// no version of the row.
+    pub fn new(
+        history: &mut TransactionReader<'_>,
+        (row, newest): ((Table, RowKey), Location),
+        cursor: Option<Place>,
+    ) -> Result<Option<Self>, HistoryError> {
+        let Some(Place { item, posting }) = cursor else {
+            return Ok(Some(Self { row, next: Some(newest) }));
+        };
+        let at = Location { height: item.height, position: item.position };
+        if at > newest || at.position >= history.block(at.height)?.header.transactions {
+            return Ok(None);
+        }
+        let mut scan = Self { row, next: Some(at) };
+        match scan.next(history) {
+            Err(HistoryError::NoSuchVersion { .. }) => Ok(None),
+            // A transaction is read again if earlier postings of it remain.
+            read => {
+                read.map(|_| Some(if posting > 0 { Self { row, next: Some(at) } } else { scan }))
+            }
+        }
+    }
+
+    /// Returns the transaction that wrote the next version, or `None` at the end.
+    pub fn next(
+        &mut self,
+        history: &mut TransactionReader<'_>,
+    ) -> Result<Option<Arc<StoredTransaction>>, HistoryError> {
+        let Some(at) = self.next else { return Ok(None) };
+        let transaction = history.read(at)?;
+        let mut rows = transaction.entry.rows.iter();
+        let row = rows.find(|it| it.record.table_and_key() == Some(self.row));
+        let row = row.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
+        self.next = (row.record.version() > 1).then_some(row.previous_at);
+        Ok(Some(transaction))
+    }
+}
+
+/// The transactions among which a list's payments are.
+#[expect(missing_docs, reason = "names and types describe the rest")]
+pub enum Source {
+    Failures(IndexScan),
+    Returns(IndexScan),
+    Wallet(WalletScan),
+    Versions(VersionScan),
+    Blocks(Bounds),
+}
+
+/// An item of a source, with its transaction unless there is none to examine.
+type Candidate = (RowLocation, Option<Arc<StoredTransaction>>);
+
+impl Source {
+    /// Chooses the source for a filter. `states` are the final states of its wallet, and the index
+    /// is complete from the height `complete_from`.
+    pub fn new(
+        reader: &Reader,
+        filter: &Filter,
+        cursor: Option<Place>,
+        (states, complete_from): (&[(TokenId, u64, Location)], u64),
+    ) -> Result<Self, ScanError> {
+        if filter.status.is_some_and(PaymentStatus::is_returned) {
+            // Money can go back long after the period.
+            let bounds = Bounds::new(reader, &(filter.time_ms.start..u64::MAX), cursor)?;
+            let list = (index_keys::returns(filter.wallet), 0);
+            return Ok(Self::Returns(IndexScan::new(list, bounds, complete_from)));
+        }
+        let bounds = Bounds::new(reader, &filter.time_ms, cursor)?;
+        if filter.status == Some(PaymentStatus::Failed) {
+            let owner = |wallet| reader.ledger.read().wallets().get(&wallet).map(|row| row.owner);
+            let list = (index_keys::failures(filter.wallet.and_then(owner).or(filter.author)), 0);
+            return Ok(Self::Failures(IndexScan::new(list, bounds, complete_from)));
+        }
+        Ok(match filter.wallet {
+            Some(wallet) => Self::Wallet(WalletScan::new(reader, wallet, states, bounds)?),
+            None => Self::Blocks(bounds),
+        })
+    }
+
+    fn next(
+        &mut self,
+        history: &mut TransactionReader<'_>,
+    ) -> Result<Option<Candidate>, ScanError> {
+        match self {
+            Self::Failures(scan) => {
+                let Some((item, _)) = scan.next(history.reader)? else { return Ok(None) };
+                let at = Location { height: item.height, position: item.position };
+                Ok(Some((item, Some(history.read(at)?))))
+            }
+            Self::Returns(scan) => {
+                let Some((item, id)) = scan.next(history.reader)? else { return Ok(None) };
+                let at = history.reader.store.index.find_transaction(&id)?;
+                match at.map(|(height, position)| history.read(Location { height, position })) {
+                    // The end of the list reports these.
+                    None | Some(Err(HistoryError::Read(ReadError::Dropped { .. }))) => {
+                        Ok(Some((item, None)))
+                    }
+                    Some(read) => Ok(Some((item, Some(read?)))),
+                }
+            }
+            Self::Wallet(scan) => Ok(scan.next(history)?.map(|it| (item_at(it.at()), Some(it)))),
+            Self::Versions(scan) => Ok(scan.next(history)?.map(|it| (item_at(it.at()), Some(it)))),
+            Self::Blocks(Bounds { before, floor }) => {
+                let (height, end) = match before.position.saturating_add(before.row.min(1)) {
+                    0 => (before.height.saturating_sub(1), u32::MAX),
+                    end => (before.height, end),
+                };
+                if height < (*floor).max(1) {
+                    return Ok(None);
+                }
+                let last = end.min(history.block(height)?.header.transactions).checked_sub(1);
+                let at = Location { height, position: last.unwrap_or(0) };
+                *before = item_at(at);
+                Ok(Some((*before, last.map(|_| history.read(at)).transpose()?)))
+            }
+        }
+    }
+}
+
+impl TransactionReader<'_> {
+    /// Returns the draft of a payment if it matches.
+    pub fn matching_draft(
+        &mut self,
+        filter: &Filter,
+        transaction: &Arc<StoredTransaction>,
+        (number, posting): (u32, &Posting),
+    ) -> Result<Option<PaymentDraft>, HistoryError> {
+        let has_terms = |it: &Posting| {
+            let wallets = [it.from.wallet(), it.to.wallet()];
+            filter.has_terms(wallets, (it.token, it.amount), transaction.entry.record.time_ms)
+        };
+        // A run of a schedule has no author of its own.
+        let author = match transaction.entry.rows.first().map(|row| &row.record) {
+            Some(Record::Schedule(schedule)) => schedule.payer,
+            _ => transaction.body.author,
+        };
+        if !has_terms(posting)
+            || self.yields_to_other_leg(transaction, (number, posting), has_terms)
+            || transaction.failure.is_some() != (filter.status == Some(PaymentStatus::Failed))
+            || filter.author.is_some_and(|it| it != author)
+            || filter.item.is_some_and(|it| Some(it) != posting.item)
+        {
+            return Ok(None);
+        }
+        if filter.external_id.is_some() {
+            let label = self.label(transaction, number)?.label;
+            if label.is_none_or(|label| label.external_id != filter.external_id) {
+                return Ok(None);
+            }
+        }
+        let draft = self.payment_draft(transaction, (number, posting));
+        Ok(draft.filter(|it| filter.status.is_none_or(|status| status == it.view.status)))
+    }
+
+    /// Returns up to `limit` payments after `cursor`, and the cursor of the next page.
+    pub fn payment_page(
+        &mut self,
+        (mut source, filter): (Source, &Filter),
+        cursor: Option<Place>,
+        limit: usize,
+    ) -> Result<(Vec<PaymentDraft>, Option<Place>), ScanError> {
+        let (mut drafts, mut last, mut examined) = (Vec::new(), None, 0);
+        while last.is_none() || (examined < EXAMINED_MAX && self.read_bytes < READ_BYTES_MAX) {
+            let (item, transaction) = match source.next(self) {
+                Ok(Some(candidate)) => candidate,
+                Ok(None) => return Ok((drafts, None)),
+                // The next page starts here, and reports the error.
+                Err(_) if last.is_some() => break,
+                Err(error) => return Err(error),
+            };
+            examined += 1;
+            if let Some(transaction) = &transaction {
+                let is_due = |(posting, it): &(u32, &Posting)| {
+                    cursor.is_none_or(|cursor| Place { item, posting: *posting } < cursor)
+                        && self.may_read_posting(transaction, it)
+                };
+                let payments: Vec<_> = transaction.payments().filter(is_due).collect();
+                examined += payments.len().saturating_sub(1);
+                for payment in payments.into_iter().rev() {
+                    if let Some(draft) = self.matching_draft(filter, transaction, payment)? {
+                        if drafts.len() == limit {
+                            return Ok((drafts, last));
+                        }
+                        drafts.push(draft);
+                    }
+                    last = Some(Place { item, posting: payment.0 });
+                }
+            }
+            last = Some(Place { item, posting: 0 });
+        }
+        Ok((drafts, last))
+    }
+}
+
+/// Returns the keys of up to `limit` holds that can match, and the cursor of the next page. Holds
+/// in the state are filtered without a read of their blocks.
+pub fn hold_keys(
+    reader: &Reader,
+    (mut scan, filter): (IndexScan, &Filter),
+    limit: usize,
+) -> Result<(Vec<RowKey>, Option<Place>), ScanError> {
+    let (mut keys, mut last) = (Vec::new(), None);
+    for _ in 0..EXAMINED_MAX {
+        let (item, key) = match scan.next(reader) {
+            Ok(Some((item, key))) => (item, RowKey(Hash(key))),
+            Ok(None) => return Ok((keys, None)),
+            Err(_) if last.is_some() => break,
+            Err(error) => return Err(error),
+        };
+        let can_match = match reader.ledger.read().auxiliary(Table::PendingPayments).get(&key) {
+            // A version that is not final yet decides nothing.
+            Some(row) if row.location().height > reader.tip().height => true,
+            Some(row) => matches!(&row.record, Record::Pending(hold) if filter.admits(hold)),
+            None => filter.status != Some(PaymentStatus::Held),
+        };
+        if can_match && keys.len() == limit {
+            break;
+        }
+        keys.extend(can_match.then_some(key));
+        last = Some(Place { item, posting: 0 });
+    }
+    Ok((keys, last))
+}

@@ -1,0 +1,521 @@
+//! Payments, holds and payment requests: the lookup by id, with the evidence for a refund, the
+//! search by external id, and lists.
+
+use super::access::{Caller, forbidden};
+use super::accounts::keys_after;
+use super::coverage::first_indexed;
+use super::extract::{Path, Query};
+use super::lookup::{
+    blocking, page_limit, parse, unknown_cursor, unknown_wallet, wait_final, wait_indexed,
+};
+use super::proof::state_version_proof;
+use super::record::{parse_row_cursor, row_cursor, unknown_row};
+use super::retired::{locate_row, newest_locations};
+use super::transaction::{find_location, withheld_transaction};
+use super::{Api, ApiResult};
+use axum::Json;
+use axum::extract::State;
+use kanjo_api::journal::{PaymentPage, PaymentView, TokenUnit};
+use kanjo_api::payments::History as _;
+use kanjo_api::payments::{
+    HoldPage, HoldView, PAYMENTS_PAGE_MAX, PaymentQuery, PaymentRequestView, PaymentStatus,
+    item_label, labelled_item, row_of_item,
+};
+use kanjo_api::schema;
+use kanjo_http::ApiError;
+use kanjo_ledger::state::table::Row as _;
+use kanjo_node_data::persist::blocks::HistoryError;
+use kanjo_node_data::persist::index_keys;
+use kanjo_node_data::query::history::version_at;
+use kanjo_node_data::query::journal::token_unit;
+use kanjo_node_data::query::payment_list::{
+    Bounds, Filter, IndexScan, Place, Source, VersionScan, hold_keys,
+};
+use kanjo_node_data::query::payments::{HoldDraft, PaymentDraft};
+use kanjo_node_data::query::reader::Reader;
+use kanjo_node_data::query::rows::LedgerRows;
+use kanjo_node_data::query::transactions::TransactionReader;
+use kanjo_proof::payment::PaymentEvidence;
+use kanjo_store::log::ReadError;
+use kanjo_types::journal::{Item, Posting, PostingIndex, PostingKind, StateJournal};
+use kanjo_types::label::{LabelKind, LabelSubject};
+use kanjo_types::money::HOLD_CHANGES_MAX;
+use kanjo_types::record::RowKey;
+use kanjo_types::record::auxiliary::PaymentRequestStatus;
+use kanjo_types::stored::Location;
+use kanjo_types::{
+    PaymentId, PaymentRequestId, PendingId, Record, Table, TokenId, TransactionId, UserId,
+    WalletId, codec,
+};
+use std::sync::Arc;
+
+/// Maximum number of tokens in a wallet whose payments are listed together.
+const TOKENS_MAX: usize = 64;
+/// The number of a row's last versions that can have paid: each change of a hold, and its end.
+const PAYING_VERSIONS_MAX: usize = HOLD_CHANGES_MAX as usize + 2;
+
+fn unknown_payment() -> ApiError {
+    ApiError::not_found("unknown_payment", "No final block holds a payment with this id.", "id")
+}
+
+/// Runs `work` on a blocking thread, with a reader for the client.
+async fn read<T: Send + 'static>(
+    (api, caller): (&Arc<Api>, &Caller),
+    work: impl FnOnce(&mut TransactionReader<'_>) -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let (reader, client) = (api.reader.clone(), caller.0.clone());
+    blocking(move || work(&mut TransactionReader::new(&reader, client.viewer()))).await
+}
+
+/// Returns the evidence of a payment that was made, if the client may read the receiver's balance.
+fn evidence(
+    history: &TransactionReader<'_>,
+    draft: &PaymentDraft,
+) -> Result<Option<String>, ApiError> {
+    let (reader, PaymentDraft { view, transaction, .. }) = (history.reader, draft);
+    if view.failure.is_some()
+        || view.payee_token.is_some()
+        || !history.viewer.may_read_wallet(&LedgerRows(&reader.ledger.read()), view.to)
+    {
+        return Ok(None);
+    }
+    let (key, block) = ((view.to, view.token), reader.store.log.read(view.height)?);
+    let proof = state_version_proof(&block, key, transaction.at())?;
+    let postings = PostingIndex::new(&transaction.postings);
+    let journal = StateJournal::new(&transaction.entry.record, &postings, key);
+    Ok(PaymentEvidence::new(proof, journal).map(|it| hex::encode(codec::to_bytes(&it))))
+}
+
+/// Completes drafts once their rows are final.
+async fn payment_views(
+    client: (&Arc<Api>, &Caller),
+    drafts: Vec<PaymentDraft>,
+    with_evidence: bool,
+) -> Result<Vec<PaymentView>, ApiError> {
+    wait_final(client.0, drafts.iter().map(|it| it.rows.height()).max().unwrap_or(0)).await?;
+    read(client, move |history| {
+        let mut views = Vec::new();
+        for draft in drafts {
+            let evidence = if with_evidence { evidence(history, &draft)? } else { None };
+            views.push(PaymentView { evidence, ..history.payment_view(draft)? });
+        }
+        Ok(views)
+    })
+    .await
+}
+
+/// Returns a payment with its present status, its timeline and the evidence that a `refund`
+/// operation needs. A payment or hold that failed has the status `failed`.
+#[utoipa::path(get, path = "/v1/payments/{id}", tag = "journal", operation_id = "get_payment",
+    params(("id" = String, Path, pattern = "^[0-9a-f]{64}(-[0-9]+)?$",
+        description = "The id of a payment or refund, or that of a transaction with exactly one payment.")),
+    responses((status = 200, body = PaymentView, description = "The payment."), (status = 404), (status = 410)))]
+pub(super) async fn payment(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Path(id): Path<String>,
+) -> ApiResult<PaymentView> {
+    let (id, number): (TransactionId, _) = match id.contains('-') {
+        true => parse(&id, "id").map(|id: PaymentId| (id.transaction, Some(id.posting)))?,
+        false => (parse(&id, "id")?, None),
+    };
+    let (at, shared) = (find_location(&api, id).await?.ok_or_else(unknown_payment)?, api.clone());
+    let draft = read((&api, &caller), move |history| {
+        let transaction = history.read(at)?;
+        let refunds = (0..).zip(&transaction.postings);
+        let takes_refunds = transaction.failure.is_none()
+            && (number.is_some() || transaction.payments().next().is_none());
+        let refunds = refunds.filter(|(_, it)| takes_refunds && it.kind == PostingKind::Refund);
+        let is_wanted = |&(found, posting): &(u32, &Posting)| {
+            let is_chosen =
+                || !history.yields_to_other_leg(&transaction, (found, posting), |_| true);
+            number.map_or_else(is_chosen, |it| it == found)
+                && history.may_read_posting(&transaction, posting)
+        };
+        let found: Vec<_> =
+            transaction.payments().chain(refunds).filter(is_wanted).take(2).collect();
+        match found.as_slice() {
+            [] if history.viewer.reads_ledger() => Err(unknown_payment()),
+            [] => Err(withheld_transaction(&shared, unknown_payment())),
+            [payment] => history.payment_draft(&transaction, *payment).ok_or_else(unknown_payment),
+            [(first, _), ..] => {
+                let message = format!(
+                    "The transaction made several payments; specify one, such as {id}-{first}."
+                );
+                Err(ApiError::bad_request(message, "id"))
+            }
+        }
+    });
+    let drafts = vec![draft.await?];
+    let view = payment_views((&api, &caller), drafts, true).await?.pop();
+    view.map(Json).ok_or_else(unknown_payment)
+}
+
+/// Returns the location, transaction and index of the operation that has an external id.
+fn labelled_operation(
+    api: &Api,
+    caller: &Caller,
+    external_id: &str,
+    namespace: Option<UserId>,
+) -> Result<Option<(Location, TransactionId, u32)>, ApiError> {
+    let (ledger, viewer) = (api.reader.ledger.read(), caller.0.viewer());
+    let rows = ledger.auxiliary(Table::ExternalIds);
+    let key = |namespace| RowKey::external_id(LabelKind::Payment, external_id, namespace);
+    let keys: Vec<RowKey> = match namespace {
+        Some(user) => viewer.may_read_user(user).then(|| key(user)).into_iter().collect(),
+        None if viewer.reads_ledger() => {
+            let (first, last) = (key(UserId::default()), key(UserId([u8::MAX; 16])));
+            keys_after(rows, first).take_while(|it| *it <= last).take(2).collect()
+        }
+        None => viewer.users.iter().copied().map(key).collect(),
+    };
+    let mut found =
+        keys.iter().filter_map(|key| rows.get(key)).filter_map(|row| match &row.record {
+            Record::ExternalId(record) => match record.subject {
+                LabelSubject::Payment { transaction, operation } => {
+                    Some((row.location(), transaction, operation))
+                }
+                _ => None,
+            },
+            _ => None,
+        });
+    match (found.next(), found.next()) {
+        (only, None) => Ok(only),
+        _ => {
+            let message = "Several users have used this external id; specify one as `namespace`.";
+            Err(ApiError::bad_request(message, "namespace"))
+        }
+    }
+}
+
+/// Returns the payments of an operation, or of the hold, bundle, request or schedule that it
+/// created. Only those of a schedule come in pages, because nothing limits their number.
+async fn payments_of_operation(
+    (api, caller): (&Arc<Api>, &Caller),
+    (at, id, operation): (Location, TransactionId, u32),
+    (filter, cursor, limit): (Filter, Option<Place>, usize),
+) -> Result<(Vec<PaymentDraft>, Option<Place>), ApiError> {
+    wait_final(api, at.height).await?;
+    let labelled = read((api, caller), move |history| Ok(history.read(at)?)).await?;
+    let item = labelled.body.operations.get(operation as usize);
+    let item = item.and_then(|it| labelled_item(id, operation, it));
+    let (row, filter) = (item.and_then(row_of_item), Filter { item, ..filter });
+    let newest = match row {
+        Some((table, key)) => newest_locations(api, table, &[key]).await?.pop().flatten(),
+        None => None,
+    };
+    if row.is_some() && newest.is_none() {
+        super::coverage::require_full_history(api, "its payments")?;
+    }
+    let is_schedule = matches!(item, Some(Item::Schedule(_)));
+    if cursor.is_some() && !is_schedule {
+        return Err(unknown_cursor());
+    }
+    read((api, caller), move |history| {
+        let mut paying = vec![labelled];
+        if let Some(row) = row.zip(newest) {
+            let mut scan = VersionScan::new(history, row, cursor)?.ok_or_else(unknown_cursor)?;
+            if is_schedule {
+                return Ok(history.payment_page(
+                    (Source::Versions(scan), &filter),
+                    cursor,
+                    limit,
+                )?);
+            }
+            let versions = std::iter::from_fn(|| scan.next(history).transpose());
+            paying = versions.take(PAYING_VERSIONS_MAX).collect::<Result<_, _>>()?;
+        }
+        let mut drafts = Vec::new();
+        for transaction in paying.iter().rev() {
+            let postings = (0..).zip(&transaction.postings);
+            for payment @ (_, it) in
+                postings.filter(|(_, it)| it.kind.is_payment() || it.kind == PostingKind::Refund)
+            {
+                let is_own = item.is_some() || it.operation == operation;
+                if is_own && history.may_read_posting(transaction, it) {
+                    drafts.extend(history.matching_draft(&filter, transaction, payment)?);
+                }
+            }
+        }
+        Ok((drafts, None))
+    })
+    .await
+}
+
+fn parse_cursor(text: &str) -> Result<Place, ApiError> {
+    let (item, posting) = text.rsplit_once('.').ok_or_else(unknown_cursor)?;
+    Ok(Place {
+        item: parse_row_cursor(item)?,
+        posting: posting.parse().map_err(|_| unknown_cursor())?,
+    })
+}
+
+fn cursor_text(place: Place) -> String {
+    format!("{}.{}", row_cursor(place.item), place.posting)
+}
+
+/// Checks a query, and returns its filter, cursor and limit. A list whose cursors would show where
+/// other customers' payments are is refused.
+fn parse_query(
+    api: &Api,
+    caller: &Caller,
+    query: &PaymentQuery,
+) -> Result<(Filter, Option<Place>, usize), ApiError> {
+    if query.token.is_none() && query.min_amount.or(query.max_amount).is_some() {
+        return Err(ApiError::bad_request("A filter on the amount needs a token.", "token"));
+    }
+    let is_failed = query.status == Some(PaymentStatus::Failed);
+    if query.namespace.is_some() && query.external_id.is_none() && !is_failed {
+        let message = "`namespace` needs `external_id`, or the status `failed`.";
+        return Err(ApiError::bad_request(message, "namespace"));
+    }
+    let author = query.namespace.filter(|_| is_failed);
+    let is_permitted = match (query.wallet, author) {
+        (Some(wallet), _) => {
+            caller.check_wallet(api, wallet)?;
+            api.reader.ledger.read().wallets().get(&wallet).ok_or_else(unknown_wallet)?;
+            true
+        }
+        (None, Some(author)) => caller.0.viewer().may_read_user(author),
+        (None, None) => caller.reads_ledger() || (query.external_id.is_some() && !is_failed),
+    };
+    if !is_permitted {
+        return Err(forbidden(
+            "Without the scope read-all, specify one of your wallets as `wallet`.",
+        ));
+    }
+    let filter = Filter {
+        wallet: query.wallet,
+        token: query.token.as_ref().map(|token| api.token(token)).transpose()?,
+        status: query.status,
+        time_ms: query.from_ms.unwrap_or(0)..query.to_ms.unwrap_or(u64::MAX),
+        amount: query.min_amount.map_or(0, |it| it.0)
+            ..=query.max_amount.map_or(u128::MAX, |it| it.0),
+        author,
+        external_id: query.external_id.clone().filter(|_| is_failed),
+        item: None,
+    };
+    let cursor = query.cursor.as_deref().map(parse_cursor).transpose()?;
+    Ok((filter, cursor, page_limit(query.limit).min(PAYMENTS_PAGE_MAX)))
+}
+
+/// Returns the token, number and location of the newest version of each state of a wallet, or of
+/// the one in `token`.
+fn states_of(
+    api: &Api,
+    wallet: WalletId,
+    token: Option<TokenId>,
+) -> Result<Vec<(TokenId, u64, Location)>, ApiError> {
+    let ledger = api.reader.ledger.read();
+    let [first, last] = [0, u32::MAX].map(|end| (wallet, token.unwrap_or(TokenId(end))));
+    let own = ledger.states().range(&first, &last);
+    let found: Vec<_> =
+        own.take(TOKENS_MAX + 1).map(|it| (it.token, it.version, it.location())).collect();
+    if found.len() > TOKENS_MAX {
+        let message = format!("The wallet has held more than {TOKENS_MAX} tokens; specify one.");
+        return Err(ApiError::bad_request(message, "token"));
+    }
+    Ok(found)
+}
+
+/// Returns the height from which the lists of the index are complete and their blocks are held.
+fn complete_from(reader: &Reader) -> Result<u64, ApiError> {
+    Ok(first_indexed(reader)?.max(reader.store.log.first_available()))
+}
+
+/// Lists payments, newest first. Without the scope `read-all`, it needs `wallet` or `external_id`.
+/// The work for a page is bounded, so a page may be short or empty; continue with its
+/// `next_cursor`. A list that reaches pruned blocks ends with `dropped`.
+///
+/// An external id finds the payments of its operation, or those that its hold, bundle or request
+/// made, in one page and oldest first. Those of a schedule come like any other list. A single one
+/// comes with its evidence. Failed payments and holds are listed only with the status `failed`.
+/// Refunded and reversed ones are in the order of their first refund or reversal.
+#[utoipa::path(get, path = "/v1/payments", tag = "journal", operation_id = "find_payments",
+    params(PaymentQuery),
+    responses((status = 200, body = PaymentPage, description = "A page of payments."), (status = 404), (status = 410)))]
+pub(super) async fn payments(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Query(query): Query<PaymentQuery>,
+) -> ApiResult<PaymentPage> {
+    use PaymentStatus::{Expired, Failed, Held, Released};
+    if matches!(query.status, Some(Held | Released | Expired)) {
+        return Err(ApiError::bad_request("Only holds have this status; see /v1/holds.", "status"));
+    }
+    let (filter, cursor, limit) = parse_query(&api, &caller, &query)?;
+    if let Some(external_id) = query.external_id.as_deref().filter(|_| query.status != Some(Failed))
+    {
+        let Some(labelled) = labelled_operation(&api, &caller, external_id, query.namespace)?
+        else {
+            return Ok(Json(PaymentPage::default()));
+        };
+        let page = (filter, cursor, limit);
+        let (drafts, next) = payments_of_operation((&api, &caller), labelled, page).await?;
+        let is_single = drafts.len() == 1;
+        let payments = payment_views((&api, &caller), drafts, is_single).await?;
+        return Ok(Json(PaymentPage {
+            transaction_id: Some(labelled.1),
+            payments,
+            next_cursor: next.map(cursor_text),
+        }));
+    }
+    let states =
+        filter.wallet.map_or(Ok(Vec::new()), |wallet| states_of(&api, wallet, filter.token))?;
+    wait_final(&api, states.iter().map(|(.., at)| at.height).max().unwrap_or(0)).await?;
+    wait_indexed(&api).await?;
+    let (drafts, next) = read((&api, &caller), move |history| {
+        let reader = history.reader;
+        let source = Source::new(reader, &filter, cursor, (&states, complete_from(reader)?))?;
+        Ok(history.payment_page((source, &filter), cursor, limit)?)
+    })
+    .await?;
+    let payments = payment_views((&api, &caller), drafts, false).await?;
+    Ok(Json(PaymentPage { transaction_id: None, payments, next_cursor: next.map(cursor_text) }))
+}
+
+/// Completes drafts once their rows are final.
+async fn hold_views(
+    client: (&Arc<Api>, &Caller),
+    drafts: Vec<HoldDraft>,
+) -> Result<Vec<HoldView>, ApiError> {
+    let heights = drafts.iter().flat_map(|it| &it.captures).map(|it| it.rows.height());
+    let height = heights.max().unwrap_or(0);
+    wait_final(client.0, height).await?;
+    read(client, |history| drafts.into_iter().map(|it| Ok(history.hold_view(it)?)).collect()).await
+}
+
+/// Returns a hold with its present status and its timeline, even if its row has been retired.
+#[utoipa::path(get, path = "/v1/holds/{id}", tag = "journal", operation_id = "get_hold",
+    params(("id" = schema::PendingId, Path, description = "The hold.")),
+    responses((status = 200, body = HoldView, description = "The hold."), (status = 404), (status = 410)))]
+pub(super) async fn hold(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Path(id): Path<PendingId>,
+) -> ApiResult<HoldView> {
+    let (key, unknown) = (RowKey::item(id.0), || unknown_row(Table::PendingPayments));
+    let at = locate_row(&api, &caller, Table::PendingPayments, key).await?.ok_or_else(unknown)?;
+    let draft = read((&api, &caller), move |history| Ok(history.hold_draft(key, at)?)).await?;
+    hold_views((&api, &caller), Vec::from_iter(draft)).await?.pop().map(Json).ok_or_else(unknown)
+}
+
+/// Lists holds, newest first. Without the scope `read-all`, it needs `wallet` or `external_id`. The
+/// work for a page is bounded, so a page may be short or empty; continue with its `next_cursor`. A
+/// list that reaches pruned blocks ends with `dropped`.
+#[utoipa::path(get, path = "/v1/holds", tag = "journal", operation_id = "find_holds",
+    params(PaymentQuery),
+    responses((status = 200, body = HoldPage, description = "A page of holds."), (status = 404), (status = 410)))]
+pub(super) async fn holds(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Query(query): Query<PaymentQuery>,
+) -> ApiResult<HoldPage> {
+    if matches!(query.status, Some(PaymentStatus::Paid | PaymentStatus::Failed)) {
+        let message = "No hold has this status. /v1/payments lists those that failed.";
+        return Err(ApiError::bad_request(message, "status"));
+    }
+    let (filter, cursor, limit) = parse_query(&api, &caller, &query)?;
+    let (table, is_search) = (Table::PendingPayments, query.external_id.is_some());
+    let (keys, next) = if let Some(external_id) = &query.external_id {
+        let labelled = labelled_operation(&api, &caller, external_id, query.namespace)?;
+        let key = labelled.map(|(_, id, index)| RowKey::item(PendingId::derive(id, index, 0).0));
+        (Vec::from_iter(key), None)
+    } else {
+        wait_indexed(&api).await?;
+        let (reader, filter) = (api.reader.clone(), filter.clone());
+        blocking(move || {
+            let subject =
+                filter.wallet.map(index_keys::wallet).or(filter.token.map(index_keys::token));
+            let list = (subject.unwrap_or_else(index_keys::all), table as u8);
+            let bounds = Bounds::new(&reader, &filter.time_ms, cursor)?;
+            let scan = IndexScan::new(list, bounds, complete_from(&reader)?);
+            Ok(hold_keys(&reader, (scan, &filter), limit)?)
+        })
+        .await?
+    };
+    let locations = newest_locations(&api, table, &keys).await?;
+    if is_search && locations.contains(&None) {
+        super::coverage::require_full_history(&api, "this hold, which may have been retired")?;
+    }
+    let drafts = read((&api, &caller), move |history| {
+        let mut drafts = Vec::new();
+        for (key, at) in keys.into_iter().zip(locations).filter_map(|(key, at)| Some((key, at?))) {
+            match history.hold_draft(key, at) {
+                // The end of the list reports these.
+                Err(HistoryError::Read(ReadError::Dropped { .. })) if !is_search => {}
+                draft => drafts.extend(draft?),
+            }
+        }
+        drafts.retain(|HoldDraft { view, .. }| {
+            filter.status.is_none_or(|status| status == view.status)
+                && filter.has_terms(
+                    [view.from, view.to].map(Some),
+                    (view.token, view.amount),
+                    view.created_ms,
+                )
+        });
+        Ok(drafts)
+    });
+    let drafts = drafts.await?;
+    let holds = hold_views((&api, &caller), drafts).await?;
+    Ok(Json(HoldPage { holds, next_cursor: next.map(cursor_text) }))
+}
+
+/// Returns a payment request, even if its row has been retired. Its id is the right to read it,
+/// because a payer has nothing else; only the payer and the payee learn who has paid.
+#[utoipa::path(get, path = "/v1/payment-requests/{id}", tag = "journal", operation_id = "get_payment_request",
+    params(("id" = schema::PaymentRequestId, Path, description = "The request.")),
+    responses((status = 200, body = PaymentRequestView, description = "The request."), (status = 404), (status = 410)))]
+pub(super) async fn payment_request(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Path(id): Path<PaymentRequestId>,
+) -> ApiResult<PaymentRequestView> {
+    let (table, key) = (Table::PaymentRequests, RowKey::item(id.0));
+    let Some(at) = newest_locations(&api, table, &[key]).await?.pop().flatten() else {
+        super::coverage::require_full_history(&api, "this request, which may have been retired")?;
+        return Err(unknown_row(table));
+    };
+    wait_final(&api, at.height).await?;
+    let (view, draft) = read((&api, &caller), move |history| {
+        let reader = history.reader;
+        let found = version_at(&mut reader.cursor(), table, key, at)?.0.record;
+        let Record::PaymentRequest(request) = found else { return Err(unknown_row(table)) };
+        let unit = token_unit(&reader.ledger.read(), request.token);
+        let TokenUnit { id: token, symbol, decimals, .. } =
+            unit.ok_or_else(|| unknown_row(table))?;
+        // A payment must not be left out because its block is not held.
+        let newest = match request.payment {
+            Some(_) => Some(history.read(at)?),
+            None => history.transaction(at)?,
+        };
+        let (mut label, mut draft) = (None, None);
+        if let Some(it) = &newest {
+            label = item_label(history, (&it.entry, &it.body), Item::Request(id))?.label;
+            let paid = it.payments().find(|(_, paid)| paid.item == Some(Item::Request(id)));
+            let paid = paid.filter(|(_, paid)| history.may_read_posting(it, paid));
+            draft = paid.and_then(|paid| history.payment_draft(it, paid));
+        }
+        let is_late = request.status == PaymentRequestStatus::Open
+            && reader.tip().time_ms > request.expires_ms;
+        let view = PaymentRequestView {
+            id,
+            status: if is_late { PaymentRequestStatus::Expired } else { request.status },
+            token,
+            symbol,
+            decimals,
+            to: request.to,
+            amount: request.amount,
+            reference: request.reference,
+            created_ms: request.created_ms,
+            expires_ms: request.expires_ms,
+            label: label.map(Arc::unwrap_or_clone),
+            payment: None,
+        };
+        Ok((view, draft))
+    })
+    .await?;
+    let payment = payment_views((&api, &caller), Vec::from_iter(draft), true).await?.pop();
+    Ok(Json(PaymentRequestView { payment, ..view }))
+}
