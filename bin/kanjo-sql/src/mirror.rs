@@ -13,11 +13,11 @@ use kanjo_cli_kit::trust::{TrustArgs, link_to, proof_error};
 use kanjo_client::now_ms;
 use kanjo_http::monitor::{self, Monitored};
 use kanjo_runtime::settings::ConfigArg;
-use kanjo_sql_server::FollowError;
-use kanjo_sql_server::mirror::{
-    self, CheckReport, DatabaseAddress, Difference, DifferenceKind, Endpoints, Mirror, MirrorError,
+use kanjo_sql_mirror::{
+    CheckReport, DatabaseAddress, Difference, DifferenceKind, Endpoints, Mirror, MirrorError,
     Options, Partitioning, Progress, Status,
 };
+use kanjo_sql_server::FollowError;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
@@ -186,7 +186,10 @@ pub fn mirror(ctx: &Context, args: &MirrorArgs) -> CliResult {
                 }
                 Ok(file.check_with_policy(&genesis, &trust.policy())?)
             };
-            show_check(ctx, &mirror::check(&endpoints, &verify, *history_from).map_err(cli_error)?)
+            show_check(
+                ctx,
+                &kanjo_sql_mirror::check(&endpoints, &verify, *history_from).map_err(cli_error)?,
+            )
         }
     }
 }

@@ -57,7 +57,7 @@ pub(crate) fn type_definition(labels: &Labels) -> Result<RelationKind> {
 }
 
 /// Returns the labels of a relation, if it is a type.
-pub(crate) fn labels_of(kind: &RelationKind) -> Option<Labels> {
+pub fn labels_of(kind: &RelationKind) -> Option<Labels> {
     let RelationKind::View(view) = kind else { return None };
     Labels::new(serde_json::from_str(view.query.strip_prefix(TAG)?).ok()?).ok()
 }
@@ -86,7 +86,7 @@ fn uses_type(table: &Definition, number: RelationId) -> bool {
 }
 
 /// Iterates over the types that the columns of a table have, or claim to.
-pub(crate) fn types_of(table: &Definition) -> impl Iterator<Item = RelationId> {
+pub fn types_of(table: &Definition) -> impl Iterator<Item = RelationId> {
     table.constraints.iter().filter_map(marker).map(|marker| marker.relation)
 }
 
@@ -148,8 +148,10 @@ fn no_type(oid: u32) -> SqlError {
 }
 
 /// A column whose type is an enum, or an array of one.
-pub(crate) struct EnumColumn {
+pub struct EnumColumn {
+    /// The column's position in its table.
     pub position: u16,
+    /// The enum, or the array of it.
     pub ty: Type,
     /// The labels as the table stores them.
     pub stored: Labels,
@@ -159,7 +161,7 @@ pub(crate) struct EnumColumn {
 
 impl EnumColumn {
     /// Iterates over the stored labels that the type has renamed, each with its current text.
-    pub(crate) fn renamed(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn renamed(&self) -> impl Iterator<Item = (&str, &str)> {
         self.stored.all().iter().filter_map(|stored| {
             let current = self.current.ranked(stored.rank).filter(|it| it.text != stored.text)?;
             Some((stored.text.as_str(), current.text.as_str()))
@@ -216,7 +218,7 @@ impl EnumColumn {
 
 /// The enum columns of a table, through which all its values are converted.
 #[derive(Default)]
-pub(crate) struct EnumColumns(Vec<EnumColumn>);
+pub struct EnumColumns(Vec<EnumColumn>);
 
 impl EnumColumns {
     pub(crate) fn of(definition: &Definition, catalog: &Catalog) -> Self {
@@ -224,7 +226,7 @@ impl EnumColumns {
     }
 
     /// Like [`Self::of`], with a function that returns the labels of a type.
-    pub(crate) fn with_types<'a>(
+    pub fn with_types<'a>(
         definition: &Definition,
         types: impl Fn(RelationId) -> Option<&'a Arc<Labels>>,
     ) -> Self {
@@ -239,7 +241,7 @@ impl EnumColumns {
     }
 
     /// Keeps only the columns whose stored text is not what readers see.
-    pub(crate) fn only_renamed(mut self) -> Self {
+    pub fn only_renamed(mut self) -> Self {
         self.0.retain(|column| column.renamed().next().is_some());
         self
     }
@@ -250,7 +252,8 @@ impl EnumColumns {
         definition.constraints.retain(|constraint| marker(constraint).is_none_or(is_needed));
     }
 
-    pub(crate) fn all(&self) -> &[EnumColumn] {
+    /// Returns every such column.
+    pub fn all(&self) -> &[EnumColumn] {
         &self.0
     }
 
@@ -266,12 +269,12 @@ impl EnumColumns {
     }
 
     /// Returns the SQL type of any column.
-    pub(crate) fn sql_type(&self, position: u16, column: &Column) -> (Type, Modifier) {
+    pub fn sql_type(&self, position: u16, column: &Column) -> (Type, Modifier) {
         self.get(position).map_or_else(|| values::sql_type(column), |it| (it.ty, Modifier::None))
     }
 
     /// Converts a stored value of any column.
-    pub(crate) fn to_datum(&self, value: &Value, position: u16, column: &Column) -> Result<Datum> {
+    pub fn to_datum(&self, value: &Value, position: u16, column: &Column) -> Result<Datum> {
         self.get(position)
             .map_or_else(|| values::to_datum(value, column), |it| it.to_datum(value, column))
     }

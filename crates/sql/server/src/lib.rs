@@ -10,6 +10,8 @@
 //! client's. It is final when the statement (or COMMIT) returns. Replicas do not execute SQL. See
 //! `docs/reference/sql.md`.
 //!
+//! The public modules are for `kanjo-sql-mirror`, which writes the same tables to PostgreSQL.
+//!
 //! # Invariants
 //! - A transaction that pays or asks for it is serializable: everything that it reads becomes a
 //!   precondition of its ledger transaction, or its commit is refused.
@@ -18,19 +20,19 @@
 
 mod ddl;
 mod dml;
-mod enums;
+pub mod enums;
 mod error;
-mod follower;
+pub mod follower;
 mod limits;
-pub mod mirror;
 mod pg_catalog;
 mod proofs;
 mod protocol;
-mod providers;
+#[expect(missing_docs, reason = "names and types describe the fields of columns and cells")]
+pub mod providers;
 mod query;
 mod session;
-mod temporal;
-mod values;
+pub mod temporal;
+pub mod values;
 
 pub use error::MIRROR_HINT;
 pub use follower::{FollowError, Follower, RowMemory};

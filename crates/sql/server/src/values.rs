@@ -30,7 +30,7 @@ pub(crate) const BPCHAR: ColumnType = ColumnType::Char(CHARACTERS_MAX);
 const PADDED_MAX: u32 = 2_048;
 
 /// Returns the SQL type of a column.
-pub(crate) fn sql_type(column: &Column) -> (Type, Modifier) {
+pub fn sql_type(column: &Column) -> (Type, Modifier) {
     let precision = |digits: Option<u8>| digits.map_or(Modifier::None, Modifier::Precision);
     let (ty, modifier) = match column.kind {
         ColumnType::Boolean => (Type::BOOL, Modifier::None),

@@ -280,7 +280,7 @@ impl Feed {
 }
 
 /// Returns a client for the feed, whose requests fail once the ledger has been restored.
-pub(crate) fn feed_client(url: &str, auth: &ClientAuth) -> Result<Client, ClientError> {
+pub fn feed_client(url: &str, auth: &ClientAuth) -> Result<Client, ClientError> {
     let limits = kanjo_client::Limits {
         // Enough to replace a stale pooled connection. A statement should fail soon.
         attempts: 3,
@@ -291,7 +291,7 @@ pub(crate) fn feed_client(url: &str, auth: &ClientAuth) -> Result<Client, Client
 }
 
 /// Fetches and decodes up to `limit` blocks of the ledger `chain`, starting at `from`.
-pub(crate) fn fetch_blocks(
+pub fn fetch_blocks(
     client: &Client,
     chain: ChainId,
     from: u64,

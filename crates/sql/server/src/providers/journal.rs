@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 /// The data from which the columns of one row are computed.
-pub(crate) struct Cell<'a> {
+pub struct Cell<'a> {
     pub line: &'a JournalLine,
     pub label: Option<&'a OperationLabel>,
     pub symbol: &'a str,
@@ -50,7 +50,8 @@ impl Cell<'_> {
 /// A column's name, kind, nullability and accessor.
 type Column = (&'static str, Kind, bool, fn(&Cell<'_>) -> Value);
 
-pub(crate) const COLUMNS: &[Column] = &[
+/// The columns of the table `journal`.
+pub const COLUMNS: &[Column] = &[
     ("height", Kind::Bigint, false, |it| Value::Bigint(it.line.height)),
     ("position", Kind::Bigint, false, |it| Value::Bigint(it.line.position.into())),
     ("posting", Kind::Bigint, false, |it| Value::Bigint(it.line.number.into())),

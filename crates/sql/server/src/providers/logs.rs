@@ -9,7 +9,7 @@ use kanjo_types::transaction::{Operation, SignedTransaction};
 use kanjo_types::{Amount, TokenId, WalletId};
 
 /// The data from which the columns of one row are computed.
-pub(crate) struct LogCell<'a> {
+pub struct LogCell<'a> {
     /// The statement's scope, whose privileges decide which rows of user tables show.
     pub scope: Option<&'a Scope>,
     pub block: &'a Block,
@@ -35,7 +35,7 @@ pub(crate) enum Granularity {
 }
 
 /// A column of a log table.
-pub(crate) struct LogColumn {
+pub struct LogColumn {
     pub name: &'static str,
     pub kind: Kind,
     pub nullable: bool,
@@ -43,9 +43,9 @@ pub(crate) struct LogColumn {
 }
 
 /// An SQL table derived from the block log.
-pub(crate) struct LogTable {
+pub struct LogTable {
     pub name: &'static str,
-    pub granularity: Granularity,
+    pub(crate) granularity: Granularity,
     pub columns: Vec<LogColumn>,
 }
 
@@ -176,7 +176,8 @@ pub(crate) fn tables() -> Vec<LogTable> {
     ]
 }
 
-pub(crate) fn blocks() -> LogTable {
+/// Returns the definition of the table `blocks`.
+pub fn blocks() -> LogTable {
     let columns = vec![
         height(),
         column("hash", Kind::Text, |cell| Ok(Value::text(cell.block.header.hash()))),

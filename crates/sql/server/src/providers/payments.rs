@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 /// Decodes the transaction at a position of a block, which may be an excerpt.
-pub(crate) fn stored(block: &Block, position: usize) -> Result<Arc<StoredTransaction>> {
+pub fn stored(block: &Block, position: usize) -> Result<Arc<StoredTransaction>> {
     let damaged = || {
         let height = block.header.height;
         SqlError::new(code::IO, format!("cannot decode transaction {position} of block {height}"))
@@ -38,7 +38,7 @@ pub(crate) fn stored(block: &Block, position: usize) -> Result<Arc<StoredTransac
 }
 
 /// The locations of the first versions of the schedules that a scan has met.
-pub(crate) type ScheduleOrigins = BTreeMap<ScheduleId, Location>;
+pub type ScheduleOrigins = BTreeMap<ScheduleId, Location>;
 const SCHEDULE_ORIGINS_MAX: usize = 65_536;
 
 /// The block log as the source of inherited labels. A block that cannot be read is an error,
@@ -82,7 +82,7 @@ impl History for LogHistory<'_> {
 }
 
 /// Follows a schedule from a `known` version back to its oldest, and caches that in `origins`.
-pub(crate) fn first_version<H: History>(
+pub fn first_version<H: History>(
     history: &mut H,
     origins: fn(&mut H) -> &mut ScheduleOrigins,
     schedule: ScheduleId,
@@ -106,7 +106,7 @@ pub(crate) fn first_version<H: History>(
 }
 
 /// Returns whether a payment of a transaction is a row. `owner` returns the owner of a wallet.
-pub(crate) fn has_row(
+pub fn has_row(
     transaction: &StoredTransaction,
     payment: &Posting,
     owner: impl FnOnce(WalletId) -> Option<UserId>,
@@ -119,7 +119,7 @@ pub(crate) fn has_row(
 }
 
 /// The data from which the columns of one row are computed.
-pub(crate) struct Cell<'a> {
+pub struct Cell<'a> {
     pub transaction: &'a StoredTransaction,
     pub number: u32,
     pub posting: &'a Posting,
@@ -147,7 +147,8 @@ impl Cell<'_> {
 /// A column's name, kind, nullability and accessor.
 type Column = (&'static str, Kind, bool, fn(&Cell<'_>) -> Value);
 
-pub(crate) const COLUMNS: &[Column] = &[
+/// The columns of the table `payment_statuses`.
+pub const COLUMNS: &[Column] = &[
     ("id", Kind::Text, false, |it| Value::text(it.id())),
     ("status", Kind::Text, false, |it| Value::text(it.status().name())),
     ("failure", Kind::Text, true, |it| {

@@ -130,7 +130,7 @@ impl RowTable {
 
 /// A state table, as it is now or as it was at a height.
 #[derive(Clone, Copy)]
-pub(crate) struct StateTable {
+pub struct StateTable {
     pub definition: &'static RowTable,
     pub schema: &'static TableSchema,
     as_of: Option<u64>,
@@ -141,7 +141,8 @@ impl StateTable {
         DEFINITIONS.iter().map(move |(definition, schema)| Self { definition, schema, as_of })
     }
 
-    pub(crate) fn named(name: &str, as_of: Option<u64>) -> Option<Self> {
+    /// Returns the table with this name, if there is one.
+    pub fn named(name: &str, as_of: Option<u64>) -> Option<Self> {
         Self::all(as_of).find(|table| table.definition.name == name)
     }
 }

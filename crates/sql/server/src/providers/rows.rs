@@ -15,10 +15,10 @@ use kanjo_types::{Amount, Hash, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 
 /// The symbol and decimal places of each token that a scan has encountered.
-pub(crate) type TokenCache = BTreeMap<TokenId, (String, u8)>;
+pub type TokenCache = BTreeMap<TokenId, (String, u8)>;
 
 /// The data from which the columns of one row are computed.
-pub(crate) struct Cell<'a> {
+pub struct Cell<'a> {
     pub key: &'a RowKey,
     pub version: &'a Version,
     /// The full row from the block log, if a column needs it.
@@ -37,20 +37,20 @@ pub(crate) enum Dependency {
 }
 
 /// A column of a built-in table.
-pub(crate) struct Column {
+pub struct Column {
     pub name: &'static str,
     pub kind: Kind,
     pub nullable: bool,
-    pub needs: Dependency,
+    pub(crate) needs: Dependency,
     pub get: fn(&Cell<'_>) -> Result<Value, SqlError>,
 }
 
 /// An SQL table that exposes one of the ledger's tables.
-pub(crate) struct RowTable {
+pub struct RowTable {
     pub name: &'static str,
     pub table: Table,
     /// The columns that form a prefix of the key.
-    pub key: &'static [KeyPart],
+    pub(crate) key: &'static [KeyPart],
     pub columns: Vec<Column>,
 }
 
@@ -99,7 +99,7 @@ impl Cell<'_> {
 }
 
 /// Returns the token from a key that consists of a wallet and a token.
-pub(crate) fn token_of(key: &RowKey) -> TokenId {
+pub fn token_of(key: &RowKey) -> TokenId {
     let bytes = key.0.0.get(16..20).and_then(|rest| rest.first_chunk::<4>());
     TokenId(u32::from_be_bytes(bytes.copied().unwrap_or([0; 4])))
 }

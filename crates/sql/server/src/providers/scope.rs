@@ -50,34 +50,34 @@ impl Storage {
 /// What one statement can read: a snapshot, the block log up to its height, and the changes that
 /// the transaction had made when the statement started.
 #[derive(Clone)]
-pub(crate) struct Scope {
-    pub storage: Arc<Storage>,
-    pub snapshot: Arc<Snapshot>,
+pub struct Scope {
+    pub(crate) storage: Arc<Storage>,
+    pub(crate) snapshot: Arc<Snapshot>,
     /// The relations of the snapshot and of `writes`, or those at the height `as_of`.
-    pub catalog: Arc<Catalog>,
-    pub writes: Arc<WriteSet>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) writes: Arc<WriteSet>,
     /// The read set, if reads become preconditions of a commit.
-    pub reads: Option<Arc<Mutex<ReadSet>>>,
+    pub(crate) reads: Option<Arc<Mutex<ReadSet>>>,
     /// The reads of user tables, if the isolation level decides about them. Otherwise they go to
     /// `reads`.
-    pub table_reads: Option<Arc<Mutex<TableReads>>>,
+    pub(crate) table_reads: Option<Arc<Mutex<TableReads>>>,
     /// The user on whose behalf the statement reads.
-    pub user: Option<UserId>,
+    pub(crate) user: Option<UserId>,
     /// How much of the built-in tables the client reads. A view does not widen it.
-    pub reach: Reach,
+    pub(crate) reach: Reach,
     /// The schemas in which unqualified names are searched, with `$user` already replaced.
-    pub search_path: Arc<[String]>,
+    pub(crate) search_path: Arc<[String]>,
     /// If set, names and rows are resolved as of this height. [`Scope::at`] sets it.
-    pub as_of: Option<u64>,
+    pub(crate) as_of: Option<u64>,
     /// Whether the tables of items also have their retired rows, which are read from the log.
-    pub includes_retired: bool,
+    pub(crate) includes_retired: bool,
     /// The relations that the statement has used, each with the number of its recorded queries and
     /// searches.
-    pub used: Arc<Mutex<BTreeMap<RelationId, [usize; 2]>>>,
+    pub(crate) used: Arc<Mutex<BTreeMap<RelationId, [usize; 2]>>>,
     /// The effect of the payments in `writes`, once a scan has needed it.
-    pub dry_run: Arc<OnceLock<DryRun>>,
+    pub(crate) dry_run: Arc<OnceLock<DryRun>>,
     /// What the statement has read of the block log.
-    pub log_use: Arc<LogUse>,
+    pub(crate) log_use: Arc<LogUse>,
 }
 
 /// Returns the scope of the statement that runs in `env`.

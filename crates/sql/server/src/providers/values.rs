@@ -20,7 +20,7 @@ pub(crate) fn ledger_date(date: Date) -> Result<kanjo_types::Date> {
 
 /// The type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// `text`.
     Text,
     /// `boolean`.
@@ -41,7 +41,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// Describes a column of this type.
-    pub(crate) fn column(self, name: &str, nullable: bool) -> Column {
+    pub fn column(self, name: &str, nullable: bool) -> Column {
         let ty = match self {
             Self::Text => Type::TEXT,
             Self::Boolean => Type::BOOL,
@@ -102,7 +102,7 @@ pub(crate) fn check_read_only(table: &TableSchema, privilege: Privilege) -> Resu
 
 /// The value of one column in one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Value {
+pub enum Value {
     Null,
     Text(String),
     Boolean(bool),
@@ -162,7 +162,8 @@ impl Value {
         value.map_or(Self::Null, make)
     }
 
-    pub(crate) fn into_datum(self) -> Result<Datum> {
+    /// Converts the value to the engine's representation.
+    pub fn into_datum(self) -> Result<Datum> {
         Ok(match self {
             Self::Null => Datum::Null,
             Self::Text(text) => text.into(),

@@ -18,7 +18,7 @@ const BLOCKS_MAX: usize = 512;
 const CATALOGS_MAX: usize = 8;
 
 /// A least-recently-used cache keyed by height.
-pub(crate) struct LruCache<T> {
+pub struct LruCache<T> {
     by_height: BTreeMap<u64, CacheEntry<T>>,
     bytes: usize,
     clock: u64,
@@ -37,7 +37,7 @@ impl<T> Default for LruCache<T> {
 }
 
 impl<T> LruCache<T> {
-    pub(crate) fn get(&mut self, height: u64) -> Option<Arc<T>> {
+    pub fn get(&mut self, height: u64) -> Option<Arc<T>> {
         self.clock += 1;
         let kept = self.by_height.get_mut(&height)?;
         kept.last_used = self.clock;
@@ -63,10 +63,10 @@ impl<T> LruCache<T> {
 }
 
 /// A cache of decoded blocks.
-pub(crate) type BlockCache = LruCache<Block>;
+pub type BlockCache = LruCache<Block>;
 
 impl BlockCache {
-    pub(crate) fn put_block(&mut self, block: &Arc<Block>) {
+    pub fn put_block(&mut self, block: &Arc<Block>) {
         self.put(block.header.height, Arc::clone(block), estimated_bytes(block), BLOCKS_MAX);
     }
 }

@@ -23,7 +23,8 @@ mod tables;
 mod versions;
 mod walk;
 
-pub(crate) use cache::{BlockCache, CachedLog};
+pub use cache::BlockCache;
+pub(crate) use cache::CachedLog;
 pub(crate) use height::{resolve_height, resolve_setting};
 pub(crate) use history::{HISTORY_SCHEMA, HistoryTable};
 pub(crate) use retired::RetiredScan;

@@ -7,10 +7,8 @@ use crate::common::text::{code, lines, one};
 use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_proof::{Fact, ProofFile};
+use kanjo_sql_mirror::{DatabaseAddress, DifferenceKind, MirrorError, Options, Partitioning};
 use kanjo_sql_server::FollowError;
-use kanjo_sql_server::mirror::{
-    DatabaseAddress, DifferenceKind, MirrorError, Options, Partitioning,
-};
 use kanjo_testing::postgres::Postgres;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::record::{RowKey, Table};
@@ -474,7 +472,7 @@ async fn the_check_is_misled_neither_by_concurrent_ddl_nor_by_the_owner_of_the_d
             }
             Ok(statement)
         };
-        kanjo_sql_server::mirror::check(&target.endpoints, &verify, 0)
+        kanjo_sql_mirror::check(&target.endpoints, &verify, 0)
     });
     assert_eq!((report.unwrap().differences, dropped.is_completed()), (Vec::new(), true));
 

@@ -9,7 +9,7 @@ use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_node::clock::{Clock, Reading, SystemClock};
 use kanjo_proof::{Fact, ProofFile};
-use kanjo_sql_server::mirror::{Options, Partitioning};
+use kanjo_sql_mirror::{Options, Partitioning};
 use kanjo_store::disk::RealDisk;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::row::{RowChange, Value};

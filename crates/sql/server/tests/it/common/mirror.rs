@@ -2,8 +2,8 @@
 
 use super::node::{Node, replica_auth};
 use super::text::{all, lines};
-use kanjo_sql_server::mirror::{
-    self, CheckReport, DatabaseAddress, Endpoints, Mirror, MirrorError, Options, Status,
+use kanjo_sql_mirror::{
+    CheckReport, DatabaseAddress, Endpoints, Mirror, MirrorError, Options, Status,
 };
 use kanjo_testing::postgres::Postgres;
 use std::time::{Duration, Instant};
@@ -118,7 +118,7 @@ impl Target {
     }
 
     pub fn try_check(&self, genesis: &kanjo_types::Genesis) -> Result<CheckReport, MirrorError> {
-        blocking(|| mirror::check(&self.endpoints, &|file| Ok(file.check(genesis)?), 0))
+        blocking(|| kanjo_sql_mirror::check(&self.endpoints, &|file| Ok(file.check(genesis)?), 0))
     }
 
     pub fn check(&self, node: &Node) -> CheckReport {

@@ -2,14 +2,14 @@
 
 use super::Endpoints;
 use super::error::{MirrorError, Result};
-use crate::error::{SqlError, code};
-use crate::follower::{FollowError, feed_client, fetch_blocks};
-use crate::providers::payments::{ScheduleOrigins, first_version, stored};
-use crate::temporal::BlockCache;
 use kanjo_api::feed::BATCH_BLOCKS_MAX;
 use kanjo_api::payments::{History, StoredTransaction};
 use kanjo_client::{Client, ClientError};
 use kanjo_proof::ProofFile;
+use kanjo_sql_server::follower::{FollowError, feed_client, fetch_blocks};
+use kanjo_sql_server::providers::payments::{ScheduleOrigins, first_version, stored};
+use kanjo_sql_server::temporal::BlockCache;
+use kanjo_sql_types::{SqlError, code};
 use kanjo_types::journal::{JournalLine, block_lines};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::{Block, Location, Row};

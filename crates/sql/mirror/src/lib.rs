@@ -11,9 +11,10 @@
 //!
 //! # Invariants
 //! - Every commit leaves the visible tables equal to the ledger at one height, and stores the
-//!   [cursor](cursor::Cursor) with them. After any failure, the mirror starts again from that.
+//!   cursor with them. After any failure, the mirror starts again from that.
 //! - All state is in the database. Memory holds a few responses of the node and bounded caches.
 //! - No SQL text from the ledger is executed, and its names are always quoted.
+#![forbid(unsafe_code)]
 
 mod builtin;
 mod check;
@@ -36,11 +37,11 @@ pub use cursor::Status;
 pub use database::DatabaseAddress;
 pub use error::MirrorError;
 
-use crate::follower::FollowError;
 use database::Database;
 use error::Result;
 use kanjo_client::ClientAuth;
 use kanjo_runtime::backoff::Backoff;
+use kanjo_sql_server::follower::FollowError;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

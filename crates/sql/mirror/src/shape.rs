@@ -6,9 +6,9 @@
 use super::copy::{Layout, Line};
 use super::database::{Database, quote};
 use super::records::{self, RowVersion, relations};
-use crate::enums::{self, EnumColumns};
-use crate::error::Result;
-use crate::values::sql_type;
+use kanjo_sql_server::enums::{self, EnumColumns};
+use kanjo_sql_server::values::sql_type;
+use kanjo_sql_types::Result;
 use kanjo_types::hash::{self, TAG_ITEM};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{

@@ -1,11 +1,11 @@
 //! The errors of the mirror.
 
-use crate::error::SqlError;
-use crate::follower::FollowError;
 use kanjo_access::tls::TlsError;
 use kanjo_api::timeline::LEDGER_RESTORED;
 use kanjo_client::ClientError;
 use kanjo_proof::ProofError;
+use kanjo_sql_server::follower::FollowError;
+use kanjo_sql_types::SqlError;
 use std::error::Error as _;
 use tokio_postgres::error::SqlState;
 

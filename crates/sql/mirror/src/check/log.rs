@@ -7,14 +7,14 @@
 
 use super::comparison::{Comparison, DifferenceKind};
 use super::{Checker, among, check_content, mirrored_tables, source_of};
-use crate::mirror::builtin;
-use crate::mirror::copy::Sink;
-use crate::mirror::cursor::Cursor;
-use crate::mirror::database::{Database, bigint};
-use crate::mirror::error::{MirrorError, Result};
-use crate::mirror::ledger::{BackwardReader, DecodedBlock, OldBlocks};
-use crate::mirror::log_rows::{LogRows, LogTable};
-use crate::mirror::records::{Changes, RowVersion, Versions};
+use crate::builtin;
+use crate::copy::Sink;
+use crate::cursor::Cursor;
+use crate::database::{Database, bigint};
+use crate::error::{MirrorError, Result};
+use crate::ledger::{BackwardReader, DecodedBlock, OldBlocks};
+use crate::log_rows::{LogRows, LogTable};
+use crate::records::{Changes, RowVersion, Versions};
 use kanjo_types::record::Table;
 use kanjo_types::stored::Block;
 use std::borrow::Cow;

@@ -4,8 +4,8 @@
 //! A line is the one that PostgreSQL prints for the row that it reads from that line.
 
 use super::database::quote;
-use crate::error::Result;
-use crate::providers::values::Value;
+use kanjo_sql_server::providers::values::Value;
+use kanjo_sql_types::Result;
 use kanjo_sql_types::{Datum, FixedEnvironment, Type, io};
 use std::fmt::{Display, Write as _};
 

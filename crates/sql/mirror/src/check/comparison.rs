@@ -1,9 +1,9 @@
 //! The comparison of expected lines with a table's rows.
 
-use crate::mirror::copy::{Layout, Sink};
-use crate::mirror::database::Database;
-use crate::mirror::error::Result;
-use crate::mirror::log_rows::LABEL_UNAVAILABLE;
+use crate::copy::{Layout, Sink};
+use crate::database::Database;
+use crate::error::Result;
+use crate::log_rows::LABEL_UNAVAILABLE;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, RandomState};

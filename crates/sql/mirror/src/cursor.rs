@@ -8,8 +8,8 @@
 use super::builtin::Partitioning;
 use super::database::{Database, DatabaseAddress, bigint, optional, unsigned};
 use super::error::{MirrorError, Result};
-use crate::follower::FollowError;
 use kanjo_api::timeline::Timelines;
+use kanjo_sql_server::follower::FollowError;
 use kanjo_types::{ChainId, Hash};
 use serde::Serialize;
 use std::str::FromStr;
