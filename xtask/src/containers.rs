@@ -1,10 +1,10 @@
 //! The suites that run the images: installs their tools and starts a script of
 //! `testing/containers`.
 
-use crate::compile::Profile;
+use crate::compile::{PROGRAMS, Profile};
 use crate::process::{prepend_to_path, run};
 use crate::tools::table::{COMPOSE, GO, HELM, KUBERNETES, SEAWEEDFS, system};
-use crate::{dist, tools, web};
+use crate::{tools, web};
 use anyhow::Result;
 use std::fs;
 use std::path::absolute;
@@ -56,6 +56,6 @@ fn run_script(name: &str) -> Result<()> {
 /// Builds the release binaries, and returns a script that has them on its `PATH`.
 fn script(name: &str) -> Result<Command> {
     web::install()?;
-    prepend_to_path(&Profile::Release.build(&dist::BINARIES)?)?;
+    prepend_to_path(&Profile::Release.build(&PROGRAMS)?)?;
     Ok(Command::new(absolute(SCRIPTS)?.join(name)))
 }

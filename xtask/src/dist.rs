@@ -5,6 +5,7 @@
 //! - The output depends only on the commit's files and time and on the versions of the tools: not
 //!   on paths, the clock, the user or the umask.
 
+use crate::compile::PROGRAMS;
 use crate::process::{cargo, output, run, workspace_root};
 use crate::{tools, web};
 use anyhow::{Context, Result, ensure};
@@ -17,15 +18,6 @@ use std::process::Command;
 use std::{env, fs};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The packages that ship.
-const PACKAGES: [&str; 4] = [
-    "--package=kanjo",
-    "--package=kanjo-sentinel",
-    "--package=kanjo-services",
-    "--package=kanjo-sql",
-];
-/// Their binaries.
-pub const BINARIES: [&str; 4] = ["kanjo", "kanjo-sentinel", "kanjo-services", "kanjo-sql"];
 /// The parts of the source tree that ship.
 const SOURCES: [&str; 8] =
     ["CHANGELOG.md", "LICENSE", "README.md", "SECURITY.md", "contracts", "deploy", "docs", "spec"];
@@ -49,6 +41,11 @@ pub struct Options {
     unpacked: bool,
 }
 
+/// Returns cargo's options that select the packages that ship.
+fn packages() -> [String; PROGRAMS.len()] {
+    PROGRAMS.map(|name| format!("--package={name}"))
+}
+
 /// Builds and packages a release.
 pub fn dist(options: &Options) -> Result<()> {
     let commit_time_s = || output(Command::new("git").args(["log", "-1", "--format=%ct"]));
@@ -56,7 +53,7 @@ pub fn dist(options: &Options) -> Result<()> {
         Some(dir) => (dir.clone(), dir.join("web")),
         None => (build(&commit_time_s()?)?, PathBuf::from(web::OUTPUT)),
     };
-    for file in BINARIES.map(|name| binaries.join(name)).iter().chain([&web.join("index.html")]) {
+    for file in PROGRAMS.map(|name| binaries.join(name)).iter().chain([&web.join("index.html")]) {
         ensure!(file.is_file(), "{} is missing: build it, or omit --binaries", file.display());
     }
     if options.unpacked {
@@ -103,7 +100,7 @@ fn build(commit_time_s: &str) -> Result<PathBuf> {
     // C compilers take `__DATE__` from this variable.
     run(build
         .args(["--release", "--locked"])
-        .args(PACKAGES)
+        .args(packages())
         .env("SOURCE_DATE_EPOCH", commit_time_s))?;
     Ok(target.join("release"))
 }
@@ -144,7 +141,7 @@ fn remapped_build(source: &Path, target: &Path) -> Result<Command> {
 fn stage(binaries: &Path, web: &Path, root: &Path) -> Result<()> {
     let bin = root.join("bin");
     fs::create_dir_all(&bin)?;
-    let files = BINARIES.map(|name| binaries.join(name));
+    let files = PROGRAMS.map(|name| binaries.join(name));
     output(Command::new("cp").args(files).arg(&bin))?;
     output(
         Command::new("cp").args(["--recursive", "--dereference"]).arg(web).arg(bin.join("web")),
@@ -221,7 +218,7 @@ fn write_manifest(root: &Path, version: &str) -> Result<()> {
 /// Returns the CycloneDX document of the release. `scratch` is created for Syft's input.
 fn sbom(scratch: &Path) -> Result<String> {
     let tree = ["tree", "--locked", "--edges=normal,build", "--prefix=none"];
-    let tree = output(cargo(&tree).args(PACKAGES))?;
+    let tree = output(cargo(&tree).args(packages()))?;
     fs::create_dir(scratch)?;
     fs::write(scratch.join("Cargo.lock"), prune_lock(&fs::read_to_string("Cargo.lock")?, &tree))?;
     fs::copy("web/package-lock.json", scratch.join("package-lock.json"))?;

@@ -50,6 +50,8 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("kanjo", "kanjo-terminal", MEASURED),
     ("kanjo", "kanjo-wallets", MEASURED),
     ("kanjo-sql", "kanjo-node-data", "the SQL server reaches a node only through its API"),
+    ("kanjo-services", "kanjo-ledger", "a bank's services contain no node"),
+    ("kanjo-services", "openraft", "a bank's services contain no node"),
     ("kanjo-sql", "revm", "only a node executes contracts"),
     ("kanjo-cli-commands", "kanjo-ledger", "a client does not execute transactions"),
     ("kanjo-sql-engine", "kanjo-types", "the SQL engine knows nothing of the ledger"),

@@ -14,7 +14,7 @@ use std::process::Command;
 
 /// The packages whose tests need the [`libraries`].
 const USERS_OF_LIBRARIES: [&str; 5] =
-    ["kanjo", "kanjo-apps", "kanjo-bank-files", "kanjo-services", "kanjo-sql"];
+    ["kanjo", "kanjo-apps", "kanjo-bank-files", "kanjo-lab", "kanjo-sql"];
 
 /// Which Rust tests to run, and how.
 #[derive(Args)]

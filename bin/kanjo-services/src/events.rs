@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args, Subcommand, value_parser};
 use kanjo_api::events::{EventId, EventIdError};
 use kanjo_api::timeline::Timelines;
-use kanjo_broker::{Endpoint, Login};
+use kanjo_broker::{Endpoint, Login, SettingError};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{self, bold, dim};
@@ -11,7 +11,6 @@ use kanjo_cli_kit::parse::parse_listen;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::init_logging;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
-use kanjo_cli_operate::broker::setting_error;
 use kanjo_client::ClientError;
 use kanjo_events::secrets::Secrets;
 use kanjo_events::{AmqpOptions, BrokerOptions, Config, Cursor, Destination};
@@ -168,9 +167,9 @@ fn relay_error(error: RelayError) -> CliError {
             )),
             None => error.into(),
         },
-        RelayError::Endpoint(error) => setting_error(error),
-        RelayError::Auth(error) => error.into(),
+        RelayError::Auth(error) | RelayError::Endpoint(SettingError::Auth(error)) => error.into(),
         RelayError::File { path, problem } => CliError::file(&path, problem),
+        RelayError::Endpoint(error) => CliError::usage(error),
         RelayError::Setting(_) => CliError::usage(error),
         RelayError::Locked(_) => CliError::new("locked", error),
         RelayError::WrongChain { .. } => CliError::new("wrong_chain", error)
@@ -205,7 +204,7 @@ impl DestinationArgs {
                 .as_deref()
                 .map(Login::read)
                 .transpose()
-                .map_err(setting_error)?,
+                .map_err(|error| relay_error(error.into()))?,
             discard_unroutable: self.discard_unroutable,
             in_flight: self.in_flight,
         };

@@ -8,32 +8,38 @@
 //! |---|---|
 //! | `bank`, `events`, `relay`, `bridge`, `wallets_manager` | one service each |
 //! | `netting`, `terminal` | netting arrangements, and a bank's terminal |
-//! | `zone_network`, `zone` | several zones on one machine, and the check of their mirrors |
-//! | `manual`, `cli` | man pages, completions and the command tree |
+//! | `zone` | the check of a business zone's mirrors |
+//! | `cli` | the command tree |
+//!
+//! # Invariants
+//! - This binary contains no node. The demos, which run one, are in `kanjo-lab`.
 #![forbid(unsafe_code)]
 
 mod bank;
 mod bridge;
 mod cli;
 mod events;
-mod manual;
 mod netting;
 mod relay;
 mod terminal;
 mod wallets_manager;
 mod zone;
-pub mod zone_network;
 
-use cli::{Cli, Command};
+pub use bridge::bridge_error;
+pub use cli::Cli;
+
+use clap::CommandFactory as _;
+use cli::{Command, ZoneCommand};
 use kanjo_cli_kit::context::{Context, run_command};
 use kanjo_cli_kit::error::CliResult;
-use kanjo_cli_kit::settings;
+use kanjo_cli_kit::{settings, stability};
 use std::process::ExitCode;
 
 /// Runs the `kanjo-services` binary.
 #[must_use]
 pub fn main() -> ExitCode {
-    let cli: Cli = settings::parse(cli::command(), kanjo_runtime::settings::expand);
+    let cli: Cli =
+        settings::parse(stability::mark(Cli::command()), kanjo_runtime::settings::expand);
     run_command(cli.global, |ctx| run(ctx, cli.command))
 }
 
@@ -46,8 +52,6 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Bridge(command) => bridge::bridge(ctx, &command),
         Command::Netting(command) => netting::netting(ctx, &command),
         Command::Terminal(command) => terminal::terminal(ctx, &command),
-        Command::Completions(args) => manual::completions(ctx, &args, cli::command()),
-        Command::ManPages(args) => manual::man_pages(ctx, &args, cli::command()),
-        Command::Zone(command) => zone::zone(ctx, &command),
+        Command::Zone(ZoneCommand::Check(args)) => zone::run(ctx, &args),
     }
 }

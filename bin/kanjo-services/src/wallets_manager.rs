@@ -7,15 +7,15 @@ use clap::{Args, Subcommand};
 use kanjo_auth::{AccessConfig, ApiKey, Credential, Scope, Scopes};
 use kanjo_cli_kit::connect::admin_client;
 use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::credentials::{self, Files};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::home::OPERATOR;
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, line, note};
 use kanjo_cli_kit::parse::parse_listen;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::{AccessArgs, LimitArgs, bind_near, log_to_stderr};
 use kanjo_cli_kit::shutdown::ShutdownSignal;
-use kanjo_cli_operate::api_key::{self, Files};
-use kanjo_cli_operate::init::OPERATOR;
 use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Passphrase, Protection};
 use kanjo_custody::{KeySource, parse_limit, pkcs11};
 use kanjo_runtime::settings::ConfigArg;
@@ -164,7 +164,7 @@ pub fn wallets_manager(ctx: &Context, command: &WalletsManagerCommand) -> CliRes
         WalletsManagerCommand::Audit { data, limit, rotation } => {
             let directory = data.open()?;
             let log = if *rotation { directory.rotation_audit() } else { directory.audit() };
-            api_key::audit(ctx, &log, *limit)
+            credentials::audit(ctx, &log, *limit)
         }
     }
 }

@@ -52,17 +52,8 @@ const TOPICS: &[(&str, &[&str])] = &[
 ];
 
 /// The top-level commands that `kanjo-services` defines.
-const SERVICE_COMMANDS: &[&str] = &[
-    "bank",
-    "bridge",
-    "completions",
-    "events",
-    "man-pages",
-    "netting",
-    "relay",
-    "terminal",
-    "wallets-manager",
-];
+const SERVICE_COMMANDS: &[&str] =
+    &["bank", "bridge", "events", "netting", "relay", "terminal", "wallets-manager"];
 
 /// Returns the definition of the command line, with the grouped top-level help.
 pub fn command() -> Command {
@@ -83,18 +74,21 @@ pub fn command() -> Command {
     command.help_template(template)
 }
 
-/// If `args` is `kanjo help COMMAND ...` or `kanjo zone help COMMAND` for an external subcommand,
+/// If `args` is `kanjo help COMMAND ...` or `kanjo GROUP help COMMAND` for an external subcommand,
 /// returns the binary that defines the command and therefore has its help.
 pub fn external(args: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Option<Binary> {
     let probe = Global::augment_args(Command::new("kanjo")).arg(Arg::new("words").num_args(1..));
     let matches = probe.try_get_matches_from(args).ok()?;
-    let words: Vec<&str> = matches.get_many::<String>("words")?.map(String::as_str).collect();
+    let mut words: Vec<&str> = matches.get_many::<String>("words")?.map(String::as_str).collect();
+    if let ["bridge" | "netting" | "zone", "help", ..] = words[..] {
+        words.swap(0, 1);
+    }
     match words.as_slice() {
         ["help", "sql" | "access" | "mirror", ..] => Some(Binary::Sql),
-        ["help", "bench" | "drill", ..] => Some(Binary::Lab),
-        ["help", "zone", name, ..] | ["zone", "help", name, ..] => {
-            matches!(*name, "check" | "demo" | "dev").then_some(Binary::Services)
-        }
+        ["help", "bench" | "completions" | "drill" | "man-pages", ..]
+        | ["help", "bridge" | "netting" | "zone", "demo", ..]
+        | ["help", "zone", "dev", ..] => Some(Binary::Lab),
+        ["help", "zone", "check", ..] => Some(Binary::Services),
         ["help", name, ..] => SERVICE_COMMANDS.contains(name).then_some(Binary::Services),
         _ => None,
     }
@@ -130,7 +124,9 @@ mod tests {
             ("kanjo help bench emoney", Some(Binary::Lab)),
             ("kanjo help mirror check", Some(Binary::Sql)),
             ("kanjo help drill", Some(Binary::Lab)),
-            ("kanjo zone help dev", Some(Binary::Services)),
+            ("kanjo zone help dev", Some(Binary::Lab)),
+            ("kanjo zone help check", Some(Binary::Services)),
+            ("kanjo bridge help demo", Some(Binary::Lab)),
             ("kanjo help zone pay", None),
             ("kanjo help", None),
             ("kanjo help pay", None),

@@ -113,10 +113,10 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         | Command::Bank(_)
         | Command::Bridge(_)
         | Command::Netting(_)
-        | Command::Terminal(_)
-        | Command::Completions(_)
-        | Command::ManPages(_) => Binary::Services.exec(),
+        | Command::Terminal(_) => Binary::Services.exec(),
         Command::Sql(_) | Command::Access(_) | Command::Mirror(_) => Binary::Sql.exec(),
-        Command::Bench(_) | Command::Drill(_) => Binary::Lab.exec(),
+        Command::Bench(_) | Command::Drill(_) | Command::Completions(_) | Command::ManPages(_) => {
+            Binary::Lab.exec()
+        }
     }
 }

@@ -353,7 +353,7 @@ impl SharedState {
 
 fn submit(client: &Client, payments: &[Payment]) -> Vec<ClientOutcome> {
     let signed: Vec<SignedTransaction> = payments.iter().map(|it| it.signed.clone()).collect();
-    match kanjo_harness::load::submit(client, &signed) {
+    match kanjo_cli_devnet::load::submit(client, &signed) {
         Ok(outcomes) if outcomes.len() == payments.len() => payments
             .iter()
             .zip(outcomes)

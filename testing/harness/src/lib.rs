@@ -30,9 +30,10 @@ use std::time::{Duration, Instant};
 /// Default timeout for every wait. It only detects what never happens, even on a busy machine.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Returns the path of `kanjo`, brought up to date together with the services that it executes.
+/// Returns the path of `kanjo`, brought up to date together with the services and the lab.
 pub fn program() -> PathBuf {
     kanjo_testing::binaries::services();
+    kanjo_testing::binaries::lab();
     kanjo_testing::binaries::kanjo()
 }
 

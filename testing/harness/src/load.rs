@@ -19,22 +19,6 @@ const PAYMENTS_PER_REQUEST: usize = 500;
 /// Number of requests in flight.
 const CONNECTIONS: usize = 4;
 
-/// Submits one transaction as JSON, or several as frames, so that fault tests cover both endpoints.
-///
-/// # Errors
-/// Fails if the request gets no response, or is refused as a whole.
-pub fn submit(
-    client: &Client,
-    transactions: &[SignedTransaction],
-) -> Result<Vec<SubmitOutcome>, ClientError> {
-    if let [one] = transactions {
-        return client.submit(one).map(|outcome| vec![outcome]);
-    }
-    let mut bytes = Vec::new();
-    transactions.iter().for_each(|it| frames::append(&codec::to_bytes(it), &mut bytes));
-    client.submit_frames(&bytes).map(|response| response.outcomes)
-}
-
 /// Closed-loop load: concurrent payments of one base unit from the operator to one wallet.
 pub struct Load {
     client: Client,

@@ -232,7 +232,7 @@ pub const NODE: Tool = Tool {
     tests: &[
         PAGES,
         "binary(apps) & test(/^(contracts|retirement|typescript|zones)::/)",
-        "binary(kanjo_services) & test(/^bridge::/)",
+        "binary(kanjo-lab) & test(/^bridge::/)",
         "binary(sql) & test(/^clients::/)",
     ],
     ..DEFAULTS

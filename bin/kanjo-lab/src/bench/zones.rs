@@ -15,7 +15,7 @@ use kanjo_cli_kit::output::text::grouped;
 use kanjo_cli_kit::say;
 use kanjo_client::Client;
 use kanjo_client::zones::OrderWatch;
-use kanjo_services::zone_network::{Customer, DEPOSIT_TOKEN, ZoneNetwork, ZonePlan};
+use kanjo_lab::zone_network::{Customer, DEPOSIT_TOKEN, ZoneNetwork, ZonePlan};
 use kanjo_types::zone::order::Payee;
 use kanjo_types::{Amount, ClientId, Operation, OrderId, SignedTransaction};
 use rand_chacha::ChaCha8Rng;

@@ -7,12 +7,12 @@ mod setup;
 use clap::Subcommand;
 use kanjo_bank::{DirectoryError, StartError};
 use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::credentials;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{bold, line};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::log_to_stderr;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
-use kanjo_cli_operate::api_key;
 use kanjo_client::{ClientAuth, ClientError};
 use serde_json::json;
 use std::net::{SocketAddr, TcpListener};
@@ -96,7 +96,9 @@ pub fn bank(ctx: &Context, command: &BankCommand) -> CliResult {
         BankCommand::AddCompany(args) => setup::add_company(ctx, args),
         BankCommand::Check(data) => setup::check(ctx, data),
         BankCommand::Serve(args) => setup::serve(ctx, args),
-        BankCommand::Audit { data, limit } => api_key::audit(ctx, &data.open()?.audit(), *limit),
+        BankCommand::Audit { data, limit } => {
+            credentials::audit(ctx, &data.open()?.audit(), *limit)
+        }
         BankCommand::Core(command) => core_bank::run(ctx, command),
     }
 }

@@ -1,12 +1,8 @@
 //! `kanjo bridge`: sets up, uses and runs a bridge to an EVM chain.
 
-mod demo;
 mod processes;
 mod recovery;
 mod setup;
-mod testbed;
-#[cfg(test)]
-mod tests;
 mod transfers;
 
 use clap::{Args, Subcommand};
@@ -15,6 +11,7 @@ use kanjo_cli_commands::contract::not_ethereum;
 use kanjo_cli_commands::ethereum::{RpcArgs, ethereum_error};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult, EXIT_UNKNOWN};
+use kanjo_cli_kit::external::{Binary, ExternalArgs};
 use kanjo_evm_abi::bridge::Domain;
 use kanjo_evm_abi::signature::EthereumKey;
 use kanjo_types::TokenId;
@@ -25,7 +22,7 @@ use kanjo_types::record::{Record, RowKey, Table};
 #[derive(Debug, Subcommand)]
 pub enum BridgeCommand {
     /// Show transfers, refunds, attacks and anchors between a temporary ledger and anvil.
-    Demo(demo::DemoArgs),
+    Demo(ExternalArgs),
     /// Send tokens from a wallet to the foreign chain.
     Send(transfers::SendArgs),
     /// Send tokens from the foreign chain to a wallet.
@@ -67,7 +64,7 @@ pub enum BridgeCommand {
 /// Runs `kanjo bridge`.
 pub fn bridge(ctx: &Context, command: &BridgeCommand) -> CliResult {
     match command {
-        BridgeCommand::Demo(args) => demo::run(ctx, args),
+        BridgeCommand::Demo(_) => Binary::Lab.exec(),
         BridgeCommand::Send(args) => transfers::send(ctx, args),
         BridgeCommand::Deposit(args) => transfers::deposit(ctx, args),
         BridgeCommand::Show(args) => transfers::show(ctx, args),
@@ -90,7 +87,7 @@ pub fn bridge(ctx: &Context, command: &BridgeCommand) -> CliResult {
 }
 
 /// Converts an error of a bridge to the error of a command.
-fn bridge_error(error: BridgeError) -> CliError {
+pub fn bridge_error(error: BridgeError) -> CliError {
     let plain = CliError::new(error.code(), &error);
     match error {
         BridgeError::Client(error) => error.into(),

@@ -19,12 +19,14 @@ fn run(program: &Path, dir: &Path, line: &str, variable: Option<&str>) -> (Optio
 }
 
 #[test]
-fn help_completions_and_man_pages_cover_both_binaries() {
+fn help_completions_and_man_pages_cover_the_other_binaries() {
+    binaries::lab();
     let dir = tempfile::tempdir().expect("a directory");
     for (line, expected) in [
         ("bank serve --help", "Usage: kanjo bank serve"),
         ("help relay", "--standby"),
         ("zone check --help", "--peer-api-key-file"),
+        ("bridge demo --help", "--anvil"),
         ("completions bash", "--cursor-file"),
         ("man-pages man", "Wrote the man pages"),
     ] {

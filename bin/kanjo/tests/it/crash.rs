@@ -7,9 +7,9 @@
 
 use kanjo_api::SubmitOutcome;
 use kanjo_cli_devnet::load::drive;
+use kanjo_cli_devnet::load::submit;
 use kanjo_cli_kit::process::{Process, node_command};
 use kanjo_client::{Client, ClientError, Limits, Page, TransactionBuilder};
-use kanjo_harness::load::submit;
 use kanjo_harness::{WAIT_TIMEOUT, program, wait};
 use kanjo_proof::{Fact, ProofFile};
 use kanjo_store::faults::SeededRng;

@@ -76,7 +76,7 @@ fn nothing_runs_beside_the_command_of_a_container() {
             "kanjo provision member --data b --host b.example --out c/a/member.json",
             "kanjo provision check-binary --api-key-file c/a/auth/admin.key",
             "kanjo-sentinel run --config c/a/sentinel/vote.key",
-            "kanjo-services man-pages c/a",
+            "kanjo-services events secret --secret-file c/a/secret",
         ] {
             image.refuses(line, "container is sealed");
         }

@@ -144,7 +144,7 @@ fn only_a_release_that_the_given_key_has_signed_is_accepted() {
 fn an_installation_from_the_release_archive_can_be_upgraded_by_one_operator_at_a_time() {
     let mut site = Site::new();
     site.sh("mkdir -p built/web/assets; ln -s $KANJO $SENTINEL built
-        for it in services sql; do ln -s /bin/true built/kanjo-$it; done; touch built/web/index.html
+        for it in lab services sql; do ln -s /bin/true built/kanjo-$it; done; touch built/web/index.html
         $(dirname $KANJO)/../debug/xtask dist --binaries $PWD/built --unpacked --out $PWD/old/kanjo
         mkdir -p new/kanjo; cd old/kanjo; cp -r --attributes-only . ../../new/kanjo; cd ../..
         cp {old,new}/kanjo/MANIFEST; echo 'exit 0' > new/kanjo/bin/kanjo; $SIGN new 9.0.0");

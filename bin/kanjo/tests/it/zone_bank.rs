@@ -5,7 +5,7 @@ use kanjo_bank::BankClient;
 use kanjo_bank::api::{RequestKind, State};
 use kanjo_client::{ApiKey, ClientAuth};
 use kanjo_harness::{WAIT_TIMEOUT, binaries, wait};
-use kanjo_services::zone_network::{ZoneNetwork, ZonePlan};
+use kanjo_lab::zone_network::{ZoneNetwork, ZonePlan};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -4,7 +4,7 @@
 use kanjo_cli_kit::process::{gateway_command, node_command};
 use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_harness::{Harness, RunningProcess, binaries, is_alive, program, wait};
-use kanjo_services::zone_network::{Zone, ZoneNetwork, ZonePlan};
+use kanjo_lab::zone_network::{Zone, ZoneNetwork, ZonePlan};
 use kanjo_types::Access;
 use serde_json::{Value, json};
 use std::path::Path;

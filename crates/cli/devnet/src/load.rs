@@ -12,7 +12,7 @@
 use hdrhistogram::Histogram;
 use kanjo_api::{SubmitOutcome, frames};
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_client::Client;
+use kanjo_client::{Client, ClientError};
 use kanjo_types::{SignedTransaction, codec};
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -313,6 +313,22 @@ pub fn on_threads<T: Send>(
     let mut all: Vec<(usize, T)> = parts.into_iter().flatten().collect();
     all.sort_unstable_by_key(|(position, _)| *position);
     Ok(all.into_iter().map(|(_, results)| results).collect())
+}
+
+/// Submits one transaction as JSON, or several as frames, so that fault tests cover both endpoints.
+///
+/// # Errors
+/// Fails if the request gets no response, or is refused as a whole.
+pub fn submit(
+    client: &Client,
+    transactions: &[SignedTransaction],
+) -> Result<Vec<SubmitOutcome>, ClientError> {
+    if let [one] = transactions {
+        return client.submit(one).map(|outcome| vec![outcome]);
+    }
+    let mut bytes = Vec::new();
+    transactions.iter().for_each(|it| frames::append(&codec::to_bytes(it), &mut bytes));
+    client.submit_frames(&bytes).map(|response| response.outcomes)
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ pub enum Binary {
     Services,
     /// `kanjo-sql`: the SQL server and shell.
     Sql,
-    /// `kanjo-lab`: benchmarks and drills.
+    /// `kanjo-lab`: benchmarks, drills, the demos of the services, and man pages.
     Lab,
 }
 

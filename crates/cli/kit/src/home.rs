@@ -22,6 +22,9 @@ use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+/// Default name of the operator's key, user and wallet.
+pub const OPERATOR: &str = "operator";
+
 /// The directory that holds keys and address books.
 #[derive(Debug, Clone)]
 pub struct Home {

@@ -15,6 +15,7 @@
 //! | `draft`, `submit`, `dry_run`, `roles`, `keyring` | signing and submitting transactions |
 //! | `approvals`, `governors`, `quorum` | actions that several users approve |
 //! | `settings`, `server`, `sql` | options of servers, and the SQL server's supervisor |
+//! | `credentials` | a server's credentials files and audit log |
 //! | `stability` | the marks "stable" and "experimental" in `--help` |
 
 pub mod allocator;
@@ -22,6 +23,7 @@ pub mod approvals;
 pub mod args;
 pub mod connect;
 pub mod context;
+pub mod credentials;
 pub mod describe;
 pub mod draft;
 pub mod dry_run;

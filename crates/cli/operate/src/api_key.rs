@@ -4,10 +4,10 @@
 
 use clap::{Args, Subcommand};
 use kanjo_api::access::{CreateKeyRequest, CredentialRevocation, CredentialView};
-use kanjo_auth::audit::reader::{AuditEntry, AuditReader};
 use kanjo_auth::files::{BANK_LINK_FILE, CORE_BANK_FILE, WALLETS_MANAGER_FILE, write_private};
 use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes, now_ms, pki, url_token};
 use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::credentials::{Files, audit};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::read_genesis;
 use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, note, parse_when, utc};
@@ -16,8 +16,7 @@ use kanjo_gateway::access::view;
 use kanjo_node::persist::is_running;
 use kanjo_types::UserId;
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fs::File;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// Commands for API credentials.
@@ -148,65 +147,6 @@ pub(crate) fn chain_file(dir: &Path) -> PathBuf {
 pub(crate) fn node_dirs(dirs: &[PathBuf]) -> impl Iterator<Item = &PathBuf> {
     let with_genesis = dirs.iter().filter(|dir| dir.join("genesis.json").exists());
     with_genesis.filter(|dir| !chain_file(dir).exists() && !is_service(dir))
-}
-
-/// Credentials files, read under a lock that keeps concurrent commands from losing each other's
-/// changes.
-pub struct Files {
-    /// The path and the contents of each file.
-    pub files: Vec<(PathBuf, Credentials)>,
-    _locks: Vec<File>,
-}
-
-impl Files {
-    /// Opens the files of the directories `dirs`, and the files `others`.
-    pub fn open(dirs: &[PathBuf], others: &[PathBuf]) -> CliResult<Self> {
-        let mut paths = Vec::from_iter(others.iter().map(|path| (path.clone(), None)));
-        for dir in dirs {
-            paths.push(AuthDir::create(dir).map(|dir| (dir.credentials(), Some(dir)))?);
-        }
-        // Sorted and distinct, so that the locks cannot deadlock.
-        let mut located = BTreeMap::new();
-        for (path, dir) in paths {
-            let locate = || {
-                let path = path.canonicalize().or_else(|_| std::path::absolute(&path))?;
-                let parent = path.parent().unwrap_or(&path).canonicalize()?;
-                Ok::<_, std::io::Error>((parent, path.file_name().unwrap_or_default().to_owned()))
-            };
-            located.insert(locate().map_err(|error| CliError::file(&path, error))?, dir);
-        }
-        let parents: BTreeSet<&PathBuf> = located.keys().map(|(parent, _)| parent).collect();
-        let lock = |parent: &PathBuf| {
-            let locked = File::open(parent).and_then(|dir| dir.lock().map(|()| dir));
-            locked.map_err(|error| CliError::file(parent, error))
-        };
-        let _locks = parents.into_iter().map(lock).collect::<CliResult<_>>()?;
-        let files = located.iter().map(|((parent, name), dir)| {
-            let path = parent.join(name);
-            let read =
-                dir.as_ref().map_or_else(|| Credentials::read(&path), Credentials::of_server);
-            Ok((path, read?))
-        });
-        Ok(Self { files: files.collect::<CliResult<_>>()?, _locks })
-    }
-
-    /// Adds a credential to all files, in memory.
-    pub fn add(&mut self, credential: &Credential) -> CliResult {
-        Ok(self.files.iter_mut().try_for_each(|(_, file)| file.add(credential.clone()))?)
-    }
-
-    /// Replaces each file with its contents in memory.
-    pub fn write(&self) -> CliResult {
-        Ok(self.files.iter().try_for_each(|(path, file)| file.write(path))?)
-    }
-
-    fn paths(&self) -> Vec<&Path> {
-        self.files.iter().map(|(path, _)| path.as_path()).collect()
-    }
-
-    pub(crate) fn print_paths(&self) {
-        self.paths().iter().for_each(|path| say!("  updated  {}", path.display()));
-    }
 }
 
 impl Location {
@@ -439,43 +379,4 @@ fn revoke_in_files(
         );
     }
     Ok((also_revoked, files))
-}
-
-/// Returns what an entry says besides its time, event and client.
-fn detail(entry: &AuditEntry) -> Option<String> {
-    let Some(transaction) = entry.transaction else { return entry.detail.clone() };
-    let kinds = entry.kinds.iter().map(|kind| format!("{kind} "));
-    let paid = entry.paid.iter().map(|paid| format!("{} of token {} ", paid.amount, paid.token));
-    Some(kinds.chain(paid).chain([format!("in {transaction}")]).collect())
-}
-
-/// Verifies the audit log in `dir`, and shows its newest entries.
-pub fn audit(ctx: &Context, dir: &Path, limit: usize) -> CliResult {
-    if !dir.is_dir() {
-        return Err(CliError::file(dir, "not found: no server has run here"));
-    }
-    let broken = |error| CliError::new("audit_log", error);
-    let mut reader = AuditReader::open(dir).map_err(broken)?;
-    let (mut newest, mut count, mut first) = (VecDeque::<AuditEntry>::new(), 0u64, None);
-    for entry in reader.by_ref() {
-        let entry = entry.map_err(broken)?;
-        first.get_or_insert(entry.number);
-        count += 1;
-        newest.push_back(entry);
-        newest.drain(..newest.len().saturating_sub(limit));
-    }
-    let hash = reader.hash().unwrap_or_default();
-    let json = json!({ "entries": count, "first": first, "last_hash": hash, "newest": newest });
-    ctx.output(&json, || {
-        let columns = ["time", "event", "credential", "address", "detail"];
-        let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
-        for entry in &newest {
-            let texts = [&entry.role, &entry.address, &detail(entry)];
-            let texts = texts.map(|text| text.clone().unwrap_or_default());
-            table.row([utc(entry.time_ms), entry.event.clone()].into_iter().chain(texts));
-        }
-        table.print();
-        let first = first.unwrap_or(0);
-        say!("Verified {count} entries from number {first} on; the last has the hash {hash}.");
-    })
 }

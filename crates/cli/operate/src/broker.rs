@@ -48,7 +48,7 @@ pub struct BrokerArgs {
 }
 
 /// Converts an error in a broker's settings to the error of a command.
-pub fn setting_error(error: SettingError) -> CliError {
+fn setting_error(error: SettingError) -> CliError {
     match error {
         SettingError::Auth(error) => error.into(),
         SettingError::Invalid(_) | SettingError::Login(_) => CliError::usage(error),

@@ -5,7 +5,7 @@ use kanjo_cli_commands::accounts::key::new_key;
 use kanjo_cli_commands::accounts::quota::{QuotaArg, parse_quota};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::home::Home;
+use kanjo_cli_kit::home::{Home, OPERATOR};
 use kanjo_cli_kit::output::text::{bold, dim, group_digits, parse_duration};
 use kanjo_cli_kit::parse::millis;
 use kanjo_cli_kit::say;
@@ -24,8 +24,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// Default name of the operator's key, user and wallet.
-pub const OPERATOR: &str = "operator";
 /// Number of decimal places of VSM.
 pub const VSM_DECIMALS: u8 = 6;
 /// Initial VSM balance of a development ledger's operator, in tokens.

@@ -1,9 +1,9 @@
 //! The options with which a node registers the passkeys of strangers.
 
-use crate::init::OPERATOR;
 use clap::Args;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::home::OPERATOR;
 use kanjo_node::Sponsor;
 use kanjo_types::{Amount, TokenId};
 use std::sync::Arc;

@@ -5,8 +5,8 @@ use super::http::{AttackRequest, RawConnection, get_with, hammer};
 use super::logins::kanjo;
 use super::tally::eventually;
 use super::traffic::AttackFn;
+use kanjo_cli_kit::credentials::Files;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_operate::api_key::Files;
 use std::path::Path;
 
 const ADMITTED: &str = "HTTP 200";

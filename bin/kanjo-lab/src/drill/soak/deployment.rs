@@ -15,13 +15,11 @@ use kanjo_chaos::{Cluster, Injector};
 use kanjo_cli_devnet::launch::Binaries;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
-use kanjo_cli_kit::home::Home;
+use kanjo_cli_kit::home::{Home, OPERATOR};
 use kanjo_cli_kit::output::text::duration;
-use kanjo_cli_operate::init::{
-    GenesisPlan, OPERATOR, development_key, vsm_and_jpy, wallet_with_vsm,
-};
+use kanjo_cli_operate::init::{GenesisPlan, development_key, vsm_and_jpy, wallet_with_vsm};
 use kanjo_client::zones::{MIRROR_WALLETS_DEFAULT, ZonePair, register};
-use kanjo_services::zone_network::Service;
+use kanjo_lab::zone_network::Service;
 use kanjo_terminal::config::{self, Arrangement, LedgerConfig};
 use kanjo_terminal::control::{Request, Response};
 use kanjo_testing::free_port;

@@ -81,9 +81,8 @@ pub enum ZoneCommand {
 /// Runs `kanjo zone`.
 pub fn zone(ctx: &Context, command: &ZoneCommand) -> CliResult {
     match command {
-        ZoneCommand::Demo(_) | ZoneCommand::Dev(_) | ZoneCommand::Check(_) => {
-            Binary::Services.exec()
-        }
+        ZoneCommand::Demo(_) | ZoneCommand::Dev(_) => Binary::Lab.exec(),
+        ZoneCommand::Check(_) => Binary::Services.exec(),
         ZoneCommand::Connect(args) => show::connect(ctx, args),
         ZoneCommand::List => show::list(ctx),
         ZoneCommand::Show(args) => show::show(ctx, args),

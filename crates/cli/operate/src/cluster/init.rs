@@ -7,7 +7,7 @@ use super::quorum::{
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::error::member_error;
 use crate::init::{
-    GenesisPlan, OPERATOR, RuleArgs, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
+    GenesisPlan, RuleArgs, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
     wallet_with_vsm,
 };
 use crate::measurement::{measure, own_measurement};
@@ -15,6 +15,7 @@ use crate::member::validate_name;
 use clap::Args;
 use kanjo_cli_kit::context::{Context, shell_quote};
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::home::OPERATOR;
 use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::say;
 use kanjo_node::member::{self, Endpoints, NewMember};

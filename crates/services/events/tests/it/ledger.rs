@@ -5,7 +5,7 @@ use kanjo_auth::AuthDir;
 use kanjo_client::keys::KeyStore;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_events::Cursor;
-use kanjo_harness::{Harness, RunningProcess, WAIT_TIMEOUT, load, wait};
+use kanjo_harness::{Harness, RunningProcess, WAIT_TIMEOUT, wait};
 use kanjo_types::{Amount, Operation, TokenId, TransactionId, WalletId};
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
@@ -80,7 +80,7 @@ impl Ledger {
             || TransactionBuilder::new(genesis.chain_id(), genesis.user_id("operator").unwrap());
         let signed: Vec<_> =
             operations.into_iter().map(|it| draft().operation(it).sign(&key).unwrap()).collect();
-        load::submit(&self.client, &signed).unwrap();
+        kanjo_cli_devnet::load::submit(&self.client, &signed).unwrap();
         self.sent.extend(signed.iter().map(|it| it.body.id()));
     }
 

@@ -3,8 +3,8 @@
 use crate::fixture::{CHARGE, FEE, Zones, submit};
 use kanjo_client::zones::SettledOrder;
 use kanjo_client::{Client, ClientAuth, Limits, ServiceClient};
+use kanjo_lab::zone_network::{Customer, DEPOSIT_TOKEN, SECOND_TOKEN};
 use kanjo_relay::{CheckError, Discrepancy, Report};
-use kanjo_services::zone_network::{Customer, DEPOSIT_TOKEN, SECOND_TOKEN};
 use kanjo_types::zone::order::Payee;
 use kanjo_types::{Amount, OrderId};
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 use crate::fixture::{CHARGE, FEE, Zones, submit};
 use kanjo_client::{ClientAuth, Limits, ServiceClient};
 use kanjo_harness::{RunningProcess, wait};
+use kanjo_lab::zone_network::DEPOSIT_TOKEN;
 use kanjo_relay::Relayer;
-use kanjo_services::zone_network::DEPOSIT_TOKEN;
 use kanjo_types::Amount;
 use kanjo_types::zone::client::TRUSTING_PERIOD_MS;
 use std::time::Duration;

@@ -1,7 +1,6 @@
 //! `kanjo bridge demo`: every flow of a bridge against a real anvil. Each line that it prints is a
 //! comparison of balances or errors from both chains.
 
-use super::bridge_error;
 use super::testbed::{FUNDS, HOUR_S, JPY, LIMITS, Testbed, new_ethereum_key, two_of};
 use clap::Args;
 use kanjo_bridge::{Adapter as _, BridgeError, Selection, anchor, check_coverage, contracts};
@@ -14,6 +13,7 @@ use kanjo_cli_kit::output::text::{bold, dim, green, red};
 use kanjo_cli_kit::say;
 use kanjo_cli_operate::verify::compare_with_anchor;
 use kanjo_ethereum::EthereumError;
+use kanjo_services::bridge_error;
 use kanjo_types::bridge::BridgeDirection::{self, Inbound, Outbound};
 use kanjo_types::bridge::BridgeOperation;
 use kanjo_types::{Amount, Operation, ResultCode, WalletId};
@@ -36,7 +36,7 @@ struct Demo {
     checks: Map<String, Value>,
 }
 
-pub(super) fn run(ctx: &Context, args: &DemoArgs) -> CliResult {
+pub fn run(ctx: &Context, args: &DemoArgs) -> CliResult {
     let dir = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
     remove_on_interrupt(dir.path().to_owned());
     let bed = Testbed::start(args.anvil.as_deref(), dir.path())?;

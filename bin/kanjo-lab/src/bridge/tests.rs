@@ -1,6 +1,5 @@
 //! Faults between a real ledger and a real anvil.
 
-use super::bridge_error;
 use super::testbed::{FUNDS, HOUR_S, JPY, LIMITS, Testbed};
 use alloy_primitives::U256;
 use alloy_sol_types::SolCall as _;
@@ -11,6 +10,7 @@ use kanjo_bridge::{
 use kanjo_ethereum::contracts::IBridge;
 use kanjo_evm_abi::bridge::{Batch, FungibleTokenPacketData, Packet};
 use kanjo_evm_abi::to_alloy;
+use kanjo_services::bridge_error;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
 use kanjo_types::bridge::{BridgeCounters, BridgeLimits, BridgeOperation, BridgeSigners};
 use kanjo_types::{Amount, WalletId};

@@ -1,6 +1,6 @@
-//! `kanjo zone dev`: runs a [network of zones](crate::zone_network::ZoneNetwork) on this machine.
+//! `kanjo zone dev`: runs a [network of zones](kanjo_lab::zone_network::ZoneNetwork) on this
+//! machine.
 
-use crate::zone_network::{ACCOUNTS, Zone, ZoneNetwork, ZonePlan};
 use clap::Args;
 use kanjo_cli_devnet::launch::Binaries;
 use kanjo_cli_kit::context::{Context, shell_quote};
@@ -11,6 +11,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::log_to_stderr;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::sql::ClusterServeArgs;
+use kanjo_lab::zone_network::{ACCOUNTS, Zone, ZoneNetwork, ZonePlan};
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -56,6 +57,7 @@ pub struct DevArgs {
 
 /// Returns `kanjo`, and the sentinel beside it, which only a cluster needs.
 pub(super) fn own_binaries() -> CliResult<Binaries> {
+    Binary::Services.path()?;
     let kanjo = Binary::Kanjo.path()?;
     let sentinel =
         Binary::Sentinel.path().unwrap_or_else(|_| kanjo.with_file_name("kanjo-sentinel"));

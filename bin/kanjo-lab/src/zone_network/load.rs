@@ -4,7 +4,7 @@ use super::setup::{DEPOSIT_TOKEN, ISSUER, MIRROR_TOKEN};
 use super::{Zone, ZoneNetwork};
 use kanjo_cli_devnet::load::{self, LoadOptions, PreparedRequest, on_all_cores};
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_operate::init::OPERATOR;
+use kanjo_cli_kit::home::OPERATOR;
 use kanjo_client::TransactionBuilder;
 use kanjo_client::zones::{OrderRequest, ZonePair};
 use kanjo_types::signature::{KeyKind, SecretKey};

@@ -1,6 +1,5 @@
 //! A temporary ledger with a bridge to a real anvil, for the demo and the tests.
 
-use super::bridge_error;
 use alloy_primitives::U256;
 use alloy_sol_types::{SolCall as _, SolValue as _};
 use kanjo_bridge::contracts::{self, creation_code};
@@ -20,6 +19,7 @@ use kanjo_evm_abi::signature::EthereumKey;
 use kanjo_evm_abi::to_alloy;
 use kanjo_node::{Config, RunningNode};
 use kanjo_proof::TrustPolicy;
+use kanjo_services::bridge_error;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
 use kanjo_types::bridge::{BridgeLimits, BridgeOperation, BridgeSigners};
 use kanjo_types::genesis::GenesisWallet;

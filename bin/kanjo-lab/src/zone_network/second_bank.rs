@@ -3,7 +3,8 @@
 use super::setup::{DEPOSIT_TOKEN, ISSUER};
 use super::{Zone, ZoneNetwork};
 use kanjo_cli_kit::error::CliResult;
-use kanjo_cli_operate::init::{OPERATOR, development_key};
+use kanjo_cli_kit::home::OPERATOR;
+use kanjo_cli_operate::init::development_key;
 use kanjo_client::zones::{CONTRACTS_DEFAULT, MIRROR_WALLETS_DEFAULT};
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::{Access, Amount, Operation, Policy, TokenId, UserId, WalletId};

@@ -1,6 +1,5 @@
-//! The subcommands of `kanjo zone` that need the relayer or the bank link.
+//! The subcommands of `kanjo zone` that run whole zones on this machine.
 
-mod check;
 mod demo;
 mod dev;
 
@@ -16,7 +15,6 @@ pub enum ZoneCommand {
         with 0 if all checks pass.")]
     Demo,
     Dev(dev::DevArgs),
-    Check(check::CheckArgs),
 }
 
 /// Runs `kanjo zone`.
@@ -24,6 +22,5 @@ pub fn zone(ctx: &Context, command: &ZoneCommand) -> CliResult {
     match command {
         ZoneCommand::Demo => demo::run(ctx),
         ZoneCommand::Dev(args) => dev::run(ctx, args),
-        ZoneCommand::Check(args) => check::run(ctx, args),
     }
 }

@@ -1,0 +1,113 @@
+//! The credentials files and the audit log in the directory of a node, gateway or service.
+
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{Align, Table, utc};
+use kanjo_auth::audit::reader::{AuditEntry, AuditReader};
+use kanjo_auth::{AuthDir, Credential, Credentials};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+/// Credentials files, read under a lock that keeps concurrent commands from losing each other's
+/// changes.
+pub struct Files {
+    /// The path and the contents of each file.
+    pub files: Vec<(PathBuf, Credentials)>,
+    _locks: Vec<File>,
+}
+
+impl Files {
+    /// Opens the files of the directories `dirs`, and the files `others`.
+    pub fn open(dirs: &[PathBuf], others: &[PathBuf]) -> CliResult<Self> {
+        let mut paths = Vec::from_iter(others.iter().map(|path| (path.clone(), None)));
+        for dir in dirs {
+            paths.push(AuthDir::create(dir).map(|dir| (dir.credentials(), Some(dir)))?);
+        }
+        // Sorted and distinct, so that the locks cannot deadlock.
+        let mut located = BTreeMap::new();
+        for (path, dir) in paths {
+            let locate = || {
+                let path = path.canonicalize().or_else(|_| std::path::absolute(&path))?;
+                let parent = path.parent().unwrap_or(&path).canonicalize()?;
+                Ok::<_, std::io::Error>((parent, path.file_name().unwrap_or_default().to_owned()))
+            };
+            located.insert(locate().map_err(|error| CliError::file(&path, error))?, dir);
+        }
+        let parents: BTreeSet<&PathBuf> = located.keys().map(|(parent, _)| parent).collect();
+        let lock = |parent: &PathBuf| {
+            let locked = File::open(parent).and_then(|dir| dir.lock().map(|()| dir));
+            locked.map_err(|error| CliError::file(parent, error))
+        };
+        let _locks = parents.into_iter().map(lock).collect::<CliResult<_>>()?;
+        let files = located.iter().map(|((parent, name), dir)| {
+            let path = parent.join(name);
+            let read =
+                dir.as_ref().map_or_else(|| Credentials::read(&path), Credentials::of_server);
+            Ok((path, read?))
+        });
+        Ok(Self { files: files.collect::<CliResult<_>>()?, _locks })
+    }
+
+    /// Adds a credential to all files, in memory.
+    pub fn add(&mut self, credential: &Credential) -> CliResult {
+        Ok(self.files.iter_mut().try_for_each(|(_, file)| file.add(credential.clone()))?)
+    }
+
+    /// Replaces each file with its contents in memory.
+    pub fn write(&self) -> CliResult {
+        Ok(self.files.iter().try_for_each(|(path, file)| file.write(path))?)
+    }
+
+    /// Returns the path of each file.
+    pub fn paths(&self) -> Vec<&Path> {
+        self.files.iter().map(|(path, _)| path.as_path()).collect()
+    }
+
+    /// Reports each file as updated.
+    pub fn print_paths(&self) {
+        self.paths().iter().for_each(|path| crate::say!("  updated  {}", path.display()));
+    }
+}
+
+/// Returns what an entry says besides its time, event and client.
+fn detail(entry: &AuditEntry) -> Option<String> {
+    let Some(transaction) = entry.transaction else { return entry.detail.clone() };
+    let kinds = entry.kinds.iter().map(|kind| format!("{kind} "));
+    let paid = entry.paid.iter().map(|paid| format!("{} of token {} ", paid.amount, paid.token));
+    Some(kinds.chain(paid).chain([format!("in {transaction}")]).collect())
+}
+
+/// Verifies the audit log in `dir`, and shows its newest entries.
+pub fn audit(ctx: &Context, dir: &Path, limit: usize) -> CliResult {
+    if !dir.is_dir() {
+        return Err(CliError::file(dir, "not found: no server has run here"));
+    }
+    let broken = |error| CliError::new("audit_log", error);
+    let mut reader = AuditReader::open(dir).map_err(broken)?;
+    let (mut newest, mut count, mut first) = (VecDeque::<AuditEntry>::new(), 0u64, None);
+    for entry in reader.by_ref() {
+        let entry = entry.map_err(broken)?;
+        first.get_or_insert(entry.number);
+        count += 1;
+        newest.push_back(entry);
+        newest.drain(..newest.len().saturating_sub(limit));
+    }
+    let hash = reader.hash().unwrap_or_default();
+    let json = json!({ "entries": count, "first": first, "last_hash": hash, "newest": newest });
+    ctx.output(&json, || {
+        let columns = ["time", "event", "credential", "address", "detail"];
+        let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
+        for entry in &newest {
+            let texts = [&entry.role, &entry.address, &detail(entry)];
+            let texts = texts.map(|text| text.clone().unwrap_or_default());
+            table.row([utc(entry.time_ms), entry.event.clone()].into_iter().chain(texts));
+        }
+        table.print();
+        let first = first.unwrap_or(0);
+        crate::say!(
+            "Verified {count} entries from number {first} on; the last has the hash {hash}."
+        );
+    })
+}
