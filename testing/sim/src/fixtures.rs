@@ -8,6 +8,7 @@ use kanjo_types::genesis::{
 };
 use kanjo_types::membership::{Measurement, MemberKind, NodeCertificate};
 use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::transaction::Schedule;
 use kanjo_types::{
     Access, Amount, Genesis, Hash, Operation, PublicKey, SignedTransaction, TokenId,
     TransactionBody, UserId, WalletId,
@@ -186,7 +187,7 @@ pub fn payment(
 /// Returns a signed order for a payment that falls due only after the run.
 #[must_use]
 pub fn schedule(genesis: &Genesis) -> Option<SignedTransaction> {
-    let schedule = Operation::Schedule {
+    let schedule = Operation::Schedule(Schedule {
         token: TOKEN,
         from: wallet(genesis, 0)?,
         to: wallet(genesis, 1)?,
@@ -196,6 +197,6 @@ pub fn schedule(genesis: &Genesis) -> Option<SignedTransaction> {
         times: None,
         on_insufficient_funds: kanjo_types::money::OnInsufficientFunds::Skip,
         reference: String::new(),
-    };
+    });
     signed(genesis, &account(0), START_MS + 60_000, u64::MAX, vec![schedule])
 }

@@ -253,12 +253,29 @@ impl Scope<'_> {
             if own.is_default && definition.tag.is_none() {
                 definition.default = Some(json!(name));
             }
-            let content =
-                self.content(&variant.fields, false).with_context(|| format!("in `{name}`"))?;
+            let content = self
+                .variant_content(variant, definition)
+                .with_context(|| format!("in `{name}`"))?;
             definition.variants.push(Variant { name, number, doc: own.doc, content });
             number += 1;
         }
         Ok(())
+    }
+
+    /// Describes `Split(Split)` in a tagged enum like `Split { .. }`, which has the same encodings.
+    fn variant_content(&mut self, variant: &syn::Variant, of: &Definition) -> Result<Content> {
+        let name = &variant.ident;
+        let wrapper = Fields::Unnamed(syn::parse_quote!((#name)));
+        // In an enum of nothing but wrappers, such as `Record`, the structs are types of their own.
+        let has_own_fields = of.variants.iter().any(|it| it.content.fields.is_some());
+        if of.tag.is_none() || !has_own_fields || variant.fields != wrapper {
+            return self.content(&variant.fields, false);
+        }
+        let entry = self.source.find(&name.to_string(), Some(self.entry))?;
+        let mut scope = Scope { translator: self.translator, source: self.source, entry };
+        let inner = scope.declaration(&name.to_string())?;
+        ensure!(inner.deny_unknown == of.deny_unknown, "`deny_unknown_fields` must be the enum's");
+        Ok(inner.content)
     }
 
     fn content(&mut self, fields: &Fields, all_default: bool) -> Result<Content> {

@@ -7,6 +7,7 @@ use kanjo_cli_kit::home::OPERATOR;
 use kanjo_cli_operate::init::development_key;
 use kanjo_client::zones::{CONTRACTS_DEFAULT, MIRROR_WALLETS_DEFAULT};
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Access, Amount, Operation, Policy, TokenId, UserId, WalletId};
 
 /// The user who issues the second bank's token, and its settlement wallet.
@@ -39,13 +40,15 @@ impl ZoneNetwork {
             Operation::CreateWallet { owner, number: 0 },
         ];
         self.submit(financial, &[OPERATOR], open)?;
-        let create = |symbol: &str, name: &str, issuer, policy| Operation::CreateToken {
-            symbol: symbol.to_owned(),
-            name: name.to_owned(),
-            decimals: 0,
-            issuer,
-            policy: Box::new(policy),
-            grants: Vec::new(),
+        let create = |symbol: &str, name: &str, issuer, policy| {
+            Operation::CreateToken(CreateToken {
+                symbol: symbol.to_owned(),
+                name: name.to_owned(),
+                decimals: 0,
+                issuer,
+                policy: Box::new(policy),
+                grants: Vec::new(),
+            })
         };
         let (symbol, name) = ("BJPY", "Yen deposit at bank B");
         let policy = Policy { fee: None, ..financial.client()?.token(DEPOSIT_TOKEN)?.policy };

@@ -12,6 +12,7 @@ use kanjo_client::zones::{CONTRACTS_DEFAULT, MIRROR_WALLETS_DEFAULT};
 use kanjo_node::member::Endpoints;
 use kanjo_types::genesis::GenesisToken;
 use kanjo_types::policy::{ClawbackPolicy, ContractFeePolicy, Fee, ReversalRule};
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::zone::client::{ClientTrust, TRUSTING_PERIOD_MAX_MS};
 use kanjo_types::{Access, Amount, Membership, Operation, Policy, TokenId};
 use std::time::{Duration, Instant};
@@ -135,14 +136,14 @@ pub(super) fn connect_zones(network: &ZoneNetwork, plan: &ZonePlan) -> CliResult
         fee: Some(fee).filter(|fee| fee.flat != Amount::ZERO),
         ..Policy::default()
     };
-    let create = Operation::CreateToken {
+    let create = Operation::CreateToken(CreateToken {
         symbol: SYMBOL.to_owned(),
         name: TOKEN_NAME.to_owned(),
         decimals: 0,
         issuer: book.user(ISSUER)?,
         policy: Box::new(policy),
         grants: Vec::new(),
-    };
+    });
     network.submit(financial, &[ISSUER], vec![create])?;
     for zone in &network.business {
         let pair = network.pair(zone);

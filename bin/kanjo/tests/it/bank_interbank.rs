@@ -13,6 +13,7 @@ use kanjo_testing::free_port;
 use kanjo_types::books::ImportedEntry;
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::journal::Side;
+use kanjo_types::transaction::InterbankTransfer;
 use kanjo_types::{Access, Amount, Operation, ResultCode, TokenId, UserId, WalletId};
 use serde_json::json;
 
@@ -101,13 +102,15 @@ impl Banks {
     fn pay_asa(&self, amount: u128) {
         let ([payee_token, token, _], to, amount) = (self.tokens, self.asa(), Amount(amount));
         let reference = String::new();
-        self.submit("yama", |from| Operation::InterbankTransfer {
-            token,
-            from,
-            payee_token,
-            to,
-            amount,
-            reference,
+        self.submit("yama", |from| {
+            Operation::InterbankTransfer(InterbankTransfer {
+                token,
+                from,
+                payee_token,
+                to,
+                amount,
+                reference,
+            })
         });
     }
 

@@ -38,6 +38,7 @@ use kanjo_api::zones::{
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_types::journal::Item;
 use kanjo_types::money::{AdminAction, Leg, ReversalEvidence};
+use kanjo_types::transaction::Refund;
 use kanjo_types::zone::binding;
 use kanjo_types::zone::client::ClientTrust;
 use kanjo_types::zone::order::{Payee, ZoneOperation};
@@ -397,7 +398,7 @@ impl SettledOrder {
         let PaymentView { id: payment, token, from: to, to: from, .. } = self.payment;
         let evidence = self.evidence().ok_or(SettledOrderError::NoEvidence)?;
         let reference = reference.to_owned();
-        Ok(Operation::Refund { payment, token, from, to, amount, reference, evidence })
+        Ok(Operation::Refund(Refund { payment, token, from, to, amount, reference, evidence }))
     }
 
     /// Returns the action with which the payee's bank reverses `amount`. It leaves the other orders

@@ -213,6 +213,7 @@ mod tests {
     use super::*;
     use kanjo_client::TransactionBuilder;
     use kanjo_types::signature::{KeyKind, SecretKey};
+    use kanjo_types::transaction::Reserve;
     use kanjo_types::transaction::signing::Kind;
     use kanjo_types::{Amount, Operation, TokenId, WalletId};
 
@@ -250,7 +251,7 @@ mod tests {
             sign(&Custodian::default(), limits, operations, None).err().unwrap_or_default()
         };
         let (token, amount) = (TOKEN, Amount(1_001));
-        let reserve = Operation::Reserve {
+        let reserve = Operation::Reserve(Reserve {
             token,
             from: FROM,
             to: FROM,
@@ -260,7 +261,7 @@ mod tests {
             linked: false,
             reference: String::new(),
             tolerance: Amount::ZERO,
-        };
+        });
         let issue = Operation::Issue { token, to: FROM, amount };
         for operation in
             [pay(1_001), reserve, issue, Operation::Redeem { token, from: FROM, amount }]

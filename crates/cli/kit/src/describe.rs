@@ -26,6 +26,10 @@ use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{RelationChange, StagingStep};
 use kanjo_types::row::RowChange;
 use kanjo_types::split::{Portion, SplitPart};
+use kanjo_types::transaction::{
+    CreateToken, InterbankTransfer, PayInterest, PayRequest, Refund, RequestPayment, Reserve,
+    Schedule, Split,
+};
 use kanjo_types::zone::client::SLOTS_MAX;
 use kanjo_types::{
     Access, ActionId, Amount, BundleId, NettingId, Operation, PendingId, RelationId, TokenId,
@@ -262,7 +266,9 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         Operation::CreateWallet { owner, number } => {
             format!("open wallet number {number} of {}", user(owner))
         }
-        Operation::CreateToken { symbol, decimals, issuer, policy, grants, .. } => format!(
+        Operation::CreateToken(CreateToken {
+            symbol, decimals, issuer, policy, grants, ..
+        }) => format!(
             "create token {symbol}, {decimals} decimals, issued by {}; policy: {}{}",
             user(issuer),
             policy_text(policy, Some((*decimals, symbol)), labels),
@@ -311,7 +317,7 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             )
         }
         Operation::CloseWallet { wallet: id } => format!("close wallet {}", wallet(id)),
-        Operation::Reserve {
+        Operation::Reserve(Reserve {
             token,
             from,
             to,
@@ -321,7 +327,7 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             linked,
             reference,
             tolerance,
-        } => {
+        }) => {
             let agent = agent.map_or_else(String::new, |id| format!(", agent {}", labels.user(id)));
             let linked = if *linked { ", linked to the previous one" } else { "" };
             let tolerance = match tolerance.0 {
@@ -352,7 +358,7 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         Operation::ExtendHold { pending, expires_ms } => {
             format!("extend {} until {}", labels.pending(*pending).0, utc(*expires_ms))
         }
-        Operation::Split { token, from, amount, parts, reference } => {
+        Operation::Split(Split { token, from, amount, parts, reference }) => {
             let total = amount.map_or_else(
                 || format!("ALL the {}", labels.symbol(*token)),
                 |it| labels.money(*token, it),
@@ -375,14 +381,16 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
                 reference_suffix(reference)
             )
         }
-        Operation::RequestPayment { token, to, amount, expires_ms, reference } => format!(
-            "request {} to {} until {}{}",
-            labels.money(*token, *amount),
-            wallet(to),
-            utc(*expires_ms),
-            reference_suffix(reference)
-        ),
-        Operation::PayRequest { request, token, from, to, amount } => format!(
+        Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference }) => {
+            format!(
+                "request {} to {} until {}{}",
+                labels.money(*token, *amount),
+                wallet(to),
+                utc(*expires_ms),
+                reference_suffix(reference)
+            )
+        }
+        Operation::PayRequest(PayRequest { request, token, from, to, amount }) => format!(
             "pay {} from {} to {} for request {request}",
             labels.money(*token, *amount),
             wallet(from),
@@ -398,7 +406,7 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         }
         Operation::AgreeBundle { bundle } => format!("agree to {}", labels.bundle(*bundle)),
         Operation::DeclineBundle { bundle } => format!("decline {}", labels.bundle(*bundle)),
-        Operation::Schedule {
+        Operation::Schedule(Schedule {
             token,
             from,
             to,
@@ -408,7 +416,7 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             times,
             on_insufficient_funds,
             reference,
-        } => {
+        }) => {
             format!(
                 "pay {} from {} to {} {} from {}{}, {}{}",
                 labels.money(*token, *amount),
@@ -421,7 +429,7 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
                 reference_suffix(reference)
             )
         }
-        Operation::Refund { payment, token, from, to, amount, reference, .. } => {
+        Operation::Refund(Refund { payment, token, from, to, amount, reference, .. }) => {
             let (money, reference) = (labels.money(*token, *amount), reference_suffix(reference));
             format!(
                 "refund {money} of payment {payment} from {} to {}{reference}",
@@ -430,9 +438,15 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             )
         }
         Operation::CancelSchedule { schedule } => format!("cancel scheduled payment {schedule}"),
-        &Operation::PayInterest { token, wallet, side, counterparty, terms, amount, .. } => {
-            banking::interest_text((wallet, side, counterparty), terms, (token, amount), labels)
-        }
+        &Operation::PayInterest(PayInterest {
+            token,
+            wallet,
+            side,
+            counterparty,
+            terms,
+            amount,
+            ..
+        }) => banking::interest_text((wallet, side, counterparty), terms, (token, amount), labels),
         Operation::OpenBooks { token, time_zone, default_category } => format!(
             "open the books of {} in the time zone {time_zone:?}, with the default category \
              {default_category:?}",
@@ -455,7 +469,14 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         Operation::SetInterbankTerms { token, other, terms } => {
             banking::terms_text((*token, *other), terms, labels)
         }
-        Operation::InterbankTransfer { token, from, payee_token, to, amount, reference } => {
+        Operation::InterbankTransfer(InterbankTransfer {
+            token,
+            from,
+            payee_token,
+            to,
+            amount,
+            reference,
+        }) => {
             format!(
                 "pay {} from {} to {}, who receives {}{}",
                 labels.money(*token, *amount),

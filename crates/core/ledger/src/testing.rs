@@ -12,6 +12,7 @@ use kanjo_types::quota::{QUOTA_MAX, Quotas};
 use kanjo_types::record::auxiliary::ActionRecord;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::{Block, Entry, Row};
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{
     Access, Amount, Genesis, Hash, KeySignature, Operation, Record, ResultCode, SignedTransaction,
     TokenId, TransactionBody, TransactionId, UserId, WalletId,
@@ -92,14 +93,14 @@ impl TestLedger {
         let (block, ledger, _) = genesis_block(&Self::genesis(names));
         let (records, blocks) = (BTreeMap::new(), vec![block]);
         let mut bench = Self { ledger, time_ms: START_MS, blocks, records, salt: 0 };
-        let create = Operation::CreateToken {
+        let create = Operation::CreateToken(CreateToken {
             symbol: "JPY".to_owned(),
             name: "yen".to_owned(),
             decimals: 0,
             issuer: bench.user("bank"),
             policy: Box::new(policy),
             grants: Vec::new(),
-        };
+        });
         bench.run_ok(&["bank"], vec![create]);
         bench
     }

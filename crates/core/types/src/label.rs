@@ -118,7 +118,17 @@ pub struct Label<'a> {
     pub metadata: &'a BTreeMap<String, String>,
 }
 
-impl Label<'_> {
+impl<'a> Label<'a> {
+    /// Borrows the fields of an operation.
+    #[must_use]
+    pub fn new(
+        external_id: &'a Option<String>,
+        category: &'a Option<String>,
+        metadata: &'a BTreeMap<String, String>,
+    ) -> Self {
+        Self { external_id: external_id.as_deref(), category: category.as_deref(), metadata }
+    }
+
     pub(crate) fn check(self) -> FieldResult {
         let fits = |text: &str, max| text.len() <= max && !text.chars().any(char::is_control);
         let is_name = |text: &str, max| !text.is_empty() && fits(text, max);

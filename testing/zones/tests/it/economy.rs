@@ -15,7 +15,7 @@ use kanjo_types::money::{
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, ReversalRule};
 use kanjo_types::record::{RowKey, StateExtra};
 use kanjo_types::stored::{Entry, Row};
-use kanjo_types::transaction::RefusalError;
+use kanjo_types::transaction::{CreateToken, InterbankTransfer, PayInterest, Refund, RefusalError};
 use kanjo_types::zone::binding::{
     BindingRecord, MirrorBalance, mirror_user, mirror_wallet, zone_wallet,
 };
@@ -138,7 +138,7 @@ pub fn interest(
     let (day_count, rounding) = (DayCount::Act365, Rounding::Down);
     let terms = InterestTerms { period, rate_ppm: 10_000, day_count, rounding };
     let (amount, height) = (Amount(amount), chain.head().header.height);
-    Operation::PayInterest { token, wallet, side, counterparty, terms, amount, height }
+    Operation::PayInterest(PayInterest { token, wallet, side, counterparty, terms, amount, height })
 }
 
 /// Returns the operation that imports an entry of yesterday for each of `sides`.
@@ -159,7 +159,14 @@ pub fn interbank_transfer(
     amount: u128,
 ) -> Operation {
     let (amount, reference) = (Amount(amount), String::new());
-    Operation::InterbankTransfer { token, from, payee_token, to, amount, reference }
+    Operation::InterbankTransfer(InterbankTransfer {
+        token,
+        from,
+        payee_token,
+        to,
+        amount,
+        reference,
+    })
 }
 
 /// Returns an order whose payee is paid in `token`.
@@ -245,7 +252,15 @@ pub fn refund(chain: &Chain, original: &Entry, posting: usize, amount: u128) -> 
     });
     let payment = PaymentId { transaction: record.id, posting: posting.try_into().unwrap() };
     let amount = Amount(amount);
-    Operation::Refund { payment, token, from, to, amount, reference: String::new(), evidence }
+    Operation::Refund(Refund {
+        payment,
+        token,
+        from,
+        to,
+        amount,
+        reference: String::new(),
+        evidence,
+    })
 }
 
 /// Returns the rules of [`YEN`] and [`TICKET`]. Only class 1 has limits.
@@ -265,14 +280,14 @@ pub fn policy(chain: &Chain) -> Policy {
 /// Creates the next token, and issues [`FUNDS`] to each holder.
 pub fn create_token(chain: &mut Chain, symbol: &str, policy: Policy, holders: &[&str]) -> TokenId {
     let token = TokenId(u32::try_from(chain.ledger.tokens().len()).unwrap() + 1);
-    let mut operations = vec![Operation::CreateToken {
+    let mut operations = vec![Operation::CreateToken(CreateToken {
         symbol: symbol.to_owned(),
         name: symbol.to_owned(),
         decimals: 0,
         issuer: chain.user(GOVERNOR),
         policy: Box::new(policy),
         grants: Vec::new(),
-    }];
+    })];
     let issue =
         |name: &&str| Operation::Issue { token, to: chain.wallet(name), amount: Amount(FUNDS) };
     operations.extend(holders.iter().map(issue));

@@ -12,6 +12,7 @@ use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Grant, OnInsuffic
 use kanjo_types::netting::{NettingMember, NettingTimeouts};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::split::{Portion, SplitPart};
+use kanjo_types::transaction::{RequestPayment, Reserve, Schedule, Split};
 use kanjo_types::zone::binding::{BINDINGS_MAX, SyncStatus, zone_wallet_number};
 use kanjo_types::zone::order::{Payee, ZoneOperation};
 use kanjo_types::{
@@ -144,22 +145,24 @@ fn a_freeze_stops_charges_and_recalls_in_its_direction() {
 /// Returns every operation in which a user pays, for one payment.
 fn payments(token: TokenId, from: WalletId, to: WalletId, party: UserId) -> Vec<Operation> {
     let (amount, reference, later_ms) = (Amount(1), String::new, START_MS + 60_000);
-    let schedule = |on_insufficient_funds| Operation::Schedule {
-        token,
-        from,
-        to,
-        amount,
-        first_ms: later_ms,
-        every: None,
-        times: None,
-        on_insufficient_funds,
-        reference: reference(),
+    let schedule = |on_insufficient_funds| {
+        Operation::Schedule(Schedule {
+            token,
+            from,
+            to,
+            amount,
+            first_ms: later_ms,
+            every: None,
+            times: None,
+            on_insufficient_funds,
+            reference: reference(),
+        })
     };
     let (expires_ms, legs) = (later_ms, vec![leg(token, from, to, 1)]);
     let (agent, linked) = (None, false);
     vec![
         transfer(token, from, to, 1),
-        Operation::Reserve {
+        Operation::Reserve(Reserve {
             token,
             from,
             to,
@@ -169,14 +172,14 @@ fn payments(token: TokenId, from: WalletId, to: WalletId, party: UserId) -> Vec<
             linked,
             reference: reference(),
             tolerance: Amount::ZERO,
-        },
-        Operation::Split {
+        }),
+        Operation::Split(Split {
             token,
             from,
             amount: Some(amount),
             parts: vec![SplitPart { to, portion: Portion::Remainder }],
             reference: reference(),
-        },
+        }),
         schedule(OnInsufficientFunds::Skip),
         schedule(OnInsufficientFunds::Wait { priority: 0 }),
         Operation::ProposeBundle { parties: vec![party], conditions: Vec::new(), legs, expires_ms },
@@ -233,7 +236,7 @@ fn no_ordinary_operation_takes_a_zone_wallet() {
 
 fn payment_request(token: TokenId, to: WalletId) -> Operation {
     let (amount, expires_ms, reference) = (Amount(1), START_MS + 60_000, String::new());
-    Operation::RequestPayment { token, to, amount, expires_ms, reference }
+    Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference })
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::tally::{StopSignal, Tally};
 use kanjo_cli_kit::error::CliResult;
 use kanjo_types::money::Condition;
 use kanjo_types::quota::{QUOTA_MAX, Resource};
-use kanjo_types::transaction::{OPERATIONS_MAX, TRANSACTION_BYTES_MAX};
+use kanjo_types::transaction::{OPERATIONS_MAX, Refund, TRANSACTION_BYTES_MAX};
 use kanjo_types::{Amount, Operation, PaymentId, TransactionId};
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ const ROUNDS_MIN: usize = 5;
 const INTERVAL: Duration = Duration::from_millis(100);
 
 fn refund(scene: &Fixture, evidence_bytes: usize) -> Vec<Operation> {
-    vec![Operation::Refund {
+    vec![Operation::Refund(Refund {
         payment: PaymentId { transaction: TransactionId::default(), posting: 0 },
         token: TOKEN,
         from: scene.attacker.wallet(LEFT_WALLET),
@@ -28,7 +28,7 @@ fn refund(scene: &Fixture, evidence_bytes: usize) -> Vec<Operation> {
         amount: Amount(1),
         reference: String::new(),
         evidence: vec![0xff; evidence_bytes],
-    }]
+    })]
 }
 
 /// Sends failing refunds and transactions of true conditions, and checks how much was recorded.

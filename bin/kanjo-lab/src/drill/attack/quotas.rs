@@ -12,7 +12,7 @@ use kanjo_types::quota::Quotas;
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::{Column, ColumnType, Definition, RelationChange, RelationKind};
 use kanjo_types::row::{ByteRange, RowChange, RowSelection, Value, sort_key};
-use kanjo_types::transaction::OPERATIONS_MAX;
+use kanjo_types::transaction::{CreateToken, OPERATIONS_MAX, Schedule};
 use kanjo_types::{Amount, Hash, Operation, Record, RelationId, SignedTransaction, Table, TokenId};
 use std::ops::Range;
 use std::time::Duration;
@@ -120,7 +120,7 @@ pub fn conditions(scene: &Fixture) -> CliResult<Box<AttackFn<'_>>> {
 
 /// Signs `count` schedules that can never be paid and are due every minute.
 fn unfunded(scene: &Fixture, count: usize, first_ms: u64) -> SignedTransaction {
-    let schedule = Operation::Schedule {
+    let schedule = Operation::Schedule(Schedule {
         token: TOKEN,
         from: scene.attacker.wallet(LEFT_WALLET),
         to: scene.attacker.wallet(RIGHT_WALLET),
@@ -130,7 +130,7 @@ fn unfunded(scene: &Fixture, count: usize, first_ms: u64) -> SignedTransaction {
         times: None,
         on_insufficient_funds: OnInsufficientFunds::Skip,
         reference: String::new(),
-    };
+    });
     scene.by_attacker(vec![schedule; count])
 }
 
@@ -181,7 +181,7 @@ pub fn dropped_tables(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
 fn create_token(scene: &Fixture, number: u32) -> Operation {
     let (symbol, issuer) = (format!("D{number}"), scene.attacker.user);
     let (name, policy, grants) = (symbol.clone(), Box::default(), Vec::new());
-    Operation::CreateToken { symbol, name, decimals: 0, issuer, policy, grants }
+    Operation::CreateToken(CreateToken { symbol, name, decimals: 0, issuer, policy, grants })
 }
 
 /// Has the operator create thousands of tokens for the attacker, as many colluding users could. The

@@ -19,6 +19,7 @@ use kanjo_terminal::control::{Instruction, LedgerStatus, Request, Response, send
 use kanjo_types::contract::ContractOperation;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::OnInsufficientFunds;
+use kanjo_types::transaction::{Reserve, Schedule};
 use kanjo_types::zone::order::Payee;
 use kanjo_types::{
     Address, Amount, Operation, OrderId, PendingId, ResultCode, ScheduleId, WalletId,
@@ -220,7 +221,7 @@ fn hold(step: &mut Step<'_>) -> CliResult<u64> {
 fn place_hold(step: &mut Step<'_>) -> CliResult<u64> {
     let (world, (payer, payee), amount) = (step.world, step.pair(CUSTOMERS), step.amount());
     let (from, expires_soon) = (world.customer(payer)?, step.one_in(4));
-    let reserve = Operation::Reserve {
+    let reserve = Operation::Reserve(Reserve {
         token: YEN,
         from: from.wallet,
         to: world.customer(payee)?.wallet,
@@ -230,7 +231,7 @@ fn place_hold(step: &mut Step<'_>) -> CliResult<u64> {
         linked: false,
         reference: String::new(),
         tolerance: Amount::ZERO,
-    };
+    });
     let label = label(format!("hold-{}", step.number));
     let receipt = world.financial.submit(from.draft([reserve, label]))?;
     if expires_soon && receipt.result == ResultCode::InvalidTime {
@@ -419,7 +420,7 @@ fn resolve_gridlock(step: &mut Step<'_>) -> CliResult<u64> {
     for (payer, payee, extra) in [(a, b, difference), (b, c, 0), (c, a, 0)] {
         let mut delay = DUE_AFTER;
         let id = world.retries.run(|| {
-            let receipt = world.financial.submit(payer.draft([Operation::Schedule {
+            let receipt = world.financial.submit(payer.draft([Operation::Schedule(Schedule {
                 token: YEN,
                 from: payer.wallet,
                 to: payee.wallet,
@@ -429,7 +430,7 @@ fn resolve_gridlock(step: &mut Step<'_>) -> CliResult<u64> {
                 times: None,
                 on_insufficient_funds: OnInsufficientFunds::Wait { priority: 0 },
                 reference: String::new(),
-            }]))?;
+            })]))?;
             // A fault may delay it beyond its due time.
             delay += DUE_AFTER;
             repeat_on(ResultCode::InvalidTime, receipt.result)?;

@@ -22,6 +22,7 @@ use kanjo_types::record::RowKey;
 use kanjo_types::relation::{Column, ColumnType, Definition, RelationChange, RelationKind};
 use kanjo_types::row::{RowChange, Value};
 use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::transaction::{Reserve, Schedule};
 use kanjo_types::{
     Access, Amount, ChainId, Genesis, Hash, Operation, RelationId, SignedTransaction, Table,
     TokenId, TransactionId, UserId, WalletId, codec,
@@ -221,7 +222,7 @@ impl LedgerBuilder {
     fn auxiliary_operations(&self, payer: &TestUser) -> CliResult<Vec<Operation>> {
         let (from, to, due) = (payer.wallet, self.person(1)?.wallet, now_ms() + FAR_FUTURE_MS);
         Ok(vec![
-            Operation::Reserve {
+            Operation::Reserve(Reserve {
                 token: VSM,
                 from,
                 to,
@@ -231,8 +232,8 @@ impl LedgerBuilder {
                 linked: false,
                 reference: "deposit".to_owned(),
                 tolerance: Amount::ZERO,
-            },
-            Operation::Schedule {
+            }),
+            Operation::Schedule(Schedule {
                 token: VSM,
                 from,
                 to,
@@ -242,7 +243,7 @@ impl LedgerBuilder {
                 times: None,
                 on_insufficient_funds: OnInsufficientFunds::Skip,
                 reference: "rent".to_owned(),
-            },
+            }),
             Operation::SetAttribute {
                 user: payer.user,
                 name: "legal_name".to_owned(),

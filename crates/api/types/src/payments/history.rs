@@ -6,6 +6,7 @@ use kanjo_types::journal::{Account, Item, Posting, PostingKind, Postings, all_po
 use kanjo_types::record::RowKey;
 use kanjo_types::split::apportion;
 use kanjo_types::stored::{Entry, Location, decode_signed};
+use kanjo_types::transaction::{InterbankTransfer, PayRequest, Refund, Reserve, Split};
 use kanjo_types::{
     Amount, Operation, Record, ResultCode, ScheduleId, Table, TokenId, TransactionBody, UserId,
     WalletId,
@@ -74,21 +75,28 @@ fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
         Operation::Transfer { token, from, to, amount, reference } => {
             vec![attempt(PostingKind::Payment, token, (from, to), *amount, reference)]
         }
-        &Operation::InterbankTransfer { token, from, payee_token, to, amount, ref reference } => {
+        &Operation::InterbankTransfer(InterbankTransfer {
+            token,
+            from,
+            payee_token,
+            to,
+            amount,
+            ref reference,
+        }) => {
             let payment = attempt(PostingKind::Payment, &token, (&from, &to), amount, reference);
             vec![Posting { to: Account::Interbank { token: payee_token, wallet: to }, ..payment }]
         }
-        Operation::Reserve { token, from, to, amount, reference, .. } => {
+        Operation::Reserve(Reserve { token, from, to, amount, reference, .. }) => {
             vec![attempt(PostingKind::Hold, token, (from, to), *amount, reference)]
         }
-        Operation::Refund { token, from, to, amount, reference, .. } => {
+        Operation::Refund(Refund { token, from, to, amount, reference, .. }) => {
             vec![attempt(PostingKind::Refund, token, (from, to), *amount, reference)]
         }
-        Operation::PayRequest { request, token, from, to, amount } => {
+        Operation::PayRequest(PayRequest { request, token, from, to, amount }) => {
             let payment = attempt(PostingKind::Payment, token, (from, to), *amount, "");
             vec![payment.with_item(Item::Request(*request))]
         }
-        Operation::Split { token, from, amount, parts, reference } => {
+        Operation::Split(Split { token, from, amount, parts, reference }) => {
             let fixed = || parts.iter().map(|part| part.fixed().unwrap_or_default()).collect();
             let amounts = amount.and_then(|total| apportion(total, parts)).unwrap_or_else(fixed);
             (parts.iter().zip(amounts))

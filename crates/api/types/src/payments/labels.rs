@@ -14,7 +14,7 @@ use kanjo_types::label::LabelTarget;
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Entry, Location};
-use kanjo_types::transaction::NewItem;
+use kanjo_types::transaction::{NewItem, Refund};
 use kanjo_types::{
     BundleId, Operation, PaymentRequestId, PendingId, ScheduleId, Table, TransactionBody,
     TransactionId, codec,
@@ -117,7 +117,7 @@ fn inherited<H: History>(
 ) -> Result<PostingLabel, H::Error> {
     match (posting.item, body.operations.get(posting.operation as usize)) {
         (Some(item), _) if row_of_item(item).is_some() => item_label(history, (entry, body), item),
-        (Some(Item::Payment(payment)), Some(Operation::Refund { evidence, .. })) => {
+        (Some(Item::Payment(payment)), Some(Operation::Refund(Refund { evidence, .. }))) => {
             let evidence = codec::from_bytes::<PaymentEvidence>(evidence);
             let Ok(journal) = evidence.map(|it| it.version.journal) else { return Ok(UNAVAILABLE) };
             let at = Location { height: journal.height, position: journal.position };

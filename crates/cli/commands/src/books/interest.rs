@@ -24,6 +24,7 @@ use kanjo_client::Limits;
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, PERIOD_DAYS_MAX, Rounding};
 use kanjo_types::journal::Side;
 use kanjo_types::money::Role;
+use kanjo_types::transaction::PayInterest;
 use kanjo_types::{Amount, Date, Operation, ResultCode, UserId, WalletId};
 use serde::Serialize;
 use serde_json::json;
@@ -627,14 +628,16 @@ impl<'a> Run<'a> {
         let Accruals { ref token, ref books, side, terms, .. } = *self.accruals;
         let signers = self.signers.iter().copied().chain(group.iter().filter_map(|it| it.payer));
         let date = Some(self.value_date).filter(|date| *date != books.today);
-        let payments = group.iter().map(|it| Operation::PayInterest {
-            token: token.id,
-            wallet: it.wallet,
-            side,
-            counterparty: self.counterparty,
-            terms,
-            amount: it.amount,
-            height,
+        let payments = group.iter().map(|it| {
+            Operation::PayInterest(PayInterest {
+                token: token.id,
+                wallet: it.wallet,
+                side,
+                counterparty: self.counterparty,
+                terms,
+                amount: it.amount,
+                height,
+            })
         });
         let date = date.map(|date| Operation::ValueDate { date });
         parties(self.author, signers).into_iter().chain(date).chain(payments).collect()

@@ -14,6 +14,7 @@ use kanjo_cli_kit::say;
 use kanjo_proof::Fact;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::split::apportion;
+use kanjo_types::transaction::{PayRequest, Refund, Split};
 use kanjo_types::{Amount, Operation, Receipt, Record};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -73,7 +74,7 @@ fn movements_of(operation: &Operation, labels: &Labels<'_>) -> Vec<Posting> {
     let posting = |kind, token, (from, to), amount| {
         Posting::new(kind, token, (Account::Balance(from), Account::Balance(to)), amount)
     };
-    if let &Operation::Split { token, from, amount: Some(total), ref parts, ref reference } =
+    if let &Operation::Split(Split { token, from, amount: Some(total), ref parts, ref reference }) =
         operation
     {
         let paid = parts.iter().zip(apportion(total, parts).unwrap_or_default());
@@ -82,10 +83,10 @@ fn movements_of(operation: &Operation, labels: &Labels<'_>) -> Vec<Posting> {
         return paid.map(|it| it.with_reference(reference)).collect();
     }
     Vec::from_iter(match *operation {
-        Operation::Refund { token, from, to, amount, ref reference, .. } => {
+        Operation::Refund(Refund { token, from, to, amount, ref reference, .. }) => {
             Some(posting(PostingKind::Refund, token, (from, to), amount).with_reference(reference))
         }
-        Operation::PayRequest { request, token, from, to, amount } => {
+        Operation::PayRequest(PayRequest { request, token, from, to, amount }) => {
             let payment = posting(PostingKind::Payment, token, (from, to), amount);
             Some(payment.with_item(Item::Request(request)))
         }
@@ -155,8 +156,8 @@ fn unquantified_text(operation: &Operation, labels: &Labels<'_>) -> Option<Strin
             });
             format!("captured all that was left of hold {pending}{}", wallets.unwrap_or_default())
         }
-        Operation::Split { .. } => format!("paid, but the total is not shown: {}", signed()),
-        Operation::RequestPayment { .. } => format!("requested, not paid: {}", signed()),
+        Operation::Split(_) => format!("paid, but the total is not shown: {}", signed()),
+        Operation::RequestPayment(_) => format!("requested, not paid: {}", signed()),
         _ => return None,
     })
 }
@@ -191,8 +192,8 @@ pub(super) fn print(
     }
     for (index, operation) in operations.iter().enumerate() {
         let prefix = match operation {
-            Operation::Reserve { .. } | Operation::IncreaseHold { .. } => "set aside, not paid",
-            Operation::Schedule { .. } => "scheduled, not paid",
+            Operation::Reserve(_) | Operation::IncreaseHold { .. } => "set aside, not paid",
+            Operation::Schedule(_) => "scheduled, not paid",
             _ => "instruction",
         };
         let movements = movements_at((index, operation), captures, labels);
@@ -208,7 +209,7 @@ pub(super) fn print(
             );
         }
     }
-    if operations.iter().any(|it| matches!(it, Operation::Split { amount: None, .. })) {
+    if operations.iter().any(|it| matches!(it, Operation::Split(Split { amount: None, .. }))) {
         say!("  To prove the amounts: kanjo statement WALLET --token SYMBOL --proof FILE");
     }
     let rest =

@@ -21,6 +21,7 @@ use kanjo_client::{Subject, now_ms};
 use kanjo_types::money::Leg;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
+use kanjo_types::transaction::Reserve;
 use kanjo_types::{Amount, Operation, PendingId, TokenId, UserId};
 use serde_json::json;
 use std::time::Duration;
@@ -226,16 +227,18 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let expires_ms = now_ms().saturating_add(expires_in);
     let owners = legs.iter().map(|leg| Ok(wallet::find(&session, leg.from)?.owner));
     let signers = owners.collect::<CliResult<Vec<UserId>>>()?;
-    let operations = legs.iter().enumerate().map(|(number, leg)| Operation::Reserve {
-        token: leg.token,
-        from: leg.from,
-        to: leg.to,
-        amount: leg.amount,
-        expires_ms,
-        agent,
-        linked: number > 0,
-        reference: leg.reference.clone(),
-        tolerance,
+    let operations = legs.iter().enumerate().map(|(number, leg)| {
+        Operation::Reserve(Reserve {
+            token: leg.token,
+            from: leg.from,
+            to: leg.to,
+            amount: leg.amount,
+            expires_ms,
+            agent,
+            linked: number > 0,
+            reference: leg.reference.clone(),
+            tolerance,
+        })
     });
     let operations = args.label.after_payment(operations.collect(), 0, &signers)?;
     let Some(sent) = args.mode.send(ctx, &session, &signers, operations, &args.sign)? else {

@@ -15,6 +15,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, earlier_operations};
 use kanjo_client::now_ms;
 use kanjo_types::money::Condition;
+use kanjo_types::transaction::InterbankTransfer;
 use kanjo_types::{Amount, Hash, Operation, UserId, WalletId};
 use serde_json::json;
 
@@ -167,9 +168,14 @@ pub fn pay_with(
     let other = other.filter(|it| it.id != token.id);
     let payee_token = other.as_ref().map(|it| it.id);
     operations.push(match (token.id, payee_token) {
-        (token, Some(payee_token)) => {
-            Operation::InterbankTransfer { token, from, payee_token, to, amount, reference }
-        }
+        (token, Some(payee_token)) => Operation::InterbankTransfer(InterbankTransfer {
+            token,
+            from,
+            payee_token,
+            to,
+            amount,
+            reference,
+        }),
         (token, None) => Operation::Transfer { token, from, to, amount, reference },
     });
     let signers = args.date.signers((ctx, &session), &token, vec![author], (sign, mode))?;

@@ -13,6 +13,7 @@ use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs};
+use kanjo_types::transaction::Refund;
 use kanjo_types::{Amount, Operation, PaymentId, UserId};
 use serde_json::json;
 
@@ -89,8 +90,15 @@ pub(crate) fn refund_payment(
         None => rest_of(&session, &paid, author, args.sign.idempotency_key.as_deref())?,
     };
     let (token, from, to, reference) = (paid.token, paid.to, paid.from, args.reference.clone());
-    let refund =
-        Operation::Refund { payment: paid.id, token, from, to, amount, reference, evidence };
+    let refund = Operation::Refund(Refund {
+        payment: paid.id,
+        token,
+        from,
+        to,
+        amount,
+        reference,
+        evidence,
+    });
     let signers = [author];
     let operations = args.label.after_payment(vec![refund], 0, &signers)?;
     let Some(sent) = args.mode.send(ctx, &session, &signers, operations, &args.sign)? else {
@@ -131,7 +139,7 @@ fn rest_of(
         _ => Vec::new(),
     };
     let first = earlier.iter().rev().find_map(|operation| match operation {
-        Operation::Refund { payment, amount, .. } if *payment == paid.id => Some(*amount),
+        Operation::Refund(Refund { payment, amount, .. }) if *payment == paid.id => Some(*amount),
         _ => None,
     });
     // If nothing is left, the ledger's failure says why.

@@ -22,6 +22,7 @@ use kanjo_cli_kit::submit::{SendOutcome, SignArgs, print_sent, send_cosigned};
 use kanjo_client::now_ms;
 use kanjo_types::record::auxiliary::PaymentRequestStatus;
 use kanjo_types::record::{Record, Table as LedgerTable};
+use kanjo_types::transaction::{PayRequest, RequestPayment};
 use kanjo_types::{Operation, PaymentRequestId};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -131,7 +132,8 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let (amount, reference) = (parse_amount(&args.amount, view.decimals)?, args.reference.clone());
     let expires_ms = now_ms().saturating_add(millis(args.expires_in));
     let signers = [wallet::find(&session, to)?.owner];
-    let request = Operation::RequestPayment { token, to, amount, expires_ms, reference };
+    let request =
+        Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference });
     let operations = args.label.after_payment(vec![request], 0, &signers)?;
     let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
     let id = PaymentRequestId::derive(sent.id(), 0, 0);
@@ -172,7 +174,7 @@ fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
     let (signers, signing) = ([author], (author, &args.sign));
     let mut operations = args.conditions.operations(&session, from, &view, amount, signing)?;
     let position = u32::try_from(operations.len()).unwrap_or(u32::MAX);
-    operations.push(Operation::PayRequest { request, token, from, to, amount });
+    operations.push(Operation::PayRequest(PayRequest { request, token, from, to, amount }));
     let operations = args.label.after_payment(operations, position, &signers)?;
     let Some(sent) = args.mode.send(ctx, &session, &signers, operations, &args.sign)? else {
         return Ok(());

@@ -21,6 +21,7 @@ use kanjo_types::money::{CANCELLED_SCHEDULES_MAX, OnInsufficientFunds};
 use kanjo_types::netting::NETTED_MAX;
 use kanjo_types::record::auxiliary::{ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
+use kanjo_types::transaction::Schedule;
 use kanjo_types::{Amount, Operation, ResultCode, ScheduleId, TokenId, UserId};
 use serde_json::json;
 
@@ -178,13 +179,13 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     if args.calendar.is_relative() {
         let earlier = earlier_operations(&session, owner, &args.sign)?;
         let earlier = earlier.iter().find_map(|operation| match operation {
-            Operation::Schedule { first_ms, .. } => Some(*first_ms),
+            Operation::Schedule(Schedule { first_ms, .. }) => Some(*first_ms),
             _ => None,
         });
         first_ms = earlier.unwrap_or(first_ms);
     }
     let frequency = every.as_ref().map_or_else(|| "once".to_owned(), recurrence_text);
-    let operation = Operation::Schedule {
+    let operation = Operation::Schedule(Schedule {
         token: token.id,
         from,
         to,
@@ -194,7 +195,7 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
         times: args.times,
         on_insufficient_funds: args.on_insufficient_funds,
         reference: args.reference.clone(),
-    };
+    });
     let operations = args.label.after_payment(vec![operation], 0, &[owner])?;
     let sent = send_cosigned(ctx, &session, &[owner], operations, &args.sign)?;
     let id = ScheduleId::derive(sent.id(), operation_number(&[owner], 0), 0);

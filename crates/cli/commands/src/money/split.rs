@@ -14,6 +14,7 @@ use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs};
 use kanjo_types::journal::{PostingKind, Side};
+use kanjo_types::transaction::Split;
 use kanjo_types::{Amount, Operation, PaymentId, TransactionId, WalletId};
 use serde::Serialize;
 use serde_json::json;
@@ -77,7 +78,7 @@ pub fn split(ctx: &Context, args: &SplitArgs) -> CliResult {
     let signers = args.date.signers((ctx, &session), &view, owner, (&args.sign, &args.mode))?;
     let mut operations = Vec::from_iter(args.date.operation());
     let position = u32::from(!operations.is_empty());
-    operations.push(Operation::Split { token, from, amount, parts, reference });
+    operations.push(Operation::Split(Split { token, from, amount, parts, reference }));
     let operations = args.label.after_payment(operations, position, &signers)?;
     let Some(sent) = args.mode.send(ctx, &session, &signers, operations, &args.sign)? else {
         return Ok(());

@@ -18,6 +18,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, print_sent, send_cosigned};
 use kanjo_types::money::{AdminAction, Role};
 use kanjo_types::policy::Policy;
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Amount, Operation, UserId};
 use serde_json::json;
 use std::time::Duration;
@@ -125,14 +126,14 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     if let Some(notice) = args.notice {
         policy.notice_ms = millis(notice);
     }
-    let operations = vec![Operation::CreateToken {
+    let operations = vec![Operation::CreateToken(CreateToken {
         symbol: args.symbol.clone(),
         name: args.name.clone(),
         decimals: args.decimals,
         issuer,
         policy: Box::new(policy),
         grants: resolve_grants(&session, &args.grants)?,
-    }];
+    })];
     let sent = send_cosigned(ctx, &session, &[author], operations, &args.sign)?;
     let token = match &sent {
         SendOutcome::Recorded { .. } => Some(session.token(&args.symbol)?),

@@ -6,6 +6,7 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::{Client, TransactionBuilder, now_ms};
 use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule};
 use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{
     Access, Amount, ChainId, Genesis, Operation, TokenId, TransactionId, UserId, WalletId, codec,
 };
@@ -155,13 +156,15 @@ impl Scenario {
 
     /// Creates tokens, users and wallets, and funds them.
     pub fn create(&mut self, client: &Client) -> CliResult {
-        let tokens = TOKENS.map(|token| Operation::CreateToken {
-            symbol: token.symbol.to_owned(),
-            name: token.name.to_owned(),
-            decimals: token.decimals,
-            issuer: self.operator_id,
-            policy: Box::new(token.policy()),
-            grants: Vec::new(),
+        let tokens = TOKENS.map(|token| {
+            Operation::CreateToken(CreateToken {
+                symbol: token.symbol.to_owned(),
+                name: token.name.to_owned(),
+                decimals: token.decimals,
+                issuer: self.operator_id,
+                policy: Box::new(token.policy()),
+                grants: Vec::new(),
+            })
         });
         self.submit(client, tokens.to_vec())?;
         let mut operations = Vec::with_capacity(self.people.len() * 4);

@@ -10,6 +10,7 @@ use kanjo_types::books::{CloseRecord, ClosingBalances};
 use kanjo_types::interest::{InterestPeriod, InterestTerms};
 use kanjo_types::journal::{Account, JournalLine, PostingKind, Side, block_lines};
 use kanjo_types::stored::{Block, Entry, decode_signed};
+use kanjo_types::transaction::PayInterest;
 use kanjo_types::{
     Amount, Date, Hash, NettingId, Operation, Record, SignedAmount, TokenId, TransactionId,
     WalletId,
@@ -208,8 +209,14 @@ impl BooksAudit {
     fn check_interest(&mut self, entry: &Entry) -> CliResult {
         let (signed, transaction) = decode_signed(&entry.raw).map_err(untrusted)?;
         for operation in signed.body.operations {
-            if let Operation::PayInterest { token, wallet, side, terms, amount: paid, .. } =
-                operation
+            if let Operation::PayInterest(PayInterest {
+                token,
+                wallet,
+                side,
+                terms,
+                amount: paid,
+                ..
+            }) = operation
                 && token == self.token
             {
                 self.report.interest_payments += 1;

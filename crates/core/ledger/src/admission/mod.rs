@@ -23,7 +23,7 @@ use kanjo_types::outcome::Refusal;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::{self, KeyHint, SignatureCheck};
 use kanjo_types::transaction::{
-    REVERSAL_BYTES_MAX, RefusalError, SignedTransaction, TRANSACTION_BYTES_MAX,
+    REVERSAL_BYTES_MAX, Refund, RefusalError, SignedTransaction, TRANSACTION_BYTES_MAX,
     TRANSACTION_DECODED_BYTES_MAX,
 };
 use kanjo_types::{
@@ -157,7 +157,7 @@ pub fn required_header_heights(operations: &[Operation]) -> Vec<u64> {
             Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
                 heights.extend(evidence.iter().map(|evidence| evidence.header.height));
             }
-            Operation::Refund { evidence, .. } => heights.extend(evidence_height(evidence)),
+            Operation::Refund(Refund { evidence, .. }) => heights.extend(evidence_height(evidence)),
             _ => {}
         }
     }

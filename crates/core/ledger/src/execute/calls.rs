@@ -5,7 +5,6 @@
 //! # Invariant
 //! A trace is returned only if its calls have the gas, the output and the events of their receipt.
 
-use crate::execute::dry_run::can_be_tried;
 use crate::ops::apply_within_limits;
 use crate::ops::contract::run_message;
 use crate::state::{BlockContext, State};
@@ -99,7 +98,7 @@ impl State {
             if matches!(operation, Operation::Require { .. } | Operation::Label { .. }) {
                 continue;
             }
-            if operation.as_contract().is_none() && !can_be_tried(operation) {
+            if operation.as_contract().is_none() && !operation.has_dry_run() {
                 return Err(CallError::Unsupported(number));
             }
             tx.begin_operation(number);

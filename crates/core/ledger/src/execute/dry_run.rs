@@ -6,10 +6,9 @@ use crate::state::{BlockContext, State};
 use crate::transaction::money::dry_run::{DryRunNotes, PlannedMovement, PlannedState};
 use crate::transaction::write_set::WriteSet;
 use crate::transaction::{Context, Transaction};
-use kanjo_types::label::LabelTarget;
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Hash, Operation, TransactionBody};
+use kanjo_types::{Hash, TransactionBody};
 use std::cell::RefCell;
 
 /// What a transaction would do.
@@ -23,31 +22,6 @@ pub struct DryRunOutcome {
     pub states: Vec<PlannedState>,
     /// Whether rules about the wallets of others were skipped.
     pub has_skipped_rules: bool,
-}
-
-/// Returns whether the rule of an operation looks at others' wallets only through `move_money`,
-/// and needs no proof that admission verifies.
-pub(super) fn can_be_tried(operation: &Operation) -> bool {
-    matches!(
-        operation,
-        Operation::Parties { .. }
-            | Operation::Require { .. }
-            | Operation::Label { target: LabelTarget::Operation(_), .. }
-            | Operation::Transfer { .. }
-            | Operation::Split { .. }
-            | Operation::InterbankTransfer { .. }
-            | Operation::ValueDate { .. }
-            | Operation::PayRequest { .. }
-            | Operation::Refund { .. }
-            | Operation::Reserve { .. }
-            | Operation::IncreaseHold { .. }
-            | Operation::DecreaseHold { .. }
-            | Operation::ExtendHold { .. }
-            | Operation::Post { .. }
-            | Operation::Void { .. }
-            | Operation::Issue { .. }
-            | Operation::Redeem { .. }
-    )
 }
 
 impl State {
@@ -66,7 +40,7 @@ impl State {
         (body, headers): (&TransactionBody, &[(u64, Hash)]),
         is_restricted: bool,
     ) -> Result<DryRunOutcome, RefusalError> {
-        if let Some(index) = body.operations.iter().position(|it| !can_be_tried(it)) {
+        if let Some(index) = body.operations.iter().position(|it| !it.has_dry_run()) {
             return Err(RefusalError::new(Refusal::NoDryRun, format!("operations[{index}].type")));
         }
         body.validate()?;

@@ -97,6 +97,7 @@ mod tests {
     use kanjo_types::Amount;
     use kanjo_types::money::CHAIN_MAX;
     use kanjo_types::policy::Policy;
+    use kanjo_types::transaction::Reserve;
 
     #[test]
     fn many_long_chains_expire_in_several_blocks() {
@@ -105,16 +106,18 @@ mod tests {
         bench.issue("ann", 20_000);
         let expires_ms = bench.time_ms + 1_000;
         for _ in 0..2 {
-            let reserve = |number| Operation::Reserve {
-                token: TOKEN,
-                from: bench.wallet("ann"),
-                to: bench.wallet("bob"),
-                amount: Amount(1),
-                expires_ms,
-                agent: None,
-                linked: number % CHAIN_MAX > 0,
-                reference: String::new(),
-                tolerance: Amount::ZERO,
+            let reserve = |number| {
+                Operation::Reserve(Reserve {
+                    token: TOKEN,
+                    from: bench.wallet("ann"),
+                    to: bench.wallet("bob"),
+                    amount: Amount(1),
+                    expires_ms,
+                    agent: None,
+                    linked: number % CHAIN_MAX > 0,
+                    reference: String::new(),
+                    tolerance: Amount::ZERO,
+                })
             };
             let operations = (0..CHAINS * CHAIN_MAX).map(reserve).collect();
             bench.run_ok(&["ann"], operations);

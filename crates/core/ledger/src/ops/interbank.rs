@@ -22,7 +22,8 @@ use kanjo_types::money::{Role, Scope, WAITING_MAX};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
-use kanjo_types::{Amount, Operation, TokenId, WalletId};
+use kanjo_types::transaction::InterbankTransfer;
+use kanjo_types::{Amount, TokenId, WalletId};
 
 pub(crate) fn set_interbank_terms(
     tx: &mut Transaction<'_>,
@@ -76,13 +77,9 @@ fn fits_netting(tx: &Transaction<'_>, terms: &InterbankTerms) -> Result<bool, Re
 
 pub(crate) fn interbank_transfer(
     tx: &mut Transaction<'_>,
-    operation: &Operation,
+    operation: &InterbankTransfer,
 ) -> OperationResult {
-    let &Operation::InterbankTransfer { token, from, payee_token, to, amount, ref reference } =
-        operation
-    else {
-        return Err(ResultCode::NotPermitted);
-    };
+    let &InterbankTransfer { token, from, payee_token, to, amount, ref reference } = operation;
     let payment = Payment::later(tx, token, from, to, amount)?;
     tx.token_record(payee_token).ok_or(ResultCode::UnknownToken)?;
     payment.check_signed(tx)?;

@@ -60,6 +60,7 @@ use crate::ops::zone::packet::relay_packets;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{self, CURVE_OPERATION, DEFINITION, OPERATION, ROW_WRITTEN};
 use kanjo_types::Operation;
+use kanjo_types::label::Label;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::transaction::LEDGER;
 
@@ -86,15 +87,15 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             create_user(price(2 * ROW_WRITTEN)?, access, *number)
         }
         Operation::CreateWallet { owner, number } => create_wallet(price(0)?, *owner, *number),
-        Operation::CreateToken { .. } => create_token(price(2 * ROW_WRITTEN)?, operation),
+        Operation::CreateToken(fields) => create_token(price(2 * ROW_WRITTEN)?, fields),
         Operation::Issue { token, to, amount } => issue(price(0)?, *token, *to, *amount),
         Operation::Redeem { token, from, amount } => redeem(price(0)?, *token, *from, *amount),
         Operation::Transfer { token, from, to, amount, reference } => {
             transfer(price(0)?, *token, *from, *to, *amount, reference)
         }
-        Operation::Split { parts, .. } => split(price(OPERATION * parts.len())?, operation),
-        Operation::RequestPayment { .. } => request_payment(price(0)?, operation),
-        Operation::PayRequest { .. } => pay_request(price(0)?, operation),
+        Operation::Split(fields) => split(price(OPERATION * fields.parts.len())?, fields),
+        Operation::RequestPayment(fields) => request_payment(price(0)?, fields),
+        Operation::PayRequest(fields) => pay_request(price(0)?, fields),
         Operation::CancelRequest { request } => cancel_request(price(0)?, *request),
         Operation::RotateKeys { user, access } => {
             rotate_keys(price(2 * ROW_WRITTEN)?, *user, access)
@@ -105,11 +106,13 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         }
         Operation::SuspendUser { user, reason } => set_suspended(price(0)?, *user, true, reason),
         Operation::ResumeUser { user, reason } => set_suspended(price(0)?, *user, false, reason),
-        Operation::Label { .. } => set_label(price(0)?, operation),
+        Operation::Label { target, external_id, category, metadata } => {
+            set_label(price(0)?, *target, Label::new(external_id, category, metadata))
+        }
         Operation::CloseWallet { wallet } => close_wallet(price(0)?, *wallet),
         // The price covers reading the header hash and hashing the evidence.
-        Operation::Refund { evidence, .. } => {
-            refund_payment(price(5 * OPERATION + evidence.len() / 4)?, operation)
+        Operation::Refund(fields) => {
+            refund_payment(price(5 * OPERATION + fields.evidence.len() / 4)?, fields)
         }
         Operation::RegisterZone { name, peer, trust, slots } => {
             register_zone(price(0)?, (name, *peer), **trust, *slots)
@@ -127,7 +130,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::Bridge { operation } => apply_bridge(price(0)?, operation),
         Operation::Parties { .. } => price(0).map(drop),
         Operation::Require { condition } => require(price(0)?, condition),
-        Operation::Reserve { .. } => hold(price(0)?, operation),
+        Operation::Reserve(fields) => hold(price(0)?, fields),
         Operation::Post { pending, amount, keep_rest } => {
             capture(price(0)?, *pending, *amount, *keep_rest)
         }
@@ -144,7 +147,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         }
         Operation::AgreeBundle { bundle } => agree_bundle(price(0)?, *bundle),
         Operation::DeclineBundle { bundle } => decline_bundle(price(0)?, *bundle),
-        Operation::Schedule { .. } => create_schedule(price(0)?, operation),
+        Operation::Schedule(fields) => create_schedule(price(0)?, fields),
         Operation::CancelSchedule { schedule } => cancel_schedule(price(0)?, *schedule),
         Operation::CancelSchedules { payer } => cancel_schedules(price(0)?, *payer),
         Operation::SetAttribute { user, name, commitment } => {
@@ -161,7 +164,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::RejectAction { action } => reject_action(price(0)?, *action),
         Operation::FinishAction { action } => finish_action(price(0)?, *action),
         Operation::SettleClaim { claim } => settle_claim(price(0)?, *claim),
-        Operation::PayInterest { .. } => pay_interest(price(OPERATION)?, operation),
+        Operation::PayInterest(fields) => pay_interest(price(OPERATION)?, fields),
         Operation::OpenBooks { token, time_zone, default_category } => {
             open_books(price(0)?, *token, time_zone, default_category)
         }
@@ -178,7 +181,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::SetInterbankTerms { token, other, terms } => {
             set_interbank_terms(price(0)?, (*token, *other), *terms)
         }
-        Operation::InterbankTransfer { .. } => interbank_transfer(price(OPERATION)?, operation),
+        Operation::InterbankTransfer(fields) => interbank_transfer(price(OPERATION)?, fields),
         Operation::NetInterbank { token, settlement_token } => {
             net_interbank(price(0)?, *token, *settlement_token)
         }

@@ -8,6 +8,7 @@ use kanjo_ledger::{BlockContext, VerifiedTransaction};
 use kanjo_types::money::{ActionRequest, AdminAction, Condition, Reason};
 use kanjo_types::quota::{Resource, unrecorded_result};
 use kanjo_types::row::{RowChange, Value};
+use kanjo_types::transaction::Refund;
 use kanjo_types::{
     Amount, Genesis, Operation, PaymentId, Refusal, RelationId, ResultCode, Table, TokenId,
     TransactionId,
@@ -95,7 +96,7 @@ fn only_operators_reversers_and_users_with_a_quota_for_it_send_large_evidence() 
     };
     let reversal = Operation::Action { request: Box::new(request), evidence: vec![evidence] };
     let wallet = |user: &str| fixture.chain.genesis.wallet_id(user, 0).unwrap();
-    let refund = Operation::Refund {
+    let refund = Operation::Refund(Refund {
         payment: PaymentId { transaction: TransactionId::default(), posting: 0 },
         token: TokenId(1),
         from: wallet("1"),
@@ -103,7 +104,7 @@ fn only_operators_reversers_and_users_with_a_quota_for_it_send_large_evidence() 
         amount: Amount(1),
         reference: String::new(),
         evidence: vec![7; 2 << 20],
-    };
+    });
     let user = fixture.chain.genesis.user_id("1").unwrap();
     let mut refusal = |author, operation: &Operation| {
         let transaction = signed(&fixture, author, vec![operation.clone()]);

@@ -4,6 +4,7 @@
 
 use kanjo_ledger::Ledger;
 use kanjo_types::outcome::{Refusal, ResultCode};
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{
     Access, Amount, ChainId, Genesis, Hash, Operation, TokenId, TransactionBody, UserId, WalletId,
 };
@@ -187,7 +188,7 @@ impl Model {
                 ensure(!state.wallets.contains_key(&id), ResultCode::WalletExists)?;
                 state.wallets.insert(id, *owner);
             }
-            Operation::CreateToken { symbol, issuer, .. } => {
+            Operation::CreateToken(CreateToken { symbol, issuer, .. }) => {
                 ensure(self.open_tokens || operator, ResultCode::NotPermitted)?;
                 ensure(state.users.contains_key(issuer), ResultCode::UnknownUser)?;
                 let taken = state.tokens.iter().any(|token| token.symbol == *symbol);

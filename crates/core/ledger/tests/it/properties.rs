@@ -15,7 +15,7 @@ use kanjo_ledger::block::build_trees;
 use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
-use kanjo_types::transaction::RefusalError;
+use kanjo_types::transaction::{CreateToken, RefusalError};
 use kanjo_types::{Amount, Genesis, Operation, TokenId, UserId, WalletId};
 use model::Model;
 use proptest::prelude::*;
@@ -183,14 +183,14 @@ impl Names {
             Plan::Wallet((owner, number)) => {
                 Operation::CreateWallet { owner: user(owner), number: u64::from(*number) }
             }
-            Plan::Token { symbol, issuer } => Operation::CreateToken {
+            Plan::Token { symbol, issuer } => Operation::CreateToken(CreateToken {
                 symbol: SYMBOLS[usize::from(*symbol)].to_owned(),
                 name: "a token".to_owned(),
                 decimals: 2,
                 issuer: user(issuer),
                 policy: Box::default(),
                 grants: Vec::new(),
-            },
+            }),
             Plan::Issue { token, to, amount } => Operation::Issue {
                 token: TokenId(u32::from(*token)),
                 to: self.wallet(*to),

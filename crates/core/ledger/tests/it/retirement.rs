@@ -14,6 +14,7 @@ use kanjo_types::record::RowKey;
 use kanjo_types::relation::{Column, ColumnType, Definition, ForeignKeyTarget, LedgerTable, Rule};
 use kanjo_types::row::{ByteRange, RowChange, RowSelection, Value};
 use kanjo_types::stored::Entry;
+use kanjo_types::transaction::{PayRequest, RequestPayment, Reserve, Schedule};
 use kanjo_types::{
     Amount, BundleId, Operation, PaymentRequestId, PendingId, ResultCode, ScheduleId,
     SignedTransaction, Table, TokenId, WalletId,
@@ -71,7 +72,7 @@ impl Fixture {
     }
 
     fn reserve(&self, expires_ms: u64) -> Operation {
-        Operation::Reserve {
+        Operation::Reserve(Reserve {
             token: TOKEN,
             from: self.wallet(0),
             to: self.wallet(1),
@@ -81,7 +82,7 @@ impl Fixture {
             linked: false,
             reference: String::new(),
             tolerance: Amount::ZERO,
-        }
+        })
     }
 
     /// Places `count` holds that stay open for a month.
@@ -127,7 +128,7 @@ impl Fixture {
         let action = AdminAction::Issue { token: TOKEN, to, amount };
         let request = Box::new(ActionRequest { action, reason, expires_ms: later_ms });
         self.run_ok(vec![Operation::Action { request, evidence: Vec::new() }; count as usize]);
-        let schedule = Operation::Schedule {
+        let schedule = Operation::Schedule(Schedule {
             token: TOKEN,
             from,
             to,
@@ -137,7 +138,7 @@ impl Fixture {
             times: None,
             on_insufficient_funds: OnInsufficientFunds::Skip,
             reference: String::new(),
-        };
+        });
         let id = self.run_ok(vec![schedule; count as usize]).record.id;
         let cancel = |at| Operation::CancelSchedule { schedule: ScheduleId::derive(id, at, 0) };
         self.run_ok((0..count).map(cancel).collect());
@@ -249,11 +250,12 @@ fn a_retired_payment_request_cannot_be_paid_again() {
     let mut fixture = Fixture::new(definition());
     let (token, from, to, amount) = (TOKEN, fixture.wallet(0), fixture.wallet(1), Amount(1));
     let (expires_ms, reference) = (START_MS + 30 * RETENTION_MS, String::new());
-    let create = Operation::RequestPayment { token, to, amount, expires_ms, reference };
+    let create =
+        Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference });
     let created = fixture.run_ok(vec![create.clone(); 2]).record.id;
     let pay = |operation| {
         let request = PaymentRequestId::derive(created, operation, 0);
-        vec![Operation::PayRequest { request, token, from, to, amount }]
+        vec![Operation::PayRequest(PayRequest { request, token, from, to, amount })]
     };
     fixture.run_ok(pay(0));
     fixture.now_ms += RETENTION_MS;

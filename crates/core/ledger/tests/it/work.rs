@@ -14,6 +14,7 @@ use kanjo_types::outcome::Refusal;
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::{Column, ColumnType, Constraint, Definition, RelationChange, Rule};
 use kanjo_types::row::{ByteRange, RowChange, RowSelection, Value};
+use kanjo_types::transaction::Schedule;
 use kanjo_types::{
     Amount, Operation, Record, RelationId, ResultCode, SignedTransaction, Table, TokenId, codec,
 };
@@ -176,7 +177,7 @@ fn unfunded_schedules_are_bounded_in_number_and_in_records() {
     genesis.wallets.extend([0, 1].map(|number| genesis_wallet("owner", number, &[])));
     let mut fixture = Fixture::with(genesis);
     let [from, to] = [0, 1].map(|number| fixture.chain.genesis.wallet_id("owner", number).unwrap());
-    let schedule = Operation::Schedule {
+    let schedule = Operation::Schedule(Schedule {
         token: TokenId(1),
         from,
         to,
@@ -186,7 +187,7 @@ fn unfunded_schedules_are_bounded_in_number_and_in_records() {
         times: None,
         on_insufficient_funds: OnInsufficientFunds::Skip,
         reference: String::new(),
-    };
+    });
     assert_eq!(fixture.run(vec![schedule.clone(); 8_190]).result, ResultCode::QuotaExceeded);
     assert_eq!(fixture.run(vec![schedule; 8]).result, ResultCode::Ok);
     for _ in 0..SCHEDULE_FAILURES_MAX {

@@ -122,6 +122,7 @@ macro_rules! operations {
         proofs: $proofs:expr,
         volatile: [$($volatile:expr),*],
         cost: $cost:expr,
+        has_dry_run: $has_dry_run:expr,
     })*) => {
         #[expect(unused_variables, reason = "a pattern binds the fields for all aspects")]
         impl Operation {
@@ -188,6 +189,13 @@ macro_rules! operations {
             #[must_use]
             pub fn cost(&self) -> Cost {
                 match self { $($pattern => $cost,)* }
+            }
+
+            /// Returns whether a dry run may execute the operation. Its rule must then look at
+            /// others' wallets only by moving money, and need no proof that admission verifies.
+            #[must_use]
+            pub fn has_dry_run(&self) -> bool {
+                match self { $($pattern => $has_dry_run,)* }
             }
         }
     };

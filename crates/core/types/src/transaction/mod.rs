@@ -1,6 +1,7 @@
 //! Transactions: a signed body of one or more operations that execute atomically.
 
 mod declaration;
+mod fields;
 mod operations;
 pub mod signing;
 mod validate;
@@ -10,6 +11,10 @@ pub use crate::field::{
     check_token,
 };
 pub use declaration::{Cost, Disclosure, NewItem};
+pub use fields::{
+    CreateToken, InterbankTransfer, PayInterest, PayRequest, Refund, RequestPayment, Reserve,
+    Schedule, Split,
+};
 
 use crate::access::{Access, KeySignature};
 use crate::amount::Amount;
@@ -20,25 +25,20 @@ use crate::contract::{Address, ContractOperation};
 use crate::date::Date;
 use crate::hash::{self, Hash, TAG_CONTENT, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{
-    ActionId, BundleId, ChainId, ClaimId, ClientId, NettingId, PaymentId, PaymentRequestId,
-    PendingId, RelationId, ScheduleId, TokenId, TransactionId, UserId, WalletId, first_16,
+    ActionId, BundleId, ChainId, ClaimId, ClientId, NettingId, PaymentRequestId, PendingId,
+    RelationId, ScheduleId, TokenId, TransactionId, UserId, WalletId, first_16,
 };
 use crate::idempotency::ShortDigest;
 use crate::interbank::InterbankTerms;
-use crate::interest::InterestTerms;
 use crate::label::{Label, LabelTarget};
 use crate::membership::{MembershipChange, Notice, NoticeSignature};
-use crate::money::{
-    ActionRequest, Condition, Grant, Leg, OnInsufficientFunds, Reason, Recurrence, ReversalEvidence,
-};
+use crate::money::{ActionRequest, Condition, Grant, Leg, Reason, ReversalEvidence};
 use crate::netting::{NettingMember, NettingTimeouts};
-use crate::policy::Policy;
 use crate::posting::Side;
 use crate::quota::Resource;
 use crate::relation::{RelationChange, StagingStep};
 use crate::row::{RowChange, RowSelection};
 use crate::signature::SecretKey;
-use crate::split::SplitPart;
 use crate::zone::client::ClientTrust;
 use crate::zone::order::ZoneOperation;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -87,22 +87,7 @@ pub enum Operation {
         number: u64,
     },
     /// Creates a token.
-    CreateToken {
-        /// Short unique name, such as `JPY`.
-        symbol: String,
-        /// Long name.
-        name: String,
-        /// Decimal places of the display unit.
-        decimals: u8,
-        /// The user who issues and redeems, and who holds every role not granted to others.
-        issuer: UserId,
-        /// The token's charter, which is permanent. The default policy if absent.
-        #[serde(default)]
-        policy: Box<Policy>,
-        /// Initial role grants, in ascending order of role.
-        #[serde(default)]
-        grants: Vec<Grant>,
-    },
+    CreateToken(CreateToken),
     /// Mints new money. Signed by the issuer.
     Issue {
         /// The token.
@@ -156,33 +141,7 @@ pub enum Operation {
     },
     /// Creates a hold, which sets the funds aside. Signed by the owner of the paying
     /// wallet.
-    Reserve {
-        /// The token.
-        token: TokenId,
-        /// Paying wallet.
-        from: WalletId,
-        /// Receiving wallet.
-        to: WalletId,
-        /// The amount to set aside.
-        amount: Amount,
-        /// Last ledger time at which the payment can be captured. The funds are released after
-        /// that.
-        expires_ms: u64,
-        /// The user who may capture or release the hold; the receiving wallet's owner if absent.
-        #[serde(default)]
-        agent: Option<UserId>,
-        /// Links this hold to the previous one in the transaction, so that they are captured
-        /// or released together.
-        #[serde(default)]
-        linked: bool,
-        /// Payment reference of at most 64 bytes. It is public and permanent.
-        #[serde(default)]
-        reference: String,
-        /// How much the agent may capture beyond the hold, such as a tip. It is not set aside, so
-        /// that capture can be declined. A chain has no tolerance.
-        #[serde(default)]
-        tolerance: Amount,
-    },
+    Reserve(Reserve),
     /// Captures a hold and its whole chain. Signed by its agent.
     Post {
         /// The first payment of the chain.
@@ -223,29 +182,7 @@ pub enum Operation {
     },
     /// Schedules a one-off or recurring payment, which the ledger executes when due. Signed by the
     /// owner of the paying wallet.
-    Schedule {
-        /// The token.
-        token: TokenId,
-        /// Paying wallet.
-        from: WalletId,
-        /// Receiving wallet.
-        to: WalletId,
-        /// Amount of each payment.
-        amount: Amount,
-        /// First due date, as ledger time.
-        first_ms: u64,
-        /// The period; absent for a one-off payment.
-        #[serde(default)]
-        every: Option<Recurrence>,
-        /// Total number of due dates; unlimited if absent. Requires `every`.
-        #[serde(default)]
-        times: Option<u32>,
-        /// The behaviour when a payment cannot be made.
-        on_insufficient_funds: OnInsufficientFunds,
-        /// Payment reference of at most 64 bytes. It is public and permanent.
-        #[serde(default)]
-        reference: String,
-    },
+    Schedule(Schedule),
     /// Cancels a scheduled payment. Signed by the payer, the payee or an operator.
     CancelSchedule {
         /// The schedule.
@@ -314,24 +251,7 @@ pub enum Operation {
     /// Pays the interest on a wallet's end-of-day balances, as a node has computed it. The period
     /// must be over, and begin after the wallet's last one. Signed by the issuer, and by the owner
     /// of the wallet that pays.
-    PayInterest {
-        /// The token, which must have books.
-        token: TokenId,
-        /// The wallet whose balances bear the interest.
-        wallet: WalletId,
-        /// `credit` if the wallet earns interest on its credit balances, `debit` if it is charged
-        /// on its debit balances.
-        side: Side,
-        /// The wallet that pays or receives the interest.
-        counterparty: WalletId,
-        /// The period, rate, day count and rounding rule.
-        terms: InterestTerms,
-        /// The interest.
-        amount: Amount,
-        /// The height at which it was computed. The operation fails if something was back-dated
-        /// since.
-        height: u64,
-    },
+    PayInterest(PayInterest),
     /// System operation: releases an expired hold and its whole chain.
     ExpirePending {
         /// The first payment of the chain.
@@ -550,24 +470,7 @@ pub enum Operation {
     },
     /// Returns all or part of an earlier payment, without a fee. Signed by the owner of the wallet
     /// that received it.
-    Refund {
-        /// The payment.
-        payment: PaymentId,
-        /// The payment's token.
-        token: TokenId,
-        /// The wallet that received the payment.
-        from: WalletId,
-        /// The wallet that made the payment.
-        to: WalletId,
-        /// The amount, which with earlier refunds must not exceed the payment.
-        amount: Amount,
-        /// Payment reference of at most 64 bytes. It is public and permanent.
-        #[serde(default)]
-        reference: String,
-        /// Inclusion proof of the payment, as a node serves it. JSON form: hexadecimal digits.
-        #[serde(with = "crate::row::hexadecimal")]
-        evidence: Vec<u8>,
-    },
+    Refund(Refund),
     /// Creates the light client of another zone, whose id follows from the two chain ids. Signed by
     /// as many governors as the genesis requires, or by an operator if there are no governors.
     RegisterZone {
@@ -675,50 +578,13 @@ pub enum Operation {
     },
     /// Pays several wallets at once. Each part is a payment with its own fee, and the limit per
     /// payment applies to their total. Signed by the owner of the paying wallet.
-    Split {
-        /// The token.
-        token: TokenId,
-        /// Paying wallet.
-        from: WalletId,
-        /// The total, without fees. If absent, it is all that the wallet has above its floor, less
-        /// the fees. That never uses a credit line.
-        #[serde(default)]
-        amount: Option<Amount>,
-        /// 1 … [`crate::split::PARTS_MAX`] payees. A part that comes to zero is left out.
-        parts: Vec<SplitPart>,
-        /// Payment reference of at most 64 bytes. It is public and permanent.
-        #[serde(default)]
-        reference: String,
-    },
+    Split(Split),
     /// Creates a payment request, which anyone who knows its id can pay once. Signed by the owner
     /// of the receiving wallet.
-    RequestPayment {
-        /// The token.
-        token: TokenId,
-        /// Receiving wallet.
-        to: WalletId,
-        /// The amount.
-        amount: Amount,
-        /// Last ledger time at which it can be paid.
-        expires_ms: u64,
-        /// The payment's reference, of at most 64 bytes. It is public and permanent.
-        #[serde(default)]
-        reference: String,
-    },
+    RequestPayment(RequestPayment),
     /// Pays an open payment request. It repeats the request's terms, so that the payer signs what
     /// it pays. Signed by the owner of the paying wallet.
-    PayRequest {
-        /// The request.
-        request: PaymentRequestId,
-        /// The request's token.
-        token: TokenId,
-        /// Paying wallet.
-        from: WalletId,
-        /// The request's receiving wallet.
-        to: WalletId,
-        /// The request's amount.
-        amount: Amount,
-    },
+    PayRequest(PayRequest),
     /// Cancels an open payment request. Signed by the owner of the receiving wallet.
     CancelRequest {
         /// The request.
@@ -792,21 +658,7 @@ pub enum Operation {
     },
     /// Pays a customer of another bank at par: redeems one token, issues the other, and makes the
     /// payer's bank owe the amount. Signed by the owner of the paying wallet.
-    InterbankTransfer {
-        /// The token of the payer's bank.
-        token: TokenId,
-        /// Paying wallet.
-        from: WalletId,
-        /// The token of the payee's bank.
-        payee_token: TokenId,
-        /// Receiving wallet. It can be the paying one.
-        to: WalletId,
-        /// The amount.
-        amount: Amount,
-        /// Payment reference of at most 64 bytes. It is public and permanent.
-        #[serde(default)]
-        reference: String,
-    },
+    InterbankTransfer(InterbankTransfer),
     /// Runs a netting round among a bank and all that have agreed with it on netting in one token.
     /// Each pays or receives only its net amount. Signed by the owner of its settlement wallet.
     NetInterbank {
@@ -984,10 +836,10 @@ impl Operation {
         matches!(
             self,
             Self::Transfer { .. }
-                | Self::Split { .. }
+                | Self::Split(_)
                 | Self::Issue { .. }
                 | Self::Redeem { .. }
-                | Self::PayInterest { .. }
+                | Self::PayInterest(_)
         )
     }
 
@@ -995,8 +847,7 @@ impl Operation {
     #[must_use]
     pub fn as_label(&self) -> Option<(LabelTarget, Label<'_>)> {
         let Self::Label { target, external_id, category, metadata } = self else { return None };
-        let (external_id, category) = (external_id.as_deref(), category.as_deref());
-        Some((*target, Label { external_id, category, metadata }))
+        Some((*target, Label::new(external_id, category, metadata)))
     }
 
     /// Returns the operation on contracts, if this is one.

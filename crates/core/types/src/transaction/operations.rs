@@ -1,5 +1,5 @@
 //! The declaration of every operation's stateless aspects: validation, visibility, signing policy,
-//! created items, idempotency and cost.
+//! created items, idempotency, cost and dry runs.
 //!
 //! [`operations!`] explains the entries. The rules that need the state are in `kanjo-ledger`.
 //!
@@ -8,13 +8,16 @@
 //! - `names` and `discloses` decide who may read what, and `signing_kinds` and `spends` what a
 //!   custodial key may sign. A change to them is a change to the security rules.
 
-use super::Operation;
 use super::declaration::{Cost, Disclosure, Keys, NewItem, operations};
 use super::signing::Kind;
 use super::validate::{
     SYSTEM_ONLY, check_bundle, check_condition, check_evidence, check_evidence_numbers,
     check_grants, check_guardians, check_keys, check_number, check_request_numbers, check_schedule,
     check_selection, check_zone_evidence, within,
+};
+use super::{
+    CreateToken, InterbankTransfer, Operation, PayInterest, PayRequest, Refund, RequestPayment,
+    Reserve, Schedule, Split,
 };
 use crate::amount::Amount;
 use crate::books::{check_category, check_imported, check_time_zone};
@@ -42,7 +45,7 @@ operations! {
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Account], spends: None, can_be_labelled: false,
         creates: Some(NewItem::User(access, *number)), keys: Keys::User(access), proofs: 0,
-        volatile: [], cost: Cost::Ordinary,
+        volatile: [], cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::CreateWallet { owner, number } => {
@@ -50,49 +53,55 @@ operations! {
         names: |who| who.is(*owner), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Account], spends: None, can_be_labelled: false,
         creates: Some(NewItem::Wallet(*owner, *number)), keys: Keys::None, proofs: 0, volatile: [],
-        cost: Cost::Ordinary,
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
-    Self::CreateToken { symbol, name, decimals, policy, grants, .. } => {
+    Self::CreateToken(CreateToken { symbol, name, decimals, policy, grants, .. }) => {
         checks: [check_token(symbol, name, *decimals), check_policy(policy), check_grants(grants)],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::Issue { token, to: wallet, amount } | Self::Redeem { token, from: wallet, amount } => {
         checks: [check_positive(amount)],
         names: |who| who.owns(*wallet), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Supply], spends: Some((*token, *amount)), can_be_labelled: true,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     Self::Transfer { token, from, to, amount, reference } => {
         checks: [check_payment(*from, *to, amount, reference)],
         names: |who| who.owns(*from) || who.owns(*to), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Pay], spends: Some((*token, *amount)), can_be_labelled: true,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Transfer,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Transfer, has_dry_run: true,
     }
 
     Self::RotateKeys { user, access } => {
         checks: [check_keys(access)],
         names: |who| who.is(*user), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::User(access), proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::User(access), proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::RevokeAuthority { user } => {
         checks: [],
         names: |who| who.is(*user), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Expensive,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Expensive, has_dry_run: false,
     }
 
     Self::Parties { users } => {
         checks: [check_parties(users, "users")],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     Self::Require { condition } => {
@@ -100,10 +109,13 @@ operations! {
         names: |_| false,
         discloses: Disclosure::Conditions { conditions: slice::from_ref(condition), agreeing: &[] },
         signing_kinds: [], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
-    Self::Reserve { token, from, to, amount, expires_ms, agent, reference, tolerance, .. } => {
+    Self::Reserve(Reserve {
+        token, from, to, amount, expires_ms, agent, reference, tolerance, ..
+    }) => {
         checks: [
             check_payment(*from, *to, amount, reference),
             check_number(*expires_ms, "expires_ms"),
@@ -113,7 +125,7 @@ operations! {
         signing_kinds: [Kind::Hold],
         spends: Some((*token, Amount(amount.0.saturating_add(tolerance.0)))), can_be_labelled: true,
         creates: Some(NewItem::Pending), keys: Keys::None, proofs: 0, volatile: [*expires_ms],
-        cost: Cost::Ordinary,
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     Self::Post { pending, amount, .. } => {
@@ -121,7 +133,8 @@ operations! {
         names: |who| who.reads_item(Table::PendingPayments, pending.0),
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Hold], spends: None, can_be_labelled: true,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     Self::Void { pending } => {
@@ -129,7 +142,8 @@ operations! {
         names: |who| who.reads_item(Table::PendingPayments, pending.0),
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Hold], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     Self::ProposeBundle { parties, conditions, legs, expires_ms } => {
@@ -143,26 +157,28 @@ operations! {
         discloses: Disclosure::Conditions { conditions, agreeing: parties },
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: true,
         creates: Some(NewItem::Bundle), keys: Keys::None, proofs: 0, volatile: [*expires_ms],
-        cost: Cost::Ordinary,
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::AgreeBundle { bundle } => {
         checks: [],
         names: |who| who.reads_item(Table::Bundles, bundle.0), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: true,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::DeclineBundle { bundle } => {
         checks: [],
         names: |who| who.reads_item(Table::Bundles, bundle.0), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
-    Self::Schedule {
+    Self::Schedule(Schedule {
         from, to, amount, first_ms, every, times, on_insufficient_funds, reference, ..
-    } => {
+    }) => {
         checks: [
             check_payment(*from, *to, amount, reference),
             check_schedule(*amount, every.as_ref(), *times, *on_insufficient_funds),
@@ -171,28 +187,31 @@ operations! {
         names: |who| who.owns(*from) || who.owns(*to), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: true,
         creates: Some(NewItem::Schedule), keys: Keys::None, proofs: 0, volatile: [],
-        cost: Cost::Ordinary,
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::CancelSchedule { schedule } => {
         checks: [],
         names: |who| who.reads_item(Table::Schedules, schedule.0), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::SetAttribute { user, name, .. } | Self::EraseAttribute { user, name } => {
         checks: [check_attribute_name(name)],
         names: |who| who.is(*user), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::SetGuardians { grant, delay_ms } => {
         checks: [check_guardians(grant, *delay_ms)],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::Action { request, evidence } => {
@@ -209,7 +228,8 @@ operations! {
             AdminAction::Recover { access, .. } => Keys::User(access),
             _ => Keys::None,
         },
-        proofs: evidence.len(), volatile: [request.expires_ms, *evidence], cost: Cost::Ordinary,
+        proofs: evidence.len(), volatile: [request.expires_ms, *evidence],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::ApproveAction { evidence, .. } => {
@@ -220,24 +240,26 @@ operations! {
         names: |_| false, discloses: Disclosure::Evidence(evidence),
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
         creates: None, keys: Keys::None, proofs: evidence.len(), volatile: [*evidence],
-        cost: Cost::Ordinary,
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::RejectAction { .. } | Self::FinishAction { .. } => {
         checks: [],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::SettleClaim { claim } => {
         checks: [],
         names: |who| who.reads_item(Table::Claims, claim.0), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
-    Self::PayInterest { wallet, counterparty, terms, amount, height, .. } => {
+    Self::PayInterest(PayInterest { wallet, counterparty, terms, amount, height, .. }) => {
         checks: [
             check_positive(amount),
             if wallet == counterparty { Err((Refusal::SameWallet, "counterparty")) } else { Ok(()) },
@@ -246,7 +268,8 @@ operations! {
         ],
         names: |who| who.owns(*wallet) || who.owns(*counterparty), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: true,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [*height], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [*height],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::ExpirePending { pending } => {
@@ -254,28 +277,32 @@ operations! {
         names: |who| who.reads_item(Table::PendingPayments, pending.0),
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::RunSchedule { schedule, .. } => {
         checks: [SYSTEM_ONLY],
         names: |who| who.reads_item(Table::Schedules, schedule.0), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::ChangeMembership { change } => {
         checks: [change.check()],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::ApplyNotice { .. } | Self::PurgeRelation { .. } => {
         checks: [SYSTEM_ONLY],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     // The ledger validates definitions and rows, because most rules depend on its state.
@@ -287,14 +314,16 @@ operations! {
             _ => [Kind::Define],
         },
         spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::Write { relation, changes, .. } => {
         checks: [],
         names: |_| false, discloses: Disclosure::Rows(*relation),
         signing_kinds: [Kind::Write], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Rows(changes.len()),
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Rows(changes.len()), has_dry_run: false,
     }
 
     Self::CreateNetting { members, timeouts, .. } => {
@@ -303,7 +332,7 @@ operations! {
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
         creates: None, keys: Keys::Other(members.len()), proofs: 0, volatile: [],
-        cost: Cost::Ordinary,
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::PayIntoNetting { netting, amount, .. }
@@ -311,7 +340,8 @@ operations! {
         checks: [check_positive(amount)],
         names: |who| who.is_member(*netting), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     // Verifying a settlement needs curve arithmetic, which is outside this crate.
@@ -319,63 +349,72 @@ operations! {
         checks: [],
         names: |who| who.is_member(*netting), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::WindDownNetting { netting } | Self::CloseNettingAccount { netting, .. } => {
         checks: [],
         names: |who| who.is_member(*netting), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::PostToNetting { netting, round, message, .. } => {
         checks: [check_message(message), check_number(*round, "round")],
         names: |who| who.is_member(*netting), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::NetPayments { schedules, .. } => {
         checks: [check_netted(schedules)],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::LimitNetting { from, to, .. } => {
         checks: [if *to == Some(*from) { Err((Refusal::SameWallet, "to")) } else { Ok(()) }],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::SetQuota { limit, .. } => {
         checks: [limit.map_or(Ok(()), |limit| check_number(limit, "limit"))],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::SuspendUser { user, reason } | Self::ResumeUser { user, reason } => {
         checks: [reason.check()],
         names: |who| who.is(*user), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::CancelSchedules { payer } => {
         checks: [],
         names: |who| who.is(*payer), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::RequireUnchanged { relation, height, rows } => {
         checks: [check_each(rows, "rows", check_selection), check_number(*height, "height")],
         names: |_| false, discloses: Disclosure::Selection(*relation, rows),
         signing_kinds: [], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::Stage { step } => {
@@ -386,14 +425,12 @@ operations! {
             _ => Disclosure::Nothing,
         },
         signing_kinds: staging_kinds(step), spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Expensive,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Expensive, has_dry_run: false,
     }
 
     Self::Label { target, external_id, category, metadata } => {
-        checks: [
-            Label { external_id: external_id.as_deref(), category: category.as_deref(), metadata }
-                .check(),
-        ],
+        checks: [Label::new(external_id, category, metadata).check()],
         names: |who| match *target {
             LabelTarget::User(user) => who.is(user),
             LabelTarget::Wallet(wallet) => who.owns(wallet),
@@ -401,37 +438,41 @@ operations! {
         },
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Label], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: matches!(target, LabelTarget::Operation(_)),
     }
 
     Self::CloseWallet { wallet } => {
         checks: [],
         names: |who| who.owns(*wallet), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Account], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     // The evidence shows the balance of the wallet that pays, so the recipient is not named.
-    Self::Refund { token, from, to, amount, reference, evidence, .. } => {
+    Self::Refund(Refund { token, from, to, amount, reference, evidence, .. }) => {
         checks: [check_payment(*from, *to, amount, reference)],
         names: |who| who.owns(*from), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Refund], spends: Some((*token, *amount)), can_be_labelled: true,
         creates: None, keys: Keys::None, proofs: 1, volatile: [*evidence],
-        cost: Cost::PaymentProof(evidence.len()),
+        cost: Cost::PaymentProof(evidence.len()), has_dry_run: true,
     }
 
     Self::RegisterZone { name, trust, slots, .. } => {
         checks: [check_zone(name, trust, *slots)],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::ReviveZone { trust, .. } => {
         checks: [trust.check()],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::RelayPackets { evidence, .. } => {
@@ -439,14 +480,15 @@ operations! {
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
         creates: None, keys: Keys::None, proofs: 0, volatile: [],
-        cost: Cost::PacketProof(evidence.len()),
+        cost: Cost::PacketProof(evidence.len()), has_dry_run: false,
     }
 
     Self::ReportMisbehaviour { evidence, .. } => {
         checks: [check_zone_evidence(evidence)],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::Zone { operation } => {
@@ -455,14 +497,15 @@ operations! {
         signing_kinds: [if order_amount(operation).is_some() { Kind::Pay } else { Kind::Other }],
         spends: order_amount(operation), can_be_labelled: false,
         creates: matches!(**operation, ZoneOperation::Order { .. }).then_some(NewItem::Order),
-        keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::Contract { operation } => {
         checks: [within("operation", operation.validate())],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Expensive,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Expensive, has_dry_run: false,
     }
 
     Self::Bridge { operation } => {
@@ -471,7 +514,8 @@ operations! {
         ],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: operation.spends(), can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Expensive,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Expensive, has_dry_run: false,
     }
 
     Self::IncreaseHold { pending, token, amount } => {
@@ -479,7 +523,8 @@ operations! {
         names: |who| who.reads_item(Table::PendingPayments, pending.0),
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Hold], spends: Some((*token, *amount)), can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     Self::DecreaseHold { pending, amount } => {
@@ -487,7 +532,8 @@ operations! {
         names: |who| who.reads_item(Table::PendingPayments, pending.0),
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Hold], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     Self::ExtendHold { pending, expires_ms } => {
@@ -495,19 +541,21 @@ operations! {
         names: |who| who.reads_item(Table::PendingPayments, pending.0),
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Hold], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [*expires_ms], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [*expires_ms],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     // A payee reads its own posting, and must not see what the others received.
-    Self::Split { token, from, amount, parts, reference } => {
+    Self::Split(Split { token, from, amount, parts, reference }) => {
         checks: [check_split(*from, *amount, parts, reference)],
         names: |who| who.owns(*from), discloses: Disclosure::Nothing,
         signing_kinds: [if amount.is_some() { Kind::Pay } else { Kind::Other }],
         spends: amount.map(|amount| (*token, amount)), can_be_labelled: true,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Rows(parts.len()),
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Rows(parts.len()), has_dry_run: true,
     }
 
-    Self::RequestPayment { to, amount, expires_ms, reference, .. } => {
+    Self::RequestPayment(RequestPayment { to, amount, expires_ms, reference, .. }) => {
         checks: [
             check_positive(amount), check_reference(reference),
             check_number(*expires_ms, "expires_ms"),
@@ -515,14 +563,15 @@ operations! {
         names: |who| who.owns(*to), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Pay], spends: None, can_be_labelled: true,
         creates: Some(NewItem::PaymentRequest), keys: Keys::None, proofs: 0,
-        volatile: [*expires_ms], cost: Cost::Ordinary,
+        volatile: [*expires_ms], cost: Cost::Ordinary, has_dry_run: false,
     }
 
-    Self::PayRequest { token, from, to, amount, .. } => {
+    Self::PayRequest(PayRequest { token, from, to, amount, .. }) => {
         checks: [check_payment(*from, *to, amount, "")],
         names: |who| who.owns(*from) || who.owns(*to), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Pay], spends: Some((*token, *amount)), can_be_labelled: true,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     Self::CancelRequest { request } => {
@@ -530,7 +579,8 @@ operations! {
         names: |who| who.reads_item(Table::PaymentRequests, request.0),
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Pay], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::ExpireRequest { request } => {
@@ -538,28 +588,32 @@ operations! {
         names: |who| who.reads_item(Table::PaymentRequests, request.0),
         discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::OpenBooks { time_zone, default_category, .. } => {
         checks: [check_time_zone(time_zone), check_category(default_category, "default_category")],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::DefineCategory { category, .. } => {
         checks: [check_category(category, "category")],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::Classify { wallet, category, .. } => {
         checks: [check_category(category, "category")],
         names: |who| who.owns(*wallet), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     // A custodial key that may only pay must not use its user's right to back-date.
@@ -567,45 +621,53 @@ operations! {
         checks: [],
         names: |_| true, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     Self::ImportEntries { wallet, entries, .. } => {
         checks: [check_imported(entries)],
         names: |who| who.owns(*wallet), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: true,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Rows(entries.len()),
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Rows(entries.len()), has_dry_run: false,
     }
 
     Self::SetInterbankTerms { token, other, terms } => {
         checks: [terms.check(*token, *other)],
         names: |who| who.owns(terms.wallet), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
-    Self::InterbankTransfer { token, from, payee_token, to, amount, reference } => {
+    Self::InterbankTransfer(InterbankTransfer {
+        token, from, payee_token, to, amount, reference
+    }) => {
         checks: [
             check_positive(amount), check_reference(reference),
             check_other_token(*token, *payee_token, "payee_token"),
         ],
         names: |who| who.owns(*from) || who.owns(*to), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Pay], spends: Some((*token, *amount)), can_be_labelled: true,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: true,
     }
 
     Self::NetInterbank { .. } => {
         checks: [],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Expensive,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Expensive, has_dry_run: false,
     }
 
     Self::ConfirmSettlement { token, other, .. } => {
         checks: [check_other_token(*token, *other, "other")],
         names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
-        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Ordinary,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 }
 

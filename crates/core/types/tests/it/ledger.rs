@@ -13,7 +13,9 @@ use kanjo_types::record::{
 };
 use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::stored::{Block, Entry, ImpliedKeys, Location, Row, spent_states};
-use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction, TransactionBody};
+use kanjo_types::transaction::{
+    CreateToken, LEDGER, Operation, Reserve, SignedTransaction, Split, TransactionBody,
+};
 use kanjo_types::{
     Amount, ChainId, Hash, KeySignature, PendingId, ResultCode, TokenId, UserId, WalletId,
 };
@@ -61,7 +63,7 @@ pub fn pending(n: u8) -> PendingId {
 }
 
 pub fn reserve(token: u32, from: u8, to: u8, amount: u128) -> Operation {
-    Operation::Reserve {
+    Operation::Reserve(Reserve {
         token: TokenId(token),
         from: wallet(from),
         to: wallet(to),
@@ -71,7 +73,7 @@ pub fn reserve(token: u32, from: u8, to: u8, amount: u128) -> Operation {
         linked: false,
         reference: String::new(),
         tolerance: Amount::ZERO,
-    }
+    })
 }
 
 pub fn expire(n: u8) -> Operation {
@@ -82,7 +84,7 @@ pub fn expire(n: u8) -> Operation {
 pub fn split(token: u32, from: u8, to: &[u8]) -> Operation {
     let part = |n: &u8| SplitPart { to: wallet(*n), portion: Portion::Amount(Amount(1)) };
     let (token, from, parts) = (TokenId(token), wallet(from), to.iter().map(part).collect());
-    Operation::Split { token, from, amount: None, parts, reference: String::new() }
+    Operation::Split(Split { token, from, amount: None, parts, reference: String::new() })
 }
 
 pub fn pay(token: u32, from: u8, to: u8, amount: u128, reference: &str) -> Operation {
@@ -335,7 +337,7 @@ impl Ledger {
                 let id = WalletId::derive(CHAIN, *owner, *number);
                 self.current(Self::wallet_record(id, *owner, *number))
             }
-            Operation::CreateToken { symbol, name, decimals, issuer, .. } => {
+            Operation::CreateToken(CreateToken { symbol, name, decimals, issuer, .. }) => {
                 let number = u32::try_from(earlier).expect("few") + 100 * self.height_32();
                 Self::token_record(TokenId(self.tokens + number), symbol, name, *decimals, *issuer)
             }
@@ -410,7 +412,7 @@ impl WriteSet {
                 self.debit(ledger, (*from, *token), *amount)?;
                 self.credit(ledger, (*to, *token), *amount)
             }
-            Operation::Split { token, from, parts, .. } => {
+            Operation::Split(Split { token, from, parts, .. }) => {
                 for SplitPart { to, .. } in parts {
                     self.debit(ledger, (*from, *token), Amount(1))?;
                     self.credit(ledger, (*to, *token), Amount(1))?;
@@ -424,7 +426,7 @@ impl WriteSet {
                 }
                 Some(())
             }
-            Operation::Reserve { .. } => self.reserve(ledger, operation),
+            Operation::Reserve(_) => self.reserve(ledger, operation),
             Operation::ExpirePending { pending } => self.expire(ledger, *pending),
             _ => {
                 self.others.push(ledger.made_by(operation, self.others.len()));
@@ -434,7 +436,8 @@ impl WriteSet {
     }
 
     fn reserve(&mut self, ledger: &Ledger, operation: &Operation) -> Option<()> {
-        let Operation::Reserve { token, from, to, amount, expires_ms, reference, .. } = operation
+        let Operation::Reserve(Reserve { token, from, to, amount, expires_ms, reference, .. }) =
+            operation
         else {
             return None;
         };

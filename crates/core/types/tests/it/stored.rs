@@ -20,7 +20,7 @@ use kanjo_types::stored::{
     Block, Entry, IndexedBlock, Location, RetiredRow, Row, append_entry, append_head, append_tail,
     decode_block, decode_head, decode_signed, encode_block, genesis_receipt, is_stored_as,
 };
-use kanjo_types::transaction::{LEDGER, Operation};
+use kanjo_types::transaction::{CreateToken, LEDGER, Operation};
 use kanjo_types::{Amount, ChainId, Hash, ResultCode, TokenId, hash};
 use ledger::{CHAIN, Ledger, expire, key, pay, pending, reserve, split, user, wallet};
 use proptest::prelude::*;
@@ -62,7 +62,14 @@ fn create_wallet(n: u8) -> Operation {
 fn create_token(symbol: &str) -> Operation {
     let (symbol, name) = (symbol.to_owned(), format!("Token {symbol}"));
     let (policy, grants) = (Box::default(), vec![]);
-    Operation::CreateToken { symbol, name, decimals: 2, issuer: user(1), policy, grants }
+    Operation::CreateToken(CreateToken {
+        symbol,
+        name,
+        decimals: 2,
+        issuer: user(1),
+        policy,
+        grants,
+    })
 }
 
 fn rotate(n: u8) -> Operation {

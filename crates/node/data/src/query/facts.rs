@@ -28,6 +28,7 @@ use kanjo_types::record::auxiliary::{
 };
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::Disclosure;
+use kanjo_types::transaction::{Refund, Reserve, Schedule};
 use kanjo_types::{
     Amount, Operation, OrderId, PaymentId, PendingId, Record, ResultCode, ScheduleId, Table,
     TransactionBody, UserId, WalletId,
@@ -276,7 +277,7 @@ fn type_of(posting: &Posting, body: &TransactionBody) -> EventType {
         | PostingKind::Order
         | PostingKind::Split => EventType::PaymentSucceeded,
         PostingKind::Hold if is_hold => match cause {
-            Some(Operation::Reserve { .. }) => EventType::HoldPlaced,
+            Some(Operation::Reserve(_)) => EventType::HoldPlaced,
             _ => EventType::HoldIncreased,
         },
         PostingKind::Release if matches!(cause, Some(Operation::DecreaseHold { .. })) => {
@@ -545,7 +546,7 @@ impl<'a> FactList<'a> {
         let source = self.source;
         let created: BTreeMap<_, _> = source
             .operations()
-            .filter(|(_, it)| matches!(it, Operation::Schedule { .. }))
+            .filter(|(_, it)| matches!(it, Operation::Schedule(_)))
             .map(|(index, _)| (ScheduleId::derive(source.entry.record.id, index, 0), index))
             .collect();
         // The run of a schedule is a transaction of its own, which succeeds even if it bounces.
@@ -737,14 +738,16 @@ impl<'a> FactList<'a> {
                 fact = self.add_declined(EventType::FundsDeclined, from)?;
                 fact.event.movement = Posting::implied_by(index, operation).as_ref().map(movement);
             }
-            Operation::Refund { payment, token, from, to, amount, ref reference, .. } => {
+            Operation::Refund(Refund {
+                payment, token, from, to, amount, ref reference, ..
+            }) => {
                 fact = self.add_declined(EventType::RefundDeclined, from)?;
                 let accounts = (Account::Balance(from), Account::Balance(to));
                 let refund = Posting::new(PostingKind::Refund, token, accounts, amount);
                 let refund = refund.with_reference(reference).with_item(Item::Payment(payment));
                 fact.event.movement = Some(movement(&refund));
             }
-            Operation::Reserve {
+            Operation::Reserve(Reserve {
                 token,
                 from,
                 to,
@@ -753,7 +756,7 @@ impl<'a> FactList<'a> {
                 agent,
                 ref reference,
                 ..
-            } => {
+            }) => {
                 let (id, reference) = (None, reference.clone());
                 let (captured, remaining) = (Amount::ZERO, Amount::ZERO);
                 let hold = EventHold {
@@ -771,7 +774,7 @@ impl<'a> FactList<'a> {
                 fact = self.add_declined(EventType::HoldDeclined, from)?;
                 fact.event.hold = Some(Box::new(hold));
             }
-            Operation::Schedule { token, from, to, amount, ref reference, .. } => {
+            Operation::Schedule(Schedule { token, from, to, amount, ref reference, .. }) => {
                 fact = self.add_declined(EventType::ScheduleDeclined, from)?;
                 fact.event.schedule = Some(Box::new(EventSchedule {
                     id: None,

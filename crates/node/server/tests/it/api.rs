@@ -16,7 +16,7 @@ use kanjo_node::RunningNode;
 use kanjo_proof::{Fact, ProofFile};
 use kanjo_store::disk::RealDisk;
 use kanjo_types::outcome::Refusal;
-use kanjo_types::transaction::{OPERATIONS_MAX, REVERSAL_BYTES_MAX};
+use kanjo_types::transaction::{CreateToken, OPERATIONS_MAX, REVERSAL_BYTES_MAX};
 use kanjo_types::{
     Amount, Hash, Operation, Record, ResultCode, SignedTransaction, TokenId, TransactionBody,
     TransactionId, UserId, WalletId, codec,
@@ -255,14 +255,14 @@ fn refused_contents(ledger: &TestLedger) -> Vec<RefusalCase> {
         let (symbol, name, issuer) = (symbol.to_owned(), name.to_owned(), ledger.users[0]);
         with_operation(
             ledger,
-            Operation::CreateToken {
+            Operation::CreateToken(CreateToken {
                 symbol,
                 name,
                 decimals,
                 issuer,
                 policy: Box::default(),
                 grants: Vec::new(),
-            },
+            }),
         )
     };
     let operation = ledger.transfer(0, 1, 1);
@@ -380,13 +380,15 @@ fn rule_violations_are_recorded_as_failed_and_move_nothing() {
     let [w0, w1, w2] = [0, 1, 2].map(|n| ledger.wallets[n]);
     let nowhere = WalletId([3; 16]);
     let issue = |to, amount| Operation::Issue { token: VSM, to, amount: Amount(amount) };
-    let symbol = |symbol: &str| Operation::CreateToken {
-        symbol: symbol.to_owned(),
-        name: "name".to_owned(),
-        decimals: 2,
-        issuer: ledger.users[0],
-        policy: Box::default(),
-        grants: Vec::new(),
+    let symbol = |symbol: &str| {
+        Operation::CreateToken(CreateToken {
+            symbol: symbol.to_owned(),
+            name: "name".to_owned(),
+            decimals: 2,
+            issuer: ledger.users[0],
+            policy: Box::default(),
+            grants: Vec::new(),
+        })
     };
     let of_token = |token, from, to| Operation::Transfer {
         token: TokenId(token),

@@ -14,6 +14,7 @@ use kanjo_types::journal::Side;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{ActionRequest, AdminAction, Reason};
 use kanjo_types::record::{RowKey, Table};
+use kanjo_types::transaction::{CreateToken, PayInterest};
 use kanjo_types::{
     Amount, Date, Operation, PendingId, Policy, ResultCode, SignedTransaction, TransactionId,
 };
@@ -59,14 +60,14 @@ impl Books {
         it.at(now).run(
             0,
             [
-                Operation::CreateToken {
+                Operation::CreateToken(CreateToken {
                     symbol,
                     name,
                     decimals: 2,
                     issuer,
                     policy,
                     grants: Vec::new(),
-                },
+                }),
                 Operation::OpenBooks { token: EUR, time_zone, default_category },
                 define("assets", Side::Debit),
                 define("assets:loans", Side::Debit),
@@ -390,8 +391,15 @@ fn interest_accrues_on_the_balances_at_local_midnight_across_a_leap_day_and_a_cl
     let AccrualPage { token, side, terms, height, .. } = page;
     let (wallet, amount) = (page.accruals[0].wallet, page.accruals[0].amount);
     let counterparty = it.bank.ledger.wallets[0];
-    let paying =
-        Operation::PayInterest { token, wallet, side, counterparty, terms, amount, height };
+    let paying = Operation::PayInterest(PayInterest {
+        token,
+        wallet,
+        side,
+        counterparty,
+        terms,
+        amount,
+        height,
+    });
     it.run(0, [dated(february.1), paying]);
     let again = &it.accruals(&[1], february, "rounding=up&day_count=act_365").accruals[0];
     assert_eq!((again.amount, again.accrued_through), (amount, Some(terms.period.last)));

@@ -13,6 +13,7 @@ use kanjo_api::cluster::HistoryStatus;
 use kanjo_api::events::EventId;
 use kanjo_client::Client;
 use kanjo_node::{Config, audit};
+use kanjo_types::transaction::Reserve;
 use kanjo_types::{Amount, Operation, TransactionId};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -273,7 +274,7 @@ fn members_that_are_all_damaged_repair_each_other_and_name_what_is_lost() {
         cluster.assert_agree(TIMEOUT);
     }
     let (from, expires_ms) = (cluster.wallets[0], cluster.now_ms() + 86_400_000);
-    let hold = Operation::Reserve {
+    let hold = Operation::Reserve(Reserve {
         token: VSM,
         from,
         to: cluster.wallets[1],
@@ -283,7 +284,7 @@ fn members_that_are_all_damaged_repair_each_other_and_name_what_is_lost() {
         linked: false,
         reference: String::new(),
         tolerance: Amount::ZERO,
-    };
+    });
     let hold = cluster.draft(0).operation(hold).sign(&key(0)).unwrap();
     let SubmitOutcome::Recorded { height: lost, .. } = submit(&mut cluster, 0, &hold) else {
         panic!()

@@ -13,6 +13,7 @@ use kanjo_store::disk::RealDisk;
 use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_types::genesis::GenesisToken;
 use kanjo_types::quorum::Quorum;
+use kanjo_types::transaction::Reserve;
 use kanjo_types::{Amount, Genesis, Operation, PendingId, ResultCode, SignedTransaction};
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -169,7 +170,7 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
     let leader = cluster.wait_leader();
     let (joiner, witness) = (1 - leader, 2);
     cluster.set_floor(leader, Some(Quorum { signers: 2, executors: 1 }));
-    let hold = Operation::Reserve {
+    let hold = Operation::Reserve(Reserve {
         token: VSM,
         from: cluster.wallets[5],
         to: cluster.wallets[4],
@@ -179,7 +180,7 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
         linked: false,
         reference: "rent".to_owned(),
         tolerance: Amount::ZERO,
-    };
+    });
     let hold = cluster.draft(5).operation(hold).sign(&key(5)).unwrap();
     submit(&mut cluster, leader, &hold);
     let old = cluster.transaction(0, 4, 9);
@@ -241,7 +242,7 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
 
 /// Has user 0 place holds of 7 for wallet 1, and returns their ids.
 pub fn place_holds(cluster: &mut Cluster, at: usize, count: usize) -> Vec<PendingId> {
-    let hold = Operation::Reserve {
+    let hold = Operation::Reserve(Reserve {
         token: VSM,
         from: cluster.wallets[0],
         to: cluster.wallets[1],
@@ -251,7 +252,7 @@ pub fn place_holds(cluster: &mut Cluster, at: usize, count: usize) -> Vec<Pendin
         linked: false,
         reference: String::new(),
         tolerance: Amount::ZERO,
-    };
+    });
     let signed = cluster.draft(0).operations(vec![hold; count]).sign(&key(0)).unwrap();
     submit(cluster, at, &signed);
     (0..).take(count).map(|operation| PendingId::derive(signed.body.id(), operation, 0)).collect()

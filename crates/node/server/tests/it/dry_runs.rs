@@ -6,6 +6,7 @@ use kanjo_api::dry_run::{DRY_RUN_OPERATIONS_MAX, DryRunMovement, DryRunRequest};
 use kanjo_client::Client;
 use kanjo_types::money::{AdminAction, Condition, Direction, FreezeTarget};
 use kanjo_types::policy::ClassLimits;
+use kanjo_types::transaction::Reserve;
 use kanjo_types::{Amount, Operation, PaymentId, PendingId};
 
 /// Returns the result or the refusal of a dry run, and the kind, amount and fee of its movements.
@@ -53,7 +54,7 @@ fn a_customers_dry_run_does_not_depend_on_the_balance_freezes_or_terms_of_others
     let it = Scene::start(|policy| (policy.fee, policy.classes) = (None, classes));
     let (wallet, token) = (it.bank.ledger.wallets[2], EUR);
     let mut hold = reserve(&it.bank.ledger, EUR, 2, 1, 100, LATER);
-    if let Operation::Reserve { tolerance, .. } = &mut hold {
+    if let Operation::Reserve(Reserve { tolerance, .. }) = &mut hold {
         *tolerance = Amount(50);
     }
     let hold = PendingId::derive(it.run(2, [hold]), 0, 0);

@@ -8,12 +8,13 @@ use crate::scene::{Scene, booked, capture, order, order_of};
 use kanjo_api::TokenRef;
 use kanjo_api::journal::{Statement, StatementQuery};
 use kanjo_api::payments::PaymentStatus;
+use kanjo_types::transaction::Reserve;
 use kanjo_types::{Amount, Operation, PendingId};
 
 /// Has the payee place a hold of 1,000 with a tolerance of 100, as its order. The payer signs too.
 fn place(it: &Scene) -> PendingId {
     let mut hold = reserve(&it.bank.ledger, EUR, 1, 2, 1_000, LATER);
-    if let Operation::Reserve { tolerance, .. } = &mut hold {
+    if let Operation::Reserve(Reserve { tolerance, .. }) = &mut hold {
         *tolerance = Amount(100);
     }
     let placed = sign_with(&it.bank.ledger, 2, &[1], vec![hold, order(1, "order")]);

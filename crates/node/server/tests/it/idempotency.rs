@@ -10,6 +10,7 @@ use kanjo_store::disk::RealDisk;
 use kanjo_types::label::{LabelKind, LabelTarget};
 use kanjo_types::money::Reason;
 use kanjo_types::record::RowKey;
+use kanjo_types::transaction::Refund;
 use kanjo_types::{Amount, Operation, PaymentId, Refusal, ResultCode, SignedTransaction};
 use std::sync::Arc;
 use std::time::Duration;
@@ -157,7 +158,15 @@ fn keys_and_refunds_hold_on_every_node_and_after_a_failover() {
         sign(
             2,
             name,
-            Operation::Refund { payment, token: VSM, from, to, amount, reference, evidence },
+            Operation::Refund(Refund {
+                payment,
+                token: VSM,
+                from,
+                to,
+                amount,
+                reference,
+                evidence,
+            }),
         )
     };
     let refunded = as_replayed(&send(&mut cluster, leader, refund("r1", 30)));
@@ -195,7 +204,8 @@ fn a_customer_sees_neither_the_keys_nor_the_labels_nor_the_refund_evidence_of_an
     let evidence = hex::decode(bank.admin.payment(payment).unwrap().evidence.unwrap()).unwrap();
     let (from, to, amount, reference) =
         (ledger.wallets[2], ledger.wallets[1], Amount(9), "".into());
-    let refund = Operation::Refund { payment, token: VSM, from, to, amount, reference, evidence };
+    let refund =
+        Operation::Refund(Refund { payment, token: VSM, from, to, amount, reference, evidence });
     let refund = bank.run(2, vec![refund]);
 
     let withheld = |key, id| bank.client(Some(key)).transaction(id).unwrap().withheld_operations;

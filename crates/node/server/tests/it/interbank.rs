@@ -14,6 +14,7 @@ use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
 use kanjo_types::policy::Policy;
 use kanjo_types::record::RowKey;
+use kanjo_types::transaction::{CreateToken, InterbankTransfer};
 use kanjo_types::{Amount, Operation, PaymentId, ResultCode, SignedAmount, TokenId};
 
 /// The payee's token, and the one in which wallets 0 and 3 settle. The payer's is `EUR`.
@@ -25,13 +26,15 @@ const PAYEE: usize = 2;
 fn start(mode: SettlementMode) -> Scene {
     let mut it = Scene::start(|_| {});
     let ledger = &it.bank.ledger;
-    let create = |symbol: &str, policy| Operation::CreateToken {
-        symbol: symbol.to_owned(),
-        name: symbol.to_owned(),
-        decimals: 2,
-        issuer: ledger.users[0],
-        policy: Box::new(policy),
-        grants: Vec::new(),
+    let create = |symbol: &str, policy| {
+        Operation::CreateToken(CreateToken {
+            symbol: symbol.to_owned(),
+            name: symbol.to_owned(),
+            decimals: 2,
+            issuer: ledger.users[0],
+            policy: Box::new(policy),
+            grants: Vec::new(),
+        })
     };
     let terms = |token, other, wallet: usize| {
         let (limit, wallet) = (Amount(2_000), ledger.wallets[wallet]);
@@ -54,7 +57,14 @@ fn start(mode: SettlementMode) -> Scene {
 fn transfer(it: &Scene, amount: u128) -> Operation {
     let [from, to] = [PAYER, PAYEE].map(|user| it.bank.ledger.wallets[user]);
     let (amount, reference) = (Amount(amount), "invoice 7".to_owned());
-    Operation::InterbankTransfer { token: EUR, from, payee_token: OTHER, to, amount, reference }
+    Operation::InterbankTransfer(InterbankTransfer {
+        token: EUR,
+        from,
+        payee_token: OTHER,
+        to,
+        amount,
+        reference,
+    })
 }
 
 /// Pays 1,000, of which 100 are then refunded and 50 reversed. Returns the id of the payee's leg.

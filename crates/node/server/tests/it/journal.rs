@@ -12,6 +12,7 @@ use kanjo_auth::Scope;
 use kanjo_node::RunningNode;
 use kanjo_proof::{Fact, VerifiedStatement};
 use kanjo_types::label::LabelTarget;
+use kanjo_types::transaction::Refund;
 use kanjo_types::{Amount, Operation, PaymentId, PendingId, TransactionId};
 
 /// Midnight in Tokyo between 15 and 16 January 2027.
@@ -81,7 +82,7 @@ fn a_hold_its_capture_and_a_refund_are_entries_with_running_balances() {
         keep_rest: false,
     };
     let payment = client.payment(submit_ok(&client, &signed(&ledger, 2, vec![post]))).unwrap();
-    let refund = Operation::Refund {
+    let refund = Operation::Refund(Refund {
         payment: payment.id,
         token: EUR,
         from: payment.to,
@@ -89,7 +90,7 @@ fn a_hold_its_capture_and_a_refund_are_entries_with_running_balances() {
         amount: Amount(100),
         reference: "=1+1".to_owned(),
         evidence: hex::decode(payment.evidence.as_ref().unwrap()).unwrap(),
-    };
+    });
     let refunded = submit_ok(&client, &signed(&ledger, 2, vec![refund]));
 
     let [found] = &search().payments[..] else { panic!("one payment") };

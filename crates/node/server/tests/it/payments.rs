@@ -13,6 +13,7 @@ use kanjo_auth::Scope;
 use kanjo_client::Client;
 use kanjo_types::money::AdminAction;
 use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule};
+use kanjo_types::transaction::{Refund, Schedule};
 use kanjo_types::{Amount, Operation, PaymentId, PendingId, ResultCode, TransactionId};
 use std::sync::Arc;
 
@@ -37,7 +38,7 @@ fn refund(bank: &Bank, payee: usize, payment: PaymentId, amount: u128) -> Paymen
     first(run(
         bank,
         payee,
-        vec![Operation::Refund { payment, token, from, to, amount, reference, evidence }],
+        vec![Operation::Refund(Refund { payment, token, from, to, amount, reference, evidence })],
     ))
 }
 
@@ -199,7 +200,7 @@ fn failures_have_their_reason_and_holds_their_end() {
     });
     run(&bank, 2, vec![Operation::Void { pending: released }]);
     let mut standing_order = money::schedule(ledger, EUR, 1, 2, NOON + 1_000, 2);
-    if let Operation::Schedule { amount, .. } = &mut standing_order {
+    if let Operation::Schedule(Schedule { amount, .. }) = &mut standing_order {
         *amount = Amount(40_000);
     }
     run(&bank, 1, vec![standing_order, reserve(ledger, EUR, 1, 2, 9, LATER)]);

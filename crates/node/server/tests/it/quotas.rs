@@ -8,6 +8,7 @@ use kanjo_api::SubmitOutcome;
 use kanjo_proof::Fact;
 use kanjo_types::money::{Condition, Reason};
 use kanjo_types::quota::{Quotas, Resource};
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Amount, Operation, Record, TokenId};
 use std::collections::BTreeMap;
 
@@ -92,14 +93,14 @@ fn a_wallet_with_dust_in_4100_tokens_is_read_and_proven_in_pages() {
     let (ledger, _clock, node) = start(2);
     let (client, wallet) = (client(&node), ledger.wallets[1]);
     let dust = |number: u32| {
-        let create = Operation::CreateToken {
+        let create = Operation::CreateToken(CreateToken {
             symbol: format!("D{number}"),
             name: "Dust".to_owned(),
             decimals: 0,
             issuer: ledger.users[0],
             policy: Box::default(),
             grants: Vec::new(),
-        };
+        });
         [create, Operation::Issue { token: TokenId(number), to: wallet, amount: Amount(1) }]
     };
     for numbers in [3..2_000, 2_000..4_103] {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 use crate::common;
+use kanjo_types::transaction::Reserve;
 
 use common::money::{
     EUR, FUNDS, LATER, action, assert_code, create_token, evidence, hex, list, pay, policy, proven,
@@ -31,7 +32,7 @@ fn lists_hold_the_rows_of_a_subject_newest_first() {
     let [w0, w1, w2, w3] = ledger.wallets[..] else { panic!("four wallets") };
     let agent = ledger.users[3];
     let mut with_agent = reserve(&ledger, EUR, 1, 2, 5, NOON + 9_000);
-    if let Operation::Reserve { agent: agent_field, .. } = &mut with_agent {
+    if let Operation::Reserve(Reserve { agent: agent_field, .. }) = &mut with_agent {
         *agent_field = Some(agent);
     }
     let three = vec![

@@ -14,6 +14,7 @@ use kanjo_client::Client;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::AdminAction;
 use kanjo_types::policy::Policy;
+use kanjo_types::transaction::Refund;
 use kanjo_types::{Amount, Operation, PaymentId, PendingId, TransactionId, WalletId};
 use std::sync::Arc;
 
@@ -110,7 +111,15 @@ impl Scene {
         let PaymentView { token, from: to, to: from, evidence, .. } =
             self.bank.admin.payment(payment).unwrap();
         let (amount, evidence) = (Amount(amount), hex::decode(evidence.unwrap()).unwrap());
-        Operation::Refund { payment, token, from, to, amount, reference: String::new(), evidence }
+        Operation::Refund(Refund {
+            payment,
+            token,
+            from,
+            to,
+            amount,
+            reference: String::new(),
+            evidence,
+        })
     }
 
     /// Returns a wallet's statement of all time.

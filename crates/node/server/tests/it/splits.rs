@@ -6,6 +6,7 @@ use crate::scene::{Scene, booked, order, order_of};
 use kanjo_api::payments::{PaymentQuery, PaymentStatus};
 use kanjo_auth::Scope;
 use kanjo_types::split::{Portion, SplitPart};
+use kanjo_types::transaction::Split;
 use kanjo_types::{Amount, Operation, PaymentId};
 
 /// Returns a split that pays 1,234 to wallet 2 and the rest to wallet 3.
@@ -16,7 +17,7 @@ fn split(it: &Scene, total: u128) -> Operation {
         SplitPart { to: wallets[3], portion: Portion::Remainder },
     ];
     let (amount, reference) = (Some(Amount(total)), "basket".to_owned());
-    Operation::Split { token: EUR, from: wallets[1], amount, parts, reference }
+    Operation::Split(Split { token: EUR, from: wallets[1], amount, parts, reference })
 }
 
 #[test]

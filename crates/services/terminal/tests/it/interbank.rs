@@ -9,6 +9,7 @@ use kanjo_terminal::config::secret;
 use kanjo_terminal::control::{Request, Response};
 use kanjo_terminal::service::RunningTerminal;
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
+use kanjo_types::transaction::{CreateToken, InterbankTransfer};
 use kanjo_types::{Amount, Operation, ResultCode, TokenId};
 use std::fs;
 use std::time::Duration;
@@ -28,14 +29,14 @@ impl Network {
         let network = Self::start().await;
         for (bank, token) in TOKENS.into_iter().enumerate() {
             let (name, to) = (NAMES[bank], network.wallets[bank]);
-            network.as_issuer(Operation::CreateToken {
+            network.as_issuer(Operation::CreateToken(CreateToken {
                 symbol: name.to_uppercase(),
                 name: name.to_owned(),
                 decimals: 2,
                 issuer: on_ledger(&network.banks, name).user,
                 policy: Box::default(),
                 grants: Vec::new(),
-            });
+            }));
             let issue = Operation::Issue { token, to, amount: Amount(1_000) };
             assert_eq!(network.as_bank(bank, issue), ResultCode::Ok);
         }
@@ -65,14 +66,14 @@ impl Network {
     }
 
     fn pay(&self, payer: usize, payee: usize, amount: u128) -> ResultCode {
-        let transfer = Operation::InterbankTransfer {
+        let transfer = Operation::InterbankTransfer(InterbankTransfer {
             token: TOKENS[payer],
             from: self.wallets[payer],
             payee_token: TOKENS[payee],
             to: self.wallets[payee],
             amount: Amount(amount),
             reference: String::new(),
-        };
+        });
         self.as_bank(payer, transfer)
     }
 

@@ -20,6 +20,7 @@ use axum::Json;
 use kanjo_api::dry_run::{DryRunMovement, DryRunRequest};
 use kanjo_api::schema;
 use kanjo_client::ClientError;
+use kanjo_types::transaction::{Refund, Reserve, Split};
 use kanjo_types::{Operation, ResultCode, WalletId};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -63,11 +64,13 @@ pub(super) struct DryRun {
 
 /// Returns the wallets that an operation of a dry run pays.
 fn payees(operation: &Operation) -> Vec<WalletId> {
-    use Operation::{Refund, Reserve, Split, Transfer};
-    if let Transfer { to, .. } | Reserve { to, .. } | Refund { to, .. } = operation {
+    if let Operation::Transfer { to, .. }
+    | Operation::Reserve(Reserve { to, .. })
+    | Operation::Refund(Refund { to, .. }) = operation
+    {
         return vec![*to];
     }
-    let Split { parts, .. } = operation else { return Vec::new() };
+    let Operation::Split(Split { parts, .. }) = operation else { return Vec::new() };
     parts.iter().map(|part| part.to).collect()
 }
 
@@ -75,8 +78,8 @@ impl Manager {
     /// Returns whether operations pay between banks, whose limits and funds no client may probe.
     fn crosses_banks(&self, operations: &[Operation]) -> Result<bool> {
         match operations.iter().find(|it| it.can_be_labelled()) {
-            Some(Operation::InterbankTransfer { .. }) => Ok(true),
-            Some(Operation::Refund { payment, .. }) => {
+            Some(Operation::InterbankTransfer(_)) => Ok(true),
+            Some(Operation::Refund(Refund { payment, .. })) => {
                 Ok(self.client.payment(*payment).map_err(problem::of_query)?.payer_token.is_some())
             }
             _ => Ok(false),

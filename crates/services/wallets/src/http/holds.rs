@@ -26,6 +26,7 @@ use kanjo_http::extract::{Path, Query};
 use kanjo_types::money::Condition;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::transaction::Reserve;
 use kanjo_types::{
     Amount, Operation, PaymentId, PendingId, ResultCode, TransactionBody, TransactionId, UserId,
     WalletId,
@@ -240,9 +241,16 @@ impl Manager {
         let reserve = (0..).zip(&body.operations).find(|(_, it)| it.can_be_labelled());
         let Some((
             index,
-            Operation::Reserve {
-                token, from, to, amount, expires_ms, reference, tolerance, ..
-            },
+            Operation::Reserve(Reserve {
+                token,
+                from,
+                to,
+                amount,
+                expires_ms,
+                reference,
+                tolerance,
+                ..
+            }),
         )) = reserve
         else {
             return Ok(None);
@@ -338,7 +346,7 @@ pub(super) fn plan_hold(
     let (payer, payee) = manager.sides(rights, &request.from, &request.to)?;
     let (token, label) = (manager.token(&request.token)?, request.label());
     let tolerance = request.tolerance.map_or(Ok(Amount::ZERO), |it| it.units(&token));
-    let reserve = Operation::Reserve {
+    let reserve = Operation::Reserve(Reserve {
         token: token.id,
         from: payer.wallet,
         to: payee.wallet,
@@ -348,7 +356,7 @@ pub(super) fn plan_hold(
         linked: false,
         reference: request.reference,
         tolerance: tolerance.map_err(|it| it.field("tolerance"))?,
-    };
+    });
     Ok(label.around(reserve, payer.customer))
 }
 

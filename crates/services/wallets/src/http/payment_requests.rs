@@ -16,6 +16,7 @@ use kanjo_http::ApiError;
 use kanjo_http::extract::Path;
 use kanjo_types::record::auxiliary::{PaymentRequestRecord, PaymentRequestStatus};
 use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::transaction::{PayRequest, RequestPayment};
 use kanjo_types::{Operation, PaymentRequestId, ResultCode};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -142,7 +143,8 @@ pub(super) async fn create(command: Command<NewPaymentRequest>) -> Result<Respon
         let (token, label) = (manager.token(&request.token)?, request.label());
         let (amount, reference) = (request.amount.units(&token)?, request.reference);
         let (token, to) = (token.id, payee.wallet);
-        let operation = Operation::RequestPayment { token, to, amount, expires_ms, reference };
+        let operation =
+            Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference });
         Ok(label.around(operation, payee.customer))
     };
     command.run(plan, Manager::request_of).await
@@ -162,7 +164,8 @@ pub(super) async fn pay(
         let payer = manager.own_party(&body.from, "from")?;
         rights.require_route((&payer, "from"), (&payee, "id"))?;
         let PaymentRequestRecord { id: request, token, to, amount, .. } = *record;
-        let payment = Operation::PayRequest { request, token, from: payer.wallet, to, amount };
+        let payment =
+            Operation::PayRequest(PayRequest { request, token, from: payer.wallet, to, amount });
         Ok(body.label().around(payment, payer.customer))
     };
     command.run(plan, Manager::payment_of).await

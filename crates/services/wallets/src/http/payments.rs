@@ -24,6 +24,7 @@ use kanjo_types::journal::{PostingKind, Side};
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::Role;
 use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::transaction::{InterbankTransfer, Refund};
 use kanjo_types::{Amount, Operation, PaymentId, ResultCode, TokenId, TransactionId};
 use serde::Serialize;
 use std::sync::Arc;
@@ -188,10 +189,7 @@ impl Manager {
                 (Kind::Redeem, token, amount, [Some(from), None], none)
             }
             Some(
-                Op::Post { .. }
-                | Op::Refund { .. }
-                | Op::PayRequest { .. }
-                | Op::InterbankTransfer { .. },
+                Op::Post { .. } | Op::Refund(_) | Op::PayRequest(_) | Op::InterbankTransfer(_),
             ) => {
                 // Only the journal has the label that these inherit, and the legs between banks.
                 let found = self.payments_in(receipt.id, |_| true)?.pop();
@@ -386,9 +384,14 @@ pub(super) fn plan_payment(
         .map(|it| it.id)
         .filter(|it| *it != token)
     {
-        Some(payee_token) => {
-            Operation::InterbankTransfer { token, from, payee_token, to, amount, reference }
-        }
+        Some(payee_token) => Operation::InterbankTransfer(InterbankTransfer {
+            token,
+            from,
+            payee_token,
+            to,
+            amount,
+            reference,
+        }),
         None => Operation::Transfer { token, from, to, amount, reference },
     };
     Ok(label.around(operation, payer.customer))
@@ -479,7 +482,8 @@ pub(super) fn plan_refund(
         evidence.ok_or_else(|| problem::ledger_unavailable("no evidence of a payment"))?;
     let (token, from, to, label) = (paid.token, paid.to, paid.from, request.label());
     let reference = request.reference;
-    let refund = Operation::Refund { payment, token, from, to, amount, reference, evidence };
+    let refund =
+        Operation::Refund(Refund { payment, token, from, to, amount, reference, evidence });
     Ok(label.around(refund, payee.customer))
 }
 

@@ -25,7 +25,7 @@ use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{CalendarUnit, OnInsufficientFunds, Recurrence};
 use kanjo_types::record::auxiliary::{ScheduleAttempt, ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{Amount, Operation, Refusal, ResultCode, ScheduleId, TransactionId};
+use kanjo_types::{Amount, Operation, Refusal, ResultCode, ScheduleId, TransactionId, transaction};
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -357,7 +357,7 @@ pub(super) async fn create(command: Command<NewSchedule>) -> Result<Response> {
             is_bounded: total.is_some(),
             payment: Some(amount),
         };
-        let schedule = Operation::Schedule {
+        let schedule = Operation::Schedule(transaction::Schedule {
             token: token.id,
             from: payer.wallet,
             to: payee.wallet,
@@ -367,7 +367,7 @@ pub(super) async fn create(command: Command<NewSchedule>) -> Result<Response> {
             times: request.times,
             on_insufficient_funds: request.on_insufficient_funds,
             reference: request.reference,
-        };
+        });
         Ok(Plan::assessed(label.around(schedule, payer.customer), Kind::Pay, Some(outlay)))
     };
     command.run(plan, Manager::schedule_of).await

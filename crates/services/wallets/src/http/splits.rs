@@ -15,7 +15,7 @@ use kanjo_client::ProvenToken;
 use kanjo_custody::{Kind, Outlay};
 use kanjo_types::money::Condition;
 use kanjo_types::split::{PARTS_MAX, Portion, SplitPart};
-use kanjo_types::{Amount, Operation, Refusal, TransactionId};
+use kanjo_types::{Amount, Operation, Refusal, TransactionId, transaction};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -148,7 +148,13 @@ pub(super) fn plan_split(manager: &Manager, rights: Rights, request: NewSplit) -
     let parts = request.parts.iter().enumerate().map(part).collect::<Result<_>>()?;
     let amount = request.amount.as_ref().map(|amount| amount.units(&token)).transpose()?;
     let (label, token, from) = (request.label(), token.id, payer.wallet);
-    let split = Operation::Split { token, from, amount, parts, reference: request.reference };
+    let split = Operation::Split(transaction::Split {
+        token,
+        from,
+        amount,
+        parts,
+        reference: request.reference,
+    });
     if amount.is_some() {
         return Ok(label.around(split, payer.customer).into());
     }

@@ -18,6 +18,7 @@ use kanjo_sql_types::function::{Body, Call, Function, ScalarFn};
 use kanjo_sql_types::{Datum, Type};
 use kanjo_types::idempotency::{IDEMPOTENCY_KEY_BYTES_MAX, is_valid_key};
 use kanjo_types::record::TokenRecord;
+use kanjo_types::transaction::InterbankTransfer;
 use kanjo_types::{Amount, Date, Operation, TokenId, UserId};
 use std::fmt::Display;
 use std::str::FromStr;
@@ -281,9 +282,14 @@ fn add_payment(
     let (amount, token) = (arguments.amount(3, &token)?, token.id);
     let reference = call.optional(call.args.len() - 2, Call::text)?.unwrap_or_default().to_owned();
     let operation = match payee_token {
-        Some(payee_token) => {
-            Operation::InterbankTransfer { token, from, payee_token, to, amount, reference }
-        }
+        Some(payee_token) => Operation::InterbankTransfer(InterbankTransfer {
+            token,
+            from,
+            payee_token,
+            to,
+            amount,
+            reference,
+        }),
         None => Operation::Transfer { token, from, to, amount, reference },
     };
     arguments.use_key()?;

@@ -48,7 +48,7 @@ fn has_only_transfers(scope: &Scope) -> bool {
         matches!(
             operation,
             Operation::Transfer { .. }
-                | Operation::InterbankTransfer { .. }
+                | Operation::InterbankTransfer(_)
                 | Operation::ValueDate { .. }
         )
     })

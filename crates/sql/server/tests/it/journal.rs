@@ -16,6 +16,9 @@ use kanjo_types::money::{
 };
 use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::split::{Portion, SplitPart};
+use kanjo_types::transaction::{
+    CreateToken, PayInterest, PayRequest, Refund, RequestPayment, Reserve, Schedule, Split,
+};
 use kanjo_types::{
     Amount, BundleId, Operation, PaymentRequestId, PendingId, ResultCode, TokenId, TransactionId,
     UserId, WalletId,
@@ -99,14 +102,14 @@ impl History {
             ..Policy::default()
         });
         let (symbol, name, issuer) = ("GBP".to_owned(), "Pound".to_owned(), users[ALICE]);
-        let create = Operation::CreateToken {
+        let create = Operation::CreateToken(CreateToken {
             symbol,
             name,
             decimals: 2,
             issuer,
             policy,
             grants: Vec::new(),
-        };
+        });
         let issue =
             |to: usize| Operation::Issue { token: GBP, to: it.wallets[to], amount: Amount(10_000) };
         it.run(ALICE, [create, issue(ALICE), issue(BOB)]);
@@ -116,16 +119,18 @@ impl History {
     pub fn hold_and_schedule(&self) {
         let ([_, from, to], token, reference) = (self.wallets, GBP, String::new);
         let (amount, expires_ms) = (Amount(500), now_ms() + 600_000);
-        let hold = || Operation::Reserve {
-            token,
-            from,
-            to,
-            amount,
-            expires_ms,
-            agent: None,
-            linked: false,
-            reference: reference(),
-            tolerance: Amount::ZERO,
+        let hold = || {
+            Operation::Reserve(Reserve {
+                token,
+                from,
+                to,
+                amount,
+                expires_ms,
+                agent: None,
+                linked: false,
+                reference: reference(),
+                tolerance: Amount::ZERO,
+            })
         };
         let holds = self.run(BOB, [hold(), hold()]);
         self.run(
@@ -140,7 +145,7 @@ impl History {
         let schedule = |ahead_ms: u64| {
             let (first_ms, reference) = (now_ms() + ahead_ms, reference());
             let (every, times, on_insufficient_funds) = (None, None, OnInsufficientFunds::Skip);
-            let operation = Operation::Schedule {
+            let operation = Operation::Schedule(Schedule {
                 token,
                 from,
                 to,
@@ -150,7 +155,7 @@ impl History {
                 times,
                 on_insufficient_funds,
                 reference,
-            };
+            });
             let labelled = label(LabelTarget::Operation(0), "rent-1", "housing");
             self.try_submit(BOB, self.draft(BOB).operation(operation).operation(labelled))
         };
@@ -178,8 +183,15 @@ impl History {
         let page = self.client.accruals(&serde_json::from_value(query).unwrap()).unwrap();
         let AccrualPage { token, side, terms, height, .. } = page;
         let amount = page.accruals[0].amount;
-        let paying =
-            Operation::PayInterest { token, wallet, side, counterparty, terms, amount, height };
+        let paying = Operation::PayInterest(PayInterest {
+            token,
+            wallet,
+            side,
+            counterparty,
+            terms,
+            amount,
+            height,
+        });
         self.run(ALICE, [dated("2024-02-29"), paying]);
     }
 
@@ -318,7 +330,7 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
     assert!(history.try_submit(BOB, too_much).is_err());
     history.run(
         CAROL,
-        [Operation::Refund {
+        [Operation::Refund(Refund {
             payment,
             token: GBP,
             from: to,
@@ -326,7 +338,7 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
             amount,
             reference,
             evidence,
-        }],
+        })],
     );
     let wallet = WalletId::derive(history.node.genesis().chain_id(), bob, 1);
     history.run(
@@ -376,7 +388,7 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
 pub fn capture_split_and_request(history: &History) {
     let ([bank, from, to], token, expires_ms) = (history.wallets, GBP, now_ms() + 600_000);
     let (amount, reference) = (Amount(500), || "bill".to_owned());
-    let hold = Operation::Reserve {
+    let hold = Operation::Reserve(Reserve {
         token,
         from,
         to,
@@ -386,7 +398,7 @@ pub fn capture_split_and_request(history: &History) {
         linked: false,
         reference: reference(),
         tolerance: Amount(50),
-    };
+    });
     let held = history.run(BOB, [hold, label(LabelTarget::Operation(0), "stay", "hotel")]);
     let pending = PendingId::derive(held, 0, 0);
     let capture = |part| Operation::Post { pending, amount: Some(Amount(part)), keep_rest: true };
@@ -395,13 +407,23 @@ pub fn capture_split_and_request(history: &History) {
     let third = Portion::Share { numerator: 1, denominator: 3 };
     let parts =
         vec![SplitPart { to: bank, portion: third }, SplitPart { to, portion: Portion::Remainder }];
-    let split =
-        Operation::Split { token, from, amount: Some(amount), parts, reference: reference() };
+    let split = Operation::Split(Split {
+        token,
+        from,
+        amount: Some(amount),
+        parts,
+        reference: reference(),
+    });
     history.run(BOB, [split, label(LabelTarget::Operation(0), "basket", "shop")]);
-    let request =
-        Operation::RequestPayment { token, to, amount, expires_ms, reference: reference() };
+    let request = Operation::RequestPayment(RequestPayment {
+        token,
+        to,
+        amount,
+        expires_ms,
+        reference: reference(),
+    });
     let request = PaymentRequestId::derive(history.run(CAROL, [request.clone(), request]), 0, 0);
-    history.run(BOB, [Operation::PayRequest { request, token, from, to, amount }]);
+    history.run(BOB, [Operation::PayRequest(PayRequest { request, token, from, to, amount })]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -514,7 +536,14 @@ async fn a_payment_between_banks_is_one_payment_with_an_entry_in_each_token() {
     history.run(
         ALICE,
         [
-            Operation::CreateToken { symbol, name, decimals: 2, issuer, policy, grants },
+            Operation::CreateToken(CreateToken {
+                symbol,
+                name,
+                decimals: 2,
+                issuer,
+                policy,
+                grants,
+            }),
             Operation::CreateWallet { owner: issuer, number: 1 },
             terms(GBP, TokenId(2), bank),
             terms(TokenId(2), GBP, second),

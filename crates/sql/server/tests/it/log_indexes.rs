@@ -11,6 +11,7 @@ use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{AdminAction, Leg, OnInsufficientFunds};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::{Block, Location};
+use kanjo_types::transaction::{Refund, Reserve, Schedule};
 use kanjo_types::{Amount, Operation, TokenId, TransactionId, WalletId};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng as _, SeedableRng as _};
@@ -149,7 +150,7 @@ fn run_random(history: &History, random: &mut ChaCha8Rng, count: usize) {
                 1 => Operation::Redeem { token, from, amount },
                 2 => {
                     let (agent, linked, tolerance) = (None, false, Amount::ZERO);
-                    Operation::Reserve {
+                    Operation::Reserve(Reserve {
                         token,
                         from,
                         to,
@@ -159,7 +160,7 @@ fn run_random(history: &History, random: &mut ChaCha8Rng, count: usize) {
                         linked,
                         reference,
                         tolerance,
-                    }
+                    })
                 }
                 3 => {
                     let legs = vec![Leg { token, from, to, amount, reference }];
@@ -189,7 +190,7 @@ fn run_returns(history: &History) {
     let payment = history.client.payment(paid).unwrap();
     let (evidence, payment) = (hex::decode(payment.evidence.unwrap()).unwrap(), payment.id);
     let (amount, reference) = (Amount(100), "sorry".to_owned());
-    let refund = Operation::Refund {
+    let refund = Operation::Refund(Refund {
         payment,
         token: GBP,
         from: carol,
@@ -197,7 +198,7 @@ fn run_returns(history: &History) {
         amount,
         reference,
         evidence,
-    };
+    });
     history.run(CAROL, [refund]);
     let mistake = history.run(BOB, [history.pay(BOB, CAROL, 70), labelled("reversed")]);
     let reverse = AdminAction::Reverse { token: GBP, originals: vec![mistake], trail: Vec::new() };
@@ -211,7 +212,7 @@ async fn run_bounce(history: &History, sql: &Postgres) {
     let [_, from, to] = history.wallets;
     // The time must still lie ahead when the ledger sees it, however slow the machine is.
     let schedule = |ahead_ms: u64| {
-        let operation = Operation::Schedule {
+        let operation = Operation::Schedule(Schedule {
             token: GBP,
             from,
             to,
@@ -221,7 +222,7 @@ async fn run_bounce(history: &History, sql: &Postgres) {
             times: None,
             on_insufficient_funds: OnInsufficientFunds::Skip,
             reference: "bounced".to_owned(),
-        };
+        });
         let labelled = label(LabelTarget::Operation(0), "bounced", "housing");
         history.try_submit(BOB, history.draft(BOB).operations([operation, labelled])).is_ok()
     };

@@ -16,6 +16,7 @@ use kanjo_types::relation::{
     Column, ColumnType, Definition, LeaseRequest, RelationChange, RelationKind, StagingStep,
 };
 use kanjo_types::row::{RowChange, Value, row_key};
+use kanjo_types::transaction::Refund;
 use kanjo_types::{Amount, Genesis, Hash, Operation, RelationId, TokenId, TransactionId};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -571,7 +572,7 @@ async fn a_pruned_ledger_gives_the_whole_state_and_says_where_its_history_starts
     let (from, to, evidence) =
         (node.wallet("bob"), node.wallet("alice"), hex::decode(payment.evidence.unwrap()));
     let (token, amount, reference) = (TokenId(1), Amount(1), String::new());
-    let refund = Operation::Refund {
+    let refund = Operation::Refund(Refund {
         payment: payment.id,
         token,
         from,
@@ -579,7 +580,7 @@ async fn a_pruned_ledger_gives_the_whole_state_and_says_where_its_history_starts
         amount,
         reference,
         evidence: evidence.unwrap(),
-    };
+    });
     try_submit(&node, 2, vec![refund]).unwrap();
     assert_eq!(full.wait(&node).history_from, Some(0));
     let refunded = "SELECT status FROM kanjo.payment_statuses WHERE external_id = 'order'";

@@ -6,6 +6,7 @@ use crate::histories::{Money, TABLES, TransactionLog, edges, run_with, topologic
 use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::policy::{Fee, Policy};
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Amount, Operation, TokenId, WalletId};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -32,14 +33,14 @@ fn submit(node: &Node, operations: impl IntoIterator<Item = Operation>) {
 fn create_token(node: &Node, symbol: &str, policy: Policy) -> Operation {
     let (symbol, name, issuer) =
         (symbol.into(), symbol.into(), node.genesis().user_id("alice").unwrap());
-    Operation::CreateToken {
+    Operation::CreateToken(CreateToken {
         symbol,
         name,
         decimals: 0,
         issuer,
         policy: Box::new(policy),
         grants: Vec::new(),
-    }
+    })
 }
 
 /// Creates further wallets of alice.

@@ -13,6 +13,7 @@ use kanjo_sql_mirror::{Options, Partitioning};
 use kanjo_store::disk::RealDisk;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::row::{RowChange, Value};
+use kanjo_types::transaction::Reserve;
 use kanjo_types::{Amount, Operation, PendingId, RelationId, TokenId, TransactionId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -47,7 +48,7 @@ impl Writer<'_> {
     }
 
     fn hold(&self, count: usize) -> (TransactionId, u64) {
-        let reserve = Operation::Reserve {
+        let reserve = Operation::Reserve(Reserve {
             token: TokenId(1),
             from: self.0.wallet("alice"),
             to: self.0.wallet("bob"),
@@ -57,7 +58,7 @@ impl Writer<'_> {
             linked: false,
             reference: String::new(),
             tolerance: Amount::ZERO,
-        };
+        });
         self.run(vec![reserve; count])
     }
 

@@ -16,6 +16,7 @@ use kanjo_types::journal::Side::{Credit, Debit};
 use kanjo_types::money::{ActionRequest, AdminAction, OnInsufficientFunds, Role};
 use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::stored::Entry;
+use kanjo_types::transaction::{PayRequest, RequestPayment, Reserve, Schedule, Split};
 use kanjo_types::zone::order::Payee;
 use kanjo_types::{
     ActionId, Address, Amount, BundleId, Operation, PaymentRequestId, PendingId, Policy, Record,
@@ -119,17 +120,18 @@ fn split(world: &mut World) -> Movement {
     signed(
         world,
         "ann",
-        Operation::Split { token: YEN, from, amount: Some(MONEY), parts, reference },
+        Operation::Split(Split { token: YEN, from, amount: Some(MONEY), parts, reference }),
     )
 }
 
 fn paid_request(world: &mut World) -> Movement {
     let ((from, to), token, amount) = (wallets(world), YEN, MONEY);
     let (expires_ms, reference) = (world.zones.fz.time_ms + HOUR_MS, String::new());
-    let request = Operation::RequestPayment { token, to, amount, expires_ms, reference };
+    let request =
+        Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference });
     let created = world.zones.ok(Financial, &["bob"], request).record.id;
     let request = PaymentRequestId::derive(created, 0, 0);
-    signed(world, "ann", Operation::PayRequest { request, token, from, to, amount })
+    signed(world, "ann", Operation::PayRequest(PayRequest { request, token, from, to, amount }))
 }
 
 fn bundle(world: &mut World) -> Movement {
@@ -152,7 +154,7 @@ fn schedule(
     on_insufficient_funds: OnInsufficientFunds,
 ) -> ScheduleId {
     let chain = &world.zones.fz;
-    let operation = Operation::Schedule {
+    let operation = Operation::Schedule(Schedule {
         token,
         from: chain.wallet(payer),
         to: chain.wallet(payee),
@@ -162,7 +164,7 @@ fn schedule(
         times: None,
         on_insufficient_funds,
         reference: String::new(),
-    };
+    });
     ScheduleId::derive(world.zones.ok(Financial, &[payer], operation).record.id, 0, 0)
 }
 
@@ -324,7 +326,7 @@ fn approved_redemption(world: &mut World) -> Movement {
 
 fn hold(world: &World) -> Operation {
     let (from, to) = wallets(world);
-    Operation::Reserve {
+    Operation::Reserve(Reserve {
         token: YEN,
         from,
         to,
@@ -334,7 +336,7 @@ fn hold(world: &World) -> Operation {
         linked: false,
         reference: String::new(),
         tolerance: MONEY,
-    }
+    })
 }
 
 fn held(world: &mut World) -> PendingId {

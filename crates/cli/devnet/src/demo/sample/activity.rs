@@ -6,6 +6,7 @@ use kanjo_cli_kit::error::CliResult;
 use kanjo_client::now_ms;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::transaction::Reserve;
 use kanjo_types::{Amount, Operation, PendingId, TokenId};
 use std::time::Duration;
 
@@ -38,7 +39,7 @@ pub(super) fn hold(
     amount: u64,
     reference: &str,
 ) -> Operation {
-    Operation::Reserve {
+    Operation::Reserve(Reserve {
         token,
         from: from.wallet,
         to: to.wallet,
@@ -48,7 +49,7 @@ pub(super) fn hold(
         linked: false,
         reference: reference.to_owned(),
         tolerance: Amount::ZERO,
-    }
+    })
 }
 
 fn pick<T>(items: impl IntoIterator<Item = T>, index: u64) -> T {
@@ -75,7 +76,7 @@ impl Economy {
             3 => (tokens.yen, hold(tokens.yen, (customer, shop), price * 2, &receipt)),
             _ => (tokens.yen, transfer(tokens.yen, (customer, shop), price, &receipt)),
         };
-        let is_hold = matches!(operation, Operation::Reserve { .. });
+        let is_hold = matches!(operation, Operation::Reserve(_));
         let (author, follow_up) = match self.attempt(customer, vec![operation])? {
             SubmitOutcome::Recorded { result: ResultCode::InsufficientFunds, .. } => {
                 (&self.operator, Operation::Issue { token, to: customer.wallet, amount: TOP_UP })

@@ -18,6 +18,7 @@ use kanjo_types::money::{
 };
 use kanjo_types::netting::NettingTimeouts;
 use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
+use kanjo_types::transaction::{CreateToken, Schedule};
 use kanjo_types::{Access, ActionId, Amount, NettingId, Operation, TokenId, codec};
 
 const DAY_MS: u64 = 86_400_000;
@@ -77,13 +78,15 @@ impl Economy {
             fee: Some(Fee::new(Amount(1), 50, self.operator.wallet)),
             ..Policy::default()
         };
-        let token = |symbol: &str, name: &str, decimals, policy, grants| Operation::CreateToken {
-            symbol: symbol.to_owned(),
-            name: name.to_owned(),
-            decimals,
-            issuer: self.operator.user,
-            policy: Box::new(policy),
-            grants,
+        let token = |symbol: &str, name: &str, decimals, policy, grants| {
+            Operation::CreateToken(CreateToken {
+                symbol: symbol.to_owned(),
+                name: name.to_owned(),
+                decimals,
+                issuer: self.operator.user,
+                policy: Box::new(policy),
+                grants,
+            })
         };
         let grants = [Role::Freezer, Role::Reverser].map(grant).to_vec();
         [
@@ -103,7 +106,7 @@ impl Economy {
     /// Adds a hold that stays open, and a monthly payment.
     fn add_agreements(&self, token: TokenId) -> CliResult {
         let ([customer, ..], [.., railway, _, hotel]) = (&self.customers, &self.shops);
-        let pass = Operation::Schedule {
+        let pass = Operation::Schedule(Schedule {
             token,
             from: customer.wallet,
             to: railway.wallet,
@@ -113,7 +116,7 @@ impl Economy {
             times: Some(12),
             on_insufficient_funds: OnInsufficientFunds::Skip,
             reference: "Commuter pass".to_owned(),
-        };
+        });
         self.run(customer, vec![hold(token, (customer, hotel), 28_000, "Booking 4711"), pass])
             .map(drop)
     }

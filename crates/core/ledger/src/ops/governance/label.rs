@@ -5,14 +5,17 @@
 //! - A label that a sponsor has set is changed only by that sponsor.
 
 use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::UserId;
 use kanjo_types::label::{ExternalIdRecord, Label, LabelRecord, LabelSubject, LabelTarget};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{Operation, UserId};
 
-pub(crate) fn set_label(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
-    let (target, label) = operation.as_label().ok_or(ResultCode::NotPermitted)?;
+pub(crate) fn set_label(
+    tx: &mut Transaction<'_>,
+    target: LabelTarget,
+    label: Label<'_>,
+) -> OperationResult {
     let (subject, holder) = match target {
         LabelTarget::User(user) => (LabelSubject::User(user), Some(user)),
         LabelTarget::Wallet(wallet) => {

@@ -27,23 +27,12 @@ use kanjo_types::money::{CHAIN_MAX, HOLD_CHANGES_MAX};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{Links, PendingRecord, PendingStatus};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{Amount, Operation, PendingId, TokenId, UserId, WalletId};
+use kanjo_types::transaction::Reserve;
+use kanjo_types::{Amount, PendingId, TokenId, UserId, WalletId};
 
-pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
-    let &Operation::Reserve {
-        token,
-        from,
-        to,
-        amount,
-        expires_ms,
-        agent,
-        linked,
-        ref reference,
-        tolerance,
-    } = operation
-    else {
-        return Err(ResultCode::NotPermitted);
-    };
+pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Reserve) -> OperationResult {
+    let &Reserve { token, from, to, amount, expires_ms, agent, linked, ref reference, tolerance } =
+        operation;
     let payment = Payment::later(tx, token, from, to, amount)?;
     if agent.is_some_and(|agent| !tx.user_known(&agent)) {
         return Err(ResultCode::UnknownUser);

@@ -10,20 +10,16 @@ use crate::ops::money::transfer::Payment;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::Operation;
 use kanjo_types::books::AccrualRecord;
 use kanjo_types::journal::{Item, PostingKind, Side};
 use kanjo_types::money::Role;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::Links;
+use kanjo_types::transaction::PayInterest;
 
-pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
-    let &Operation::PayInterest { token, wallet, side, counterparty, terms, amount, height } =
-        operation
-    else {
-        return Err(ResultCode::NotPermitted);
-    };
+pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &PayInterest) -> OperationResult {
+    let &PayInterest { token, wallet, side, counterparty, terms, amount, height } = operation;
     let (from, to) =
         if side == Side::Credit { (counterparty, wallet) } else { (wallet, counterparty) };
     let payment = Payment::later(tx, token, from, to, amount)?;

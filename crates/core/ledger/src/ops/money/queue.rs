@@ -190,6 +190,7 @@ mod tests {
     use kanjo_types::Operation;
     use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
     use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
+    use kanjo_types::transaction::Schedule;
 
     const BANKS: [&str; 3] = ["ann", "bob", "cat"];
 
@@ -198,7 +199,7 @@ mod tests {
     }
 
     fn order(bench: &TestLedger, from: &str, to: &str, amount: u128, priority: u8) -> Operation {
-        Operation::Schedule {
+        Operation::Schedule(Schedule {
             token: TOKEN,
             from: bench.wallet(from),
             to: bench.wallet(to),
@@ -208,7 +209,7 @@ mod tests {
             times: None,
             on_insufficient_funds: OnInsufficientFunds::Wait { priority },
             reference: String::new(),
-        }
+        })
     }
 
     fn record(bench: &TestLedger, id: ScheduleId) -> ScheduleRecord {

@@ -20,7 +20,8 @@ use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{Links, RefundRecord, ReversalKind, ReversalRecord};
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
-use kanjo_types::{Amount, Header, Operation, PaymentId, TokenId, TransactionId, WalletId, codec};
+use kanjo_types::transaction::Refund;
+use kanjo_types::{Amount, Header, PaymentId, TokenId, TransactionId, WalletId, codec};
 
 /// Returns the height of the header with which the evidence for a refund starts.
 pub(crate) fn evidence_height(mut evidence: &[u8]) -> Option<u64> {
@@ -47,12 +48,8 @@ fn proven_payment(
     if is_return { Ok(paid.clone()) } else { Err(ResultCode::RefundMismatch) }
 }
 
-pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
-    let &Operation::Refund { payment, token, from, to, amount, ref reference, ref evidence } =
-        operation
-    else {
-        return Err(ResultCode::NotPermitted);
-    };
+pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Refund) -> OperationResult {
+    let &Refund { payment, token, from, to, amount, ref reference, ref evidence } = operation;
     let refund = Payment::later(tx, token, from, to, amount)?;
     refund.check_signed(tx)?;
     let paid = proven_payment(tx, (payment, evidence), &refund)?;

@@ -13,13 +13,14 @@ use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{Links, PaymentRequestRecord, PaymentRequestStatus};
-use kanjo_types::{Operation, PaymentId, PaymentRequestId, WalletId};
+use kanjo_types::transaction::{PayRequest, RequestPayment};
+use kanjo_types::{PaymentId, PaymentRequestId, WalletId};
 
-pub(crate) fn request_payment(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
-    let &Operation::RequestPayment { token, to, amount, expires_ms, ref reference } = operation
-    else {
-        return Err(ResultCode::NotPermitted);
-    };
+pub(crate) fn request_payment(
+    tx: &mut Transaction<'_>,
+    operation: &RequestPayment,
+) -> OperationResult {
+    let &RequestPayment { token, to, amount, expires_ms, ref reference } = operation;
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
     check_payee(tx, to)?;
     tx.check_deadline(expires_ms)?;
@@ -40,10 +41,8 @@ pub(crate) fn request_payment(tx: &mut Transaction<'_>, operation: &Operation) -
     Ok(())
 }
 
-pub(crate) fn pay_request(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
-    let &Operation::PayRequest { request, token, from, to, amount } = operation else {
-        return Err(ResultCode::NotPermitted);
-    };
+pub(crate) fn pay_request(tx: &mut Transaction<'_>, operation: &PayRequest) -> OperationResult {
+    let &PayRequest { request, token, from, to, amount } = operation;
     let record = find(tx, request)?;
     let payment = Payment::now(tx, token, from, to, amount)?;
     payment.check_signed(tx)?;

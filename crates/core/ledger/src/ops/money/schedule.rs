@@ -26,7 +26,8 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::record::auxiliary::{Links, ScheduleAttempt, ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{Operation, ScheduleId, UserId};
+use kanjo_types::transaction::Schedule;
+use kanjo_types::{ScheduleId, UserId};
 
 /// Number of failures in a row after which a schedule does not pause yet.
 const FAILURES_WITHOUT_PAUSE: u8 = 2;
@@ -41,8 +42,8 @@ pub(crate) fn scheduled_payment(schedule: &ScheduleRecord, kind: PostingKind) ->
     Movement::new(MoveReason::Schedule, posting.with_item(Item::Schedule(schedule.id)))
 }
 
-pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
-    let Operation::Schedule {
+pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Schedule) -> OperationResult {
+    let Schedule {
         token,
         from,
         to,
@@ -52,10 +53,7 @@ pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Operation) -
         times,
         on_insufficient_funds,
         reference,
-    } = operation
-    else {
-        return Err(ResultCode::NotPermitted);
-    };
+    } = operation;
     let payment = Payment::later(tx, *token, *from, *to, *amount)?;
     payment.check_signed(tx)?;
     tx.check_open(*token, &[*from, *to])?;

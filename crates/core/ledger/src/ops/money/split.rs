@@ -12,12 +12,11 @@ use crate::work::ROW_SCANNED;
 use kanjo_types::journal::PostingKind;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::split::{Portion, SplitPart, apportion};
-use kanjo_types::{Amount, Operation, TokenId, WalletId};
+use kanjo_types::transaction::Split;
+use kanjo_types::{Amount, TokenId, WalletId};
 
-pub(crate) fn split(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
-    let &Operation::Split { token, from, amount, ref parts, ref reference } = operation else {
-        return Err(ResultCode::NotPermitted);
-    };
+pub(crate) fn split(tx: &mut Transaction<'_>, operation: &Split) -> OperationResult {
+    let &Split { token, from, amount, ref parts, ref reference } = operation;
     for part in parts {
         Payment::later(tx, token, from, part.to, Amount::ZERO)?.check_signed(tx)?;
     }

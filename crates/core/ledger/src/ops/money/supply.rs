@@ -9,7 +9,8 @@ use kanjo_types::money::{Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::Policy;
 use kanjo_types::quota::Resource;
-use kanjo_types::{Amount, Operation, TokenId, WalletId};
+use kanjo_types::transaction::CreateToken;
+use kanjo_types::{Amount, TokenId, WalletId};
 
 pub(crate) fn issue(
     tx: &mut Transaction<'_>,
@@ -42,11 +43,8 @@ pub(crate) fn redeem(
     tx.move_money(Movement::new(MoveReason::Redeem, posting)).map(drop)
 }
 
-pub(crate) fn create_token(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
-    let Operation::CreateToken { symbol, name, decimals, issuer, policy, grants } = operation
-    else {
-        return Err(ResultCode::NotPermitted);
-    };
+pub(crate) fn create_token(tx: &mut Transaction<'_>, operation: &CreateToken) -> OperationResult {
+    let CreateToken { symbol, name, decimals, issuer, policy, grants } = operation;
     if !tx.settings().open_tokens && !tx.settings().is_operator(&tx.author()) {
         return Err(ResultCode::NotPermitted);
     }

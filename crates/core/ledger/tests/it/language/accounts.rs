@@ -5,6 +5,7 @@ use super::words::{Words, amount};
 use crate::common::payment_evidence;
 use kanjo_types::label::{LabelKind, LabelSubject, LabelTarget};
 use kanjo_types::record::RowKey;
+use kanjo_types::transaction::Refund;
 use kanjo_types::{Operation, PaymentId, Record, Table, codec};
 use std::collections::BTreeMap;
 
@@ -68,7 +69,7 @@ impl ScenarioState {
             }
             codec::to_bytes(&evidence)
         });
-        Operation::Refund {
+        Operation::Refund(Refund {
             payment,
             token: self.token(symbol),
             from,
@@ -76,7 +77,7 @@ impl ScenarioState {
             amount: amount(value),
             reference: String::new(),
             evidence: evidence.unwrap_or_default(),
-        }
+        })
     }
 
     /// Describes the refunds of a payment, as in `30 of 100`.

@@ -10,6 +10,7 @@ use kanjo_types::journal::Side;
 use kanjo_types::netting::{NettingMember, NettingTimeouts};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::Entry;
+use kanjo_types::transaction::{InterbankTransfer, PayInterest};
 use kanjo_types::{Date, Hash, NettingId, Operation, Record, Table};
 
 fn text_of(date: Option<Date>) -> String {
@@ -88,7 +89,7 @@ impl ScenarioState {
         let (first, last) = period.split_once('/').unwrap_or((period, period));
         let period = InterestPeriod { first: date(first), last: date(last) };
         let (day_count, rounding) = (DayCount::Act365, Rounding::Down);
-        Operation::PayInterest {
+        Operation::PayInterest(PayInterest {
             token: self.token(symbol),
             wallet: self.wallet(wallet),
             side: if verb == "gives" { Side::Credit } else { Side::Debit },
@@ -96,7 +97,7 @@ impl ScenarioState {
             terms: InterestTerms { period, rate_ppm: 10_000, day_count, rounding },
             amount: amount(value),
             height,
-        }
+        })
     }
 
     fn settlement_mode(&mut self, words: &mut Words<'_>) -> SettlementMode {
@@ -127,14 +128,16 @@ impl ScenarioState {
                 let (token, other) = (self.token(token), self.token(other));
                 Operation::SetInterbankTerms { token, other, terms }
             }
-            ["wires", value, token, "to", to, "in", payee_token] => Operation::InterbankTransfer {
-                token: self.token(token),
-                from,
-                payee_token: self.token(payee_token),
-                to: self.wallet(to),
-                amount: amount(value),
-                reference: String::new(),
-            },
+            ["wires", value, token, "to", to, "in", payee_token] => {
+                Operation::InterbankTransfer(InterbankTransfer {
+                    token: self.token(token),
+                    from,
+                    payee_token: self.token(payee_token),
+                    to: self.wallet(to),
+                    amount: amount(value),
+                    reference: String::new(),
+                })
+            }
             ["nets", "banks", "of", token, "in", settlement] => Operation::NetInterbank {
                 token: self.token(token),
                 settlement_token: self.token(settlement),

@@ -6,6 +6,7 @@ use kanjo_types::money::{
     CalendarUnit, Condition, Leg, OnInsufficientFunds, Recurrence, attribute_commitment,
 };
 use kanjo_types::record::RowKey;
+use kanjo_types::transaction::{CreateToken, Reserve, Schedule};
 use kanjo_types::{
     Access, BundleId, ClaimId, Hash, Operation, PendingId, Record, ScheduleId, Table, TokenId,
 };
@@ -87,14 +88,14 @@ impl ScenarioState {
                 let (owner, number) = wallet_ref(wallet);
                 Operation::CreateWallet { owner: self.user(owner), number }
             }
-            ["creates", "token", symbol, "for", issuer] => Operation::CreateToken {
+            ["creates", "token", symbol, "for", issuer] => Operation::CreateToken(CreateToken {
                 symbol: symbol.to_owned(),
                 name: if unnamed { String::new() } else { "x".to_owned() },
                 decimals,
                 issuer: self.user(issuer),
                 policy: Box::new(policy.map(|name| self.policy(name)).unwrap_or_default()),
                 grants,
-            },
+            }),
             ["changes", "keys", "to", set] => {
                 Operation::RotateKeys { user: self.user(who), access: self.key_set(set).access }
             }
@@ -132,7 +133,7 @@ impl ScenarioState {
     }
 
     pub fn pending_id(&self, text: &str) -> PendingId {
-        let (id, operation) = self.created_by(text, |one| matches!(one, Operation::Reserve { .. }));
+        let (id, operation) = self.created_by(text, |one| matches!(one, Operation::Reserve(_)));
         PendingId::derive(id, operation, 0)
     }
 
@@ -146,7 +147,7 @@ impl ScenarioState {
         let (linked, keep_rest) = (words.flag("linked"), words.flag("keeping the rest"));
         let tolerance = amount(words.clause("tolerating").unwrap_or("0"));
         match words.0[..] {
-            ["reserves", value, symbol, "for", to] => Operation::Reserve {
+            ["reserves", value, symbol, "for", to] => Operation::Reserve(Reserve {
                 token: self.token(symbol),
                 from: self.wallet(from),
                 to: self.wallet(to),
@@ -156,7 +157,7 @@ impl ScenarioState {
                 linked,
                 reference: if long { LONG.to_owned() } else { String::new() },
                 tolerance,
-            },
+            }),
             ["posts", pending] => {
                 Operation::Post { pending: self.pending_id(pending), amount: None, keep_rest }
             }
@@ -305,8 +306,7 @@ impl ScenarioState {
     }
 
     pub fn schedule_id(&self, text: &str) -> ScheduleId {
-        let (id, operation) =
-            self.created_by(text, |one| matches!(one, Operation::Schedule { .. }));
+        let (id, operation) = self.created_by(text, |one| matches!(one, Operation::Schedule(_)));
         ScheduleId::derive(id, operation, 0)
     }
 
@@ -345,7 +345,7 @@ impl ScenarioState {
             _ => panic!("{}: '{short}'", self.location),
         };
         match words.0[..] {
-            ["schedules", value, symbol, "to", to] => Operation::Schedule {
+            ["schedules", value, symbol, "to", to] => Operation::Schedule(Schedule {
                 token: self.token(symbol),
                 from: self.wallet(from),
                 to: self.wallet(to),
@@ -355,7 +355,7 @@ impl ScenarioState {
                 times,
                 on_insufficient_funds,
                 reference: if long { LONG.to_owned() } else { String::new() },
-            },
+            }),
             ["cancels", "all", "of", payer] => {
                 Operation::CancelSchedules { payer: self.user(payer) }
             }

@@ -4,6 +4,7 @@ use super::state::ScenarioState;
 use super::words::{Words, amount, ledger_time};
 use kanjo_types::record::RowKey;
 use kanjo_types::split::{Portion, SplitPart};
+use kanjo_types::transaction::{PayRequest, RequestPayment, Split};
 use kanjo_types::{Operation, PaymentRequestId, Record, Table};
 
 impl ScenarioState {
@@ -28,17 +29,17 @@ impl ScenarioState {
             SplitPart { to: self.wallet(to), portion }
         });
         let (parts, amount) = (parts.collect(), (total != "all").then(|| amount(total)));
-        Operation::Split {
+        Operation::Split(Split {
             token: self.token(symbol),
             from,
             amount,
             parts,
             reference: String::new(),
-        }
+        })
     }
 
     fn request_id(&self, text: &str) -> PaymentRequestId {
-        let makes = |one: &Operation| matches!(one, Operation::RequestPayment { .. });
+        let makes = |one: &Operation| matches!(one, Operation::RequestPayment(_));
         let (id, operation) = self.created_by(text, makes);
         PaymentRequestId::derive(id, operation, 0)
     }
@@ -50,16 +51,24 @@ impl ScenarioState {
         let from = self.wallet(words.clause("from").unwrap_or(who));
         let to = self.wallet(words.clause("to").unwrap_or(who));
         match words.0[..] {
-            ["requests", value, symbol, "until", until] => Operation::RequestPayment {
-                token: self.token(symbol),
-                to,
-                amount: amount(value),
-                expires_ms: ledger_time(until),
-                reference: "invoice".to_owned(),
-            },
+            ["requests", value, symbol, "until", until] => {
+                Operation::RequestPayment(RequestPayment {
+                    token: self.token(symbol),
+                    to,
+                    amount: amount(value),
+                    expires_ms: ledger_time(until),
+                    reference: "invoice".to_owned(),
+                })
+            }
             ["pays", _, name, "with", value, symbol] => {
                 let (request, token) = (self.request_id(name), self.token(symbol));
-                Operation::PayRequest { request, token, from, to, amount: amount(value) }
+                Operation::PayRequest(PayRequest {
+                    request,
+                    token,
+                    from,
+                    to,
+                    amount: amount(value),
+                })
             }
             ["cancels", _, name] => Operation::CancelRequest { request: self.request_id(name) },
             ["expires", _, name] => Operation::ExpireRequest { request: self.request_id(name) },

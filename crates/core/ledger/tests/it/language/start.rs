@@ -8,6 +8,7 @@ use kanjo_types::genesis::GenesisWallet;
 use kanjo_types::money::{ActionRequest, AdminAction, Reason};
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::signature::KeyKind;
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Amount, Operation, codec};
 
 /// A token that is created after the genesis, because a genesis token cannot have a fee.
@@ -121,14 +122,14 @@ impl ScenarioState {
         let approving = policy.allow_list;
         let token =
             kanjo_types::TokenId(u32::try_from(self.chain().ledger.tokens().len()).unwrap() + 1);
-        let mut operations = vec![Operation::CreateToken {
+        let mut operations = vec![Operation::CreateToken(CreateToken {
             symbol: deferred.symbol.clone(),
             name: "x".to_owned(),
             decimals: 0,
             issuer: self.user(&deferred.issuer),
             policy: Box::new(policy),
             grants: Vec::new(),
-        }];
+        })];
         for (wallet, amount) in &deferred.holdings {
             let wallet = self.wallet(wallet);
             if approving {

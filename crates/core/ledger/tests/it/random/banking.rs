@@ -9,6 +9,7 @@ use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
 use kanjo_types::money::Role;
+use kanjo_types::transaction::{InterbankTransfer, PayInterest};
 use kanjo_types::{Amount, Date, Operation, Record, Table, TokenId, UserId};
 
 const RESERVES: TokenId = TokenId(1);
@@ -80,14 +81,14 @@ impl Run {
                 (confirmation, vec![self.owner(it.terms.wallet)])
             }
             _ => {
-                let transfer = Operation::InterbankTransfer {
+                let transfer = Operation::InterbankTransfer(InterbankTransfer {
                     token,
                     from: self.wallet(from, pick),
                     payee_token: token_of(other),
                     to: self.wallet(to, 0),
                     amount: Amount(amount),
                     reference: String::new(),
-                };
+                });
                 (transfer, vec![self.user(from)])
             }
         })
@@ -125,7 +126,15 @@ impl Run {
                 let terms = InterestTerms { period, rate_ppm: 10_000, day_count, rounding };
                 let (counterparty, amount) = (self.wallet(0, 0), Amount(amount));
                 let height = self.chain.height();
-                Operation::PayInterest { token, wallet, side, counterparty, terms, amount, height }
+                Operation::PayInterest(PayInterest {
+                    token,
+                    wallet,
+                    side,
+                    counterparty,
+                    terms,
+                    amount,
+                    height,
+                })
             }
         };
         let role = if kind == Kind::Classify { Role::Approver } else { Role::Issuer };

@@ -13,6 +13,7 @@ use kanjo_types::money::{
 use kanjo_types::quota::Resource;
 use kanjo_types::record::Table;
 use kanjo_types::record::auxiliary::{BundleStatus, ClaimRecord, ScheduleStatus};
+use kanjo_types::transaction::{Refund, Reserve, Schedule};
 use kanjo_types::{
     Address, Amount, BundleId, Hash, Operation, PaymentId, Record, ScheduleId, TokenId, UserId,
     WalletId, codec,
@@ -181,7 +182,8 @@ impl Run {
         let (from, to) = (paid.to.wallet()?, paid.from.party()?);
         let evidence = codec::to_bytes(&payment_evidence(&self.chain, payment).expect("a payment"));
         let (token, amount, reference) = (paid.token, Amount(plan.amount / 2), String::new());
-        let refund = Operation::Refund { payment, token, from, to, amount, reference, evidence };
+        let refund =
+            Operation::Refund(Refund { payment, token, from, to, amount, reference, evidence });
         Some((refund, vec![self.owner(from)]))
     }
 
@@ -190,7 +192,7 @@ impl Run {
         let amount = Amount(plan.amount);
         let payer = self.wallet(from, pick);
         let receiver = self.wallet(to, pick.wrapping_mul(7));
-        let reserve = Operation::Reserve {
+        let reserve = Operation::Reserve(Reserve {
             token,
             from: payer,
             to: receiver,
@@ -200,7 +202,7 @@ impl Run {
             linked: flag && pick % 4 == 0,
             reference: String::new(),
             tolerance: Amount(if pick % 4 == 1 { 30 } else { 0 }),
-        };
+        });
         Some((reserve, vec![self.user(from)]))
     }
 
@@ -224,7 +226,7 @@ impl Run {
         let token = if every.is_none() && !pick.is_multiple_of(16) { TokenId(1) } else { token };
         // Make half of them more than a payer usually has, so that they wait.
         let amount = Amount(amount.0.saturating_add(if every.is_none() && flag { 150 } else { 0 }));
-        let schedule = Operation::Schedule {
+        let schedule = Operation::Schedule(Schedule {
             token,
             from: payer,
             to: receiver,
@@ -239,7 +241,7 @@ impl Run {
                 _ => OnInsufficientFunds::Retry { after_ms: 60 * SECOND_MS, times: 2 },
             },
             reference: String::new(),
-        };
+        });
         Some((schedule, vec![self.user(from)]))
     }
 

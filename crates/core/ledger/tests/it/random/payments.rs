@@ -6,6 +6,7 @@ use super::{Kind, Plan, USERS};
 use crate::common::rules::{pending_payments, records};
 use kanjo_types::record::auxiliary::{PaymentRequestStatus, PendingStatus};
 use kanjo_types::split::{Portion, SplitPart};
+use kanjo_types::transaction::{PayRequest, RequestPayment, Split};
 use kanjo_types::{Amount, Operation, Record, Table, TokenId, UserId};
 
 impl Run {
@@ -47,14 +48,18 @@ impl Run {
         let parts = (1..).zip(portions).map(part).collect();
         let amount = (!plan.pick.is_multiple_of(4)).then_some(Amount(plan.amount));
         let (from, reference) = (self.wallet(plan.from, plan.pick), String::new());
-        (Operation::Split { token, from, amount, parts, reference }, vec![self.user(plan.from)])
+        (
+            Operation::Split(Split { token, from, amount, parts, reference }),
+            vec![self.user(plan.from)],
+        )
     }
 
     pub fn request(&self, plan: &Plan, token: TokenId, time_ms: u64) -> (Operation, Vec<UserId>) {
         let (to, amount) = (self.wallet(plan.to, plan.pick), Amount(plan.amount));
         let expires_ms = time_ms + u64::from(plan.pick % 8) * 5 * self.delay_unit_ms;
         let reference = String::new();
-        let request = Operation::RequestPayment { token, to, amount, expires_ms, reference };
+        let request =
+            Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference });
         (request, vec![self.user(plan.to)])
     }
 
@@ -70,6 +75,9 @@ impl Run {
             return Some((Operation::CancelRequest { request }, vec![self.owner(to)]));
         }
         let from = self.wallet(plan.from, 0);
-        Some((Operation::PayRequest { request, token, from, to, amount }, vec![self.owner(from)]))
+        Some((
+            Operation::PayRequest(PayRequest { request, token, from, to, amount }),
+            vec![self.owner(from)],
+        ))
     }
 }

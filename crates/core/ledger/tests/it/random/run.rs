@@ -9,7 +9,7 @@ use kanjo_types::money::{
 };
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::stored::Entry;
-use kanjo_types::transaction::RefusalError;
+use kanjo_types::transaction::{CreateToken, RefusalError, Reserve, Schedule};
 use kanjo_types::{
     Amount, BundleId, Genesis, KeySignature, Operation, PendingId, ScheduleId, SignedTransaction,
     TokenId, UserId, WalletId,
@@ -146,14 +146,14 @@ impl Run {
     pub fn setup(&mut self, time_ms: u64) -> SignedTransaction {
         let mut operations = Vec::new();
         for token in 2..=TOKENS {
-            operations.push(Operation::CreateToken {
+            operations.push(Operation::CreateToken(CreateToken {
                 symbol: format!("T{token}"),
                 name: "a token".to_owned(),
                 decimals: 0,
                 issuer: self.user(0),
                 policy: Box::new(charter(|user| self.wallet(user, 0), token)),
                 grants: Vec::new(),
-            });
+            }));
             for user in 0..USERS {
                 let action = AdminAction::SetTerms {
                     token: TokenId(u32::from(token)),
@@ -197,7 +197,7 @@ impl Run {
         let (token, amount, reference) = (TokenId(1), Amount(1), String::new);
         let (from, to, later_ms) = (self.wallet(0, 0), self.wallet(1, 0), START_MS + VALID_MS);
         let create = [
-            Operation::Reserve {
+            Operation::Reserve(Reserve {
                 token,
                 from,
                 to,
@@ -207,14 +207,14 @@ impl Run {
                 linked: false,
                 reference: reference(),
                 tolerance: Amount::ZERO,
-            },
+            }),
             Operation::ProposeBundle {
                 parties: vec![self.user(1)],
                 conditions: Vec::new(),
                 legs: vec![Leg { token, from: to, to: from, amount, reference: reference() }],
                 expires_ms: later_ms,
             },
-            Operation::Schedule {
+            Operation::Schedule(Schedule {
                 token,
                 from,
                 to,
@@ -224,7 +224,7 @@ impl Run {
                 times: None,
                 on_insufficient_funds: OnInsufficientFunds::Skip,
                 reference: reference(),
-            },
+            }),
         ];
         let create = (0..EACH).flat_map(|_| create.clone()).collect();
         let created = self.signed(&[self.user(0)], create, START_MS);
@@ -242,16 +242,18 @@ impl Run {
     /// Returns a transaction that places holds in the tokens with fees. They last longer than most
     /// histories, so that those change them several times.
     fn lasting_holds(&mut self) -> SignedTransaction {
-        let hold = |(token, payer, amount): (u32, u8, u128)| Operation::Reserve {
-            token: TokenId(token),
-            from: self.wallet(payer, 0),
-            to: self.wallet(3, 0),
-            amount: Amount(amount),
-            expires_ms: START_MS + 20 * VALID_MS,
-            agent: None,
-            linked: false,
-            reference: String::new(),
-            tolerance: Amount(30),
+        let hold = |(token, payer, amount): (u32, u8, u128)| {
+            Operation::Reserve(Reserve {
+                token: TokenId(token),
+                from: self.wallet(payer, 0),
+                to: self.wallet(3, 0),
+                amount: Amount(amount),
+                expires_ms: START_MS + 20 * VALID_MS,
+                agent: None,
+                linked: false,
+                reference: String::new(),
+                tolerance: Amount(30),
+            })
         };
         let holds = [(2, 2, 25), (5, 0, 90)].map(hold).to_vec();
         self.signed(&[self.user(0), self.user(2)], holds, START_MS)

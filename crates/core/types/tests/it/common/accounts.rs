@@ -5,6 +5,7 @@ use super::*;
 use kanjo_types::PaymentId;
 use kanjo_types::label::{ExternalIdRecord, LabelRecord, LabelSubject, LabelTarget};
 use kanjo_types::record::auxiliary::{ClosureRecord, RefundRecord};
+use kanjo_types::transaction::Refund;
 use proptest::option::of;
 use std::collections::BTreeMap;
 
@@ -30,7 +31,7 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         wallet().prop_map(|wallet| Operation::CloseWallet { wallet }),
         (payment(), token(), wallet(), wallet(), amount(), text(8), vec(any::<u8>(), 0..8))
             .prop_map(|(payment, token, from, to, amount, reference, evidence)| {
-                Operation::Refund { payment, token, from, to, amount, reference, evidence }
+                Operation::Refund(Refund { payment, token, from, to, amount, reference, evidence })
             }),
     ]
 }

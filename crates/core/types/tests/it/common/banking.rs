@@ -6,6 +6,7 @@ use kanjo_types::books::{AccrualRecord, BooksRecord, ClassificationRecord, Impor
 use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
+use kanjo_types::transaction::{InterbankTransfer, PayInterest};
 use kanjo_types::{Date, NettingId};
 use proptest::option::of;
 use proptest::sample::select;
@@ -32,14 +33,16 @@ fn interest() -> impl Strategy<Value = Operation> {
         },
     );
     (token(), wallet(), side(), wallet(), terms, amount(), any::<u64>()).prop_map(
-        |(token, wallet, side, counterparty, terms, amount, height)| Operation::PayInterest {
-            token,
-            wallet,
-            side,
-            counterparty,
-            terms,
-            amount,
-            height,
+        |(token, wallet, side, counterparty, terms, amount, height)| {
+            Operation::PayInterest(PayInterest {
+                token,
+                wallet,
+                side,
+                counterparty,
+                terms,
+                amount,
+                height,
+            })
         },
     )
 }
@@ -84,7 +87,14 @@ pub fn operation() -> impl Strategy<Value = Operation> {
             .prop_map(|(token, other, terms)| Operation::SetInterbankTerms { token, other, terms }),
         (token(), wallet(), token(), wallet(), amount(), text(8)).prop_map(
             |(token, from, payee_token, to, amount, reference)| {
-                Operation::InterbankTransfer { token, from, payee_token, to, amount, reference }
+                Operation::InterbankTransfer(InterbankTransfer {
+                    token,
+                    from,
+                    payee_token,
+                    to,
+                    amount,
+                    reference,
+                })
             }
         ),
         (token(), token(), amount()).prop_map(|(token, other, settled)| {

@@ -15,7 +15,7 @@ use kanjo_types::genesis::{Genesis, GenesisToken, GenesisUser, GenesisWallet, Ru
 use kanjo_types::record::{
     Record, SpentState, TokenRecord, TransactionRecord, UserRecord, WalletRecord, WalletStateRecord,
 };
-use kanjo_types::transaction::{Operation, SignedTransaction, TransactionBody};
+use kanjo_types::transaction::{CreateToken, Operation, SignedTransaction, TransactionBody};
 use kanjo_types::{Amount, ChainId, Hash, ResultCode, TokenId, TransactionId, UserId, WalletId};
 use proptest::collection::{btree_map, vec};
 use proptest::option;
@@ -128,13 +128,15 @@ pub fn plain_operation() -> impl Strategy<Value = Operation> {
 fn create_token() -> impl Strategy<Value = Operation> {
     let texts = (text(8), text(20), any::<u8>());
     (texts, user(), money::policy(), vec(money::grant(), 0..3)).prop_map(
-        |((symbol, name, decimals), issuer, policy, grants)| Operation::CreateToken {
-            symbol,
-            name,
-            decimals,
-            issuer,
-            policy: Box::new(policy),
-            grants,
+        |((symbol, name, decimals), issuer, policy, grants)| {
+            Operation::CreateToken(CreateToken {
+                symbol,
+                name,
+                decimals,
+                issuer,
+                policy: Box::new(policy),
+                grants,
+            })
         },
     )
 }

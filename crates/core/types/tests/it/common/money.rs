@@ -8,6 +8,7 @@ use kanjo_types::money::{
 };
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::split::{Portion, SplitPart};
+use kanjo_types::transaction::{PayRequest, RequestPayment, Reserve, Schedule, Split};
 use proptest::option::of;
 use proptest::sample::select;
 
@@ -262,7 +263,7 @@ fn parties_and_payments() -> impl Strategy<Value = Operation> {
     let reserve = (token(), wallet(), wallet(), amount(), any::<u64>());
     let reserve = (reserve, of(user()), any::<bool>(), text(20), amount()).prop_map(
         |((token, from, to, amount, expires_ms), agent, linked, reference, tolerance)| {
-            Operation::Reserve {
+            Operation::Reserve(Reserve {
                 token,
                 from,
                 to,
@@ -272,7 +273,7 @@ fn parties_and_payments() -> impl Strategy<Value = Operation> {
                 linked,
                 reference,
                 tolerance,
-            }
+            })
         },
     );
     prop_oneof![
@@ -305,7 +306,7 @@ fn hold_changes_and_splits() -> impl Strategy<Value = Operation> {
             .prop_map(|(pending, expires_ms)| Operation::ExtendHold { pending, expires_ms }),
         (token(), wallet(), of(amount()), parts, text(20)).prop_map(
             |(token, from, amount, parts, reference)| {
-                Operation::Split { token, from, amount, parts, reference }
+                Operation::Split(Split { token, from, amount, parts, reference })
             }
         ),
     ]
@@ -314,15 +315,11 @@ fn hold_changes_and_splits() -> impl Strategy<Value = Operation> {
 fn payment_requests() -> impl Strategy<Value = Operation> {
     let create = (token(), wallet(), amount(), any::<u64>(), text(20));
     let create = create.prop_map(|(token, to, amount, expires_ms, reference)| {
-        Operation::RequestPayment { token, to, amount, expires_ms, reference }
+        Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference })
     });
     let pay = (request_id(), token(), wallet(), wallet(), amount());
-    let pay = pay.prop_map(|(request, token, from, to, amount)| Operation::PayRequest {
-        request,
-        token,
-        from,
-        to,
-        amount,
+    let pay = pay.prop_map(|(request, token, from, to, amount)| {
+        Operation::PayRequest(PayRequest { request, token, from, to, amount })
     });
     prop_oneof![create, pay, request_id().prop_map(|request| Operation::CancelRequest { request })]
 }
@@ -342,7 +339,7 @@ fn bundles_and_schedules() -> impl Strategy<Value = Operation> {
                 on_insufficient_funds,
                 reference,
             )| {
-                Operation::Schedule {
+                Operation::Schedule(Schedule {
                     token,
                     from,
                     to,
@@ -352,7 +349,7 @@ fn bundles_and_schedules() -> impl Strategy<Value = Operation> {
                     times,
                     on_insufficient_funds,
                     reference,
-                }
+                })
             },
         );
     prop_oneof![

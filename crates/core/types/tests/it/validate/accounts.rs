@@ -4,6 +4,7 @@ use super::*;
 use kanjo_types::idempotency::may_have_key;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{CalendarUnit, OnInsufficientFunds, Recurrence};
+use kanjo_types::transaction::Schedule;
 use kanjo_types::{PaymentId, codec};
 
 fn refusal(operations: Vec<Operation>) -> Option<(Refusal, String)> {
@@ -55,7 +56,7 @@ fn a_payment_label_names_an_earlier_payment_once() {
 fn a_local_period_needs_a_count_and_a_posix_rule() {
     use CalendarUnit::{Days, Months};
     let refused = |unit, count, time_zone: &str| {
-        let schedule = Operation::Schedule {
+        let schedule = Operation::Schedule(Schedule {
             token: TokenId(1),
             from: ALICE,
             to: BOB,
@@ -65,7 +66,7 @@ fn a_local_period_needs_a_count_and_a_posix_rule() {
             times: None,
             on_insufficient_funds: OnInsufficientFunds::Skip,
             reference: String::new(),
-        };
+        });
         refusal(vec![schedule]).map(|(refusal, _)| refusal)
     };
     assert_eq!((refused(Days, 3_660, "JST-9"), refused(Months, 120, "JST-9")), (None, None));

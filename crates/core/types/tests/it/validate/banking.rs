@@ -8,6 +8,7 @@ use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::Condition;
+use kanjo_types::transaction::{InterbankTransfer, PayInterest};
 
 const TOKEN: TokenId = TokenId(1);
 
@@ -17,7 +18,15 @@ fn interest(counterparty: WalletId, days: i32, rate_ppm: u32, amount: u128) -> O
     let (day_count, rounding) = (DayCount::Act360, Rounding::Up);
     let terms = InterestTerms { period, rate_ppm, day_count, rounding };
     let (token, wallet, side, amount) = (TOKEN, ALICE, Side::Credit, Amount(amount));
-    Operation::PayInterest { token, wallet, side, counterparty, terms, amount, height: 1 }
+    Operation::PayInterest(PayInterest {
+        token,
+        wallet,
+        side,
+        counterparty,
+        terms,
+        amount,
+        height: 1,
+    })
 }
 
 fn books() -> Vec<Scenario> {
@@ -64,13 +73,15 @@ fn banks() -> Vec<Scenario> {
         let terms = InterbankTerms { enabled: true, limit, settlement_token, wallet: ALICE, mode };
         Operation::SetInterbankTerms { token: TOKEN, other: TokenId(other), terms }
     };
-    let wire = |payee_token, amount| Operation::InterbankTransfer {
-        token: TOKEN,
-        from: ALICE,
-        payee_token: TokenId(payee_token),
-        to: ALICE,
-        amount: Amount(amount),
-        reference: String::new(),
+    let wire = |payee_token, amount| {
+        Operation::InterbankTransfer(InterbankTransfer {
+            token: TOKEN,
+            from: ALICE,
+            payee_token: TokenId(payee_token),
+            to: ALICE,
+            amount: Amount(amount),
+            reference: String::new(),
+        })
     };
     let invalid = |field| Some((Refusal::InvalidInterbank, field));
     vec![

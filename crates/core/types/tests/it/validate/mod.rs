@@ -20,7 +20,9 @@ use kanjo_types::membership::{
 };
 use kanjo_types::money::{ActionRequest, AdminAction, Reason};
 use kanjo_types::signature::{KeyKind, SecretKey, is_agreement_key};
-use kanjo_types::transaction::{OPERATIONS_MAX, Operation, RefusalError, TransactionBody};
+use kanjo_types::transaction::{
+    CreateToken, OPERATIONS_MAX, Operation, RefusalError, TransactionBody,
+};
 use kanjo_types::{Amount, ChainId, Hash, Refusal, TokenId, UserId, WalletId};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -48,7 +50,14 @@ fn pay(to: WalletId, amount: u128, reference: &str) -> Operation {
 fn token(symbol: &str, name: &str, decimals: u8) -> Operation {
     let (symbol, name) = (symbol.to_owned(), name.to_owned());
     let (policy, grants) = (Box::default(), vec![]);
-    Operation::CreateToken { symbol, name, decimals, issuer: UserId([1; 16]), policy, grants }
+    Operation::CreateToken(CreateToken {
+        symbol,
+        name,
+        decimals,
+        issuer: UserId([1; 16]),
+        policy,
+        grants,
+    })
 }
 
 fn issue(amount: u128) -> Operation {

@@ -11,7 +11,7 @@ use kanjo_types::policy::{
     ClassLimits, ClawbackPolicy, DURATION_MAX_MS, Fee, Policy, ReversalRule,
 };
 use kanjo_types::record::TransactionRecord;
-use kanjo_types::transaction::Operation;
+use kanjo_types::transaction::{CreateToken, Operation, Reserve, Schedule};
 use kanjo_types::{
     Amount, ChainId, Hash, PublicKey, Refusal, ResultCode, TokenId, TransactionId, UserId, WalletId,
 };
@@ -30,13 +30,13 @@ fn refused(refusal: Refusal, field: &'static str) -> Option<(Refusal, &'static s
 // ---- Policies ----
 
 fn with_policy(policy: Policy) -> Operation {
-    let Operation::CreateToken { symbol, name, decimals, issuer, grants, .. } =
+    let Operation::CreateToken(CreateToken { symbol, name, decimals, issuer, grants, .. }) =
         token("JPY", "yen", 0)
     else {
         panic!("a token")
     };
     let policy = Box::new(policy);
-    Operation::CreateToken { symbol, name, decimals, issuer, policy, grants }
+    Operation::CreateToken(CreateToken { symbol, name, decimals, issuer, policy, grants })
 }
 
 fn fee(flat: u128, basis_points: u16) -> Policy {
@@ -104,12 +104,12 @@ fn grant(role: Role, holders: Vec<UserId>, threshold: u8) -> Grant {
 }
 
 fn granting(grants: Vec<Grant>) -> Operation {
-    let Operation::CreateToken { symbol, name, decimals, issuer, policy, .. } =
+    let Operation::CreateToken(CreateToken { symbol, name, decimals, issuer, policy, .. }) =
         token("JPY", "yen", 0)
     else {
         panic!("a token")
     };
-    Operation::CreateToken { symbol, name, decimals, issuer, policy, grants }
+    Operation::CreateToken(CreateToken { symbol, name, decimals, issuer, policy, grants })
 }
 
 fn roles() -> Vec<Scenario> {
@@ -159,7 +159,7 @@ fn roles() -> Vec<Scenario> {
 // ---- Pending payments, bundles and schedules ----
 
 fn reserve(to: WalletId, amount: u128, reference: &str) -> Operation {
-    Operation::Reserve {
+    Operation::Reserve(Reserve {
         token: TOKEN,
         from: ALICE,
         to,
@@ -169,7 +169,7 @@ fn reserve(to: WalletId, amount: u128, reference: &str) -> Operation {
         linked: true,
         reference: reference.to_owned(),
         tolerance: Amount::ZERO,
-    }
+    })
 }
 
 fn leg(to: WalletId, amount: u128, reference: &str) -> Leg {
@@ -232,7 +232,7 @@ fn schedule(
     times: Option<u32>,
     on_insufficient_funds: OnInsufficientFunds,
 ) -> Operation {
-    Operation::Schedule {
+    Operation::Schedule(Schedule {
         token: TOKEN,
         from: ALICE,
         to: BOB,
@@ -242,11 +242,11 @@ fn schedule(
         times,
         on_insufficient_funds,
         reference: String::new(),
-    }
+    })
 }
 
 fn changed_schedule(to: WalletId, amount: u128, reference: &str) -> Operation {
-    Operation::Schedule {
+    Operation::Schedule(Schedule {
         token: TOKEN,
         from: ALICE,
         to,
@@ -256,7 +256,7 @@ fn changed_schedule(to: WalletId, amount: u128, reference: &str) -> Operation {
         times: None,
         on_insufficient_funds: OnInsufficientFunds::Skip,
         reference: reference.to_owned(),
-    }
+    })
 }
 
 fn schedules() -> Vec<Scenario> {
@@ -265,7 +265,7 @@ fn schedules() -> Vec<Scenario> {
     let wait = Wait { priority: 0 };
     let waiting = |amount| {
         let mut operation = schedule(None, None, wait);
-        if let Operation::Schedule { amount: all, .. } = &mut operation {
+        if let Operation::Schedule(Schedule { amount: all, .. }) = &mut operation {
             *all = Amount(amount);
         }
         operation

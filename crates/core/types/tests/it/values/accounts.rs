@@ -6,6 +6,7 @@ use kanjo_types::label::{ExternalIdRecord, LabelRecord, LabelSubject, LabelTarge
 use kanjo_types::money::{CalendarUnit, OnInsufficientFunds, Recurrence};
 use kanjo_types::record::auxiliary::{ClosureRecord, Links, RefundRecord};
 use kanjo_types::signature::KeyKind;
+use kanjo_types::transaction::{Refund, Schedule};
 use kanjo_types::{Amount, Operation, PaymentId, Record, SignedTransaction, TokenId};
 use std::collections::BTreeMap;
 
@@ -33,16 +34,18 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         category: None,
         metadata: BTreeMap::new(),
     };
-    let schedule = |unit, time_zone: &str| Operation::Schedule {
-        token,
-        from,
-        to,
-        amount,
-        first_ms: LATER_MS,
-        every: Some(Recurrence::Local { unit, count: 1, time_zone: time_zone.to_owned() }),
-        times: None,
-        on_insufficient_funds: OnInsufficientFunds::Skip,
-        reference: String::new(),
+    let schedule = |unit, time_zone: &str| {
+        Operation::Schedule(Schedule {
+            token,
+            from,
+            to,
+            amount,
+            first_ms: LATER_MS,
+            every: Some(Recurrence::Local { unit, count: 1, time_zone: time_zone.to_owned() }),
+            times: None,
+            on_insufficient_funds: OnInsufficientFunds::Skip,
+            reference: String::new(),
+        })
     };
     let (payment, evidence) = (payment_id(), vec![0x01, 0xfe]);
     vec![
@@ -52,7 +55,15 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         ("close wallet", Operation::CloseWallet { wallet: from }),
         (
             "refund",
-            Operation::Refund { payment, token, from: to, to: from, amount, reference, evidence },
+            Operation::Refund(Refund {
+                payment,
+                token,
+                from: to,
+                to: from,
+                amount,
+                reference,
+                evidence,
+            }),
         ),
         ("schedule monthly in Tokyo", schedule(CalendarUnit::Months, "JST-9")),
         ("schedule daily in Berlin", schedule(CalendarUnit::Days, "CET-1CEST,M3.5.0,M10.5.0/3")),

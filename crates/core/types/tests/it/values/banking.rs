@@ -8,6 +8,7 @@ use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, Set
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
 use kanjo_types::record::auxiliary::Links;
+use kanjo_types::transaction::{InterbankTransfer, PayInterest};
 use kanjo_types::{ActionId, Amount, Date, NettingId, Operation, Record, TokenId};
 
 const TOKEN: TokenId = TokenId(1);
@@ -28,7 +29,15 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     let interest = |side, day_count, rounding| {
         let period = InterestPeriod { first: "2024-02-01".parse().expect("a date"), last: date() };
         let terms = InterestTerms { period, rate_ppm: 15_000, day_count, rounding };
-        Operation::PayInterest { token, wallet, side, counterparty: to, terms, amount, height: 7 }
+        Operation::PayInterest(PayInterest {
+            token,
+            wallet,
+            side,
+            counterparty: to,
+            terms,
+            amount,
+            height: 7,
+        })
     };
     let (time_zone, default_category) = ("JST-9".to_owned(), "liabilities:customers".to_owned());
     let (category, reference) = (|| "assets:loans".to_owned(), || "invoice 17".to_owned());
@@ -57,7 +66,14 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         ),
         (
             "interbank_transfer",
-            Operation::InterbankTransfer { token, from, payee_token, to, amount, reference },
+            Operation::InterbankTransfer(InterbankTransfer {
+                token,
+                from,
+                payee_token,
+                to,
+                amount,
+                reference,
+            }),
         ),
         ("net_interbank", Operation::NetInterbank { token, settlement_token: RESERVES }),
         ("confirm_settlement", Operation::ConfirmSettlement { token, other, settled: amount }),

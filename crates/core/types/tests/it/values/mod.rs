@@ -31,7 +31,7 @@ use kanjo_types::record::{
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::genesis_receipt;
 use kanjo_types::sub_chain::SubBlock;
-use kanjo_types::transaction::{Operation, SignedTransaction, TransactionBody};
+use kanjo_types::transaction::{CreateToken, Operation, SignedTransaction, TransactionBody};
 use kanjo_types::{Amount, ChainId, Hash, ResultCode, TokenId, TransactionId, UserId, WalletId};
 use std::collections::BTreeMap;
 
@@ -117,13 +117,15 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     let (_, user, from, to) = ids();
     let (token, amount) = (TokenId(1), Amount(1_250));
     let text = str::to_owned;
-    let create_token = |policy, grants| Operation::CreateToken {
-        symbol: text("USD"),
-        name: text("US dollar"),
-        decimals: 2,
-        issuer: user,
-        policy: Box::new(policy),
-        grants,
+    let create_token = |policy, grants| {
+        Operation::CreateToken(CreateToken {
+            symbol: text("USD"),
+            name: text("US dollar"),
+            decimals: 2,
+            issuer: user,
+            policy: Box::new(policy),
+            grants,
+        })
     };
     let granted = vec![money::grant(Role::Issuer), money::grant(Role::Governor)];
     vec![

@@ -8,7 +8,7 @@ use kanjo_types::money::{
 };
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::split::{Portion, SplitPart};
-use kanjo_types::transaction::LEDGER;
+use kanjo_types::transaction::{LEDGER, PayRequest, RequestPayment, Reserve, Schedule, Split};
 use kanjo_types::{ActionId, BundleId, ClaimId, PaymentRequestId, PendingId, ScheduleId};
 
 pub const LATER_MS: u64 = 1_767_312_000_000;
@@ -210,27 +210,31 @@ fn payments() -> Vec<(&'static str, Operation)> {
     let (_, agent, from, to) = ids();
     let (token, amount, expires_ms) = (TokenId(1), Amount(1_250), LATER_MS);
     let (pending, bundle, schedule) = (pending_id(), bundle_id(), schedule_id());
-    let reserve = |agent, linked, reference: &str| Operation::Reserve {
-        token,
-        from,
-        to,
-        amount,
-        expires_ms,
-        agent,
-        linked,
-        reference: reference.to_owned(),
-        tolerance: if agent.is_none() { Amount(250) } else { Amount::ZERO },
+    let reserve = |agent, linked, reference: &str| {
+        Operation::Reserve(Reserve {
+            token,
+            from,
+            to,
+            amount,
+            expires_ms,
+            agent,
+            linked,
+            reference: reference.to_owned(),
+            tolerance: if agent.is_none() { Amount(250) } else { Amount::ZERO },
+        })
     };
     let request = request_id();
     let third = Portion::Share { numerator: 1, denominator: 3 };
     let parts = [Portion::Amount(Amount(100)), third, Portion::Remainder];
     let parts = parts.map(|portion| SplitPart { to, portion }).to_vec();
-    let split = |amount| Operation::Split {
-        token,
-        from,
-        amount,
-        parts: parts.clone(),
-        reference: "order".to_owned(),
+    let split = |amount| {
+        Operation::Split(Split {
+            token,
+            from,
+            amount,
+            parts: parts.clone(),
+            reference: "order".to_owned(),
+        })
     };
     let reference = "invoice".to_owned();
     let (conditions, legs) = (conditions(), legs());
@@ -244,8 +248,11 @@ fn payments() -> Vec<(&'static str, Operation)> {
         ("extend_hold", Operation::ExtendHold { pending, expires_ms }),
         ("split", split(Some(amount))),
         ("split all that is there", split(None)),
-        ("request_payment", Operation::RequestPayment { token, to, amount, expires_ms, reference }),
-        ("pay_request", Operation::PayRequest { request, token, from, to, amount }),
+        (
+            "request_payment",
+            Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference }),
+        ),
+        ("pay_request", Operation::PayRequest(PayRequest { request, token, from, to, amount })),
         ("cancel_request", Operation::CancelRequest { request }),
         ("void", Operation::Void { pending }),
         (
@@ -278,7 +285,7 @@ fn plan(
     on_insufficient_funds: OnInsufficientFunds,
 ) -> Operation {
     let (_, _, from, to) = ids();
-    Operation::Schedule {
+    Operation::Schedule(Schedule {
         token: TokenId(1),
         from,
         to,
@@ -288,7 +295,7 @@ fn plan(
         times,
         on_insufficient_funds,
         reference: "rent".to_owned(),
-    }
+    })
 }
 
 fn attributes() -> Vec<(&'static str, Operation)> {

@@ -12,6 +12,7 @@ use kanjo_types::money::{
 };
 use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::record::RowKey;
+use kanjo_types::transaction::{CreateToken, PayRequest, RequestPayment, Reserve, Schedule};
 use kanjo_types::{
     Amount, KeySignature, Operation, PaymentRequestId, Record, ResultCode, SignedTransaction,
     TokenId, TransactionId, UserId, WalletId,
@@ -84,14 +85,14 @@ pub fn submit_ok(client: &Client, transaction: &SignedTransaction) -> Transactio
 
 /// Creates the token with a policy and funds all wallets except the first.
 pub fn create_token(ledger: &TestLedger, client: &Client, policy: Policy, grants: Vec<Grant>) {
-    let create = Operation::CreateToken {
+    let create = Operation::CreateToken(CreateToken {
         symbol: "EUR".to_owned(),
         name: "Euro".to_owned(),
         decimals: 2,
         issuer: ledger.users[0],
         policy: Box::new(policy),
         grants,
-    };
+    });
     let issue = |to: &WalletId| Operation::Issue { token: EUR, to: *to, amount: Amount(FUNDS) };
     let issues = ledger.wallets.iter().skip(1).map(issue);
     submit_ok(client, &signed(ledger, 0, std::iter::once(create).chain(issues).collect()));
@@ -115,7 +116,7 @@ pub fn reserve(
     amount: u128,
     expires_ms: u64,
 ) -> Operation {
-    Operation::Reserve {
+    Operation::Reserve(Reserve {
         token,
         from: ledger.wallets[from],
         to: ledger.wallets[to],
@@ -125,7 +126,7 @@ pub fn reserve(
         linked: false,
         reference: String::new(),
         tolerance: Amount::ZERO,
-    }
+    })
 }
 
 pub fn schedule(
@@ -136,7 +137,7 @@ pub fn schedule(
     first_ms: u64,
     times: u32,
 ) -> Operation {
-    Operation::Schedule {
+    Operation::Schedule(Schedule {
         token,
         from: ledger.wallets[from],
         to: ledger.wallets[to],
@@ -146,7 +147,7 @@ pub fn schedule(
         times: Some(times),
         on_insufficient_funds: OnInsufficientFunds::Skip,
         reference: String::new(),
-    }
+    })
 }
 
 pub fn action(action: AdminAction, evidence: Vec<ReversalEvidence>) -> Operation {
@@ -228,7 +229,7 @@ pub fn sorted(ledger: &TestLedger, users: &[usize]) -> Vec<UserId> {
 
 pub fn request_payment(ledger: &TestLedger, to: usize, amount: u128, expires_ms: u64) -> Operation {
     let (to, amount, reference) = (ledger.wallets[to], Amount(amount), "tea".to_owned());
-    Operation::RequestPayment { token: EUR, to, amount, expires_ms, reference }
+    Operation::RequestPayment(RequestPayment { token: EUR, to, amount, expires_ms, reference })
 }
 
 pub fn pay_request(
@@ -238,5 +239,5 @@ pub fn pay_request(
     amount: u128,
 ) -> Operation {
     let (from, to, amount) = (ledger.wallets[from], ledger.wallets[to], Amount(amount));
-    Operation::PayRequest { request, token: EUR, from, to, amount }
+    Operation::PayRequest(PayRequest { request, token: EUR, from, to, amount })
 }

@@ -9,6 +9,7 @@ use kanjo_evm_abi::IKanjoToken::{allowanceCall, approveCall, transferFromCall};
 use kanjo_store::disk::RealDisk;
 use kanjo_types::policy::ClassLimits;
 use kanjo_types::record::{RowKey, Table};
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Amount, Policy, TokenId};
 use std::sync::Arc;
 
@@ -203,8 +204,14 @@ fn a_customer_learns_whether_a_payment_fits_anothers_funds_or_limit_only_by_maki
     let limits = ClassLimits { max_balance: Some(Amount(1_500)), max_payment: None, max_day: None };
     let policy = Box::new(Policy { classes: vec![limits], ..Policy::default() });
     let (symbol, name, issuer) = ("EUR".to_owned(), "Euro".to_owned(), bank.ledger.users[0]);
-    let create =
-        Operation::CreateToken { symbol, name, decimals: 0, issuer, policy, grants: Vec::new() };
+    let create = Operation::CreateToken(CreateToken {
+        symbol,
+        name,
+        decimals: 0,
+        issuer,
+        policy,
+        grants: Vec::new(),
+    });
     let issue = |user: usize| Operation::Issue {
         token,
         to: bank.ledger.wallets[user],

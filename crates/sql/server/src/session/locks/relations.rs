@@ -12,6 +12,7 @@ use crate::session::backend::Backend;
 use crate::session::transaction::conflicts::is_redefined;
 use kanjo_sql_engine::catalog::{self as engine, LockWait, Privilege, QualifiedName, RowLock};
 use kanjo_types::relation::RelationRecord;
+use kanjo_types::transaction::InterbankTransfer;
 use kanjo_types::{Operation, RelationId};
 use std::collections::BTreeSet;
 
@@ -121,9 +122,13 @@ impl Session {
                 Operation::Transfer { token, from, to, .. } => {
                     [(from, token, payer), (to, token, shared)]
                 }
-                Operation::InterbankTransfer { token, from, payee_token, to, .. } => {
-                    [(from, token, payer), (to, payee_token, shared)]
-                }
+                Operation::InterbankTransfer(InterbankTransfer {
+                    token,
+                    from,
+                    payee_token,
+                    to,
+                    ..
+                }) => [(from, token, payer), (to, payee_token, shared)],
                 _ => continue,
             };
             for (wallet, token, mode) in sides {

@@ -3,12 +3,14 @@
 use super::*;
 use crate::common::mirror::{Target, newest_postgres};
 use kanjo_testing::postgres::Postgres as Server;
+use kanjo_types::transaction::{CreateToken, Refund};
 
 fn refund(history: &History, paid: TransactionId, amount: u128) {
     let (payment, [_, to, from]) = (history.client.payment(paid).unwrap(), history.wallets);
     let evidence = hex::decode(payment.evidence.unwrap()).unwrap();
     let (payment, amount, reference) = (payment.id, Amount(amount), "a\\b".to_owned());
-    let refund = Operation::Refund { payment, token: GBP, from, to, amount, reference, evidence };
+    let refund =
+        Operation::Refund(Refund { payment, token: GBP, from, to, amount, reference, evidence });
     history.run(CAROL, [refund]);
 }
 
@@ -45,8 +47,10 @@ async fn mirrors_money(postgres: Server) {
     let (symbol, name, issuer) = ("NEW".to_owned(), "New".to_owned(), history.users[ALICE]);
     let (policy, grants) = (Box::default(), Vec::new());
     history.run(ALICE, [action(part, vec![history.client.evidence(reversed).unwrap()])]);
-    history
-        .run(ALICE, [Operation::CreateToken { symbol, name, decimals: 3, issuer, policy, grants }]);
+    history.run(
+        ALICE,
+        [Operation::CreateToken(CreateToken { symbol, name, decimals: 3, issuer, policy, grants })],
+    );
     // At any time of day, one of these zones has another date than UTC.
     for (token, zone) in [(1, "<+14>-14"), (2, "<-12>12")] {
         let (token, to, amount) = (TokenId(token), bob, Amount(5));
