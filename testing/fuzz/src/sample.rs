@@ -152,9 +152,9 @@ impl Sample {
         let (mut block, mut ledger, mut trees) = genesis_block(&genesis);
         block.certificate = sign(&block.header)?;
         let context = BlockContext { height: 1, time_ms: genesis.time_ms + 5 };
-        ledger.begin_block(context);
+        ledger.state_mut().begin_block(context);
         let mut entries = execute(&genesis, &mut ledger, context)?;
-        let effects = ledger.end_block();
+        let effects = ledger.state_mut().end_block();
         trees.update(&effects.leaves);
         put_reversal(&mut entries, &mut ledger, &mut trees, &block.header)?;
         let roots = roots(&entries);
@@ -248,8 +248,8 @@ fn put_reversal(
         entries: vec![alone],
         genesis_rows: Vec::new(),
     };
-    ledger.redo(&block);
-    trees.update(&ledger.take_leaves());
+    ledger.state_mut().redo(&block);
+    trees.update(&ledger.state_mut().take_leaves());
     by.rows.splice(0..0, made);
     Some(())
 }

@@ -98,8 +98,8 @@ impl Workload {
     fn next_batch(&mut self, round: u64) -> Vec<SignedTransaction> {
         let (chain, now_ms) = (&mut self.money.chain, clock_ms(0));
         for block in self.sim.checker.blocks_from(chain.blocks.len()) {
-            chain.ledger.redo(&block);
-            chain.ledger.take_leaves();
+            chain.ledger.state_mut().redo(&block);
+            chain.ledger.state_mut().take_leaves();
             chain.blocks.push(block);
         }
         if chain.ledger.tokens().get(&TokenId(TOKENS.into())).is_none() {

@@ -143,7 +143,7 @@ impl Chain {
         let (parent, voters) = (self.head().header, self.ledger.membership().clone());
         assert!(self.time_ms >= parent.time_ms, "time does not go back");
         let context = BlockContext { height: parent.height + 1, time_ms: self.time_ms };
-        self.ledger.begin_block(context);
+        self.ledger.state_mut().begin_block(context);
         let mut entries = self.ledger.run_timers(context);
         let mut outcomes = Vec::new();
         for transaction in transactions {
@@ -153,7 +153,7 @@ impl Chain {
             entries.extend(outcome.clone());
             outcomes.push(outcome);
         }
-        let (roots, effects) = (roots(&entries), self.ledger.end_block());
+        let (roots, effects) = (roots(&entries), self.ledger.state_mut().end_block());
         self.trees.update(&effects.leaves);
         let header = Header {
             time_ms: self.time_ms,
@@ -235,20 +235,20 @@ impl Chain {
         let SignedHeader { header, certificate } = self.head();
         let genesis_rows = records.into_iter().map(row).collect();
         let block = Block { header, certificate, entries: Vec::new(), genesis_rows };
-        self.ledger.redo(&block);
-        self.trees.update(&self.ledger.take_leaves());
+        self.ledger.state_mut().redo(&block);
+        self.trees.update(&self.ledger.state_mut().take_leaves());
     }
 
     /// Appends blocks that were executed and certified elsewhere.
     pub fn follow<'a>(&mut self, blocks: impl IntoIterator<Item = &'a Block>) {
         for block in blocks {
-            self.ledger.redo(block);
+            self.ledger.state_mut().redo(block);
             self.history.push(block.header.hash());
             self.steps.extend(membership_proof(block));
             self.blocks.push(block.clone());
             self.time_ms = block.header.time_ms;
         }
-        self.trees.update(&self.ledger.take_leaves());
+        self.trees.update(&self.ledger.state_mut().take_leaves());
     }
 
     /// Returns the same ledger as it was after the block at `height`, to continue it differently.

@@ -189,7 +189,7 @@ fn run(
         let block = BlockContext { height, time_ms: TIME_MS + height };
         let mut entries = Vec::with_capacity(payments.len());
         stages.measure("execute", || {
-            ledger.begin_block(block);
+            ledger.state_mut().begin_block(block);
             while let Some(payment) = payments.get(entries.len()) {
                 let position = entries.len() as u32;
                 let next = payments[entries.len()..].iter();
@@ -202,7 +202,7 @@ fn run(
             assert!(entries.iter().all(|entry| entry.result.is_ok()));
         });
         stages.measure("roots", || std::hint::black_box(roots(&entries)));
-        let effects = stages.measure("end_block", || ledger.end_block());
+        let effects = stages.measure("end_block", || ledger.state_mut().end_block());
         stages.measure("tree", || tree.update(&effects.leaves));
         bytes.clear();
         stages.measure("encode", || {

@@ -162,7 +162,7 @@ impl TestLedger {
         let headers = headers.map(|height| (height, self.header(height))).collect();
         verified.set_headers(headers);
         let context = BlockContext { height: below, time_ms: self.time_ms };
-        self.ledger.begin_block(context);
+        self.ledger.state_mut().begin_block(context);
         let entry = self.ledger.execute(context, 0, &verified).expect("recorded");
         self.close(context, vec![entry.clone()]);
         entry
@@ -172,14 +172,14 @@ impl TestLedger {
     pub(crate) fn run_timers(&mut self) -> Vec<Entry> {
         let height = self.blocks.len() as u64;
         let context = BlockContext { height, time_ms: self.time_ms };
-        self.ledger.begin_block(context);
+        self.ledger.state_mut().begin_block(context);
         let entries = self.ledger.run_timers(context);
         self.close(context, entries.clone());
         entries
     }
 
     fn close(&mut self, context: BlockContext, entries: Vec<Entry>) {
-        let effects = self.ledger.end_block();
+        let effects = self.ledger.state_mut().end_block();
         self.ledger.audit_supply().expect("adds up");
         let rows = entries.iter().flat_map(|entry| &entry.rows);
         self.records.extend(rows.map(|row| (row.hash, row.record.clone())));

@@ -75,7 +75,7 @@ fn a_payment_allocates_only_its_lists() {
         });
         assert!(block.entries.iter().all(|entry| entry.result.is_ok()));
         assert_allocations("trees", 0, || {
-            trees.update(&ledger.end_block().leaves);
+            trees.update(&ledger.state_mut().end_block().leaves);
             roots(&block.entries)
         });
         block.header.transactions = u32::try_from(PAYMENTS).expect("few");

@@ -203,7 +203,7 @@ fn recover(
         }
     }
     if !is_witness {
-        state.ledger.enable_undo(height);
+        state.ledger.state_mut().enable_undo(height);
     }
     Ok(state)
 }

@@ -352,7 +352,7 @@ fn a_batch_of_simple_transfers_takes_no_zone_money() {
     let ledger = &mut zones.fz.ledger;
     ledger.look_up(&mut batch);
     let verified: Vec<_> = verify(batch).into_iter().flatten().collect();
-    ledger.begin_block(block);
+    ledger.state_mut().begin_block(block);
     // A failure ends its batch.
     for (position, rest) in [(0, &verified[..]), (1, &verified[1..])] {
         let entries = ledger.execute_batch(block, position, rest.iter()).into_iter().flatten();

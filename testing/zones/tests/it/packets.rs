@@ -320,7 +320,7 @@ fn followers_reach_the_same_state_refuse_forgeries_and_can_undo_packets() {
     }
     for chain in [&pair.financial, &pair.business] {
         let (_, mut follower, _) = genesis_block(&chain.genesis);
-        follower.enable_undo(0);
+        follower.state_mut().enable_undo(0);
         for block in &chain.blocks[1..] {
             let raws = block.entries.iter().map(|entry| entry.raw.clone()).collect();
             let checked = check_block(chain.id(), raws, |batch| follower.look_up(batch)).unwrap();
@@ -330,10 +330,10 @@ fn followers_reach_the_same_state_refuse_forgeries_and_can_undo_packets() {
                 reexecute(&mut follower, context, checked, &mut |_| Vec::new()).unwrap(),
                 block.entries
             );
-            follower.end_block();
+            follower.state_mut().end_block();
         }
         for block in chain.blocks.iter().rev() {
-            follower.rollback(block.header.height).unwrap();
+            follower.state_mut().rollback(block.header.height).unwrap();
             assert_eq!(build_trees(&follower).root(), block.header.state_root);
         }
     }

@@ -201,7 +201,7 @@ impl Fixture {
         let (_, mut ledger, _) = genesis_block(&self.genesis);
         let context = BlockContext { height: self.chain.height() + 1, time_ms: 5 };
         let entry = ledger.apply_notice(context, 0, notice, statements).unwrap();
-        ledger.end_block();
+        ledger.state_mut().end_block();
         let entries = vec![entry];
         let mut header = self.chain.empty(by);
         let roots = roots(&entries);

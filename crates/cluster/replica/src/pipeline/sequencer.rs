@@ -505,12 +505,12 @@ impl<E: Environment> Sequencer<E> {
         {
             let mut flush =
                 Flush::new(&self.storage, Some(Mark { height, time_ms: self.last_time_ms }));
-            self.ledger.write().freeze(&mut flush);
+            self.ledger.write().state_mut().freeze(&mut flush);
             self.flushed = (height, now);
             self.actions.push_back(Action::Seal(Batch { flush: Some(flush), ..Batch::default() }));
         }
         if self.ledger.read().needs_trim() {
-            self.ledger.write().trim();
+            self.ledger.write().state_mut().trim();
         }
     }
 
@@ -862,7 +862,7 @@ impl<E: Environment> Sequencer<E> {
     ) -> Result<BlockEffects, ReexecutionError> {
         let final_height = self.env.final_height();
         let mut ledger = self.ledger.write();
-        ledger.prune_undo(final_height);
+        ledger.state_mut().prune_undo(final_height);
         // These headers are committed, so they are known locally even if they are not final.
         let mut headers = |verified: &VerifiedTransaction| {
             self.header_hashes(header_heights(verified, context.height))
@@ -873,7 +873,7 @@ impl<E: Environment> Sequencer<E> {
         while work.step(&mut ledger, YIELD_INTERVAL, parallelism, &mut headers)? {
             RwLockWriteGuard::bump(&mut ledger);
         }
-        let effects = ledger.end_block();
+        let effects = ledger.state_mut().end_block();
         self.due_ms = ledger.next_due_ms();
         Ok(effects)
     }
@@ -998,12 +998,12 @@ impl<E: Environment> Sequencer<E> {
             Some(context) if !open.entries.is_empty() => {
                 let final_height = self.env.final_height();
                 let mut ledger = self.ledger.write();
-                ledger.prune_undo(final_height);
+                ledger.state_mut().prune_undo(final_height);
                 let work = ledger.block_work();
                 // Call this only for a block that is really produced. If no block recorded its time
                 // and the clock were set back, expired transactions could be accepted again.
-                ledger.begin_block(context);
-                let effects = ledger.end_block();
+                ledger.state_mut().begin_block(context);
+                let effects = ledger.state_mut().end_block();
                 self.due_ms = ledger.next_due_ms();
                 let membership = ledger.membership().clone();
                 let ethereum_height = ledger.ethereum_height();

@@ -51,17 +51,17 @@ pub fn settle(
     history: Option<&mut HistoryTree>,
     tip: Option<&Tip>,
 ) -> Result<(), StoreError> {
-    trees.update(&ledger.take_leaves());
+    trees.update(&ledger.state_mut().take_leaves());
     let mut written = Ok(());
     if ledger.backing().needs_flush() {
         let mut flush = Flush::new(ledger.backing(), tip.map(mark_of));
-        ledger.freeze(&mut flush);
+        ledger.state_mut().freeze(&mut flush);
         trees.freeze(&mut flush);
         history.into_iter().for_each(|history| history.freeze(&mut flush));
         tip.inspect(|tip| flush.put(Kind::Tip, tip));
         written = flush.write();
     }
-    ledger.trim();
+    ledger.state_mut().trim();
     trees.trim();
     written
 }

@@ -282,7 +282,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             tracing::info!(in_memory = tip.height, "reading the ledger from disk");
             return Ok(None);
         }
-        let Some(undone) = ledger.rollback(tip.height) else { return Ok(None) };
+        let Some(undone) = ledger.state_mut().rollback(tip.height) else { return Ok(None) };
         trees.rollback(&undone.ends, &undone.leaves);
         tracing::info!(tip.height, leaves = undone.leaves.len(), "rolled back blocks in memory");
         self.finish((ledger, trees), tip.transactions, Source::Memory).map(Some)
@@ -309,11 +309,11 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             }
             None => {
                 let (block, ..) = genesis_block(self.genesis);
-                ledger.redo(&block);
+                ledger.state_mut().redo(&block);
                 Tip::at(&block.header, 0)
             }
         };
-        ledger.recovered_to(tip.height, tip.time_ms);
+        ledger.state_mut().recovered_to(tip.height, tip.time_ms);
         self.redo((ledger, trees), tip, Source::Rebuilt)
     }
 
@@ -331,7 +331,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         self.workers.read_ahead(heights.clone(), &read, |height, block| {
             protocol::check(ledger.membership().protocol)?;
             let (block, before) = (block.map_err(RestoreError::Block)?, tip.transactions);
-            ledger.redo(&block);
+            ledger.state_mut().redo(&block);
             tip.advance(&block.header, block.header.hash());
             if before / PROGRESS_TRANSACTIONS != tip.transactions / PROGRESS_TRANSACTIONS {
                 tracing::info!(height, to = heights.end, "redoing the log");
@@ -344,14 +344,14 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
                 }
                 Some(settled) => settled?,
                 None => {
-                    trees.update(&ledger.take_leaves());
-                    ledger.trim();
+                    trees.update(&ledger.state_mut().take_leaves());
+                    ledger.state_mut().trim();
                     trees.trim();
                 }
             }
             Ok::<(), RestoreError<B::Error>>(())
         })?;
-        trees.update(&ledger.take_leaves());
+        trees.update(&ledger.state_mut().take_leaves());
         self.finish((ledger, trees), tip.transactions, source)
     }
 

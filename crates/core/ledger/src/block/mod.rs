@@ -176,9 +176,9 @@ pub fn genesis_block(genesis: &Genesis) -> (Block, Ledger, StateTree) {
     let mut block = Block { header, certificate, entries: Vec::new(), genesis_rows: rows };
     let roots = roots_of(&block);
     let mut ledger = Ledger::new(genesis);
-    ledger.redo(&block);
+    ledger.state_mut().redo(&block);
     let mut trees = StateTree::new();
-    trees.update(&ledger.take_leaves());
+    trees.update(&ledger.state_mut().take_leaves());
     block.header.transactions_root = roots.transactions;
     block.header.receipts_root = roots.receipts;
     block.header.state_root = trees.root();

@@ -274,7 +274,7 @@ impl<'a> Reexecution<'a> {
         mut transactions: CheckedBlock,
         entries: &'a mut Vec<Entry>,
     ) -> Result<Self, BlockMismatch> {
-        ledger.begin_block(block);
+        ledger.state_mut().begin_block(block);
         entries.clear();
         entries.extend(ledger.run_timers(block));
         for (position, due) in (0u32..).zip(&*entries) {

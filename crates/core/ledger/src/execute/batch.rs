@@ -120,7 +120,7 @@ impl Ledger {
             }));
         }
         batch.hash();
-        let mut entries = self.install_batch(batch);
+        let mut entries = self.state.install_batch(batch);
         if let (Some(author), Some(entry)) = (failed_author, entries.last_mut()) {
             self.state.charge_failure(block, entry, author, self.writes.log_charge);
         }

@@ -68,13 +68,13 @@ impl std::ops::Deref for Ledger {
     }
 }
 
-impl std::ops::DerefMut for Ledger {
-    fn deref_mut(&mut self) -> &mut State {
+impl Ledger {
+    /// Returns the state for a change that is not a transaction: the beginning or end of a block, a
+    /// flush, a redo or a rollback.
+    pub fn state_mut(&mut self) -> &mut State {
         &mut self.state
     }
-}
 
-impl Ledger {
     /// Creates an empty ledger in memory, with the rules of `genesis`. The caller must still
     /// [apply](State::redo) the rows of block 0.
     #[must_use]
@@ -146,7 +146,7 @@ impl Ledger {
         transaction: &VerifiedTransaction,
         restriction: Option<&Restriction>,
     ) -> Result<Attempt, RefusalError> {
-        let author_record = self.admit(block, transaction)?;
+        let author_record = self.state.admit(block, transaction)?;
         let failure = self.state.run_operations(&mut self.writes, block, transaction, restriction);
         let work = self.transaction_work() + self.writes.gas_work;
         let sent = (&transaction.prepared().transaction().body, transaction.prepared().raw().len());
@@ -158,11 +158,11 @@ impl Ledger {
             self.refused_work += work;
             return Err(refused);
         }
-        self.accept(block, transaction.prepared());
+        self.state.accept(block, transaction.prepared());
         self.state.changes.work += work;
         // A failed transaction writes none of what it has staged.
         self.state.changes.weight += if failure.is_none() { self.writes.weight } else { 0 };
-        self.remember_outcome(block, position, transaction.prepared(), failure);
+        self.state.remember_outcome(block, position, transaction.prepared(), failure);
         Ok(Attempt { author_record, failure })
     }
 

@@ -130,7 +130,7 @@ impl Ledger {
         if run.len() < threads.transfers_min() {
             return Vec::new();
         }
-        let (admissions, mut transfers) = self.admit_run(block, position, &run, sub_chains);
+        let (admissions, mut transfers) = self.state.admit_run(block, position, &run, sub_chains);
         transfers.sort_unstable_by_key(|it| (it.wave, it.sub_chain, it.position));
         let mut entries: Vec<Option<Entry>> = vec![None; transfers.len()];
         let mut keep = |entry: Entry| {
@@ -139,7 +139,7 @@ impl Ledger {
         };
         for wave in transfers.chunk_by(|a, b| a.wave == b.wave) {
             for batch in self.run_wave(block, wave, threads) {
-                self.install_batch(batch).into_iter().for_each(&mut keep);
+                self.state.install_batch(batch).into_iter().for_each(&mut keep);
             }
         }
         let mut entries = entries.into_iter();
@@ -151,10 +151,10 @@ impl Ledger {
                 let author = prepared.transaction().body.author;
                 if has_failed && !self.is_operator(&author) {
                     let charge = failure_charge(prepared.raw().len());
-                    self.charge_failure(block, &mut entry, author, charge);
+                    self.state.charge_failure(block, &mut entry, author, charge);
                 }
                 if let (Some(key), true) = (prepared.fingerprint(), has_failed) {
-                    self.windows.set_failure(key, &entry);
+                    self.state.windows.set_failure(key, &entry);
                 }
                 Ok(entry)
             };

@@ -126,11 +126,11 @@ mod tests {
         let mut result = Vec::new();
         while bench.ledger.next_due_ms().is_some() {
             let block = BlockContext { height: 4 + result.len() as u64, time_ms };
-            bench.ledger.begin_block(block);
+            bench.ledger.state_mut().begin_block(block);
             result.push(bench.ledger.run_timers(block).len());
             assert!(bench.ledger.block_work() < DUE_WORK_MAX + bench.ledger.transaction_work());
             assert!(!bench.ledger.is_block_full(), "payments fit into the same block");
-            bench.ledger.end_block();
+            bench.ledger.state_mut().end_block();
         }
         assert_eq!(result, [50, 50, 50, 50, 50, 4]);
         assert_eq!(bench.balance("ann"), 20_000);

@@ -73,7 +73,7 @@ fn a_batch_skips_a_refused_transfer_and_ends_with_a_failed_one() {
         [fixture.pay(0, 1, 10, 2), used.clone(), fixture.pay(2, 3, 11, 3), fixture.pay(6, 7, 3, 4)];
     let (mut ledger, mut other) = (fixture.ledger(), fixture.ledger());
     for ledger in [&mut ledger, &mut other] {
-        ledger.begin_block(BLOCK);
+        ledger.state_mut().begin_block(BLOCK);
         ledger.execute(BLOCK, 0, &used).expect("the first time");
     }
     let outcomes = ledger.execute_batch(BLOCK, 1, payments.iter());
@@ -95,7 +95,7 @@ fn a_batch_skips_a_refused_transfer_and_ends_with_a_failed_one() {
         assert!(other.execute(BLOCK, position, payment) == outcome, "same as sequential execution");
         position += u32::from(outcome.is_ok());
     }
-    assert_eq!(ledger.end_block().leaves, other.end_block().leaves);
+    assert_eq!(ledger.state_mut().end_block().leaves, other.state_mut().end_block().leaves);
     assert!(all_rows(&ledger) == all_rows(&other));
 }
 
@@ -133,10 +133,10 @@ fn pre_resolved_keys_are_invalidated_when_keys_change() {
     let rotate = |ledger: &mut Ledger| {
         let operation = Operation::RotateKeys { user, access: new.access.clone() };
         let rotation = admit(ledger, old, vec![operation]);
-        ledger.enable_undo(0);
-        ledger.begin_block(BLOCK);
+        ledger.state_mut().enable_undo(0);
+        ledger.state_mut().begin_block(BLOCK);
         assert_eq!(ledger.execute(BLOCK, 0, &rotation).unwrap().result, ResultCode::Ok);
-        ledger.end_block();
+        ledger.state_mut().end_block();
     };
     let assert_refused = |ledger: &mut Ledger, payment: VerifiedTransaction, case: &str| {
         let payments = [payment, fixture.pay(2, 3, 1, 2)];
@@ -152,7 +152,7 @@ fn pre_resolved_keys_are_invalidated_when_keys_change() {
 
     let payment = admit(&ledger, new, transfer);
     assert_refused(&mut fixture.ledger(), payment.clone(), "another ledger");
-    ledger.rollback(0).expect("remembered");
+    ledger.state_mut().rollback(0).expect("remembered");
     assert_refused(&mut ledger, payment, "rolled back");
 }
 

@@ -31,10 +31,10 @@ impl Fixture {
         let verified = self.chain.admit(&signed).expect("well formed");
         self.chain.block(context.time_ms, std::slice::from_ref(&verified));
         let entries = &self.chain.blocks.last().unwrap().entries;
-        replica.enable_undo(context.height - 1);
+        replica.state_mut().enable_undo(context.height - 1);
         for _ in 0..2 {
             replica.rollback(context.height - 1);
-            replica.begin_block(context);
+            replica.state_mut().begin_block(context);
             let mut replayed = replica.run_timers(context);
             replayed.push(
                 replica

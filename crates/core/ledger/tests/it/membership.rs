@@ -436,14 +436,14 @@ fn replica_reproduces_the_notice_in_a_block() {
     assert!(notice_of(ordered.prepared().raw()).is_none());
     for block in &chain.blocks[1..] {
         let context = BlockContext { height: block.header.height, time_ms: block.header.time_ms };
-        replica.begin_block(context);
+        replica.state_mut().begin_block(context);
         for entry in &block.entries {
             let Some((notice, statements)) = notice_of(&entry.raw) else { continue };
             let position = entry.record.position;
             let taken = replica.apply_notice(context, position, notice, statements);
             assert_eq!(taken.as_ref(), Ok(entry));
         }
-        replica.end_block();
+        replica.state_mut().end_block();
     }
     assert_eq!(replica.membership(), chain.ledger.membership());
     assert_eq!(replica.membership().epoch, 1);
@@ -476,7 +476,7 @@ fn only_the_header_changes_at_a_height_without_a_block() {
     let bytes = kanjo_types::stored::encode_block(&block);
     let decoded = kanjo_types::stored::decode_block(&bytes, redone.chain());
     assert_eq!(decoded.as_ref(), Ok(&block));
-    redone.redo(&block);
+    redone.state_mut().redo(&block);
     assert!(all_rows(&redone) == before);
     assert_eq!(redone.membership(), chain.ledger.membership());
     assert!(membership_proof(&block).is_none());

@@ -367,7 +367,7 @@ fn feed(
     context: BlockContext,
     items: &[(VerifiedTransaction, Result<Entry, RefusalError>)],
 ) -> Vec<Result<Entry, RefusalError>> {
-    ledger.begin_block(context);
+    ledger.state_mut().begin_block(context);
     let mut position = 0;
     let mut outcomes = Vec::new();
     for (verified, _) in items {
@@ -419,7 +419,7 @@ proptest! {
             let outcomes = feed(&mut restored, *context, items);
             let before: Vec<_> = items.iter().map(|(_, outcome)| outcome.clone()).collect();
             prop_assert!(outcomes == before);
-            let supply = restored.end_block().supply;
+            let supply = restored.state_mut().end_block().supply;
             let header = &run.chain.blocks[usize::try_from(context.height).unwrap()].header;
             prop_assert_eq!(&supply, &header.supply);
         }
@@ -433,7 +433,7 @@ proptest! {
         let run = run(&history);
         let (_, mut other, mut tree) = kanjo_ledger::block::genesis_block(&run.chain.genesis);
         for (number, (context, items)) in run.executed.iter().enumerate() {
-            other.begin_block(*context);
+            other.state_mut().begin_block(*context);
             let done = items.iter().filter_map(|(verified, outcome)| {
                 // The harness checks that the row of a failure is its author's quota record.
                 let has_effect = |entry: &&Entry| entry.result.is_ok() || !entry.rows.is_empty();
@@ -444,7 +444,7 @@ proptest! {
                 let again = other.execute(*context, entry.record.position, verified);
                 prop_assert_eq!(again.as_ref().ok(), Some(entry));
             }
-            tree.update(&other.end_block().leaves);
+            tree.update(&other.state_mut().end_block().leaves);
             prop_assert_eq!(tree.root(), run.chain.blocks[number + 1].header.state_root);
         }
     }
@@ -464,23 +464,23 @@ proptest! {
         let run = run(&history);
         let stays = cut.index(run.chain.blocks.len());
         let (_, mut other, mut tree) = kanjo_ledger::block::genesis_block(&run.chain.genesis);
-        other.enable_undo(0);
+        other.state_mut().enable_undo(0);
         let mut before = all_rows(&other);
         for (number, (context, items)) in (1..).zip(&run.executed) {
             feed(&mut other, *context, items);
             if number <= stays || number < run.executed.len() || is_ended {
                 // The trees lag behind, because a block is sealed only after it was executed.
-                let effects = other.end_block();
+                let effects = other.state_mut().end_block();
                 if number <= stays + 1 {
                     tree.update(&effects.leaves);
                 }
             }
             if number == stays {
                 before = all_rows(&other);
-                other.prune_undo(context.height / 2);
+                other.state_mut().prune_undo(context.height / 2);
             }
         }
-        let taken = other.rollback(stays as u64).expect("remembered");
+        let taken = other.state_mut().rollback(stays as u64).expect("remembered");
         prop_assert!(all_rows(&other) == before);
         prop_assert!(other.audit_supply().is_ok());
         tree.rollback(&taken.ends, &taken.leaves);
@@ -489,12 +489,12 @@ proptest! {
             let outcomes = feed(&mut other, *context, items);
             let first: Vec<_> = items.iter().map(|(_, outcome)| outcome.clone()).collect();
             prop_assert!(outcomes == first);
-            tree.update(&other.end_block().leaves);
+            tree.update(&other.state_mut().end_block().leaves);
             let header = &run.chain.blocks[usize::try_from(context.height).unwrap()].header;
             prop_assert_eq!(tree.root(), header.state_root);
         }
         prop_assert!(all_rows(&other) == all_rows(&run.chain.ledger));
-        prop_assert!(other.rollback(stays as u64).is_some());
+        prop_assert!(other.state_mut().rollback(stays as u64).is_some());
         prop_assert!(all_rows(&other) == before);
     }
 }

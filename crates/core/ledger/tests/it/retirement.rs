@@ -322,9 +322,9 @@ fn run_all_replicated(fixture: &mut Fixture, transactions: Vec<Vec<Operation>>) 
     fixture.chain.block(context.time_ms, &verified);
     let [.., parent, block] = &fixture.chain.blocks[..] else { unreachable!() };
     assert!(block.entries.iter().all(|entry| entry.result.is_ok()));
-    replica.enable_undo(parent.header.height);
+    replica.state_mut().enable_undo(parent.header.height);
     for _ in 0..2 {
-        replica.begin_block(context);
+        replica.state_mut().begin_block(context);
         let execute = |(at, it)| replica.execute(context, at, it).unwrap();
         assert!((0..).zip(&verified).map(execute).eq(block.entries.iter().cloned()));
         assert_eq!(replica.block_work(), fixture.chain.work);

@@ -26,14 +26,14 @@ const CASES: u64 = crate::common::cases(400) as u64;
 /// Returns the ledger right after the genesis.
 fn fresh(run: &Run) -> Ledger {
     let mut ledger = Ledger::new(&run.chain.genesis);
-    ledger.redo(&run.chain.blocks[0]);
+    ledger.state_mut().redo(&run.chain.blocks[0]);
     ledger
 }
 
 /// Re-executes the blocks from `first` onwards and asserts that every entry is identical.
 fn play_again(run: &Run, ledger: &mut Ledger, first: usize) {
     for executed in run.executed.iter().skip(first) {
-        ledger.begin_block(executed.context);
+        ledger.state_mut().begin_block(executed.context);
         let due = ledger.run_timers(executed.context);
         assert!(due == executed.due, "the same timers fire");
         let mut position = u32::try_from(due.len()).unwrap();
@@ -43,7 +43,7 @@ fn play_again(run: &Run, ledger: &mut Ledger, first: usize) {
             position += u32::from(outcome.is_ok());
         }
         assert_eq!(ledger.block_work(), executed.work, "the same work with and without batching");
-        ledger.end_block();
+        ledger.state_mut().end_block();
         assert_eq!(ledger.next_due_ms(), executed.next_due_ms);
     }
     assert!(all_rows(ledger) == all_rows(&run.chain.ledger), "the same rows at the end");
@@ -53,7 +53,7 @@ fn play_again(run: &Run, ledger: &mut Ledger, first: usize) {
 fn play_without_failures(run: &Run) {
     let mut ledger = fresh(run);
     for (executed, block) in run.executed.iter().zip(run.chain.blocks.iter().skip(1)) {
-        ledger.begin_block(executed.context);
+        ledger.state_mut().begin_block(executed.context);
         assert!(ledger.run_timers(executed.context) == executed.due);
         for (verified, before) in &executed.items {
             let Ok(entry) = before else { continue };
@@ -63,7 +63,7 @@ fn play_without_failures(run: &Run) {
                 assert_eq!(again.as_ref().ok(), Some(entry));
             }
         }
-        let effects = ledger.end_block();
+        let effects = ledger.state_mut().end_block();
         assert_eq!(effects.fees, block.header.fees);
         assert_eq!(effects.supply, block.header.supply);
     }
@@ -85,10 +85,10 @@ fn restart(run: &Run, history: &History) {
 /// Re-executes all blocks, and rolls back those above one of them.
 fn play_and_roll_back(run: &Run, history: &History) {
     let mut ledger = fresh(run);
-    ledger.enable_undo(0);
+    ledger.state_mut().enable_undo(0);
     play_again(run, &mut ledger, 0);
     let cut = usize::from(history.restart_after) % run.chain.blocks.len();
-    ledger.rollback(cut as u64).expect("in the undo log");
+    ledger.state_mut().rollback(cut as u64).expect("in the undo log");
     assert_eq!(build_trees(&ledger).root(), run.chain.blocks[cut].header.state_root);
     let next_due_ms = cut.checked_sub(1).map(|last| run.executed[last].next_due_ms);
     assert_eq!(ledger.next_due_ms(), next_due_ms.flatten(), "timer queue after a rollback");

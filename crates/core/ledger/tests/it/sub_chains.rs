@@ -96,17 +96,17 @@ proptest! {
         let payments: Vec<_> = payments.into_iter().map(|it| admit(&fixture, it)).collect();
         let (mut serial, mut split) = (fixture.ledger(), fixture.chain.ledger);
         let before = all_rows(&split);
-        split.enable_undo(0);
+        split.state_mut().enable_undo(0);
         let threads = &TestThreads { inline_max, ..TestThreads::default() };
         let results = [(&mut serial, SubChains::default()), (&mut split, random_split(Hash(seed)))];
         let [expected, found] = results.map(|(ledger, sub_chains)| {
-            ledger.begin_block(BLOCK);
+            ledger.state_mut().begin_block(BLOCK);
             let parallelism = Parallelism { sub_chains, threads };
             let outcomes = execute_split(ledger, BLOCK, 3, &payments, parallelism);
-            (outcomes, ledger.block_work(), ledger.end_block().leaves, all_rows(ledger))
+            (outcomes, ledger.block_work(), ledger.state_mut().end_block().leaves, all_rows(ledger))
         });
         prop_assert!(found == expected);
-        split.rollback(0).unwrap();
+        split.state_mut().rollback(0).unwrap();
         prop_assert!(all_rows(&split) == before);
     }
 }

@@ -192,7 +192,7 @@ proptest! {
                 // A leader executes first and begins the block only once it has a transaction for
                 // it.
                 if number % 2 == 0 {
-                    ledger.begin_block(context);
+                    ledger.state_mut().begin_block(context);
                 }
                 prop_assert_eq!(&ledger.execute(context, 0, &verified).expect("recorded"), &entry);
             }

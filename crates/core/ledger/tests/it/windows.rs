@@ -22,7 +22,7 @@ fn what_has_expired_in_a_rolled_back_block_counts_again_in_an_earlier_one() {
         || [pay(1, None, START_MS), pay(1, Some("a"), START_MS), pay(1, Some("b"), START_MS)];
     let block = |replica: &mut Replica, height, time_ms, transactions: &[_]| {
         let context = BlockContext { height, time_ms };
-        replica.begin_block(context);
+        replica.state_mut().begin_block(context);
         let execute = |(at, it)| replica.execute(context, at, it).err().map(|it| it.refusal);
         let refusals: Vec<_> = (0..).zip(transactions).map(execute).collect();
         replica.end_block();
@@ -33,7 +33,7 @@ fn what_has_expired_in_a_rolled_back_block_counts_again_in_an_earlier_one() {
         let mut replica = Replica::recover(genesis, MemoryStore::default(), bytes, blocks);
         assert_eq!(block(&mut replica, 1, START_MS, &first()), [None; 3]);
         let mut flush = replica.freeze(1);
-        replica.enable_undo(1);
+        replica.state_mut().enable_undo(1);
         assert_eq!(block(&mut replica, 2, expired_ms, &[pay(2, Some("a"), expired_ms)]), [None]);
         flush.write().unwrap();
         drop(flush);

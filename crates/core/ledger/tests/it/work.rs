@@ -142,15 +142,15 @@ fn a_dropped_table_is_purged_in_steps_and_its_slots_stay_charged() {
     // A step that is rolled back, or follows a restart, has the same result.
     while fixture.chain.ledger.next_due_ms().is_some() {
         let (mut ledger, context) = restarted(&fixture);
-        ledger.enable_undo(context.height - 1);
+        ledger.state_mut().enable_undo(context.height - 1);
         fixture.chain.block(START_MS, &[]);
         let entries = &fixture.chain.blocks.last().unwrap().entries;
         assert!(entries.len() == 1 && entries[0].result.is_ok() && entries[0].rows.len() <= 1_100);
         for _ in 0..2 {
-            ledger.rollback(context.height - 1);
-            ledger.begin_block(context);
+            ledger.state_mut().rollback(context.height - 1);
+            ledger.state_mut().begin_block(context);
             assert!(ledger.run_timers(context) == *entries);
-            ledger.end_block();
+            ledger.state_mut().end_block();
         }
         assert!(all_rows(&ledger) == all_rows(&fixture.chain.ledger));
     }

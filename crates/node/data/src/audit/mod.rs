@@ -667,7 +667,7 @@ impl Auditor {
         if let Some(expected) = self.genesis_block.take() {
             compare("genesis header", header, &expected.header)?;
             compare("genesis rows", &block.genesis_rows, &expected.genesis_rows)?;
-            self.ledger.redo(&expected);
+            self.ledger.state_mut().redo(&expected);
         } else {
             self.check_links(height, header)?;
             if !self.is_empty(header) {
@@ -738,7 +738,7 @@ impl Auditor {
     fn execute(&mut self, block: &Block) -> Result<(), Finding> {
         let header = &block.header;
         let context = BlockContext { height: header.height, time_ms: header.time_ms };
-        self.ledger.begin_block(context);
+        self.ledger.state_mut().begin_block(context);
         let due = self.check_system_transactions(context, &block.entries)?;
         // Membership notices are checked one by one, because they have no author signature.
         let rest = block.entries.get(due..).unwrap_or_default();
@@ -750,7 +750,7 @@ impl Auditor {
                 }
             }
         }
-        let effects = self.ledger.end_block();
+        let effects = self.ledger.state_mut().end_block();
         let roots = roots_of(block);
         compare("header.transactions_root", &header.transactions_root, &roots.transactions)?;
         compare("header.receipts_root", &header.receipts_root, &roots.receipts)?;

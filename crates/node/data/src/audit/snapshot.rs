@@ -57,7 +57,7 @@ impl Auditor {
             blocks_done += 1;
             progress(Progress { blocks_done, blocks_total, transactions: 0, phase: "snapshot" });
         })?;
-        self.ledger.recovered_to(header.height, header.time_ms);
+        self.ledger.state_mut().recovered_to(header.height, header.time_ms);
         for from in (0..header.height).step_by(HISTORY_CHUNK_LEN as usize) {
             let hashes =
                 snapshot.header_hashes()(from..header.height.min(from + HISTORY_CHUNK_LEN))?;

@@ -73,11 +73,11 @@ impl Auditor {
 
     fn seal(&mut self, empty: Header, notice: Notice) -> Result<Sealed, NoticeError> {
         let context = BlockContext { height: empty.height, time_ms: empty.time_ms };
-        self.ledger.begin_block(context);
+        self.ledger.state_mut().begin_block(context);
         let mut entries = self.ledger.run_timers(context);
         let position = narrow(entries.len(), "the timers of a block are bounded");
         entries.push(self.ledger.apply_notice(context, position, notice, Vec::new())?);
-        let (effects, roots) = (self.ledger.end_block(), roots(&entries));
+        let (effects, roots) = (self.ledger.state_mut().end_block(), roots(&entries));
         self.trees.update(&effects.leaves);
         let membership = self.membership().clone();
         let header = Header {

@@ -108,7 +108,7 @@ impl NodeBuilder {
         let RecoveredLedger { genesis, mut ledger, trees, history, blocks, index, tip, .. } =
             opened;
         if cluster.as_ref().is_some_and(|cluster| !cluster.is_witness) {
-            ledger.enable_undo(tip.height);
+            ledger.state_mut().enable_undo(tip.height);
         }
         let epoch = ledger.membership().epoch;
         let pacing: Arc<dyn Pacing> = match cluster.clone() {

@@ -40,7 +40,7 @@ fn commit<T>(ledger: &mut Ledger, change: impl FnOnce(&mut dyn Host) -> T) -> T 
     let result = with_host(&mut tx, (Address::ZERO, Address::ZERO), change);
     let (raw, witness) = (&Default::default(), Hash::ZERO);
     let parts = TransactionParts { raw, id, witness, author_record: Hash::ZERO, operations: &[] };
-    ledger.conclude(&writes, block, 0, &parts, None);
+    ledger.state_mut().conclude(&writes, block, 0, &parts, None);
     result
 }
 

@@ -26,7 +26,7 @@ impl Member<'_> {
         let time_ms = self.chain.blocks[source].header.time_ms;
         let (context, items) =
             (BlockContext { height: height as u64, time_ms }, self.inputs[source - 1]);
-        self.replica.begin_block(context);
+        self.replica.state_mut().begin_block(context);
         let (mut position, mut outcomes) = (self.replica.run_timers(context).len(), Vec::new());
         while let rest @ [(next, _), ..] = &items[outcomes.len()..] {
             let (at, rest) = (u32::try_from(position).unwrap(), rest.iter().map(|it| &it.0));
@@ -62,7 +62,7 @@ impl Member<'_> {
     fn write(&mut self) {
         if let Some(mut flush) = self.flush.take() {
             let height = flush.mark().unwrap().height;
-            self.replica.prune_undo(height);
+            self.replica.state_mut().prune_undo(height);
             self.final_height = self.final_height.max(height as usize);
             flush.write().unwrap();
         }
@@ -80,7 +80,7 @@ impl Member<'_> {
 pub fn replay(chain: &Chain, inputs: &[&Items], events: &[u8], bytes: usize) {
     let recover = |store, height: usize| {
         let mut replica = Replica::recover(&chain.genesis, store, bytes, &chain.blocks[..=height]);
-        replica.enable_undo(height as u64);
+        replica.state_mut().enable_undo(height as u64);
         replica
     };
     let replica = recover(MemoryStore::default(), 0);

@@ -291,7 +291,7 @@ impl Chain {
         transactions: &[VerifiedTransaction],
     ) -> Vec<Result<Entry, RefusalError>> {
         let context = BlockContext { height: self.height() + 1, time_ms };
-        self.ledger.begin_block(context);
+        self.ledger.state_mut().begin_block(context);
         let mut outcomes = Vec::new();
         let mut entries = self.ledger.run_timers(context);
         self.due = entries.len();
@@ -331,7 +331,7 @@ impl Chain {
         let transactions: Vec<_> =
             transactions.iter().map(|it| self.with_headers(it.clone())).collect();
         let ledger = &mut self.uncached;
-        ledger.begin_block(context);
+        ledger.state_mut().begin_block(context);
         assert!(ledger.run_timers(context) == due, "the same timers fire without a cache");
         let parallelism = Parallelism { sub_chains, threads: &split::TestThreads::default() };
         let found = split::execute_split(ledger, context, due.len(), &transactions, parallelism);
@@ -346,7 +346,7 @@ impl Chain {
         notices: &[(Notice, Vec<NoticeSignature>)],
     ) -> Vec<Result<Entry, NoticeError>> {
         let context = BlockContext { height: self.height() + 1, time_ms };
-        self.ledger.begin_block(context);
+        self.ledger.state_mut().begin_block(context);
         let mut entries = self.ledger.run_timers(context);
         self.repeat_uncached(context, &[], &[], &entries);
         let mut outcomes = Vec::new();
@@ -371,7 +371,7 @@ impl Chain {
         let time_ms = context.time_ms;
         let roots = roots(&entries);
         self.work = self.ledger.block_work();
-        let effects = self.ledger.end_block();
+        let effects = self.ledger.state_mut().end_block();
         self.tree.update(&effects.leaves);
         let header = Header {
             version: HEADER_VERSION,
@@ -429,8 +429,8 @@ impl Chain {
         assert!(tokens.is_sorted_by(|a, b| a.token < b.token), "supplies by ascending token");
         let decoded = decode_block(&encode_block(block), self.chain()).expect("decodes");
         assert_eq!(&decoded, block, "a block survives its encoding");
-        self.redone.redo(&decoded);
-        self.redone.take_leaves()
+        self.redone.state_mut().redo(&decoded);
+        self.redone.state_mut().take_leaves()
     }
 
     fn check_entry(&mut self, entry: &Entry, at: Location) {

@@ -39,8 +39,11 @@ impl Replica {
         let (ledger, trees) = (Ledger::open(genesis, &storage), StateTree::open(&storage));
         let mut replica = Self { ledger, trees, store };
         for block in &blocks[first..] {
-            replica.ledger.redo(&decode_block(&encode_block(block), block.header.chain).unwrap());
-            replica.trees.update(&replica.ledger.take_leaves());
+            replica
+                .ledger
+                .state_mut()
+                .redo(&decode_block(&encode_block(block), block.header.chain).unwrap());
+            replica.trees.update(&replica.ledger.state_mut().take_leaves());
             replica.trim();
         }
         assert_eq!(replica.trees.root(), blocks.last().unwrap().header.state_root, "recovered");
@@ -48,14 +51,14 @@ impl Replica {
     }
 
     pub fn trim(&mut self) {
-        self.ledger.trim();
+        self.ledger.state_mut().trim();
         self.trees.trim();
     }
 
     /// Begins a flush of the latest block, which has this height.
     pub fn freeze(&mut self, height: u64) -> Flush {
         let mut flush = Flush::new(self.backing(), Some(Mark { height, time_ms: self.time_ms() }));
-        self.ledger.freeze(&mut flush);
+        self.ledger.state_mut().freeze(&mut flush);
         self.trees.freeze(&mut flush);
         flush
     }
@@ -72,7 +75,7 @@ impl Replica {
         position: u32,
         transaction: &VerifiedTransaction,
     ) -> Result<Entry, RefusalError> {
-        self.ledger.trim();
+        self.ledger.state_mut().trim();
         if position % 2 == 1 {
             let mut prefetch = Prefetch::default();
             let name =
@@ -86,7 +89,7 @@ impl Replica {
     }
 
     pub fn end_block(&mut self) -> BlockEffects {
-        let effects = self.ledger.end_block();
+        let effects = self.ledger.state_mut().end_block();
         self.trees.update(&effects.leaves);
         self.trim();
         effects
@@ -94,7 +97,7 @@ impl Replica {
 
     pub fn rollback(&mut self, height: u64) {
         self.trim();
-        let undone = self.ledger.rollback(height).expect("in the undo log");
+        let undone = self.ledger.state_mut().rollback(height).expect("in the undo log");
         self.trees.rollback(&undone.ends, &undone.leaves);
         self.trim();
     }

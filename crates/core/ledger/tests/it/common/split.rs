@@ -50,7 +50,7 @@ pub fn execute_split(
 ) -> Vec<Result<Entry, RefusalError>> {
     let (mut outcomes, mut position) = (Vec::new(), u32::try_from(position).unwrap());
     while let rest @ [next, ..] = &transactions[outcomes.len()..] {
-        ledger.trim();
+        ledger.state_mut().trim();
         let mut executed = ledger.execute_parallel(block, position, rest.iter(), parallelism);
         if executed.is_empty() {
             executed.push(ledger.execute(block, position, next));

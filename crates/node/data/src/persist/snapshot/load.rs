@@ -35,7 +35,7 @@ impl Snapshot {
             for (version, next) in self.linked_versions(*number)? {
                 // A row of the genesis has no transaction, and is not finished.
                 let time_ms = version.transaction.as_ref().map_or(0, |by| by.time_ms);
-                ledger.restore(&version.record, (version.location(), time_ms), next);
+                ledger.state_mut().restore(&version.record, (version.location(), time_ms), next);
             }
             settle(ledger);
             if done % PROGRESS_CHUNKS == PROGRESS_CHUNKS - 1 {
@@ -70,7 +70,7 @@ impl<S: Borrow<Snapshot>> Base<HistoryError> for SnapshotBase<'_, S> {
         let snapshot = self.snapshot.borrow();
         snapshot.load_rows(ledger, settle)?;
         Ok(self.recent.read(snapshot, &mut |chunk| {
-            chunk.iter().for_each(|remembered| ledger.remember(remembered));
+            chunk.iter().for_each(|remembered| ledger.state_mut().remember(remembered));
             settle(ledger);
             Ok(())
         })?)
