@@ -255,7 +255,8 @@ impl LoadGenerator {
     pub(crate) fn start(
         accounts: &Arc<Accounts>,
         apis: &[String],
-        (clients, payments_per_s): (usize, u64),
+        clients: usize,
+        payments_per_s: u64,
         seed: u64,
     ) -> Result<Self, HarnessError> {
         let shared = Arc::new(SharedState {

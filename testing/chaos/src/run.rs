@@ -100,12 +100,8 @@ impl<'a> Run<'a> {
             .map(|node| node.member.api().to_owned())
             .collect();
         let accounts = Arc::new(Accounts::create(&cluster.genesis, &client(&apis)?)?);
-        let load = LoadGenerator::start(
-            &accounts,
-            &apis,
-            (CLIENTS, options.payments_per_s),
-            options.seed,
-        )?;
+        let load =
+            LoadGenerator::start(&accounts, &apis, CLIENTS, options.payments_per_s, options.seed)?;
         if options.verbose {
             injector.log = Box::new(load.logger());
         }

@@ -292,8 +292,10 @@ impl InvariantChecker {
         let Some(signed) = member.final_header(height) else { return };
         let mut state = self.state.lock();
         let proven = proofs::check_wallet(
-            (&self.genesis, &state.policy),
-            (&ledger, &sealer.trees),
+            &self.genesis,
+            &state.policy,
+            &ledger,
+            &sealer.trees,
             &signed,
             &state.memberships,
             &state.records,

@@ -72,7 +72,7 @@ impl Clients {
             let amount = u128::from(rng.between(1, 3_000));
             let salt = self.salt.fetch_add(1, Ordering::Relaxed);
             let until = clock_ms(0) + VALID_MS;
-            let payment = fixtures::payment(&self.sim.genesis, (from, to), amount, until, salt);
+            let payment = fixtures::payment(&self.sim.genesis, from, to, amount, until, salt);
             let Some(payment) = payment else { return };
             self.send(&payment, rng).await;
         }
@@ -89,7 +89,7 @@ impl Clients {
         let sim = &self.sim;
         self.sent.fetch_add(1, Ordering::Relaxed);
         for attempt in 0..200u32 {
-            match gateway::submit(sim, (id, raw.clone()), rng).await {
+            match gateway::submit(sim, id, raw.clone(), rng).await {
                 GatewayResult::Completed(
                     outcome @ Outcome::Recorded { id, height, position, result },
                 ) => {

@@ -169,7 +169,8 @@ pub fn wallet(genesis: &Genesis, account_number: u64) -> Option<WalletId> {
 #[must_use]
 pub fn payment(
     genesis: &Genesis,
-    (from, to): (u64, u64),
+    from: u64,
+    to: u64,
     amount: u128,
     valid_until_ms: u64,
     salt: u64,

@@ -42,10 +42,11 @@ pub(crate) enum GatewayResult {
 /// Submits a transaction through a gateway.
 pub(crate) async fn submit(
     sim: &SimContext,
-    (id, raw): (TransactionId, Bytes),
+    id: TransactionId,
+    raw: Bytes,
     rng: &SimRng,
 ) -> GatewayResult {
-    let work = route(sim, (id, raw), rng);
+    let work = route(sim, id, raw, rng);
     if rng.below(CRASH_ONE_IN) > 0 {
         return work.await;
     }
@@ -56,7 +57,7 @@ pub(crate) async fn submit(
     })
 }
 
-async fn route(sim: &SimContext, (id, raw): (TransactionId, Bytes), rng: &SimRng) -> GatewayResult {
+async fn route(sim: &SimContext, id: TransactionId, raw: Bytes, rng: &SimRng) -> GatewayResult {
     let deadline = since_start() + DEADLINE;
     let mut submission = Submission::new(1);
     let mut action = Action::Send { pause_ms: 0 };

@@ -47,7 +47,7 @@ pub fn measure(
         let latencies = Arc::new(Mutex::new(Vec::new()));
         for number in 0..count {
             let (until, salt) = (clock_ms(60_000), u64::MAX - u64::from(number));
-            let payment = fixtures::payment(&sim.genesis, (0, 1), 1, until, salt)?;
+            let payment = fixtures::payment(&sim.genesis, 0, 1, 1, until, salt)?;
             let (leader, latencies) = (leader.clone(), latencies.clone());
             spawn(async move {
                 sleep(interval * number).await;

@@ -37,8 +37,10 @@ impl ProofBuilder<'_> {
 /// # Errors
 /// Fails if the proof cannot be built or verified.
 pub fn check_wallet(
-    (genesis, policy): (&Genesis, &TrustPolicy),
-    (ledger, trees): (&Ledger, &StateTree),
+    genesis: &Genesis,
+    policy: &TrustPolicy,
+    ledger: &Ledger,
+    trees: &StateTree,
     at: &SignedHeader,
     memberships: &[MembershipProof],
     records: &BTreeMap<Hash, Record>,

@@ -78,7 +78,7 @@ impl Resources {
         let disk = if keeps_data { per_pass.sum() } else { per_pass.max().unwrap_or(0) };
         let free = kanjo_node::persist::data::disk_free(dir).unwrap_or(u64::MAX);
         let memory = kanjo_limits::Memory::of_process().mib() as u64;
-        let resources = Self::fit(accounts, (disk, free), memory.saturating_mul(1 << 20))?;
+        let resources = Self::fit(accounts, disk, free, memory.saturating_mul(1 << 20))?;
         let worst = disk + accounts * UNSHARED_BYTES_PER_ACCOUNT;
         let [least, most, cache] = [disk, worst, resources.cache_mib << 20].map(bytes);
         say(ctx, &format!("This needs {least} to {most} of disk space; each cache has {cache}"));
@@ -88,7 +88,7 @@ impl Resources {
         Ok(resources)
     }
 
-    fn fit(accounts: u64, (disk, free): (u64, u64), memory: u64) -> CliResult<Self> {
+    fn fit(accounts: u64, disk: u64, free: u64, memory: u64) -> CliResult<Self> {
         let lack = |what: &str, needed, available| {
             let (accounts, needed, available) =
                 (grouped(accounts), bytes(needed), bytes(available));
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn a_machine_that_is_too_small_is_refused() {
         let fit = |free: u64, memory: u64| {
-            Resources::fit(10_800_000, (50 << 30, free << 30), memory << 30).map_err(|it| it.code)
+            Resources::fit(10_800_000, 50 << 30, free << 30, memory << 30).map_err(|it| it.code)
         };
         assert_eq!(fit(60, 24), Ok(Resources { cache_mib: 2_048 }));
         assert_eq!(fit(49, 24), Err("disk".to_owned()));

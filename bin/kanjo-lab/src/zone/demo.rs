@@ -261,15 +261,17 @@ impl<'a> Demo<'a> {
 
     /// Orders tickets, and follows the order to its end in both zones.
     fn order(&self, reference: &str) -> CliResult<(OrderId, OrderProgress, Vec<String>)> {
-        self.buy((self.alice, MIRROR_TOKEN), self.shop, (SOLD, PRICE), reference)
+        self.buy(self.alice, MIRROR_TOKEN, self.shop, SOLD, PRICE, reference)
     }
 
     /// Has `buyer` pay in a mirror token for tickets of `seller`.
     fn buy(
         &self,
-        (buyer, token): (Customer, TokenId),
+        buyer: Customer,
+        token: TokenId,
         seller: Customer,
-        (count, price): (u64, u64),
+        count: u64,
+        price: u64,
         reference: &str,
     ) -> CliResult<(OrderId, OrderProgress, Vec<String>)> {
         let [from, to] = [seller, buyer].map(|it| self.pair.mirror_wallet(it.user));

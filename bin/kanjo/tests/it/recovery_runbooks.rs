@@ -108,7 +108,7 @@ impl Bank {
         }
     }
 
-    fn join(&self, node: &str, contact: &str, (address, api): (&str, &str)) {
+    fn join(&self, node: &str, contact: &str, address: &str, api: &str) {
         let (contact_api, location) =
             (self.api(contact), format!("--address {address} --api {api}"));
         let join = format!("node join --contact {contact_api} --data {node} --name {node}");
@@ -122,7 +122,7 @@ impl Bank {
             self.run(contact, &format!("cluster enroll . {node} --host 127.0.0.1"));
         }
         let api = format!("http{}://127.0.0.1:{}", if has_tls { "s" } else { "" }, free_port());
-        self.join(node, contact, (&address, &api));
+        self.join(node, contact, &address, &api);
     }
 
     fn pay(&mut self, node: &str) {
@@ -407,7 +407,7 @@ fn a_node_whose_disk_and_keys_died_is_replaced_at_its_addresses() {
     bank.shell("rm -r c");
     bank.wait_until_settled(&["a", "b"]);
     bank.pay("a");
-    bank.join("d", "a", (address.as_str().unwrap(), &api));
+    bank.join("d", "a", address.as_str().unwrap(), &api);
     let replace = |node| format!("cluster replace {node} d/certificate.json --reason disk");
     bank.assert_refused("a", &replace("b"), "too_few_voters");
     bank.run("a", &replace("c"));

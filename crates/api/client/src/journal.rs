@@ -138,7 +138,8 @@ impl Client {
     /// Any [`ClientError`].
     pub fn statement_proof(
         &self,
-        (wallet, token): (WalletId, TokenId),
+        wallet: WalletId,
+        token: TokenId,
         range_ms: Range<u64>,
         after: Option<u64>,
     ) -> Result<String, ClientError> {

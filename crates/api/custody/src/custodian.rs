@@ -114,7 +114,7 @@ impl Custodian {
         token_of: TokenLookup<'_>,
     ) -> Result<(SignedTransaction, Charge), CustodyError> {
         let assessment = Assessment::of(&body.operations);
-        self.sign_assessed(role, &[], (body, &assessment), token_of)
+        self.sign_assessed(role, &[], body, &assessment, token_of)
     }
 
     /// Checks that the role with this name and these limits could have a transaction signed now.
@@ -143,7 +143,8 @@ impl Custodian {
         &self,
         role: Role<'_>,
         party_keys: &[&SigningKey],
-        (body, assessment): (TransactionBody, &Assessment),
+        body: TransactionBody,
+        assessment: &Assessment,
         token_of: TokenLookup<'_>,
     ) -> Result<(SignedTransaction, Charge), CustodyError> {
         role.limits.check(assessment, token_of)?;

@@ -314,7 +314,7 @@ impl Job<'_> {
         let ((client, connection), frames) = (&self.client, &self.transactions.frames);
         let timeline = self.transactions.unconfirmed_timeline;
         let streamed = match timeline {
-            None => multiplexer.send(leader, (client, *connection), frames).await,
+            None => multiplexer.send(leader, client, *connection, frames).await,
             Some(_) => Err(Undelivered::Unsent),
         };
         match streamed {

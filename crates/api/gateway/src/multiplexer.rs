@@ -117,7 +117,8 @@ impl Multiplexer {
     pub(crate) async fn send(
         &self,
         node: &Arc<str>,
-        (client, connection): (&HeaderValue, u64),
+        client: &HeaderValue,
+        connection: u64,
         frames: &[u8],
     ) -> Result<Answer, Undelivered> {
         if frames.len() > wire::SUBMIT_BYTES_MAX {

@@ -88,7 +88,7 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     // causes a clean shutdown.
     let shutdown = ShutdownSignal::listen(false)?;
     let book = ctx.home.book(node.chain())?;
-    announce(ctx, args, &node, (&sql, wallets.as_ref(), has_web), &book, is_new);
+    announce(ctx, args, &node, &sql, wallets.as_ref(), has_web, &book, is_new);
     let mut health = Ok(());
     wait_while(&node, &shutdown, || {
         health = wallets.as_mut().map_or(Ok(()), DevWallets::check_running);
@@ -119,7 +119,9 @@ fn announce(
     ctx: &Context,
     args: &DevArgs,
     node: &RunningNode,
-    (sql, wallets, has_web): (&Sql, Option<&DevWallets>, bool),
+    sql: &Sql,
+    wallets: Option<&DevWallets>,
+    has_web: bool,
     book: &AddressBook,
     is_new: bool,
 ) {

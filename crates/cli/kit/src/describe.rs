@@ -446,7 +446,7 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             terms,
             amount,
             ..
-        }) => banking::interest_text((wallet, side, counterparty), terms, (token, amount), labels),
+        }) => banking::interest_text(wallet, side, counterparty, terms, token, amount, labels),
         Operation::OpenBooks { token, time_zone, default_category } => format!(
             "open the books of {} in the time zone {time_zone:?}, with the default category \
              {default_category:?}",
@@ -464,10 +464,10 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         ),
         Operation::ValueDate { date } => format!("give what follows the value date {date}"),
         Operation::ImportEntries { token, wallet, entries } => {
-            banking::import_text((*wallet, *token), entries, labels)
+            banking::import_text(*wallet, *token, entries, labels)
         }
         Operation::SetInterbankTerms { token, other, terms } => {
-            banking::terms_text((*token, *other), terms, labels)
+            banking::terms_text(*token, *other, terms, labels)
         }
         Operation::InterbankTransfer(InterbankTransfer {
             token,

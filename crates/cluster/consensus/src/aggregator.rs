@@ -409,7 +409,7 @@ impl VoteAggregator {
             }
             Some(chosen) => {
                 let certificate = entry.certificate(membership.epoch, &chosen);
-                events.push(dissent(height, (header, vote.vote), (chosen, certificate)));
+                events.push(dissent(height, header, vote.vote, chosen, certificate));
             }
         }
         self.report_equivocation(height, header, events);
@@ -447,7 +447,7 @@ impl VoteAggregator {
             events.push(Event::Certified { height, header, certificate: certificate.clone() });
             for (voted, votes) in entry.votes.iter().filter(|(voted, _)| **voted != header) {
                 let differs =
-                    |vote: &Vote| dissent(height, (*voted, *vote), (header, certificate.clone()));
+                    |vote: &Vote| dissent(height, *voted, *vote, header, certificate.clone());
                 events.extend(votes.values().map(differs));
             }
             self.next += 1;
@@ -478,8 +478,10 @@ impl VoteAggregator {
 
 fn dissent(
     height: u64,
-    (voted, vote): (Hash, Vote),
-    (certified, certificate): (Hash, Certificate),
+    voted: Hash,
+    vote: Vote,
+    certified: Hash,
+    certificate: Certificate,
 ) -> Event {
     Event::Dissent { notice: Notice::Quarantine { height, voted, vote, certified, certificate } }
 }

@@ -531,7 +531,7 @@ impl Round {
         }
         let left = before + deferred;
         let about = self.consent_with(author, &left, &changes);
-        self.verify_deferral(author, &changes, &needs, (&about, left))?;
+        self.verify_deferral(author, &changes, &needs, &about, left)?;
         if !self.is_covered(author, &about, &left.commitment(), &cover) {
             return Err(Rejection::Fault(Fault::InvalidProof));
         }
@@ -556,7 +556,8 @@ impl Round {
         author: Party,
         changes: &Changes,
         needs: &[DeferralProof],
-        (about, left): (&Hash, Sum),
+        about: &Hash,
+        left: Sum,
     ) -> Result<(), Rejection> {
         if needs.is_empty() {
             let is_out = |payee| matches!(changes.get(&(author, payee)), Some(None));

@@ -563,7 +563,7 @@ impl Terminal {
             return Ok(());
         };
         let chains = settlement.chains.iter().map(|chain| (chain.pair(), chain.after));
-        self.load_account((&own.after, &own.opening), chains)
+        self.load_account(&own.after, &own.opening, chains)
     }
 
     /// Takes the balance and the settled prefixes from the public books. This needs none of the
@@ -574,7 +574,8 @@ impl Terminal {
     /// changes.
     pub fn load_account(
         &mut self,
-        (balance, opening): (&Commitment, &EncryptedOpening),
+        balance: &Commitment,
+        opening: &EncryptedOpening,
         settled: impl Iterator<Item = (Pair, SettledPrefix)>,
     ) -> Result<(), StateMismatch> {
         let me = self.me;

@@ -92,7 +92,7 @@ impl Proof {
             Self::Ranges(proof) => proof.check(light_client)?,
             Self::Statement(proof) => proof.check(light_client)?,
         };
-        let trust = policy.check_links(light_client, (self, &at), history)?;
+        let trust = policy.check_links(light_client, self, &at, history)?;
         policy.max_age.map_or(Ok(()), |max_age| max_age.check(at.time_ms))?;
         let statement = Statement { chain: light_client.chain(), at, trust, fact };
         match &policy.subject {
@@ -112,7 +112,8 @@ type CheckResult = Result<(VerifiedHeader, Fact), ProofError>;
 /// of `key`.
 fn check_leaf(
     header: &Header,
-    (table, key): (Table, RowKey),
+    table: Table,
+    key: RowKey,
     leaf: &BlindedLeaf,
     path: &StatePath,
 ) -> Result<(), ProofError> {
@@ -143,7 +144,7 @@ impl ProvenRow {
         let wrong = ProofError::WrongRecord { expected: "a table row", found: kind(&self.record) };
         let (table, key) = self.record.table_and_key().ok_or(wrong)?;
         let leaf = Leaf { key, next: self.next, row: self.record.hash() };
-        check_leaf(header, (table, key), &leaf.blind(), &self.path)?;
+        check_leaf(header, table, key, &leaf.blind(), &self.path)?;
         Ok((table, key))
     }
 }
@@ -163,7 +164,7 @@ impl AbsenceProof {
         if !(low < self.key && self.key < next) {
             return Err(ProofError::NotBetween { key: self.key, low, next });
         }
-        check_leaf(&self.at.header, (self.table, self.key), &self.low.leaf, &self.low.path)?;
+        check_leaf(&self.at.header, self.table, self.key, &self.low.leaf, &self.low.path)?;
         Ok((at, Fact::Absence { table: self.table, key: self.key }))
     }
 }
@@ -182,7 +183,7 @@ pub(crate) fn check_range(
     if low.leaf.key >= from {
         return Err(ProofError::LowNotBelow { low: low.leaf.key, from });
     }
-    check_leaf(header, (table, from), &low.leaf, &low.path)?;
+    check_leaf(header, table, from, &low.leaf, &low.path)?;
     let mut next = low.leaf.next;
     for row in rows {
         let (found_table, key) = row.check(header)?;

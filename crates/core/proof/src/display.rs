@@ -198,8 +198,10 @@ impl Display for PolicyLine<'_> {
 
 fn write_payment(
     f: &mut Formatter<'_>,
-    (amount, token): (Amount, TokenId),
-    (from, to): (WalletId, WalletId),
+    amount: Amount,
+    token: TokenId,
+    from: WalletId,
+    to: WalletId,
 ) -> fmt::Result {
     write!(f, "{amount} of token {token} from wallet {from} to wallet {to}")
 }
@@ -207,7 +209,7 @@ fn write_payment(
 fn write_pending(f: &mut Formatter<'_>, pending: &PendingRecord) -> fmt::Result {
     let PendingRecord { id, token, from, to, amount, .. } = pending;
     write!(f, "hold {id}: ")?;
-    write_payment(f, (*amount, *token), (*from, *to))?;
+    write_payment(f, *amount, *token, *from, *to)?;
     let members = pending.members.len();
     let status = match pending.status {
         PendingStatus::Open => format!("open until {}", Utc(pending.expires_ms)),
@@ -276,7 +278,7 @@ fn write_bundle(f: &mut Formatter<'_>, bundle: &BundleRecord) -> fmt::Result {
 fn write_schedule(f: &mut Formatter<'_>, schedule: &ScheduleRecord) -> fmt::Result {
     let ScheduleRecord { id, token, from, to, amount, first_ms, .. } = schedule;
     write!(f, "scheduled payment {id}: ")?;
-    write_payment(f, (*amount, *token), (*from, *to))?;
+    write_payment(f, *amount, *token, *from, *to)?;
     match &schedule.every {
         None => write!(f, " at {}", Utc(*first_ms))?,
         Some(Recurrence::Milliseconds(every)) => {
@@ -390,7 +392,7 @@ impl Display for ActionLine<'_> {
             }
             AdminAction::Seize { token, from, to, amount } => {
                 write!(f, "seize ")?;
-                write_payment(f, (*amount, *token), (*from, *to))
+                write_payment(f, *amount, *token, *from, *to)
             }
             AdminAction::SetPolicy { token, policy } => {
                 write!(f, "set the policy of token {token} to: {}", PolicyLine(policy))

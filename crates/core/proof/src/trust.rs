@@ -161,7 +161,8 @@ impl TrustPolicy {
     pub(crate) fn check_links(
         &self,
         light_client: &LightClient,
-        (proof, at): (&Proof, &VerifiedHeader),
+        proof: &Proof,
+        at: &VerifiedHeader,
         history: &[HistoryLink],
     ) -> Result<TrustReport, ProofError> {
         let (rules, headers, own) = (light_client.genesis_rules(), proof.headers(), Link::from(at));

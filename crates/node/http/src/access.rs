@@ -74,10 +74,8 @@ pub(super) async fn check_conditions(
         let operation = if raw.len() > UNAUTHENTICATED_BYTES_MAX {
             let (reader, client, raw) = (api.reader.clone(), client.clone(), raw.clone());
             let caller = limits::caller();
-            limits::run_as_query(&EXAMINERS, move || {
-                examine_large(&reader, (&client, &caller), raw)
-            })
-            .await?
+            limits::run_as_query(&EXAMINERS, move || examine_large(&reader, &client, &caller, raw))
+                .await?
         } else {
             if examined > EXAMINED_BYTES_MAX {
                 examined = 0;
@@ -101,7 +99,8 @@ pub(super) async fn check_conditions(
 /// conditions that nobody has examined.
 fn examine_large(
     reader: &Reader,
-    (client, caller): (&Principal, &kanjo_limits::Caller),
+    client: &Principal,
+    caller: &kanjo_limits::Caller,
     raw: Bytes,
 ) -> Result<Option<usize>, ApiError> {
     let _memory;

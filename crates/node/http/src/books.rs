@@ -252,7 +252,7 @@ fn select_wallets(
                     Some((wallet, Some(Lookup::Earlier(versions))))
                 }
             };
-            let (wallets, next) = next_wallets(ledger, (books.token, start), keep);
+            let (wallets, next) = next_wallets(ledger, books.token, start, keep);
             Ok((wallets, next.map(|it| format!("{}.{}", it.partition, it.slot))))
         }
         _ => Err(ApiError::bad_request(

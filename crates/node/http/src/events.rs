@@ -123,7 +123,9 @@ impl Subscription {
 
 /// Starts a stream after the id in the header or else in the query, or else at the newest block.
 async fn subscribe(
-    (api, caller, headers): (Arc<Api>, Caller, HeaderMap),
+    api: Arc<Api>,
+    caller: Caller,
+    headers: HeaderMap,
     wallet: Option<WalletId>,
     after: Option<EventId>,
 ) -> Result<Response, ApiError> {
@@ -202,7 +204,7 @@ pub(super) async fn stream_all(
     headers: HeaderMap,
     Query(query): Query<StreamQuery>,
 ) -> Result<Response, ApiError> {
-    subscribe((api, caller, headers), query.wallet, query.after).await
+    subscribe(api, caller, headers, query.wallet, query.after).await
 }
 
 #[derive(Debug, Deserialize)]
@@ -225,5 +227,5 @@ pub(super) async fn stream_wallet(
     Path(id): Path<String>,
     Query(query): Query<AfterQuery>,
 ) -> Result<Response, ApiError> {
-    subscribe((api, caller, headers), Some(parse(&id, "wallet")?), query.after).await
+    subscribe(api, caller, headers, Some(parse(&id, "wallet")?), query.after).await
 }

@@ -226,7 +226,7 @@ pub(super) async fn search(
     // Whether the wait succeeded does not matter: the page says what the index lacks.
     let _ = wait_indexed_up_to(&api, tip.min(if is_descending { to } else { from })).await;
     let bytes = run_blocking(&READERS, move || {
-        let page = terms::search(&api.reader.store, &digests, (from, to), is_descending);
+        let page = terms::search(&api.reader.store, &digests, from, to, is_descending);
         Ok(codec::to_bytes(&page.map_err(|error| index_error(&error))?))
     });
     Ok(binary(bytes.await?))

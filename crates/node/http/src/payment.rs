@@ -127,8 +127,7 @@ pub(super) async fn payment(
             && (number.is_some() || transaction.payments().next().is_none());
         let refunds = refunds.filter(|(_, it)| takes_refunds && it.kind == PostingKind::Refund);
         let is_wanted = |&(found, posting): &(u32, &Posting)| {
-            let is_chosen =
-                || !history.yields_to_other_leg(&transaction, (found, posting), |_| true);
+            let is_chosen = || !history.yields_to_other_leg(&transaction, found, posting, |_| true);
             number.map_or_else(is_chosen, |it| it == found)
                 && history.may_read_posting(&transaction, posting)
         };
@@ -191,7 +190,8 @@ fn labelled_operation(
 /// Returns the payments of an operation, or of the hold, bundle, request or schedule that it
 /// created. Only those of a schedule come in pages, because nothing limits their number.
 async fn payments_of_operation(
-    (api, caller): (&Arc<Api>, &Caller),
+    api: &Arc<Api>,
+    caller: &Caller,
     (at, id, operation): (Location, TransactionId, u32),
     (filter, cursor, limit): (Filter, Option<Place>, usize),
 ) -> Result<(Vec<PaymentDraft>, Option<Place>), ApiError> {
@@ -216,11 +216,7 @@ async fn payments_of_operation(
         if let Some(row) = row.zip(newest) {
             let mut scan = VersionScan::new(history, row, cursor)?.ok_or_else(unknown_cursor)?;
             if is_schedule {
-                return Ok(history.payment_page(
-                    (Source::Versions(scan), &filter),
-                    cursor,
-                    limit,
-                )?);
+                return Ok(history.payment_page(Source::Versions(scan), &filter, cursor, limit)?);
             }
             let versions = std::iter::from_fn(|| scan.next(history).transpose());
             paying = versions.take(PAYING_VERSIONS_MAX).collect::<Result<_, _>>()?;
@@ -351,7 +347,7 @@ pub(super) async fn payments(
             return Ok(Json(PaymentPage::default()));
         };
         let page = (filter, cursor, limit);
-        let (drafts, next) = payments_of_operation((&api, &caller), labelled, page).await?;
+        let (drafts, next) = payments_of_operation(&api, &caller, labelled, page).await?;
         let is_single = drafts.len() == 1;
         let payments = payment_views((&api, &caller), drafts, is_single).await?;
         return Ok(Json(PaymentPage {
@@ -366,8 +362,8 @@ pub(super) async fn payments(
     wait_indexed(&api).await?;
     let (drafts, next) = read((&api, &caller), move |history| {
         let reader = history.reader;
-        let source = Source::new(reader, &filter, cursor, (&states, complete_from(reader)?))?;
-        Ok(history.payment_page((source, &filter), cursor, limit)?)
+        let source = Source::new(reader, &filter, cursor, &states, complete_from(reader)?)?;
+        Ok(history.payment_page(source, &filter, cursor, limit)?)
     })
     .await?;
     let payments = payment_views((&api, &caller), drafts, false).await?;
@@ -430,7 +426,7 @@ pub(super) async fn holds(
             let list = (subject.unwrap_or_else(index_keys::all), table as u8);
             let bounds = Bounds::new(&reader, &filter.time_ms, cursor)?;
             let scan = IndexScan::new(list, bounds, complete_from(&reader)?);
-            Ok(hold_keys(&reader, (scan, &filter), limit)?)
+            Ok(hold_keys(&reader, scan, &filter, limit)?)
         })
         .await?
     };
@@ -451,7 +447,8 @@ pub(super) async fn holds(
             filter.status.is_none_or(|status| status == view.status)
                 && filter.has_terms(
                     [view.from, view.to].map(Some),
-                    (view.token, view.amount),
+                    view.token,
+                    view.amount,
                     view.created_ms,
                 )
         });
@@ -492,7 +489,7 @@ pub(super) async fn payment_request(
         };
         let (mut label, mut draft) = (None, None);
         if let Some(it) = &newest {
-            label = item_label(history, (&it.entry, &it.body), Item::Request(id))?.label;
+            label = item_label(history, &it.entry, &it.body, Item::Request(id))?.label;
             let paid = it.payments().find(|(_, paid)| paid.item == Some(Item::Request(id)));
             let paid = paid.filter(|(_, paid)| history.may_read_posting(it, paid));
             draft = paid.and_then(|paid| history.payment_draft(it, paid));

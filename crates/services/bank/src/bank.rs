@@ -230,7 +230,8 @@ impl Bank {
     /// Requests an issue or a redemption.
     pub(crate) fn convert(
         &self,
-        (person, name): (&str, &str),
+        person: &str,
+        name: &str,
         kind: RequestKind,
         key: Option<String>,
         Conversion { account, amount }: Conversion,
@@ -298,7 +299,8 @@ impl Bank {
 
     pub(crate) fn requests(
         &self,
-        (person, name): (&str, &str),
+        person: &str,
+        name: &str,
         only_open: bool,
         before: Option<&str>,
     ) -> Result<RequestPage> {

@@ -101,7 +101,8 @@ impl Bank {
     fn annotate(
         &self,
         statement: &mut Statement,
-        (name, company): (&str, &Company),
+        name: &str,
+        company: &Company,
         mapping: &Mapping,
     ) -> Result<OffLedger> {
         self.ledger.client.annotate_statement(statement).map_err(ledger_error)?;
@@ -168,7 +169,7 @@ impl Bank {
         for line in proven.lines {
             statement.push(JournalEntry::new(line, &unit, &period.zone)).map_err(unwritable)?;
         }
-        let known = self.annotate(&mut statement, (name, company), mapping)?;
+        let known = self.annotate(&mut statement, name, company, mapping)?;
         let camt = |report| {
             with_header(|header| camt::write(report, header, &statement, &known, at.time_ms))
         };

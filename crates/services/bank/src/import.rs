@@ -203,7 +203,8 @@ impl<'a> Translator<'a> {
 
     fn item(
         &self,
-        (batch, debtor): (&Batch, &Mapping),
+        batch: &Batch,
+        debtor: &Mapping,
         transfer: &order::Transfer,
     ) -> std::result::Result<Item, LineError> {
         let (creditor, currency) = (&transfer.creditor, &self.bank.config.settings.currency);
@@ -252,7 +253,7 @@ impl<'a> Translator<'a> {
             let debtor = self.debtor(&batch.debtor).map_err(|it| problems.push(it.at(batch.line)));
             let Ok(debtor) = debtor else { continue };
             for transfer in &batch.transfers {
-                match self.item((batch, debtor), transfer) {
+                match self.item(batch, debtor, transfer) {
                     Ok(item) => items.push(item),
                     Err(error) => problems.push(error.at(transfer.line)),
                 }
@@ -278,7 +279,8 @@ fn refuse(mut problems: Vec<LineProblem>, options: ImportOptions) -> Result<Impo
 impl Bank {
     pub(crate) fn import(
         &self,
-        (person, name): (&str, &str),
+        person: &str,
+        name: &str,
         key: Option<String>,
         bytes: &[u8],
         options: ImportOptions,

@@ -298,7 +298,7 @@ impl Ledger {
     ) -> Result<Proven> {
         let (token, from_ms, to_ms) = (self.token, range_ms.start, range_ms.end);
         let page = |after| -> Result<_> {
-            let proof = self.client.statement_proof((wallet, token), from_ms..to_ms, after)?;
+            let proof = self.client.statement_proof(wallet, token, from_ms..to_ms, after)?;
             let subject = Subject::StatementPage { wallet, token, from_ms, to_ms, after };
             let proven = self.prover.verify(&proof, subject)?;
             let Fact::Statement(mut page) = proven.fact else { return Err(mismatch().into()) };

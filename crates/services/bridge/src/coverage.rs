@@ -54,8 +54,10 @@ pub struct TokenCoverage {
 }
 
 fn token_coverage(
-    (ledger, bridge): (&LedgerAdapter, &BridgeRecord),
-    (foreign, head): (&EthereumAdapter, &Head),
+    ledger: &LedgerAdapter,
+    bridge: &BridgeRecord,
+    foreign: &EthereumAdapter,
+    head: &Head,
     id: TokenId,
 ) -> Result<(TokenCoverage, BridgeTokenRecord)> {
     let row = |table, key| ledger.prover.record(table, key);
@@ -146,7 +148,7 @@ pub fn check_coverage(
     for _ in 0..ATTEMPTS {
         let (bridge, head) = (ledger.bridge()?, foreign.head("finalized")?);
         let there = foreign.counters(Some(&head))?;
-        let read = |id| token_coverage((ledger, &bridge), (foreign, &head), id);
+        let read = |id| token_coverage(ledger, &bridge, foreign, &head, id);
         let listed = bridge_tokens(&ledger.client, bridge.id)?;
         let tokens = listed.iter().map(|it| read(it.token)).collect::<Result<Vec<_>>>()?;
         if ledger.bridge()?.counters != bridge.counters {
@@ -167,9 +169,9 @@ pub fn check_coverage(
                 problems.push(format!("{symbol} is frozen, so what circulates cannot return"));
             }
             let receiver = receiver.unwrap_or(STRANGER);
-            problems.extend(token_problems((foreign, &latest), (token, bridged), receiver)?);
+            problems.extend(token_problems(foreign, &latest, token, bridged, receiver)?);
         }
-        problems.extend(overdue_transfers((ledger, &ledger.bridge()?), (foreign, &latest))?);
+        problems.extend(overdue_transfers(ledger, &ledger.bridge()?, foreign, &latest)?);
         let tokens = tokens.into_iter().map(|(token, _)| token).collect();
         return Ok(Coverage {
             ok: problems.is_empty(),

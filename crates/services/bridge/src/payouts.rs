@@ -26,7 +26,8 @@ const OPEN_MAX: u64 = 256;
 /// Returns why a guest token would not pay `amount` to `receiver`, by simulating it.
 fn refusal(
     foreign: &EthereumAdapter,
-    (token, receiver): (Address, Address),
+    token: Address,
+    receiver: Address,
     amount: U256,
     at: &Head,
 ) -> Result<Option<EthereumError>> {
@@ -55,8 +56,10 @@ pub(crate) fn guest_balance(foreign: &EthereumAdapter, guest: Address, at: &Head
 
 /// Returns what keeps the holders of a token from their money.
 pub(crate) fn token_problems(
-    (foreign, latest): (&EthereumAdapter, &Head),
-    (token, bridged): (&TokenCoverage, &BridgeTokenRecord),
+    foreign: &EthereumAdapter,
+    latest: &Head,
+    token: &TokenCoverage,
+    bridged: &BridgeTokenRecord,
     receiver: Address,
 ) -> Result<Vec<String>> {
     let (symbol, mut problems) = (&token.symbol, Vec::new());
@@ -90,7 +93,7 @@ pub(crate) fn token_problems(
         problems
             .push(format!("the contract owes {owed}, and the token reports less or no balance"));
     } else if !amount.is_zero()
-        && let Some(error) = refusal(foreign, (contract, receiver), amount, latest)?
+        && let Some(error) = refusal(foreign, contract, receiver, amount, latest)?
     {
         problems.push(format!("the contract cannot pay {symbol} to {receiver}: {error}"));
     }
@@ -99,8 +102,10 @@ pub(crate) fn token_problems(
 
 /// Returns the transfers that are neither delivered nor refunded after their timeout.
 pub(crate) fn overdue_transfers(
-    (ledger, bridge): (&LedgerAdapter, &BridgeRecord),
-    (foreign, latest): (&EthereumAdapter, &Head),
+    ledger: &LedgerAdapter,
+    bridge: &BridgeRecord,
+    foreign: &EthereumAdapter,
+    latest: &Head,
 ) -> Result<Vec<String>> {
     let (here, there) = (bridge.counters, foreign.counters(Some(latest))?);
     let now_s = latest.timestamp.max(kanjo_client::now_ms() / 1_000);

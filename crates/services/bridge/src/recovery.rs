@@ -21,7 +21,8 @@ pub struct SharedHistory {
 /// Returns the newest transfer up to `last` that was attested with a block of the present branch,
 /// or 0. The fork has spared it and all before it.
 fn last_spared(
-    (ledger, foreign): (&LedgerAdapter, &EthereumAdapter),
+    ledger: &LedgerAdapter,
+    foreign: &EthereumAdapter,
     direction: BridgeDirection,
     last: u64,
 ) -> Result<u64> {
@@ -50,7 +51,7 @@ pub fn shared_history(ledger: &LedgerAdapter, foreign: &EthereumAdapter) -> Resu
 
     let last = here.received.min(there.sent);
     // Stolen keys can attest a false packet with a true block, but the contract never finishes it.
-    let mut received = last_spared((ledger, foreign), Inbound, last)?.min(there.finished);
+    let mut received = last_spared(ledger, foreign, Inbound, last)?.min(there.finished);
     for packet in foreign.packets(received + 1..last + 1, &head)? {
         if ledger.transfer(Inbound, packet.sequence)?.packet_hash != packet.hash() {
             break;
@@ -59,7 +60,7 @@ pub fn shared_history(ledger: &LedgerAdapter, foreign: &EthereumAdapter) -> Resu
     }
 
     let last = here.finished.min(there.received);
-    let mut finished = last_spared((ledger, foreign), Outbound, last)?;
+    let mut finished = last_spared(ledger, foreign, Outbound, last)?;
     for acknowledgement in foreign.acknowledgements(finished + 1..last + 1, &head)? {
         let sent = ledger.transfer(Outbound, acknowledgement.sequence)?;
         let is_delivered =

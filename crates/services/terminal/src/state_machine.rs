@@ -416,7 +416,7 @@ impl StateMachine {
                 BalanceChange::Closed => self.terminal.closed(),
                 BalanceChange::Snapshot(account) => {
                     let settled = || account.settled.iter().copied();
-                    self.terminal.load_account((&account.balance, &account.opening), settled())?;
+                    self.terminal.load_account(&account.balance, &account.opening, settled())?;
                     self.record_settled(account.round, settled());
                 }
             }

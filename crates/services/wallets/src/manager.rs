@@ -188,7 +188,7 @@ impl Manager {
         let token_of = self.tokens_of(assessment)?;
         let (own, role) = (body.id(), Role { name: client, limits: &limits, key });
         let signed =
-            self.custodian.sign_assessed(role, &party_keys, (body.clone(), assessment), &token_of);
+            self.custodian.sign_assessed(role, &party_keys, body.clone(), assessment, &token_of);
         let (transaction, charge) = signed.map_err(problem::of_custody)?;
         let outcome = self.client.submit_for_outcome(&transaction);
         match &outcome {

@@ -453,7 +453,7 @@ impl Rotator<'_> {
         let role = Role { name: ROLE, limits: &limits, key };
         let assessment = Assessment::of(&body.operations);
         let (signed, _) =
-            self.custodian.sign_assessed(role, &party_keys, (body, &assessment), &|_| None)?;
+            self.custodian.sign_assessed(role, &party_keys, body, &assessment, &|_| None)?;
         Ok(self.scanner.client.submit_for_outcome(&signed)?)
     }
 

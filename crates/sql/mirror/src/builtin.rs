@@ -155,7 +155,8 @@ pub(super) fn role_exists(database: &Database, role: &str) -> Result<bool> {
 pub(super) fn move_grant(
     database: &Database,
     objects: &str,
-    (old, new): (Option<&str>, Option<&str>),
+    old: Option<&str>,
+    new: Option<&str>,
 ) -> Result<()> {
     if let Some(old) = old.filter(|old| Some(*old) != new)
         && role_exists(database, old)?
@@ -172,7 +173,7 @@ pub(super) fn set_reader(database: &Database, old: Option<&str>, new: Option<&st
     }
     let names = STATE_TABLES.into_iter().chain(LogTable::ALL.map(LogTable::name));
     let tables: String = names.map(|name| format!("kanjo.{name}, ")).collect();
-    move_grant(database, &format!("{tables}kanjo.balances, kanjo_mirror.status"), (old, new))
+    move_grant(database, &format!("{tables}kanjo.balances, kanjo_mirror.status"), old, new)
 }
 
 pub(super) fn layout(table: &RowTable) -> Layout {

@@ -128,7 +128,7 @@ pub(super) struct BackwardReader {
 }
 
 impl BackwardReader {
-    pub(super) fn new(ledger: Ledger, (end, hash): (u64, Hash), floor: u64) -> Self {
+    pub(super) fn new(ledger: Ledger, end: u64, hash: Hash, floor: u64) -> Self {
         Self { ledger, end, hash, floor, count: 1 }
     }
 

@@ -149,7 +149,7 @@ fn labels(
     it: &StoredTransaction,
     wanted: &[u32],
 ) -> Result<PostingLabels> {
-    kanjo_api::payments::posting_labels(history, (&it.entry, &it.body), &it.postings, wanted)
+    kanjo_api::payments::posting_labels(history, &it.entry, &it.body, &it.postings, wanted)
 }
 
 fn append_extras(line: &mut Line, posting: &Posting, label: Option<&PostingLabel>) {

@@ -32,7 +32,8 @@ type Places = BTreeMap<(Table, RowKey), Location>;
 /// Performs one step of the load, in the caller's transaction.
 pub(super) fn step(
     database: &Database,
-    (ledger, blocks): (&Ledger, &mut OldBlocks<'_>),
+    ledger: &Ledger,
+    blocks: &mut OldBlocks<'_>,
     cursor: &mut Cursor,
 ) -> Result<()> {
     let newest = cursor.snapshot_height.unwrap_or(cursor.height);
@@ -46,7 +47,7 @@ pub(super) fn step(
     }
     let incomplete = incomplete(database)?;
     if !incomplete.is_empty() {
-        let proven_at = complete(database, (ledger, blocks), incomplete)?;
+        let proven_at = complete(database, ledger, blocks, incomplete)?;
         cursor.snapshot_height = Some(newest.max(proven_at));
     } else if cursor.height < newest {
         match ledger.final_blocks(cursor.height + 1, newest) {
@@ -119,7 +120,8 @@ fn incomplete(database: &Database) -> Result<Places> {
 /// version, which the redo must reach; so this returns the highest height of a proof.
 fn complete(
     database: &Database,
-    (ledger, blocks): (&Ledger, &mut OldBlocks<'_>),
+    ledger: &Ledger,
+    blocks: &mut OldBlocks<'_>,
     mut wanted: Places,
 ) -> Result<u64> {
     let mut found = BTreeMap::<Table, Versions<'_>>::new();

@@ -189,7 +189,7 @@ impl UserTables<'_> {
             && let Some(old) = registration.shape()
         {
             let has_new_labels = registration.labels_digest != labels;
-            let alter = || self.alter(name, (&old, new), has_new_labels).map(|it| is_filled = it);
+            let alter = || self.alter(name, &old, new, has_new_labels).map(|it| is_filled = it);
             is_altered = database.attempt(TABLE_ERRORS, alter)?.is_none();
             match is_altered {
                 true => granted = registration.reader.as_deref(),
@@ -209,7 +209,7 @@ impl UserTables<'_> {
                 database.run(&format!("GRANT USAGE ON SCHEMA {schema} TO {reader}"))?;
             }
             if granted != reader {
-                move_grant(database, &new.table(), (granted, reader))?;
+                move_grant(database, &new.table(), granted, reader)?;
             }
         }
         let insert = "INSERT INTO kanjo_mirror.user_tables VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
@@ -275,7 +275,8 @@ impl UserTables<'_> {
     fn alter(
         self,
         name: &str,
-        (old, new): (&Shape<'_>, &Shape<'_>),
+        old: &Shape<'_>,
+        new: &Shape<'_>,
         has_new_labels: bool,
     ) -> Result<bool> {
         let (database, table) = (self.database, new.table());

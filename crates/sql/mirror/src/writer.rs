@@ -88,7 +88,7 @@ fn new_blocks(ledger: Ledger, cursor: &Cursor) -> Result<Receiver<Result<Advance
 }
 
 fn older_blocks(ledger: Ledger, cursor: &Cursor, floor: u64) -> Result<Receiver<Result<Backfill>>> {
-    let mut reader = BackwardReader::new(ledger, (cursor.history_from, cursor.history_hash), floor);
+    let mut reader = BackwardReader::new(ledger, cursor.history_from, cursor.history_hash, floor);
     prefetch(0, move || {
         let blocks = reader.next().inspect_err(|error| {
             if !error.is_permanent() {
@@ -154,7 +154,7 @@ pub(super) fn run(
     let mut writer = Writer { database, shared, cursor, history, user_tables, status_due };
     while writer.cursor.snapshot_height.is_some() {
         let Writer { cursor, history, .. } = &mut writer;
-        cursor.commit(database, |cursor| snapshot::step(database, (&ledger, history), cursor))?;
+        cursor.commit(database, |cursor| snapshot::step(database, &ledger, history, cursor))?;
         writer.report(true)?;
     }
     writer.apply_options(options)?;

@@ -66,7 +66,7 @@ impl RangeOffset<'_> {
                 }
             }
             (.., Datum::Interval(offset)) if offset.span() >= 0 => {
-                datetime::compare_shifted(value, base, (*offset, sign.into()), self.ty, env)?
+                datetime::compare_shifted(value, base, *offset, sign.into(), self.ty, env)?
             }
             _ => return Err(invalid_offset()),
         })

@@ -21,7 +21,8 @@ type ChunkReader<'a> = dyn Fn(&Hash) -> Result<Vec<u8>, BackupError> + 'a;
 /// Returns the entries of the `previous` manifest, number `sequence`, that the next one must list
 /// besides the `current` files.
 pub(crate) fn carried_over(
-    (sequence, previous): (u64, &[FileEntry]),
+    sequence: u64,
+    previous: &[FileEntry],
     current: &[FileEntry],
     read: &ChunkReader<'_>,
 ) -> Result<Vec<FileEntry>, BackupError> {

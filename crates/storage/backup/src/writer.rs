@@ -242,7 +242,7 @@ impl Writer {
         }
         self.chunks = entries.iter().flat_map(|entry| &entry.chunks).copied().collect();
         if let Some((sequence, (previous, _))) = newest.zip(previous.as_ref()) {
-            let kept = carried_over((sequence, previous), &entries, &|id| self.read_chunk(id))?;
+            let kept = carried_over(sequence, previous, &entries, &|id| self.read_chunk(id))?;
             entries.extend(kept);
         }
         // A manifest never forgets blocks, or it would hide their deletion.

@@ -123,7 +123,8 @@ impl Snapshot {
     pub fn scan_index(
         &self,
         definition: &IndexDefinition,
-        (from, to): (&[u8], &[u8]),
+        from: &[u8],
+        to: &[u8],
         is_reversed: bool,
         limit: usize,
     ) -> Result<Option<IndexBatch>, SnapshotError> {
@@ -159,7 +160,7 @@ impl Snapshot {
         to: RowKey,
         limit: usize,
     ) -> Result<ScanBatch, SnapshotError> {
-        self.scan_between(table, (Bound::Included(to), from), true, limit)
+        self.scan_between(table, Bound::Included(to), from, true, limit)
     }
 
     /// Returns up to `limit` rows of a table in key order, from `from` to `to` inclusive, and the
@@ -174,13 +175,14 @@ impl Snapshot {
         to: RowKey,
         limit: usize,
     ) -> Result<ScanBatch, SnapshotError> {
-        self.scan_between(table, (from, Bound::Included(to)), false, limit)
+        self.scan_between(table, from, Bound::Included(to), false, limit)
     }
 
     fn scan_between(
         &self,
         table: Table,
-        (low, high): (Bound<RowKey>, Bound<RowKey>),
+        low: Bound<RowKey>,
+        high: Bound<RowKey>,
         is_reversed: bool,
         limit: usize,
     ) -> Result<ScanBatch, SnapshotError> {

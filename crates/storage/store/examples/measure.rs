@@ -74,7 +74,8 @@ fn account(id: [u8; 32], _position: u32) -> [IndexEntry; 1] {
 
 fn measure_index<const N: usize>(
     dir: &Path,
-    (what, count): (&str, u64),
+    what: &str,
+    count: u64,
     entries_of: impl Fn([u8; 32], u32) -> [IndexEntry; N],
 ) {
     let index = Index::open(dir).unwrap();
@@ -107,6 +108,6 @@ fn main() {
     let dir = Path::new(&dir);
     measure_log(&dir.join("log"));
     let transaction = |id, position| [IndexEntry::Transaction { id, position }];
-    measure_index(&dir.join("ids"), ("per transaction", TRANSACTIONS), transaction);
-    measure_index(&dir.join("accounts"), ("per account", ACCOUNTS), account);
+    measure_index(&dir.join("ids"), "per transaction", TRANSACTIONS, transaction);
+    measure_index(&dir.join("accounts"), "per account", ACCOUNTS, account);
 }

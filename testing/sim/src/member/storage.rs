@@ -150,14 +150,15 @@ pub(super) fn open(
     }
     let blocks =
         Logs { genesis: &sim.genesis, log: log.reader(), certificates: certificates.reader() };
-    let state = recover(sim, (me, settings.kind), &blocks, &store, retained)?;
+    let state = recover(sim, me, settings.kind, &blocks, &store, retained)?;
     Ok(DataDirectory { log, certificates, store, state })
 }
 
 /// Recovers the state, and checks that no slower way was taken than the faults require.
 fn recover(
     sim: &SimContext,
-    (me, kind): (u16, MemberKind),
+    me: u16,
+    kind: MemberKind,
     blocks: &Logs<'_>,
     store: &Arc<FaultyStore>,
     mut retained: Option<restore::RetainedState>,

@@ -73,7 +73,7 @@ fn no_transfer_between_banks_takes_a_zone_wallet() {
     let mut zones = two_banks();
     let (home, bound) = (zones.fz.wallet("ann"), zones.zone_wallet("ann"));
     for (from, to) in [(home, bound), (bound, home)] {
-        let transfer = interbank_transfer((YEN, from), (PLAIN, to), 1);
+        let transfer = interbank_transfer(YEN, from, PLAIN, to, 1);
         assert_eq!(zones.code(Financial, &["ann"], transfer), ZoneWallet);
     }
 }

@@ -144,7 +144,8 @@ pub fn interest(
 /// Returns the operation that imports an entry of yesterday for each of `sides`.
 pub fn import(
     chain: &Chain,
-    (token, wallet): (TokenId, WalletId),
+    token: TokenId,
+    wallet: WalletId,
     sides: &[journal::Side],
     amount: u128,
 ) -> Operation {
@@ -154,8 +155,10 @@ pub fn import(
 }
 
 pub fn interbank_transfer(
-    (token, from): (TokenId, WalletId),
-    (payee_token, to): (TokenId, WalletId),
+    token: TokenId,
+    from: WalletId,
+    payee_token: TokenId,
+    to: WalletId,
     amount: u128,
 ) -> Operation {
     let (amount, reference) = (Amount(amount), String::new());

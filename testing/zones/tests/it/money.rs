@@ -216,7 +216,7 @@ fn no_ordinary_operation_takes_a_zone_wallet() {
         zones.ok(Financial, &[GOVERNOR], open_books(token));
         operations.extend(issuer_operations(token, wallet));
         operations.push(interest(&zones.fz, token, (home, Credit), wallet, 1));
-        operations.push(import(&zones.fz, (token, wallet), &[Credit], 1));
+        operations.push(import(&zones.fz, token, wallet, &[Credit], 1));
         operations.push(payment_request(token, wallet));
     }
     for operation in operations {

@@ -191,7 +191,7 @@ fn vote_twice(scene: &Fixture, member: u16, dir: &Path, file: &MemberFile) -> Cl
     for header in [block.hash, fake_hash(height)] {
         let answer = integrity_answer(&program, &certificate, &challenge, &header);
         let signature = key.sign(&vote_digest(epoch, height, &header, &answer));
-        append_vote(&mut votes, (epoch, height, header), (member, answer, signature));
+        append_vote(&mut votes, epoch, height, header, member, answer, signature);
     }
     let mut connections = Vec::new();
     for node in scene.nodes.iter().filter(|node| node.number != member) {
@@ -226,8 +226,12 @@ fn vote_twice(scene: &Fixture, member: u16, dir: &Path, file: &MemberFile) -> Cl
 /// Appends a vote in wire format; see `vote.rs` in `kanjo-consensus`.
 fn append_vote(
     out: &mut Vec<u8>,
-    (epoch, height, header): (u64, u64, Hash),
-    (voter, answer, signature): (u16, Hash, [u8; 64]),
+    epoch: u64,
+    height: u64,
+    header: Hash,
+    voter: u16,
+    answer: Hash,
+    signature: [u8; 64],
 ) {
     out.extend_from_slice(&epoch.to_le_bytes());
     out.extend_from_slice(&height.to_le_bytes());
@@ -271,7 +275,7 @@ mod tests {
     #[test]
     fn a_vote_matches_the_wire_format() {
         let mut out = Vec::new();
-        append_vote(&mut out, (1, 2, Hash([3; 32])), (4, Hash([5; 32]), [6; 64]));
+        append_vote(&mut out, 1, 2, Hash([3; 32]), 4, Hash([5; 32]), [6; 64]);
         assert_eq!(out.len(), 146);
         assert_eq!((out[0], out[8], out[16], out[48], out[50], out[145]), (1, 2, 3, 4, 5, 6));
     }

@@ -165,7 +165,8 @@ pub fn kanjo(cluster: &Cluster, args: &[&str]) -> CliResult<Value> {
 
 /// Creates the financial zone, whose members serve SQL, back up and prune.
 fn create_cluster(
-    (args, dir): (&SoakArgs, &Path),
+    args: &SoakArgs,
+    dir: &Path,
     binaries: &Binaries,
     home: &Home,
     sql_ports: &[u16],
@@ -211,7 +212,7 @@ impl Deployment {
         let postgres = Postgres::start_in(&installed, &std::env::temp_dir()).map_err(failure)?;
         std::fs::create_dir_all(dir.join("logs")).map_err(|error| CliError::file(dir, error))?;
         let (home, sql_ports) = (Home::new(dir.join("home")), [(); 3].map(|()| free_port()));
-        let mut cluster = create_cluster((args, dir), &binaries, &home, &sql_ports)?;
+        let mut cluster = create_cluster(args, dir, &binaries, &home, &sql_ports)?;
         let apis: Vec<String> = cluster.members().map(|it| it.api().to_owned()).collect();
         let genesis = cluster.genesis.clone();
         let injector = Injector::start(cluster, args.seed, HOLD_MAX)?;

@@ -81,7 +81,8 @@ impl Demo<'_> {
     /// Shows a step after which bank A must have sent `sent`, net, and paid `paid` of that.
     fn record_banks(
         &mut self,
-        (step, ok): (&'static str, bool),
+        step: &'static str,
+        ok: bool,
         text: String,
         [sent, paid]: [u64; 2],
         mut notes: Vec<String>,
@@ -123,13 +124,13 @@ impl Demo<'_> {
             "Bank B agrees on netting with Alice's bank A, and its customer Bob charges {} BJPY",
             grouped(charged)
         );
-        self.record_banks(("agreement", charged == CHARGED), text, [0, 0], Vec::new())
+        self.record_banks("agreement", charged == CHARGED, text, [0, 0], Vec::new())
     }
 
     fn purchase_across(&mut self) -> CliResult<OrderId> {
         let [.., tickets] = self.mirrors()?;
         let (id, progress, notes) =
-            self.buy((self.alice, MIRROR_TOKEN), self.bob, (1, SALE), "a ticket")?;
+            self.buy(self.alice, MIRROR_TOKEN, self.bob, 1, SALE, "a ticket")?;
         let [_, earned, bought] = self.mirrors()?;
         let ok =
             progress.is_paid() == Some(true) && [earned, bought] == [CHARGED + SALE, tickets + 1];
@@ -137,7 +138,7 @@ impl Demo<'_> {
             "Alice buys his ticket: {0} JPY are redeemed, {0} BJPY are issued, and A owes B",
             grouped(earned.saturating_sub(CHARGED))
         );
-        self.record_banks(("interbank_purchase", ok), text, [SALE, 0], notes).map(|()| id)
+        self.record_banks("interbank_purchase", ok, text, [SALE, 0], notes).map(|()| id)
     }
 
     fn refund(&mut self, order: OrderId) -> CliResult {
@@ -151,7 +152,7 @@ impl Demo<'_> {
             "Bob refunds {} of that order, and both mirrors follow",
             grouped(after.saturating_sub(alice))
         );
-        self.record_banks(("refund", ok), text, [SALE - REFUND, 0], Vec::new())
+        self.record_banks("refund", ok, text, [SALE - REFUND, 0], Vec::new())
     }
 
     pub(super) fn tell_of_two_banks(&mut self) -> CliResult {
@@ -159,10 +160,10 @@ impl Demo<'_> {
         let order = self.purchase_across()?;
         self.refund(order)?;
         let (_, progress, notes) =
-            self.buy((self.bob, SECOND_MIRROR_TOKEN), self.shop, (1, PURCHASE), "a ticket")?;
+            self.buy(self.bob, SECOND_MIRROR_TOKEN, self.shop, 1, PURCHASE, "a ticket")?;
         let text = format!("He buys a ticket for {} from the shop, at bank A", grouped(PURCHASE));
         let is_paid = progress.is_paid() == Some(true);
-        self.record_banks(("opposite_purchase", is_paid), text, [DEBT, 0], notes)?;
+        self.record_banks("opposite_purchase", is_paid, text, [DEBT, 0], notes)?;
         let round =
             Operation::NetInterbank { token: DEPOSIT_TOKEN, settlement_token: SETTLEMENT_TOKEN };
         self.in_financial(ISSUER, round)?;
@@ -171,11 +172,11 @@ impl Demo<'_> {
             grouped(SALE + REFUND + PURCHASE),
             grouped(DEBT)
         );
-        self.record_banks(("netting", true), text, [DEBT; 2], Vec::new())?;
+        self.record_banks("netting", true, text, [DEBT; 2], Vec::new())?;
         let report = self.check_zones()?;
         let text =
             "Each bank's tokens equal its deposits plus its net position, and all mirrors agree";
         let ok = report.ok && report.differences.is_empty();
-        self.record_banks(("invariant", ok), text.to_owned(), [DEBT; 2], Vec::new())
+        self.record_banks("invariant", ok, text.to_owned(), [DEBT; 2], Vec::new())
     }
 }

@@ -240,7 +240,7 @@ pub(super) async fn accept_loop(
                 let (tls, router, stopped) = (tls.clone(), router.clone(), stopped.clone());
                 connections.spawn(async move {
                     tokio::select! {
-                        () = accept(stream, (from, connection), tls, router, stopped) => {}
+                        () = accept(stream, from, connection, tls, router, stopped) => {}
                         () = evicted.notified() => tracing::debug!(%from, "connection evicted"),
                     }
                 });
@@ -269,7 +269,8 @@ async fn maintain(gate: Arc<Gate>, mut stopped: watch::Receiver<bool>) {
 /// Performs the TLS handshake, if the server has a certificate, and then serves the connection.
 async fn accept(
     stream: TcpStream,
-    (from, connection): (SocketAddr, Arc<Connection>),
+    from: SocketAddr,
+    connection: Arc<Connection>,
     tls: Option<TlsAcceptor>,
     router: MethodRouter,
     mut stopped: watch::Receiver<bool>,
@@ -280,7 +281,7 @@ async fn accept(
     let stream = WriteTimeout::new(stream, timeout);
     let Some(tls) = tls else {
         let peer = Peer::new(from.ip(), local.ip(), None);
-        return serve(stream, (from, connection), peer, router, stopped).await;
+        return serve(stream, from, connection, peer, router, stopped).await;
     };
     let handshake = tokio::select! {
         handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)) => handshake,
@@ -290,7 +291,7 @@ async fn accept(
         Ok(stream) => {
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let peer = Peer::new(from.ip(), local.ip(), certificate.map(AsRef::as_ref));
-            serve(stream, (from, connection), peer, router, stopped).await;
+            serve(stream, from, connection, peer, router, stopped).await;
         }
         Err(error) => tracing::debug!(%from, %error, "the TLS handshake failed"),
     }
@@ -298,7 +299,8 @@ async fn accept(
 
 async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    (from, connection): (SocketAddr, Arc<Connection>),
+    from: SocketAddr,
+    connection: Arc<Connection>,
     peer: Peer,
     router: MethodRouter,
     mut stopped: watch::Receiver<bool>,

@@ -73,7 +73,8 @@ fn own_label(
 /// Fails if `history` does.
 pub fn posting_labels<H: History>(
     history: &mut H,
-    (entry, body): (&Entry, &TransactionBody),
+    entry: &Entry,
+    body: &TransactionBody,
     postings: &[Posting],
     wanted: &[u32],
 ) -> Result<PostingLabels, H::Error> {
@@ -91,7 +92,7 @@ pub fn posting_labels<H: History>(
             Some((_, label)) => label,
             None => {
                 let own = own_label(history, body, posting.operation);
-                let inherited = inherited(history, (entry, body), posting)?;
+                let inherited = inherited(history, entry, body, posting)?;
                 // Whoever pays a request is a stranger, and must not hide the payee's order number.
                 let yields = |own: &Arc<OperationLabel>| {
                     matches!(posting.item, Some(Item::Request(_)))
@@ -112,11 +113,12 @@ pub fn posting_labels<H: History>(
 
 fn inherited<H: History>(
     history: &mut H,
-    (entry, body): (&Entry, &TransactionBody),
+    entry: &Entry,
+    body: &TransactionBody,
     posting: &Posting,
 ) -> Result<PostingLabel, H::Error> {
     match (posting.item, body.operations.get(posting.operation as usize)) {
-        (Some(item), _) if row_of_item(item).is_some() => item_label(history, (entry, body), item),
+        (Some(item), _) if row_of_item(item).is_some() => item_label(history, entry, body, item),
         (Some(Item::Payment(payment)), Some(Operation::Refund(Refund { evidence, .. }))) => {
             let evidence = codec::from_bytes::<PaymentEvidence>(evidence);
             let Ok(journal) = evidence.map(|it| it.version.journal) else { return Ok(UNAVAILABLE) };
@@ -162,7 +164,8 @@ pub fn row_of_item(item: Item) -> Option<(Table, RowKey)> {
 /// Fails if `history` does.
 pub fn item_label<H: History>(
     history: &mut H,
-    (entry, body): (&Entry, &TransactionBody),
+    entry: &Entry,
+    body: &TransactionBody,
     item: Item,
 ) -> Result<PostingLabel, H::Error> {
     let Some(row) = row_of_item(item) else { return Ok(PostingLabel::default()) };
@@ -202,7 +205,7 @@ pub fn earlier_labels<H: History>(
     numbers: &[u32],
 ) -> Result<Vec<PostingLabel>, H::Error> {
     let Some(it) = history.transaction(at)? else { return Ok(vec![UNAVAILABLE]) };
-    let mut labels = posting_labels(history, (&it.entry, &it.body), &it.postings, numbers)?;
+    let mut labels = posting_labels(history, &it.entry, &it.body, &it.postings, numbers)?;
     Ok(numbers.iter().map(|number| labels.remove(number).unwrap_or_default()).collect())
 }
 

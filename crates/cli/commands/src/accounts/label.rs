@@ -78,7 +78,8 @@ impl LabelArgs {
 pub fn relabel(
     ctx: &Context,
     session: &Session,
-    (target, owner): (LabelTarget, UserId),
+    target: LabelTarget,
+    owner: UserId,
     args: &RelabelArgs,
 ) -> CliResult {
     let operation = args.label.operation(target)?;

@@ -207,7 +207,7 @@ pub fn user(ctx: &Context, command: UserCommand) -> CliResult {
         UserCommand::Label { user, label } => {
             let session = ctx.session()?;
             let id = session.book.user(&user)?;
-            relabel(ctx, &session, (LabelTarget::User(id), id), &label)
+            relabel(ctx, &session, LabelTarget::User(id), id, &label)
         }
         UserCommand::RotateKeys(args) => rotate(ctx, &args),
         UserCommand::Revoke { user, sign } => {

@@ -145,7 +145,7 @@ pub fn wallet(ctx: &Context, command: WalletCommand) -> CliResult {
         WalletCommand::Label { wallet, label } => {
             let session = ctx.session()?;
             let view = find(&session, session.book.wallet(&wallet)?)?;
-            relabel(ctx, &session, (LabelTarget::Wallet(view.id), view.owner), &label)
+            relabel(ctx, &session, LabelTarget::Wallet(view.id), view.owner, &label)
         }
         WalletCommand::Close { wallet, sign } => close(ctx, &wallet, &sign),
         WalletCommand::Name { name, id } => {

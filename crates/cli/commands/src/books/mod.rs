@@ -168,7 +168,8 @@ pub(crate) fn is_frozen(balance: &BalanceView, side: Side) -> bool {
 
 /// Returns the users in `names`, and as many further holders of `roles` as must sign.
 pub(crate) fn signers_for(
-    (ctx, session): (&Context, &Session),
+    ctx: &Context,
+    session: &Session,
     roles: (&TokenView, &[Role]),
     names: &[String],
     sign: &SignArgs,
@@ -185,11 +186,12 @@ fn no_operation() -> Vec<Operation> {
 impl AccountantArgs {
     fn send(
         &self,
-        (ctx, session): (&Context, &Session),
+        ctx: &Context,
+        session: &Session,
         roles: (&TokenView, &[Role]),
         operations: Vec<Operation>,
     ) -> CliResult<SendOutcome> {
-        let signers = signers_for((ctx, session), roles, &self.signers, &self.sign)?;
+        let signers = signers_for(ctx, session, roles, &self.signers, &self.sign)?;
         send_cosigned(ctx, session, &signers, operations, &self.sign)
     }
 }
@@ -204,7 +206,7 @@ fn open(ctx: &Context, session: &Session, args: &OpenArgs) -> CliResult {
     let json =
         json!({ "token": token.id, "time_zone": time_zone, "default_category": default_category });
     let operation = Operation::OpenBooks { token: token.id, time_zone, default_category };
-    let sent = args.by.send((ctx, session), (&token, &[Role::Accountant]), vec![operation])?;
+    let sent = args.by.send(ctx, session, (&token, &[Role::Accountant]), vec![operation])?;
     let done = format!("Opened the books of {} in {}.", token.symbol, args.time_zone);
     print_sent(ctx, json, &sent, &done, "")
 }
@@ -259,7 +261,7 @@ fn define(ctx: &Context, session: &Session, args: &DefineArgs) -> CliResult {
         category: (*it).to_owned(),
         normal_side,
     });
-    let sent = args.by.send((ctx, session), (&token, &[Role::Accountant]), operations.collect())?;
+    let sent = args.by.send(ctx, session, (&token, &[Role::Accountant]), operations.collect())?;
     let done =
         format!("Defined with the normal side {}: {}.", normal_side.name(), added.join(", "));
     let json = json!({ "token": token.id, "categories": added, "normal_side": normal_side });
@@ -283,7 +285,7 @@ fn classify(ctx: &Context, session: &Session, args: &ClassifyArgs) -> CliResult 
         category: category.clone(),
         since,
     });
-    let sent = args.by.send((ctx, session), (&token, roles), operations.collect())?;
+    let sent = args.by.send(ctx, session, (&token, roles), operations.collect())?;
     let since = since.unwrap_or(books.today);
     let done = format!("Classified as {category} since {since}: {}.", args.wallets.join(", "));
     let json =

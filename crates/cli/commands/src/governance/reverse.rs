@@ -105,7 +105,7 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
     })?;
     let ReversalParts { originals, trail, evidence } = parts;
     let payment = args.originals.iter().find_map(|it| it.payment);
-    let interbank = interbank_payment(&session, args, &evidence, (token.id, payment))?;
+    let interbank = interbank_payment(&session, args, &evidence, token.id, payment)?;
     let payment = interbank.map(|(id, _)| id).or(payment);
     if payment.is_none() && args.amount.is_none() {
         let count = originals.len();
@@ -127,14 +127,14 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
     }
     let amount = match (&args.amount, payment) {
         (Some(amount), _) => parse_amount(amount, token.decimals)?,
-        (None, Some(id)) => rest_of(ctx, &session, args, (token.id, id))?,
+        (None, Some(id)) => rest_of(ctx, &session, args, token.id, id)?,
         (None, None) => return Err(CliError::usage("pass --amount or a payment id")),
     };
     let fee_receiver = token.policy.fee.map(|fee| fee.receiver);
     let proven = (evidence.as_slice(), payments.as_slice());
     let wallets = match interbank {
         Some((_, wallets)) => wallets.to_vec(),
-        None => path_of(&session, args, proven, (token.id, amount), fee_receiver)?,
+        None => path_of(&session, args, proven, token.id, amount, fee_receiver)?,
     };
     payments.retain(|(_, it)| wallets.starts_with(it));
     if payments.len() > 1 {
@@ -184,7 +184,8 @@ fn interbank_payment(
     session: &Session,
     args: &ReverseArgs,
     evidence: &[ReversalEvidence],
-    (token, named): (TokenId, Option<PaymentId>),
+    token: TokenId,
+    named: Option<PaymentId>,
 ) -> CliResult<Option<Payment>> {
     let Some(first) = evidence.first() else { return Ok(None) };
     let is_meant = |number| named.is_none_or(|id| [number, number + 1].contains(&id.posting));
@@ -240,7 +241,8 @@ fn rest_of(
     ctx: &Context,
     session: &Session,
     args: &ReverseArgs,
-    (token, id): (TokenId, PaymentId),
+    token: TokenId,
+    id: PaymentId,
 ) -> CliResult<Amount> {
     // The same users order a whole reversal and a partial one.
     let alike = AdminAction::Reverse { token, originals: vec![id.transaction], trail: Vec::new() };
@@ -261,7 +263,8 @@ fn path_of(
     session: &Session,
     args: &ReverseArgs,
     (evidence, payments): (&[ReversalEvidence], &[Payment]),
-    (token, amount): (TokenId, Amount),
+    token: TokenId,
+    amount: Amount,
     fee_receiver: Option<WalletId>,
 ) -> CliResult<Vec<WalletId>> {
     let changes: Vec<_> = evidence.iter().map(|it| changes_of(it, token)).collect();
@@ -428,7 +431,8 @@ fn claims_of(session: &Session, token: TokenId, action: ActionId) -> CliResult<V
 pub(crate) fn reverse_order(
     ctx: &Context,
     session: &Session,
-    (settled, evidence): (&kanjo_client::zones::SettledOrder, ReversalEvidence),
+    settled: &kanjo_client::zones::SettledOrder,
+    evidence: ReversalEvidence,
     amount: Option<&str>,
     order: ProposalArgs,
 ) -> CliResult {
@@ -439,7 +443,7 @@ pub(crate) fn reverse_order(
         ReverseArgs { originals, token: token.to_string(), follow, amount: None, from, to, order };
     let amount = match amount {
         Some(text) => parse_amount(text, session.proven.denomination(token)?.decimals)?,
-        None => rest_of(ctx, session, &args, (token, id))?,
+        None => rest_of(ctx, session, &args, token, id)?,
     };
     let money = Labels::of(session).money(token, amount);
     let done = bold(&format!("Reversed {money} of order {}.", settled.order.id));

@@ -187,8 +187,8 @@ fn prepare(
     let roles = [Role::Issuer, Role::Accountant].into_iter().chain(lends.then_some(Role::Approver));
     let sign = SignArgs { keys: args.keys.clone(), ..SignArgs::default() };
     let signers =
-        signers_for((ctx, session), (&token, &roles.collect::<Vec<_>>()), &args.signers, &sign)?;
-    Plan::new(session, (token, books), signers, source)
+        signers_for(ctx, session, (&token, &roles.collect::<Vec<_>>()), &args.signers, &sign)?;
+    Plan::new(session, token, books, signers, source)
 }
 
 /// Runs `kanjo import`.
@@ -242,7 +242,7 @@ pub fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
     };
     let ledger = write()
         .map_err(|error| error.hint("remove the cause, and repeat the command to resume"))?;
-    report_result(ctx, &plan, (control, ledger), started)
+    report_result(ctx, &plan, control, ledger, started)
 }
 
 /// Returns the number of customers to create, and of the transactions that earlier runs wrote.
@@ -278,7 +278,8 @@ fn report_check(ctx: &Context, plan: &Plan, files: Totals, problems: &mut Proble
 fn report_result(
     ctx: &Context,
     plan: &Plan,
-    (control, ledger): (Totals, Totals),
+    control: Totals,
+    ledger: Totals,
     started: Instant,
 ) -> CliResult {
     let (is_ok, (new, written), took) = (control == ledger, counts(plan), started.elapsed());

@@ -84,7 +84,8 @@ impl Plan {
     /// Returns a plan without targets and progress; see [`Plan::resolve`].
     pub(super) fn new(
         session: &Session,
-        (token, books): (TokenView, BooksView),
+        token: TokenView,
+        books: BooksView,
         signers: Vec<UserId>,
         source: Source,
     ) -> CliResult<Self> {

@@ -60,7 +60,8 @@ pub(super) fn captures(
 
 /// Returns the movements of the operation with this index, including its `captures`.
 fn movements_at(
-    (index, operation): (usize, &Operation),
+    index: usize,
+    operation: &Operation,
     captures: &[Posting],
     labels: &Labels<'_>,
 ) -> Vec<Posting> {
@@ -124,7 +125,7 @@ pub(super) fn movements(
     };
     let done = operations.iter().enumerate().filter(|_| receipt.result.is_ok());
     done.flat_map(|(index, it)| {
-        movements_at((index, it), captures, labels).into_iter().map(move |it| one(index, it))
+        movements_at(index, it, captures, labels).into_iter().map(move |it| one(index, it))
     })
     .collect()
 }
@@ -196,7 +197,7 @@ pub(super) fn print(
             Operation::Schedule(_) => "scheduled, not paid",
             _ => "instruction",
         };
-        let movements = movements_at((index, operation), captures, labels);
+        let movements = movements_at(index, operation, captures, labels);
         movements.iter().for_each(|posting| say!("  {}", movement_text(posting, labels)));
         if movements.is_empty() {
             let text = unquantified_text(operation, labels);

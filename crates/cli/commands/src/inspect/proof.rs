@@ -253,7 +253,8 @@ impl Related {
     /// Verifies the proofs of rows that `statement` refers to. They may be of any age.
     fn verify(
         ctx: &Context,
-        (statement, genesis): (&Statement, &Genesis),
+        statement: &Statement,
+        genesis: &Genesis,
         proofs: Vec<ProofFile>,
         trust: &TrustArgs,
     ) -> CliResult<Self> {
@@ -330,7 +331,7 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
         let policy = TrustPolicy { subject: Some(subject), ..args.trust.policy() };
         let statement = proof.check_with_policy(&genesis, &policy);
         let statement = statement.map_err(|error| proof_error(&error))?;
-        let related = Related::verify(ctx, (&statement, &genesis), related, &args.trust)?;
+        let related = Related::verify(ctx, &statement, &genesis, related, &args.trust)?;
         Ok((statement, genesis, related))
     });
     let verified = verified.transpose()?;
@@ -459,7 +460,7 @@ fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
         related.push(read_proof(file)?);
     }
     let Related { records, captures } =
-        Related::verify(ctx, (&statement, &genesis), related, &args.trust)?;
+        Related::verify(ctx, &statement, &genesis, related, &args.trust)?;
     let labels = Labels::new(&book, &records).quiet();
     if let (Some(fields), Fact::Transaction { transaction, receipt, .. }) =
         (json.as_object_mut(), &statement.fact)

@@ -95,7 +95,7 @@ impl ProvenPage {
         after: Option<u64>,
     ) -> CliResult<Self> {
         let (wallet, token, from_ms, to_ms) = (of.0, of.1.id, of.2.from_ms, of.2.to_ms);
-        let text = session.client.statement_proof((wallet, token), from_ms..to_ms, after)?;
+        let text = session.client.statement_proof(wallet, token, from_ms..to_ms, after)?;
         let file = ProofFile::from_json(&text).map_err(untrusted)?;
         let subject = Subject::StatementPage { wallet, token, from_ms, to_ms, after };
         let verified = session.proven.check(&file, Some(subject))?;
@@ -168,7 +168,7 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
         });
     }
     let unlabelled = statement.entries.iter().filter(|entry| entry.label_unavailable).count();
-    write_file(&file(&session, args, statement, (&period, whole.at.time_ms))?)?;
+    write_file(&file(&session, args, statement, &period, whole.at.time_ms)?)?;
     if unlabelled > 0 {
         note(&format!("warning: the node cannot read the external ids of {unlabelled} entries"));
     }
@@ -183,7 +183,8 @@ fn file(
     session: &Session,
     args: &StatementArgs,
     mut statement: Statement,
-    (period, as_of_ms): (&Period, u64),
+    period: &Period,
+    as_of_ms: u64,
 ) -> CliResult<Vec<u8>> {
     let local = |wallet| session.book.wallet_name(wallet).map(str::to_owned);
     let holder = |wallet| (wallet, Holder { account: None, names: Vec::from_iter(local(wallet)) });
@@ -200,7 +201,7 @@ fn file(
     }
     let attested = session.client.payee_name(statement.wallet)?.name;
     known.owner.names = attested.into_iter().chain(local(statement.wallet)).collect();
-    let file = bank_file(format, args, (&statement, &known), as_of_ms).map_err(|error| {
+    let file = bank_file(format, args, &statement, &known, as_of_ms).map_err(|error| {
         let hint = match error {
             WriteError::Value { what: "currency", .. } => "name it with --currency, or use --csv",
             _ => "--csv can hold it",
@@ -221,7 +222,8 @@ fn file(
 fn bank_file(
     format: BankFormat,
     args: &StatementArgs,
-    (statement, known): (&Statement, &OffLedger),
+    statement: &Statement,
+    known: &OffLedger,
     as_of_ms: u64,
 ) -> Result<Vec<u8>, WriteError> {
     let created = Timestamp::now();

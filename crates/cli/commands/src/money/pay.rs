@@ -178,7 +178,7 @@ pub fn pay_with(
         }),
         (token, None) => Operation::Transfer { token, from, to, amount, reference },
     });
-    let signers = args.date.signers((ctx, &session), &token, vec![author], (sign, mode))?;
+    let signers = args.date.signers(ctx, &session, &token, vec![author], sign, mode)?;
     let operations = args.label.after_payment(operations, position, &signers)?;
     let Some(sent) = mode.send(ctx, &session, &signers, operations, sign)? else { return Ok(()) };
     let fee = fee(&token, from, amount);

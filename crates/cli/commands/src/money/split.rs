@@ -75,7 +75,7 @@ pub fn split(ctx: &Context, args: &SplitArgs) -> CliResult {
     let parts = args.parts.iter().map(|part| part.resolve(&session, view.decimals));
     let (parts, reference) = (parts.collect::<CliResult<_>>()?, args.reference.clone());
     let owner = vec![wallet::find(&session, from)?.owner];
-    let signers = args.date.signers((ctx, &session), &view, owner, (&args.sign, &args.mode))?;
+    let signers = args.date.signers(ctx, &session, &view, owner, &args.sign, &args.mode)?;
     let mut operations = Vec::from_iter(args.date.operation());
     let position = u32::from(!operations.is_empty());
     operations.push(Operation::Split(Split { token, from, amount, parts, reference }));

@@ -286,7 +286,7 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
         }
         add_holders(ctx, &session, (&token, &[Role::Issuer]), &mut signers, sign)?;
     }
-    let signers = args.date.signers((ctx, &session), &token, signers, (sign, &args.mode))?;
+    let signers = args.date.signers(ctx, &session, &token, signers, sign, &args.mode)?;
     let operations = args.date.operation().into_iter().chain([operation]).collect();
     let Some(sent) = args.mode.send(ctx, &session, &signers, operations, sign)? else {
         return Ok(());

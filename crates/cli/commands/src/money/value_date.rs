@@ -28,10 +28,12 @@ impl ValueDateArgs {
     /// Adds the token's accountant to `signers`, if the date is in the past.
     pub(super) fn signers(
         &self,
-        (ctx, session): (&Context, &Session),
+        ctx: &Context,
+        session: &Session,
         token: &TokenView,
         mut signers: Vec<UserId>,
-        (sign, mode): (&SignArgs, &DryRunArgs),
+        sign: &SignArgs,
+        mode: &DryRunArgs,
     ) -> CliResult<Vec<UserId>> {
         let Some(date) = self.value_date else { return Ok(signers) };
         if date >= session.client.books(&TokenRef::Number(token.id))?.today {

@@ -121,7 +121,8 @@ fn mirror_token(session: &Session, token: &TokenView) -> CliResult<MirrorTokenRe
 /// Returns the id that the token of `--payee-token` has in the financial zone.
 fn payee_token(
     args: &PayArgs,
-    (business, payer): (&Session, &MirrorTokenRecord),
+    business: &Session,
+    payer: &MirrorTokenRecord,
     financial: Option<&Session>,
 ) -> CliResult<Option<TokenId>> {
     let Some(symbol) = &args.payee_token else { return Ok(None) };
@@ -235,7 +236,7 @@ pub fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
     let goods = args.goods.iter().map(resolve).collect::<CliResult<Vec<_>>>()?;
     let signers = signers(&session, pair.mirror_user(payer), &goods)?;
     let request = OrderRequest::new(token.id, payer, payee, amount).max_fee(max_fee);
-    let payee_token = payee_token(args, (&session, &mirror), financial.as_ref().ok())?;
+    let payee_token = payee_token(args, &session, &mirror, financial.as_ref().ok())?;
     let request = request.reference(&args.reference).goods(goods).payee_token(payee_token);
     let sent = send_cosigned(ctx, &session, &signers, vec![request.clone().into()], &args.sign);
     let sent = sent.or_else(|error| {

@@ -122,7 +122,7 @@ pub fn reverse(ctx: &Context, args: &OrderReversalArgs) -> CliResult {
     let settled = args.zone.fetch(&session, &args.id)?;
     let evidence = settled.reversal_evidence(&session.client).map_err(explain)?;
     let (amount, proposal) = (args.amount.as_deref(), args.proposal.clone());
-    reverse_order(ctx, &session, (&settled, evidence), amount, proposal)?;
+    reverse_order(ctx, &session, &settled, evidence, amount, proposal)?;
     args.zone.await_mirrors(&session.client, &settled.order);
     Ok(())
 }

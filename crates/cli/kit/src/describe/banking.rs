@@ -8,9 +8,12 @@ use kanjo_types::journal::Side;
 use kanjo_types::{Amount, TokenId, WalletId};
 
 pub(super) fn interest_text(
-    (wallet, side, counterparty): (WalletId, Side, WalletId),
+    wallet: WalletId,
+    side: Side,
+    counterparty: WalletId,
     InterestTerms { period, rate_ppm, day_count, rounding }: InterestTerms,
-    (token, amount): (TokenId, Amount),
+    token: TokenId,
+    amount: Amount,
     labels: &Labels<'_>,
 ) -> String {
     let (from, to) =
@@ -27,7 +30,8 @@ pub(super) fn interest_text(
 }
 
 pub(super) fn import_text(
-    (wallet, token): (WalletId, TokenId),
+    wallet: WalletId,
+    token: TokenId,
     entries: &[ImportedEntry],
     labels: &Labels<'_>,
 ) -> String {
@@ -44,7 +48,8 @@ pub(super) fn import_text(
 }
 
 pub(super) fn terms_text(
-    (token, other): (TokenId, TokenId),
+    token: TokenId,
+    other: TokenId,
     terms: &InterbankTerms,
     labels: &Labels<'_>,
 ) -> String {

@@ -79,7 +79,7 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
         let member = spare_member(ctx, &status, old, &certificate.name)?;
         check_copies(&status, member)?;
         let next = format!("Start {}.", certificate.name);
-        return send(ctx, (member, old), certificate, change, |_| next);
+        return send(ctx, member, old, certificate, change, |_| next);
     }
     let data = args.new.as_ref().and_then(|it| std::path::absolute(it).ok()).unwrap_or_default();
     let dir = data.parent().filter(|dir| AuthDir::of(dir).credentials().exists());
@@ -90,7 +90,7 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
     crate::member::validate_name(name)?;
     let member = spare_member(ctx, &status, old, name)?;
     check_copies(&status, member)?;
-    send(ctx, (member, old), create_successor(ctx, &status, member, dir, name)?, change, |sent| {
+    send(ctx, member, old, create_successor(ctx, &status, member, dir, name)?, change, |sent| {
         let next = format!(
             "Move {} to its machine, and start it with 'kanjo node --data'.",
             data.display()
@@ -200,7 +200,7 @@ pub fn rotate_keys(ctx: &Context, args: &RotateKeysArgs) -> CliResult {
     let data = shell_quote(&args.data.to_string_lossy());
     let next =
         format!("The node exits when this is final. Start it again: kanjo node --data {data}");
-    send(ctx, (member, &old.name), certificate, (&args.reason, &args.govern), |_| next)
+    send(ctx, member, &old.name, certificate, (&args.reason, &args.govern), |_| next)
 }
 
 /// Returns the number of the member `old`, provided that the cluster keeps a quorum of reachable
@@ -223,7 +223,8 @@ fn spare_member(ctx: &Context, status: &ClusterStatus, old: &str, new: &str) -> 
 /// Sends the change. `finish` does what must follow it, and returns the operator's next steps.
 fn send(
     ctx: &Context,
-    (member, old): (u16, &str),
+    member: u16,
+    old: &str,
     certificate: NodeCertificate,
     (reason, govern): (&str, &GovernArgs),
     finish: impl FnOnce(&SendOutcome) -> String,

@@ -29,7 +29,7 @@ impl<B: Batch, P> Finality<B, P> {
         }
         let empty = self.is_witness.then(|| self.chain.empty(entry.proposer).hash());
         let (assigned, recovery) =
-            assign_header(&mut self.chain, (&self.void, &self.governors), &entry);
+            assign_header(&mut self.chain, &self.void, &self.governors, &entry);
         if let Some(certificate) = recovery {
             let events = self.aggregator.add_recovery(height, assigned.hash, certificate);
             self.handle_vote_events(events);
@@ -105,7 +105,8 @@ impl<B: Batch, P> Finality<B, P> {
 /// certificate that its block carries. `void` lists the blocks whose execution has differed.
 pub fn assign_header(
     chain: &mut Chain,
-    (void, governors): (&BTreeSet<(u64, Hash)>, &Governors),
+    void: &BTreeSet<(u64, Hash)>,
+    governors: &Governors,
     entry: &CommittedEntry,
 ) -> (CommittedHeader, Option<Certificate>) {
     let (head, known_void) = match &entry.content {

@@ -47,7 +47,8 @@ fn mark_of(&Tip { height, time_ms, .. }: &Tip) -> Mark {
 /// # Errors
 /// Returns the store's error. The state is still usable, but above its budget.
 pub fn settle(
-    (ledger, trees): (&mut Ledger, &mut StateTree),
+    ledger: &mut Ledger,
+    trees: &mut StateTree,
     history: Option<&mut HistoryTree>,
     tip: Option<&Tip>,
 ) -> Result<(), StoreError> {

@@ -215,7 +215,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         let resume = |storage: &Arc<Storage>| {
             let stored = storage.record_of::<(Tip, Membership)>(Kind::Witness);
             let Some((tip, membership)) = stored else { return Ok(None) };
-            let follow = || self.follow(storage, (tip, membership), Source::Store);
+            let follow = || self.follow(storage, tip, membership, Source::Store);
             self.continues(&tip)?.then(follow).transpose()
         };
         let rebuild = |storage: &Arc<Storage>| {
@@ -223,7 +223,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             let membership = base.as_ref().and_then(|base| base.membership());
             let membership = membership.unwrap_or_else(|| Membership::from_genesis(self.genesis));
             let tip = base.map_or_else(|| Tip::at(&self.genesis_header(), 0), |base| base.tip());
-            self.follow(storage, (tip, membership), Source::Rebuilt)
+            self.follow(storage, tip, membership, Source::Rebuilt)
         };
         self.attempt(resume)?.map_or_else(|| self.with_empty_store(rebuild), Ok)
     }
@@ -285,7 +285,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         let Some(undone) = ledger.state_mut().rollback(tip.height) else { return Ok(None) };
         trees.rollback(&undone.ends, &undone.leaves);
         tracing::info!(tip.height, leaves = undone.leaves.len(), "rolled back blocks in memory");
-        self.finish((ledger, trees), tip.transactions, Source::Memory).map(Some)
+        self.finish(ledger, trees, tip.transactions, Source::Memory).map(Some)
     }
 
     /// Continues from the store's last flush. Returns `None` if it has none that the log continues.
@@ -302,7 +302,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             Some(base) => {
                 base.membership().map_or(Ok(()), |it| protocol::check(it.protocol))?;
                 let mut settle = |ledger: &mut Ledger| {
-                    settle((ledger, &mut trees), None, None).unwrap_or_else(|it| storage.fail(it));
+                    settle(ledger, &mut trees, None, None).unwrap_or_else(|it| storage.fail(it));
                 };
                 base.load(&mut ledger, &mut settle).map_err(RestoreError::Block)?;
                 base.tip()
@@ -336,7 +336,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             if before / PROGRESS_TRANSACTIONS != tip.transactions / PROGRESS_TRANSACTIONS {
                 tracing::info!(height, to = heights.end, "redoing the log");
             }
-            match can_flush.then(|| settle((&mut ledger, &mut trees), None, Some(&tip))) {
+            match can_flush.then(|| settle(&mut ledger, &mut trees, None, Some(&tip))) {
                 // A node must be able to start on a full disk. These changes were in its memory
                 // before, so they fit.
                 Some(Err(StoreError::Unavailable(_))) if source == Source::Store => {
@@ -352,13 +352,14 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             Ok::<(), RestoreError<B::Error>>(())
         })?;
         trees.update(&ledger.state_mut().take_leaves());
-        self.finish((ledger, trees), tip.transactions, source)
+        self.finish(ledger, trees, tip.transactions, source)
     }
 
     /// Compares a state with the last header.
     fn finish(
         &self,
-        (ledger, trees): (Ledger, StateTree),
+        ledger: Ledger,
+        trees: StateTree,
         transactions: u64,
         source: Source,
     ) -> Restored<RecoveredState, B> {
@@ -377,7 +378,8 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
     fn follow(
         &self,
         storage: &Arc<Storage>,
-        (Tip { height, mut transactions, .. }, membership): (Tip, Membership),
+        Tip { height, mut transactions, .. }: Tip,
+        membership: Membership,
         source: Source,
     ) -> Restored<RecoveredState, B> {
         let mut membership = Arc::new(membership);

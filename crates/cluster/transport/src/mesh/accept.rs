@@ -62,7 +62,7 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
                 // The task registers its own abort handle so that a newer connection can replace
                 // it.
                 let (sender, receiver) = tokio::sync::oneshot::channel();
-                let task = serve(Arc::clone(&shared), (stream, from), (lease, evicted), receiver);
+                let task = serve(Arc::clone(&shared), stream, from, lease, evicted, receiver);
                 // Cannot fail: the task is waiting for the handle.
                 let _ = sender.send(connections.spawn(task));
                 // Under a flood, let the handshakes in flight advance before they are evicted.
@@ -90,8 +90,10 @@ fn client_at(shared: &Shared, address: IpAddr) -> ClientId {
 
 async fn serve(
     shared: Arc<Shared>,
-    (stream, from): (TcpStream, IpAddr),
-    (lease, evicted): (Lease, Arc<Notify>),
+    stream: TcpStream,
+    from: IpAddr,
+    lease: Lease,
+    evicted: Arc<Notify>,
     abort_handle: tokio::sync::oneshot::Receiver<AbortHandle>,
 ) {
     configure_socket(&stream, &shared.limits);

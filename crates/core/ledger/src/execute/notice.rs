@@ -89,7 +89,7 @@ impl State {
             }
             Notice::Recover { keep, admit, floor, reason } => {
                 let genesis = self.settings.genesis_membership.rules;
-                recover(&mut next, (keep, admit), (*floor, reason), genesis)?;
+                recover(&mut next, keep, admit, *floor, reason, genesis)?;
             }
             Notice::Support { member, protocol } => {
                 use MemberStatus::{Ejected, Left, Standby, Voting};

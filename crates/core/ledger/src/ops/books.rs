@@ -80,7 +80,8 @@ pub(crate) fn define_category(
 
 pub(crate) fn classify(
     tx: &mut Transaction<'_>,
-    (wallet, token): (WalletId, TokenId),
+    wallet: WalletId,
+    token: TokenId,
     category: &str,
     since: Option<Date>,
 ) -> OperationResult {
@@ -102,7 +103,8 @@ pub(crate) fn classify(
 
 pub(crate) fn import_entries(
     tx: &mut Transaction<'_>,
-    (wallet, token): (WalletId, TokenId),
+    wallet: WalletId,
+    token: TokenId,
     entries: &[ImportedEntry],
 ) -> OperationResult {
     tx.charge_work(OPERATION * entries.len())?;
@@ -124,7 +126,7 @@ pub(crate) fn import_entries(
         let posting = Posting::new(PostingKind::Import, token, accounts, entry.amount);
         (posting.with_reference(&entry.reference), entry.date)
     };
-    tx.move_imported((wallet, token), entries.iter().map(dated).collect())
+    tx.move_imported(wallet, token, entries.iter().map(dated).collect())
 }
 
 /// Checks that `last` is over, and that earlier transactions have back-dated nothing above
@@ -164,7 +166,8 @@ pub(crate) fn check_closable(
 pub(crate) fn close_period(
     tx: &mut Transaction<'_>,
     action: ActionId,
-    (token, through): (TokenId, Date),
+    token: TokenId,
+    through: Date,
     trial_balance: Hash,
 ) -> OperationResult {
     tx.put(BooksRecord { closed_through: Some(through), ..tx.books(token)?.clone() });

@@ -27,7 +27,8 @@ use kanjo_types::{Amount, TokenId, WalletId};
 
 pub(crate) fn set_interbank_terms(
     tx: &mut Transaction<'_>,
-    (token, other): (TokenId, TokenId),
+    token: TokenId,
+    other: TokenId,
     terms: InterbankTerms,
 ) -> OperationResult {
     let decimals = |token| Ok(tx.token_record(token).ok_or(ResultCode::UnknownToken)?.decimals);
@@ -91,7 +92,8 @@ pub(crate) fn interbank_transfer(
 
 pub(crate) fn confirm_settlement(
     tx: &mut Transaction<'_>,
-    (token, other): (TokenId, TokenId),
+    token: TokenId,
+    other: TokenId,
     settled: Amount,
 ) -> OperationResult {
     // A stranger does not learn which banks have an agreement.

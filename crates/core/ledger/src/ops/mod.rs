@@ -115,7 +115,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             refund_payment(price(5 * OPERATION + fields.evidence.len() / 4)?, fields)
         }
         Operation::RegisterZone { name, peer, trust, slots } => {
-            register_zone(price(0)?, (name, *peer), **trust, *slots)
+            register_zone(price(0)?, name, *peer, **trust, *slots)
         }
         Operation::ReviveZone { client, trust } => revive_zone(price(0)?, *client, **trust),
         // These prices cover decoding and the Merkle paths. The rules charge for the votes.
@@ -135,7 +135,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             capture(price(0)?, *pending, *amount, *keep_rest)
         }
         Operation::IncreaseHold { pending, token, amount } => {
-            increase_hold(price(0)?, *pending, (*token, *amount))
+            increase_hold(price(0)?, *pending, *token, *amount)
         }
         Operation::DecreaseHold { pending, amount } => decrease_hold(price(0)?, *pending, *amount),
         Operation::ExtendHold { pending, expires_ms } => {
@@ -172,21 +172,21 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             define_category(price(0)?, *token, category, *normal_side)
         }
         Operation::Classify { token, wallet, category, since } => {
-            classify(price(0)?, (*wallet, *token), category, *since)
+            classify(price(0)?, *wallet, *token, category, *since)
         }
         Operation::ValueDate { date } => price(0).map(|tx| tx.value_date = Some(*date)),
         Operation::ImportEntries { token, wallet, entries } => {
-            import_entries(price(0)?, (*wallet, *token), entries)
+            import_entries(price(0)?, *wallet, *token, entries)
         }
         Operation::SetInterbankTerms { token, other, terms } => {
-            set_interbank_terms(price(0)?, (*token, *other), *terms)
+            set_interbank_terms(price(0)?, *token, *other, *terms)
         }
         Operation::InterbankTransfer(fields) => interbank_transfer(price(OPERATION)?, fields),
         Operation::NetInterbank { token, settlement_token } => {
             net_interbank(price(0)?, *token, *settlement_token)
         }
         Operation::ConfirmSettlement { token, other, settled } => {
-            confirm_settlement(price(0)?, (*token, *other), *settled)
+            confirm_settlement(price(0)?, *token, *other, *settled)
         }
         Operation::ChangeMembership { change } => {
             change_membership(price(64 * committed.membership().members.len())?, change)
@@ -205,28 +205,30 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             create_netting(price(1_000 * members.len())?, *token, *context, members, *timeouts)
         }
         Operation::PayIntoNetting { netting, member, from, amount } => {
-            pay_into_netting(price(CURVE_OPERATION)?, (*netting, *member), *from, *amount)
+            pay_into_netting(price(CURVE_OPERATION)?, *netting, *member, *from, *amount)
         }
         Operation::PayOutOfNetting { netting, member, to, amount, proof } => {
-            pay_out_of_netting(price(CURVE_OPERATION)?, (*netting, *member), *to, *amount, proof)
+            pay_out_of_netting(price(CURVE_OPERATION)?, *netting, *member, *to, *amount, proof)
         }
         Operation::OpenNettingRound { netting, member } => {
-            open_netting_round(price(0)?, (*netting, *member))
+            open_netting_round(price(0)?, *netting, *member)
         }
         Operation::PostToNetting { netting, member, round, message } => {
-            post_to_netting(price(0)?, (*netting, *member), *round, message)
+            post_to_netting(price(0)?, *netting, *member, *round, message)
         }
         // Each member's part has a signature to verify, and at least 800 bytes.
         Operation::SettleNetting { netting, member, settlement } => settle_netting(
             price(CURVE_OPERATION + 4 * settlement.len())?,
-            (*netting, *member),
+            *netting,
+            *member,
             settlement,
         ),
         Operation::WindDownNetting { netting } => wind_down_netting(price(0)?, *netting),
         Operation::CloseNettingAccount { netting, member, amount, blinding } => {
             close_netting_account(
                 price(2 * CURVE_OPERATION)?,
-                (*netting, *member),
+                *netting,
+                *member,
                 *amount,
                 *blinding,
             )
@@ -235,7 +237,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             net_payments(price(OPERATION * schedules.len())?, *token, schedules)
         }
         Operation::LimitNetting { token, from, to, max_amount } => {
-            limit_netting(price(0)?, (*token, *from, *to), *max_amount)
+            limit_netting(price(0)?, *token, *from, *to, *max_amount)
         }
         Operation::ExpirePending { pending } if is_system => expire_hold(price(0)?, *pending),
         Operation::ExpireRequest { request } if is_system => expire_request(price(0)?, *request),

@@ -201,7 +201,8 @@ pub(crate) fn create_netting(
 
 pub(crate) fn pay_into_netting(
     tx: &mut Transaction<'_>,
-    (id, member): (NettingId, u16),
+    id: NettingId,
+    member: u16,
     from: WalletId,
     amount: Amount,
 ) -> OperationResult {
@@ -225,7 +226,8 @@ pub(crate) fn pay_into_netting(
 
 pub(crate) fn pay_out_of_netting(
     tx: &mut Transaction<'_>,
-    (id, member): (NettingId, u16),
+    id: NettingId,
+    member: u16,
     to: WalletId,
     amount: Amount,
     proof: &[u8],
@@ -244,14 +246,15 @@ pub(crate) fn pay_out_of_netting(
     let units = units.ok_or(ResultCode::NettingBalanceChanged)?;
     account.balance = payout.after(units).ok_or(ResultCode::NettingBalanceChanged)?;
     account.opening.amount = account.opening.amount.wrapping_sub(units);
-    pay_to_wallet(tx, MoveReason::OutOfNetting, (netting, account), amount)
+    pay_to_wallet(tx, MoveReason::OutOfNetting, netting, account, amount)
 }
 
 /// Pays `amount` from the netting to the account's wallet, and writes both rows.
 fn pay_to_wallet(
     tx: &mut Transaction<'_>,
     reason: MoveReason,
-    (mut netting, account): (NettingRecord, NettingAccount),
+    mut netting: NettingRecord,
+    account: NettingAccount,
     amount: Amount,
 ) -> OperationResult {
     netting.held = netting.held.checked_sub(amount).ok_or(ResultCode::InsufficientFunds)?;
@@ -279,7 +282,8 @@ pub(crate) fn wind_down_netting(tx: &mut Transaction<'_>, id: NettingId) -> Oper
 /// unwilling or without its key, and the money can only go to its own wallet.
 pub(crate) fn close_netting_account(
     tx: &mut Transaction<'_>,
-    (id, member): (NettingId, u16),
+    id: NettingId,
+    member: u16,
     amount: Amount,
     blinding: Option<Hash>,
 ) -> OperationResult {
@@ -310,12 +314,13 @@ pub(crate) fn close_netting_account(
         return Err(ResultCode::BalanceNotProven);
     }
     (account.balance, account.opening) = (Commitment::ZERO, EncryptedOpening::default());
-    pay_to_wallet(tx, MoveReason::NettingClosure, (netting, account), amount)
+    pay_to_wallet(tx, MoveReason::NettingClosure, netting, account, amount)
 }
 
 pub(crate) fn open_netting_round(
     tx: &mut Transaction<'_>,
-    (id, member): (NettingId, u16),
+    id: NettingId,
+    member: u16,
 ) -> OperationResult {
     let (mut netting, _) = netting_of_signer(tx, id, member)?;
     check_may_settle(tx, &netting, member)?;
@@ -335,7 +340,8 @@ pub(crate) fn open_netting_round(
 /// Counts a message posted to the board. The message itself is stored only in the transaction.
 pub(crate) fn post_to_netting(
     tx: &mut Transaction<'_>,
-    (id, member): (NettingId, u16),
+    id: NettingId,
+    member: u16,
     round: u64,
     message: &[u8],
 ) -> OperationResult {
@@ -359,7 +365,8 @@ pub(crate) fn post_to_netting(
 
 pub(crate) fn settle_netting(
     tx: &mut Transaction<'_>,
-    (id, member): (NettingId, u16),
+    id: NettingId,
+    member: u16,
     settlement: &[u8],
 ) -> OperationResult {
     let (mut netting, _) = netting_of_signer(tx, id, member)?;

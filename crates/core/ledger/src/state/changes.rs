@@ -62,13 +62,14 @@ impl State {
     pub(crate) fn install(&mut self, version: &StoredRow, at: Location, time_ms: u64) {
         let retired = version.retired.as_ref();
         let placement = retired.map_or(Placement::Latest, |row| Placement::Retiring(row.key));
-        self.place((&version.record, version.hash), at.into(), time_ms, placement);
+        self.place(&version.record, version.hash, at.into(), time_ms, placement);
     }
 
     /// Works like [`State::install`], for a record with its hash.
     pub(super) fn place(
         &mut self,
-        (record, hash): (&Record, Hash),
+        record: &Record,
+        hash: Hash,
         at: PackedLocation,
         time_ms: u64,
         placement: Placement,

@@ -105,7 +105,7 @@ impl State {
     /// partition in slot order. The caller must [take](State::take_leaves) the leaves.
     pub fn restore(&mut self, record: &Record, (at, time_ms): (Location, u64), next: RowKey) {
         self.relation_index.stale = true;
-        self.place((record, record.hash()), at.into(), time_ms, Placement::Restored { next });
+        self.place(record, record.hash(), at.into(), time_ms, Placement::Restored { next });
         self.clear_block_changes();
     }
 }

@@ -21,7 +21,8 @@ impl MemberLogs {
     /// Checks every certified height, or those after the snapshot if it lacks old blocks.
     pub(crate) fn check_blocks(
         &self,
-        (files, genesis): (&SnapshotFiles, &Genesis),
+        files: &SnapshotFiles,
+        genesis: &Genesis,
         end: u64,
         auditor: &mut Auditor,
         report: &mut Report,

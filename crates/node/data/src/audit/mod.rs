@@ -230,7 +230,7 @@ pub fn verify_in(
     workspace: &Workspace,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
-    verify_live((dir, workspace), false, progress)
+    verify_live(dir, workspace, false, progress)
 }
 
 /// Works like [`verify_in`], but goes on with new blocks until the node has stopped.
@@ -242,7 +242,7 @@ pub fn follow(
     workspace: &Workspace,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
-    verify_live((dir, workspace), true, progress)
+    verify_live(dir, workspace, true, progress)
 }
 
 /// Returns the height up to which the blocks are final, if a node is running in `dir`.
@@ -255,12 +255,13 @@ fn live_end(dir: &Path) -> Result<Option<u64>, AuditError> {
 }
 
 fn verify_live(
-    (dir, workspace): (&Path, &Workspace),
+    dir: &Path,
+    workspace: &Workspace,
     follows: bool,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
     let end = live_end(dir)?;
-    let mut attempt = || audit((dir, workspace), Arc::new(ReadOnlyDisk), (end, follows), progress);
+    let mut attempt = || audit(dir, workspace, Arc::new(ReadOnlyDisk), (end, follows), progress);
     if end.is_none() {
         return attempt();
     }
@@ -282,18 +283,19 @@ pub fn verify_on(
     disk: Arc<dyn Disk>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
-    audit((dir, &Workspace::default()), disk, (None, false), progress)
+    audit(dir, &Workspace::default(), disk, (None, false), progress)
 }
 
 /// `extent` is the height at which to stop if the node is running, and whether to follow it then.
 fn audit(
-    (dir, workspace): (&Path, &Workspace),
+    dir: &Path,
+    workspace: &Workspace,
     disk: Arc<dyn Disk>,
     extent: (Option<u64>, bool),
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
     let storage = workspace.storage();
-    let audit = || audit_with((dir, &storage), disk, extent, progress);
+    let audit = || audit_with(dir, &storage, disk, extent, progress);
     let report = storage.guard(|| fast_path::disabled(audit))?;
     storage.failure().map_or(report, |failure| Err(failure.clone().into()))
 }
@@ -305,7 +307,8 @@ impl Workspace {
 }
 
 fn audit_with(
-    (dir, storage): (&Path, &Arc<Storage>),
+    dir: &Path,
+    storage: &Arc<Storage>,
     disk: Arc<dyn Disk>,
     (mut end, follows): (Option<u64>, bool),
     progress: &mut dyn FnMut(Progress),
@@ -321,7 +324,7 @@ fn audit_with(
     };
     let mut auditor = Auditor::new(&genesis, light_client, storage);
     let mut check = |end, report: &mut Report| {
-        check_logs((dir, &disk, &genesis), end, &mut auditor, report, progress)
+        check_logs(dir, &disk, &genesis, end, &mut auditor, report, progress)
     };
     let mut checked = check(end, &mut report);
     while follows && end.is_some() && report.ok && checked.is_ok() {
@@ -342,7 +345,7 @@ fn audit_with(
     report.header_hash = auditor.last.as_ref().map(|(hash, _)| *hash);
     report.height = auditor.last.as_ref().map(|(_, header)| header.height);
     if report.ok {
-        check_end((dir, end.is_some()), next_height, &auditor, &mut report);
+        check_end(dir, end.is_some(), next_height, &auditor, &mut report);
     }
     report.header_hashes = HeaderHashes(Some(Arc::new((auditor.history, storage.clone()))));
     Ok(report)
@@ -351,7 +354,9 @@ fn audit_with(
 /// Opens the logs, and checks the blocks below `live_end` that `auditor` has not seen. Returns the
 /// height after the last, or `None` if the logs are too damaged to open.
 fn check_logs(
-    (dir, disk, genesis): (&Path, &Arc<dyn Disk>, &Genesis),
+    dir: &Path,
+    disk: &Arc<dyn Disk>,
+    genesis: &Genesis,
     live_end: Option<u64>,
     auditor: &mut Auditor,
     report: &mut Report,
@@ -390,12 +395,12 @@ fn check_logs(
             }
             Err(error) => return Err(AuditError::Log(error)),
         };
-        logs.check_blocks((&files, genesis), end, auditor, report, progress);
+        logs.check_blocks(&files, genesis, end, auditor, report, progress);
         report.is_incomplete =
             report.first_error.as_ref().and_then(|it| it.height) >= Some(log_end);
         logs.next_height()
     } else {
-        check_blocks(&reader, (&files, genesis), end, auditor, report, progress);
+        check_blocks(&reader, &files, genesis, end, auditor, report, progress);
         reader.next_height()
     };
     auditor.unsupported.map_or(Ok(()), Err)?;
@@ -484,7 +489,8 @@ fn check_signatures_parallel(
 
 fn check_blocks(
     reader: &LogReader,
-    (files, genesis): (&SnapshotFiles, &Genesis),
+    files: &SnapshotFiles,
+    genesis: &Genesis,
     end: u64,
     auditor: &mut Auditor,
     report: &mut Report,
@@ -555,7 +561,8 @@ pub(crate) fn check_all<T: Send>(
 
 /// Checks the token supplies, and that the log has not lost its tail.
 fn check_end(
-    (dir, is_running): (&Path, bool),
+    dir: &Path,
+    is_running: bool,
     next_height: u64,
     auditor: &Auditor,
     report: &mut Report,
@@ -567,7 +574,7 @@ fn check_end(
         // A running node may have flushed blocks that the audit has not read.
         return;
     }
-    let lost = check_nothing_lost((dir, report.chain), next_height, None).err();
+    let lost = check_nothing_lost(dir, report.chain, next_height, None).err();
     let lost = lost.map(|lost| lost.to_string()).or_else(|| {
         // Compare the watermark only on a standalone node that was not restored. A restore can end
         // early on purpose, and a member's watermark counts entries, not certificates.
@@ -643,7 +650,7 @@ impl Auditor {
 
     /// Keeps the state within its budget.
     fn settle(&mut self) {
-        let settled = settle((&mut self.ledger, &mut self.trees), Some(&mut self.history), None);
+        let settled = settle(&mut self.ledger, &mut self.trees, Some(&mut self.history), None);
         settled.unwrap_or_else(|error| self.ledger.backing().fail(error));
     }
 

@@ -52,7 +52,7 @@ impl Auditor {
         let (Self { ledger, trees, .. }, header) = (&mut *self, &snapshot.manifest.at.header);
         let (mut blocks_done, blocks_total) = (0, snapshot.manifest.ranges.len() as u64);
         snapshot.load_rows(ledger, &mut |ledger| {
-            let settled = settle((ledger, trees), None, None);
+            let settled = settle(ledger, trees, None, None);
             settled.unwrap_or_else(|error| ledger.backing().fail(error));
             blocks_done += 1;
             progress(Progress { blocks_done, blocks_total, transactions: 0, phase: "snapshot" });

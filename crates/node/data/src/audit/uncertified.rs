@@ -19,7 +19,8 @@ impl Auditor {
     /// Returns the state after them, and their chain.
     pub fn at_last_certificate(
         logs: &MemberLogs,
-        (files, genesis): (&SnapshotFiles, &Genesis),
+        files: &SnapshotFiles,
+        genesis: &Genesis,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<(Self, Chain), Finding> {
         let light_client = LightClient::new(genesis);
@@ -37,7 +38,7 @@ impl Auditor {
                 auditor = Self::new(genesis, light_client, &workspace.storage());
             }
         }
-        logs.check_blocks((files, genesis), u64::MAX, &mut auditor, &mut report, progress);
+        logs.check_blocks(files, genesis, u64::MAX, &mut auditor, &mut report, progress);
         report.first_error.map_or(Ok(()), Err)?;
         let last = auditor.last.clone().ok_or_else(|| finding_for("block", "is missing"))?;
         let history = auditor.history.edge().clone();

@@ -140,7 +140,8 @@ pub fn archive(
 /// height `limit`, older than `before_ms` and covered by the state store in the data directory
 /// `dir`.
 pub fn archivable_below(
-    (blocks, dir): (&BlockReader, &Path),
+    blocks: &BlockReader,
+    dir: &Path,
     limit: u64,
     before_ms: u64,
 ) -> Result<u64, HistoryError> {
@@ -238,7 +239,7 @@ impl Archiver {
             limit = limit.min(backup.stored_height());
         }
         let before_ms = now_ms.saturating_sub(self.policy.older_than_ms);
-        let below = archivable_below((chain.blocks, &self.files.data), limit, before_ms)?;
+        let below = archivable_below(chain.blocks, &self.files.data, limit, before_ms)?;
         if below > chain.blocks.first_local_height() {
             // After a crash, the blocks of buffered index entries are read again.
             chain.index.flush()?;

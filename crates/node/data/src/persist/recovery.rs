@@ -205,7 +205,7 @@ pub fn open(
     let chain = genesis.chain_id();
     let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
     let index = open_index(config)?;
-    check_nothing_lost((dir, chain), log.next_height(), index.indexed_height())?;
+    check_nothing_lost(dir, chain, log.next_height(), index.indexed_height())?;
     if log.next_height() == 0 {
         let (mut block, _, _) = genesis_block(&genesis);
         block.certificate = voter.certify(&measurement(config.binary_hash), 0, &block.header);
@@ -214,8 +214,8 @@ pub fn open(
     let files = SnapshotFiles::new(config, disk, chain);
     let (blocks, store) =
         (files.standalone_blocks(&genesis, log.reader())?, open_store(config, chain)?);
-    let base = || base_of(files.standalone(&genesis, &blocks)?, (&files, &genesis, &blocks));
-    let restore = |base| restore(config, (&genesis, &blocks, &store), base, Role::Executor(None));
+    let base = || base_of(files.standalone(&genesis, &blocks)?, &files, &genesis, &blocks);
+    let restore = |base| restore(config, &genesis, &blocks, &store, base, Role::Executor(None));
     let state = match restore(&base) {
         // A complete log does not need the snapshot.
         Err(RestoreError::Block(HistoryError::Snapshot(error))) if blocks.first_held() == 0 => {
@@ -256,7 +256,7 @@ pub fn open_member(
     reindex::install(dir)?;
     let index = index.map_or_else(|| open_index(config), Ok)?;
     if log.next_height() < certified
-        || check_nothing_lost((dir, chain), certified, index.indexed_height()).is_err()
+        || check_nothing_lost(dir, chain, certified, index.indexed_height()).is_err()
         || repair::marker_path(dir).exists()
     {
         return lost_blocks();
@@ -280,9 +280,9 @@ pub fn open_member(
         SnapshotFiles::new(config, disk.clone(), chain),
         store.map_or_else(|| open_store(config, chain), Ok)?,
     );
-    let base = || base_of(base, (&files, &genesis, &blocks));
+    let base = || base_of(base, &files, &genesis, &blocks);
     let role = if is_witness(&genesis) { Role::Witness } else { Role::Executor(retained) };
-    let state = restore(config, (&genesis, &blocks, &store), &base, role)?;
+    let state = restore(config, &genesis, &blocks, &store, &base, role)?;
     let history = blocks
         .open_history(&disk, dir, config.archive(), &genesis)
         .map_err(OpenLedgerError::Ranges)?;
@@ -325,7 +325,9 @@ fn append_block(log: &mut BlockLog, block: &Block) -> Result<(), OpenLedgerError
 
 fn base_of<'a>(
     snapshot: Option<impl Borrow<Snapshot> + 'a>,
-    (files, genesis, blocks): (&'a SnapshotFiles, &'a Genesis, &'a BlockReader),
+    files: &'a SnapshotFiles,
+    genesis: &'a Genesis,
+    blocks: &'a BlockReader,
 ) -> FoundBase<'a, HistoryError> {
     let Some(snapshot) = snapshot else { return Ok(None) };
     let recent = Recent { files, genesis, blocks, time_ms: blocks.tip_time_ms()? };
@@ -340,7 +342,9 @@ enum Role {
 
 fn restore<'a>(
     config: &Config,
-    (genesis, blocks, store): (&'a Genesis, &'a BlockReader, &Arc<DiskStore>),
+    genesis: &'a Genesis,
+    blocks: &'a BlockReader,
+    store: &Arc<DiskStore>,
     base: &'a (dyn Fn() -> FoundBase<'a, HistoryError> + Sync),
     role: Role,
 ) -> Result<RecoveredState, RestoreError<HistoryError>> {
@@ -420,7 +424,8 @@ fn open_index(config: &Config) -> Result<Arc<Index>, OpenLedgerError> {
 
 /// Checks that the log in the data directory `dir` has not lost its tail.
 pub(crate) fn check_nothing_lost(
-    (dir, chain): (&Path, ChainId),
+    dir: &Path,
+    chain: ChainId,
     next_height: u64,
     indexed: Option<u64>,
 ) -> Result<(), OpenLedgerError> {

@@ -37,7 +37,8 @@ impl BlockStore {
     pub fn new(
         log: BlockReader,
         index: Arc<Index>,
-        (state, storage): (Arc<DiskStore>, Arc<Storage>),
+        state: Arc<DiskStore>,
+        storage: Arc<Storage>,
         tip: Tip,
     ) -> Self {
         Self {

@@ -108,7 +108,8 @@ impl TermList {
 pub fn search(
     store: &BlockStore,
     terms: &[u64],
-    (from, to): (u64, u64),
+    from: u64,
+    to: u64,
     is_descending: bool,
 ) -> Result<SearchPage, IndexError> {
     let (chain, next) = (store.log.chain(), store.index.next_height().unwrap_or(0));

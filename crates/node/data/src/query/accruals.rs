@@ -57,7 +57,8 @@ impl NewestState {
 /// on, and the slot at which to continue. A state never leaves its slot.
 pub fn next_wallets<T>(
     ledger: &Ledger,
-    (token, start): (TokenId, Slot),
+    token: TokenId,
+    start: Slot,
     mut keep: impl FnMut(WalletId, UserId) -> Option<T>,
 ) -> (Vec<T>, Option<Slot>) {
     let (mut wallets, mut next) = (Vec::new(), start);

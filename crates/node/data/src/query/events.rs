@@ -291,7 +291,7 @@ impl EventScan<'_> {
             } else if let Some(item) = item.filter(|_| found.is_none()) {
                 found = match item {
                     Item::Schedule(id) => self.id_of_schedule(id)?,
-                    item => item_label(&mut history, (source.entry, source.body), item)?
+                    item => item_label(&mut history, source.entry, source.body, item)?
                         .label
                         .as_deref()
                         .and_then(external_id_of),
@@ -332,7 +332,7 @@ impl EventScan<'_> {
         let Some(newest) = at.map(|at| history.transaction(at)).transpose()?.flatten() else {
             return Ok(None);
         };
-        let label = item_label(history, (&newest.entry, &newest.body), Item::Pending(id))?.label;
+        let label = item_label(history, &newest.entry, &newest.body, Item::Pending(id))?.label;
         Ok(label.as_deref().and_then(external_id_of))
     }
 

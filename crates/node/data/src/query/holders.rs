@@ -50,7 +50,7 @@ impl HolderScan {
         let (height, changed, best) = (reader.tip().height, BTreeMap::new(), BinaryHeap::new());
         let mut it =
             Self { token, after, limit, height, newest_height: height, changed, best, total: 0 };
-        scan(reader, (State::states, RowKey::MIN), |_, states| {
+        scan(reader, State::states, RowKey::MIN, |_, states| {
             for state in states.iter().filter(|state| state.token == token) {
                 let balances = Balances::new(state.balance, &state.extra());
                 if state.location().height > height {

@@ -61,7 +61,7 @@ pub fn entries(
     wanted.dedup();
     let postings = all_postings(&body.operations, &entry.stored_postings);
     let mut history = TransactionReader::new(reader, viewer);
-    let labels = posting_labels(&mut history, (entry, body), &postings, &wanted)?;
+    let labels = posting_labels(&mut history, entry, body, &postings, &wanted)?;
     let mut labeller = Labeller::default();
     Ok(entries.into_iter().map(|entry| labeller.label(entry, &labels)).collect())
 }

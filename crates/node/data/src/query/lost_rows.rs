@@ -26,33 +26,40 @@ pub fn index_entries(
             entries.push(IndexEntry::GroupMember { group: group.id(), member });
         }
     };
-    scan(reader, (State::users, RowKey::MIN), |_, users| {
+    scan(reader, State::users, RowKey::MIN, |_, users| {
         users.iter().for_each(|it| {
             join(Group::Sponsor(it.sponsor), it.id.0, it.version == 1, it.location())
         });
         true
     });
-    scan(reader, (State::wallets, RowKey::MIN), |_, wallets| {
+    scan(reader, State::wallets, RowKey::MIN, |_, wallets| {
         wallets
             .iter()
             .for_each(|it| join(Group::Owner(it.owner), it.id.0, it.version == 1, it.location()));
         true
     });
     for table in Table::AUXILIARY {
-        scan(reader, (|it| it.auxiliary(table), RowKey::MIN), |_, rows| {
-            let rows =
-                rows.iter().filter(|it| !is_later(it.record.version() == 1, it.location(), lost));
-            for row in rows.filter(|it| it.location().height >= lost) {
-                // Its number in its transaction is unknown, and only has to be unique.
-                let (mut items, number) = (Vec::new(), changed.len().try_into().unwrap_or(0));
-                let position =
-                    if row.location().height == lost { row.location().position } else { 0 };
-                first_seen_items(&row.record, position, number, &mut items);
-                changed
-                    .extend((!items.is_empty()).then(|| (table, row.key, row.location(), items)));
-            }
-            true
-        });
+        scan(
+            reader,
+            |it| it.auxiliary(table),
+            RowKey::MIN,
+            |_, rows| {
+                let rows = rows
+                    .iter()
+                    .filter(|it| !is_later(it.record.version() == 1, it.location(), lost));
+                for row in rows.filter(|it| it.location().height >= lost) {
+                    // Its number in its transaction is unknown, and only has to be unique.
+                    let (mut items, number) = (Vec::new(), changed.len().try_into().unwrap_or(0));
+                    let position =
+                        if row.location().height == lost { row.location().position } else { 0 };
+                    first_seen_items(&row.record, position, number, &mut items);
+                    changed.extend(
+                        (!items.is_empty()).then(|| (table, row.key, row.location(), items)),
+                    );
+                }
+                true
+            },
+        );
     }
     // Oldest first, which gives the newest versions time to become final.
     changed.sort_by_key(|(_, _, at, _)| *at);
@@ -61,7 +68,7 @@ pub fn index_entries(
         // The entries of an order describe one version of a reused row, not the row.
         let is_order = [Table::ZonePackets, Table::ZoneReceipts].contains(&table);
         if at.height == lost
-            || (!is_order && may_have_version_in(lost, &mut cursor, (table, key), at)?)
+            || (!is_order && may_have_version_in(lost, &mut cursor, table, key, at)?)
         {
             for item in items {
                 entries.extend((is_order || !is_listed(index, &item)?).then_some(item));
@@ -81,7 +88,8 @@ fn is_later(is_first: bool, at: Location, lost: u64) -> bool {
 fn may_have_version_in(
     lost: u64,
     cursor: &mut BlockCursor<'_>,
-    (table, key): (Table, RowKey),
+    table: Table,
+    key: RowKey,
     mut at: Location,
 ) -> Result<bool, HistoryError> {
     while at.height > lost {

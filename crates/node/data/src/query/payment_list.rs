@@ -71,7 +71,8 @@ impl Filter {
     pub fn has_terms(
         &self,
         wallets: [Option<WalletId>; 2],
-        (token, amount): (TokenId, Amount),
+        token: TokenId,
+        amount: Amount,
         time_ms: u64,
     ) -> bool {
         (self.wallet.is_none() || wallets.contains(&self.wallet))
@@ -92,7 +93,7 @@ impl Filter {
             _ => !is_unpaid,
         };
         let wallets = [hold.from, hold.to].map(Some);
-        has_status && self.has_terms(wallets, (hold.token, hold.amount), hold.created_ms)
+        has_status && self.has_terms(wallets, hold.token, hold.amount, hold.created_ms)
     }
 }
 
@@ -326,7 +327,8 @@ impl Source {
         reader: &Reader,
         filter: &Filter,
         cursor: Option<Place>,
-        (states, complete_from): (&[(TokenId, u64, Location)], u64),
+        states: &[(TokenId, u64, Location)],
+        complete_from: u64,
     ) -> Result<Self, ScanError> {
         if filter.status.is_some_and(PaymentStatus::is_returned) {
             // Money can go back long after the period.
@@ -396,7 +398,7 @@ impl TransactionReader<'_> {
     ) -> Result<Option<PaymentDraft>, HistoryError> {
         let has_terms = |it: &Posting| {
             let wallets = [it.from.wallet(), it.to.wallet()];
-            filter.has_terms(wallets, (it.token, it.amount), transaction.entry.record.time_ms)
+            filter.has_terms(wallets, it.token, it.amount, transaction.entry.record.time_ms)
         };
         // A run of a schedule has no author of its own.
         let author = match transaction.entry.rows.first().map(|row| &row.record) {
@@ -404,7 +406,7 @@ impl TransactionReader<'_> {
             _ => transaction.body.author,
         };
         if !has_terms(posting)
-            || self.yields_to_other_leg(transaction, (number, posting), has_terms)
+            || self.yields_to_other_leg(transaction, number, posting, has_terms)
             || transaction.failure.is_some() != (filter.status == Some(PaymentStatus::Failed))
             || filter.author.is_some_and(|it| it != author)
             || filter.item.is_some_and(|it| Some(it) != posting.item)
@@ -424,7 +426,8 @@ impl TransactionReader<'_> {
     /// Returns up to `limit` payments after `cursor`, and the cursor of the next page.
     pub fn payment_page(
         &mut self,
-        (mut source, filter): (Source, &Filter),
+        mut source: Source,
+        filter: &Filter,
         cursor: Option<Place>,
         limit: usize,
     ) -> Result<(Vec<PaymentDraft>, Option<Place>), ScanError> {
@@ -465,7 +468,8 @@ impl TransactionReader<'_> {
 /// in the state are filtered without a read of their blocks.
 pub fn hold_keys(
     reader: &Reader,
-    (mut scan, filter): (IndexScan, &Filter),
+    mut scan: IndexScan,
+    filter: &Filter,
     limit: usize,
 ) -> Result<(Vec<RowKey>, Option<Place>), ScanError> {
     let (mut keys, mut last) = (Vec::new(), None);

@@ -104,7 +104,8 @@ impl TransactionReader<'_> {
     pub fn yields_to_other_leg(
         &self,
         transaction: &StoredTransaction,
-        (number, leg): (u32, &Posting),
+        number: u32,
+        leg: &Posting,
         is_wanted: impl FnOnce(&Posting) -> bool,
     ) -> bool {
         let Some((other, payee)) = transaction.other_leg(number).zip(leg.to.party()) else {
@@ -178,7 +179,7 @@ impl TransactionReader<'_> {
         it: &StoredTransaction,
         posting: u32,
     ) -> Result<PostingLabel, HistoryError> {
-        let mut labels = posting_labels(self, (&it.entry, &it.body), &it.postings, &[posting])?;
+        let mut labels = posting_labels(self, &it.entry, &it.body, &it.postings, &[posting])?;
         Ok(labels.remove(&posting).unwrap_or_default())
     }
 

@@ -265,7 +265,7 @@ impl<'a> VersionReader<'a> {
             let numbers: Vec<u32> = journal.postings.iter().map(|it| it.number).collect();
             let labels = match labels.as_deref_mut() {
                 Some(history) => {
-                    posting_labels(history, (&entry, &signed.body), &postings, &numbers)?
+                    posting_labels(history, &entry, &signed.body, &postings, &numbers)?
                 }
                 None => PostingLabels::new(),
             };

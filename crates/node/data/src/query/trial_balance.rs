@@ -86,7 +86,8 @@ pub struct TrialScan {
 /// until it returns `false`. Releases the lock between chunks. Returns the key to continue with.
 pub(super) fn scan<R: Row>(
     reader: &Reader,
-    (table, mut first): (impl Fn(&State) -> &RowTable<R>, RowKey),
+    table: impl Fn(&State) -> &RowTable<R>,
+    mut first: RowKey,
     mut visit: impl FnMut(&Ledger, &[Cow<'_, R>]) -> bool,
 ) -> Option<RowKey> {
     loop {
@@ -163,16 +164,21 @@ impl TrialScan {
             let issuance = SignedAmount::between(row.record.issued.0, row.record.redeemed.0);
             it.pools.insert(None, (issuance, row.location()));
         }
-        scan(reader, (|ledger| ledger.auxiliary(Table::Nettings), RowKey::MIN), |_, rows| {
-            for row in rows {
-                if let Record::Netting(netting) = &row.record
-                    && netting.token == token
-                {
-                    it.pools.insert(Some(netting.id), (netting.held.into(), row.location()));
+        scan(
+            reader,
+            |ledger| ledger.auxiliary(Table::Nettings),
+            RowKey::MIN,
+            |_, rows| {
+                for row in rows {
+                    if let Record::Netting(netting) = &row.record
+                        && netting.token == token
+                    {
+                        it.pools.insert(Some(netting.id), (netting.held.into(), row.location()));
+                    }
                 }
-            }
-            true
-        });
+                true
+            },
+        );
         it.newest_height =
             it.pools.values().fold(it.newest_height, |max, (_, at)| max.max(at.height));
         it.next_pass(reader);
@@ -182,7 +188,7 @@ impl TrialScan {
     /// Makes the next pass, after the last was rolled back. Returns `false` if none was left.
     pub fn next_pass(&mut self, reader: &Reader) -> bool {
         let (Some(first), token) = (self.next, self.token) else { return false };
-        self.next = scan(reader, (State::states, first), |ledger, states| {
+        self.next = scan(reader, State::states, first, |ledger, states| {
             let mut owner_of = owners(ledger);
             for state in states.iter().filter(|state| state.token == token) {
                 let owner = guaranteed(owner_of(state.wallet), "the wallet of a state exists");

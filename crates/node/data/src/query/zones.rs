@@ -122,7 +122,7 @@ impl<'a> ZoneReader<'a> {
     pub fn bindings(&mut self, client: ClientId, record: &Record) -> Vec<BindingView> {
         match record {
             Record::Binding(it) if it.client == client => {
-                let view = self.binding((it.owner, it.owner), it.wallet, it.token);
+                let view = self.binding(it.owner, it.owner, it.wallet, it.token);
                 let (home, synced) = (Some(it.home), Some(it.status == SyncStatus::Synced));
                 Vec::from_iter(view.map(|view| BindingView {
                     home,
@@ -135,7 +135,7 @@ impl<'a> ZoneReader<'a> {
             }
             Record::Mirror(it) if it.client == client => {
                 let view = |&MirrorBalance { token, shortfall, is_bound, .. }: &MirrorBalance| {
-                    let view = self.binding((it.owner, it.user), it.wallet, token)?;
+                    let view = self.binding(it.owner, it.user, it.wallet, token)?;
                     Some(BindingView { shortfall, is_bound, ..view })
                 };
                 it.balances.iter().filter_map(view).collect()
@@ -147,7 +147,8 @@ impl<'a> ZoneReader<'a> {
     /// Returns what the views of both zones have in common.
     fn binding(
         &mut self,
-        (owner, user): (UserId, UserId),
+        owner: UserId,
+        user: UserId,
         wallet: WalletId,
         token: TokenId,
     ) -> Option<BindingView> {

@@ -193,7 +193,8 @@ impl LookupGroup {
     /// Looks up a job's keys and adds its transactions, unless they exceed the budget.
     fn add(
         &mut self,
-        (ledger, reserve): (&Ledger, &DiskReserve),
+        ledger: &Ledger,
+        reserve: &DiskReserve,
         now_ms: Option<u64>,
         items: Vec<Result<PreparedTransaction, RefusalError>>,
         budget: &mut Budget,
@@ -355,9 +356,8 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
         let limits = (now_ms.unwrap_or(u64::MAX), UNVERIFIED_OPERATIONS_MAX);
         let ledger = prefetch(&context.ledger, all, limits);
         for (items, job, memory) in prepared {
-            let early_refusals = items.and_then(|items| {
-                group.add((&ledger, &context.reserve), now_ms, items, &mut budget)
-            });
+            let early_refusals = items
+                .and_then(|items| group.add(&ledger, &context.reserve, now_ms, items, &mut budget));
             looked_up.push((job, early_refusals, memory));
         }
         ledger.resolve_reads(&mut group.to_verify);

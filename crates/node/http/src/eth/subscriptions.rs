@@ -69,7 +69,8 @@ fn parse(params: &[Value]) -> RpcResult<Option<Filter>> {
 /// Reads the next few blocks after `height`, and returns the events and the new cursors.
 fn page(
     reader: &Reader,
-    (customer, gas_limit): (&Customer, u64),
+    customer: &Customer,
+    gas_limit: u64,
     mut subscriptions: Vec<Subscription>,
     height: u64,
 ) -> RpcResult {
@@ -144,7 +145,7 @@ impl Rpc<'_> {
         unless_stopping(self.api, next).await.ok_or_else(ApiError::stopped)?;
         let (customer, gas_limit) = (self.customer.clone(), self.rules.gas_limit);
         run_as_query(&READERS, move || {
-            Ok(page(&reader, (&customer, gas_limit), subscriptions, height))
+            Ok(page(&reader, &customer, gas_limit, subscriptions, height))
         })
         .await?
     }

@@ -133,11 +133,11 @@ pub fn restore(
         }
         Destination::SiteMember(address, _) => {
             let ledger = write_ledger(backup, &staging.path, options.point, progress)?;
-            let node = write_member_at(backup, key, (&nodes, damage), &ledger, address, &staging)?;
+            let node = write_member_at(backup, key, &nodes, damage, &ledger, address, &staging)?;
             (ledger, vec![(node, staging.path.clone())], Vec::new())
         }
         Destination::Site(_) => {
-            write_site(backup, key, (&nodes, damage), options.point, &staging, progress)?
+            write_site(backup, key, &nodes, damage, options.point, &staging, progress)?
         }
     };
     let (tip, is_cluster) = (ledger.tip, is_cluster(&ledger.genesis));
@@ -296,7 +296,8 @@ type Placement<'a> = Vec<(&'a NodeBackup, PathBuf)>;
 fn write_site<'a>(
     backup: &Backup,
     key: &RestoreKey,
-    (nodes, damage): (&'a [NodeBackup], Option<BackupError>),
+    nodes: &'a [NodeBackup],
+    damage: Option<BackupError>,
     point: RestorePoint,
     staging: &Staging,
     progress: &mut dyn FnMut(Progress),
@@ -318,7 +319,8 @@ fn write_site<'a>(
 fn write_member_at<'a>(
     backup: &Backup,
     key: &RestoreKey,
-    (nodes, damage): (&'a [NodeBackup], Option<BackupError>),
+    nodes: &'a [NodeBackup],
+    damage: Option<BackupError>,
     ledger: &RestoredLedger,
     address: &str,
     staging: &Staging,

@@ -145,7 +145,7 @@ pub fn apply(
     }
     let block = Block { certificate: last.certificate.clone(), ..computed.block };
     let proposed_term = status.highest_proposal.map_or(0, |(term, _)| term);
-    survivor.append_entries(signer, (computed.number, proposed_term), &block)?;
+    survivor.append_entries(signer, computed.number, proposed_term, &block)?;
     let certified = first.header.height.saturating_sub(1);
     timelines::begin(dir, certified, SystemClock.read().wall_ms).map_err(storage)?;
     survivor.accept_loss(height).map_err(storage)?;
@@ -189,7 +189,7 @@ impl<'a> Survivor<'a> {
         let logs = MemberLogs::open(self.dir, &disk, id, self.log.reader()).map_err(storage)?;
         let (data, segment_bytes) = (self.dir.to_owned(), LogOptions::default().segment_bytes);
         let files = SnapshotFiles { disk, data, chain: id, segment_bytes, memory_bytes: 0 };
-        let audited = Auditor::at_last_certificate(&logs, (&files, &self.genesis), progress);
+        let audited = Auditor::at_last_certificate(&logs, &files, &self.genesis, progress);
         let (mut auditor, mut chain) = audited.map_err(DisasterError::Invalid)?;
         let own = auditor.membership().numbered().find(|it| it.1.certificate == self.certificate);
         let (number, _) = own.ok_or(DisasterError::NotExecutor)?;
@@ -205,7 +205,7 @@ impl<'a> Survivor<'a> {
             };
             // The term and the signature do not affect the header.
             let entry = CommittedEntry { index, term: 0, proposer, signature: [0; 64], content };
-            let (assigned, _) = assign_header(&mut chain, (&BTreeSet::new(), &governors), &entry);
+            let (assigned, _) = assign_header(&mut chain, &BTreeSet::new(), &governors, &entry);
             let (header, certificate) = (assigned.header, unsigned(&auditor));
             let checked = match (&entry.content, assigned.void) {
                 (Content::Block(bytes), None) => {
@@ -242,7 +242,8 @@ impl<'a> Survivor<'a> {
     fn append_entries(
         &mut self,
         signer: &mut dyn Signer,
-        (number, proposed_term): (u16, u64),
+        number: u16,
+        proposed_term: u64,
         block: &Block,
     ) -> Result<(), DisasterError> {
         let (height, next) = (block.header.height, self.log.next_height());

@@ -129,7 +129,8 @@ impl NodeBuilder {
             store: Arc::new(BlockStore::new(
                 blocks,
                 index,
-                (opened.store, opened.storage.clone()),
+                opened.store,
+                opened.storage.clone(),
                 tip,
             )),
             protocol,

@@ -166,12 +166,7 @@ fn lines_of(trial: &TrialBalance) -> Lines {
 }
 
 /// Computes a trial balance forwards, from all entries.
-fn fold(
-    it: &Books,
-    entries: &[JournalEntry],
-    changes: &[Change],
-    (day, height): (&str, u64),
-) -> Lines {
+fn fold(it: &Books, entries: &[JournalEntry], changes: &[Change], day: &str, height: u64) -> Lines {
     let mut balances = BTreeMap::<_, i128>::new();
     for entry in entries.iter().filter(|it| it.height <= height && *it.value_date <= *day) {
         let sign = if entry.direction == Side::Debit { -1 } else { 1 };
@@ -248,12 +243,12 @@ fn the_trial_balance_of_every_date_and_height_is_the_sum_of_the_entries_also_aft
                 let trial = it.trial(&format!("&date={day}&height={height}"));
                 assert_eq!(
                     lines_of(&trial),
-                    fold(it, &entries, &changes, (day, height)),
+                    fold(it, &entries, &changes, day, height),
                     "{day} {height}"
                 );
             }
             let trial = it.trial(&format!("&height={height}"));
-            assert_eq!(lines_of(&trial), fold(it, &entries, &changes, ("9", height)), "{height}");
+            assert_eq!(lines_of(&trial), fold(it, &entries, &changes, "9", height), "{height}");
         }
     };
     check(&it, 0..=newest);
@@ -288,7 +283,7 @@ fn the_past_stays_the_same_while_money_moves() {
     });
     let entries = all_entries(&it);
     for trial in trials {
-        assert_eq!(lines_of(&trial), fold(&it, &entries, &changes, ("2027-01-31", trial.height)));
+        assert_eq!(lines_of(&trial), fold(&it, &entries, &changes, "2027-01-31", trial.height));
     }
 }
 
@@ -427,7 +422,7 @@ fn a_pruned_node_answers_for_the_days_whose_blocks_it_has_and_for_no_others() {
     it.at("2027-04-01T00:00+09").tick();
     for day in ["2027-02-28", "2027-03-31"] {
         let trial = it.trial(&format!("&date={day}"));
-        assert_eq!(lines_of(&trial), fold(&it, &entries, &changes, (day, trial.height)));
+        assert_eq!(lines_of(&trial), fold(&it, &entries, &changes, day, trial.height));
     }
     assert_eq!(it.interest(&[1], ("2027-03-01", "2027-03-31"), "act_365"), [10 * 1_000 + 21 * 900]);
     let interest = "category=liabilities&rate_ppm=1&day_count=act_365&rounding=up&to=2027-03-31";

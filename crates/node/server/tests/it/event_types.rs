@@ -100,7 +100,7 @@ fn a_stranger_can_neither_forge_a_failure_nor_hide_the_order_number_of_an_invoic
     let order = |id| label(LabelTarget::Operation(0), id);
     let created = it.send(2, [request_payment(ledger, 2, 30, LATER), order("invoice")]);
     let request = PaymentRequestId::derive(created, 0, 0);
-    let paid = it.send(3, [pay_request(ledger, request, (3, 2), 30), order("mine")]);
+    let paid = it.send(3, [pay_request(ledger, request, 3, 2, 30), order("mine")]);
     for (client, expected) in
         [(all, "invoice"), (&it.customer(2), "invoice"), (&it.customer(3), "mine")]
     {

@@ -19,8 +19,8 @@ fn anyone_with_its_id_reads_a_request_but_only_its_parties_read_the_payment() {
     let (all, ledger) = (&it.bank.admin, &it.bank.ledger);
     let view = payer.payment_request(request).unwrap();
     assert_eq!((view.status, view.to, view.amount), (Open, ledger.wallets[2], Amount(300)));
-    let paid = it.run(1, [pay_request(ledger, request, (1, 2), 300)]);
-    let repeated = it.send(3, [pay_request(ledger, request, (3, 2), 300)]);
+    let paid = it.run(1, [pay_request(ledger, request, 1, 2, 300)]);
+    let repeated = it.send(3, [pay_request(ledger, request, 3, 2, 300)]);
 
     let invoice = Some("invoice");
     for (client, reads_payment, label) in [
@@ -70,7 +70,7 @@ fn every_end_of_a_request_has_the_external_id_of_its_payee() {
     let labels = [order(0, "a"), order(1, "b"), order(2, "c")];
     let created = it.run(2, [[new(LATER), new(LATER), new(NOON + 1_000)], labels].concat());
     let requests = [0, 1, 2].map(|index| PaymentRequestId::derive(created, index, 0));
-    it.run(1, [pay_request(&it.bank.ledger, requests[0], (1, 2), 5), order(0, "payers")]);
+    it.run(1, [pay_request(&it.bank.ledger, requests[0], 1, 2, 5), order(0, "payers")]);
     it.run(2, [Operation::CancelRequest { request: requests[1] }]);
     it.advance(NOON + 1_001, "payment_request.expired");
     let payee = it.customer(2);

@@ -140,7 +140,7 @@ fn a_retired_payment_request_is_read_as_before_and_cannot_be_paid_again() {
     create_token(on.0, on.1, policy(on.0), Vec::new());
     let created = run(on, (2, NOON), vec![request_payment(on.0, 2, 7, LATER)]);
     let request = PaymentRequestId::derive(created, 0, 0);
-    let pay = || vec![pay_request(on.0, request, (1, 2), 7)];
+    let pay = || vec![pay_request(on.0, request, 1, 2, 7)];
     run(on, (1, NOON), pay());
     let clients = [1, 2, 3]
         .map(|user| bank.client(Some(&bank.key(&format!("u{user}"), &[Scope::ReadOwn], user))));

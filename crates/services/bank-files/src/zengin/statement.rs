@@ -161,7 +161,8 @@ impl Writer {
 
     fn entry(
         &mut self,
-        (number, entry): (u128, &JournalEntry),
+        number: u128,
+        entry: &JournalEntry,
         booked: Date,
         known: &OffLedger,
     ) -> Result<(), WriteError> {
@@ -247,7 +248,7 @@ pub fn write(
         magnitude(statement.opening_balance),
     ])?;
     for (number, entry) in (1..).zip(shown.entries) {
-        writer.entry((number, entry), shown.local(entry.time_ms)?.date(), known)?;
+        writer.entry(number, entry, shown.local(entry.time_ms)?.date(), known)?;
     }
     let count = |side| shown.entries.iter().filter(|entry| entry.direction == side).count() as u128;
     let (credits, debits) = (count(Side::Credit), count(Side::Debit));

@@ -36,7 +36,8 @@ impl Record<'_> {
     /// Reads a field and checks it with `parse`. `expected` describes its form.
     fn value<T>(
         &mut self,
-        (name, width): (&str, usize),
+        name: &str,
+        width: usize,
         expected: &'static str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Result<T, Problem> {
@@ -45,7 +46,7 @@ impl Record<'_> {
     }
 
     fn number(&mut self, name: &str, width: usize) -> Result<u64, Problem> {
-        self.value((name, width), "digits", text::number)
+        self.value(name, width, "digits", text::number)
     }
 
     fn digits(&mut self, name: &str, width: usize) -> Result<String, Problem> {
@@ -89,7 +90,7 @@ impl Record<'_> {
             other => return Err(Fault::value("the character code", other, "0").at(self.number)),
         }
         let (id, name) = (format!("{:0>10}", self.text(10)), self.text(40));
-        let date = self.value(("the date", 4), "MMDD", |text| nearest_date(text, today))?;
+        let date = self.value("the date", 4, "MMDD", |text| nearest_date(text, today))?;
         let details = digest_of(TAG_DETAILS, &(&id, &name, purpose));
         let debtor = Party { name, ..self.party(0)? };
         Ok((Batch { line: self.number, id, debtor, date, details, transfers: Vec::new() }, purpose))
@@ -98,7 +99,7 @@ impl Record<'_> {
     fn transfer(&mut self, purpose: Option<Purpose>) -> Result<Transfer, Problem> {
         let (party, name) = (self.party(4)?, self.text(30));
         let positive = |text: &str| text::number(text).filter(|yen| *yen > 0).map(Decimal::whole);
-        let amount = self.value(("the amount", 10), "digits and not zero", positive)?;
+        let amount = self.value("the amount", 10, "digits and not zero", positive)?;
         // This flag only says whether the payee is new.
         self.raw(1);
         // The padding counts: it tells the first customer code from the second.

@@ -54,7 +54,7 @@ pub(super) async fn import(
     let bytes = read_body(body, FILE_BYTES_MAX).await?;
     let imported = caller.run(move |bank, person| {
         let _permit = permit;
-        bank.import((person, &company), key, &bytes, options)
+        bank.import(person, &company, key, &bytes, options)
     });
     imported.await.map(Json)
 }

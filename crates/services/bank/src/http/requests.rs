@@ -56,10 +56,7 @@ async fn convert(
 ) -> Result<Json<RequestView>> {
     let key = idempotency_key(request.headers())?.map(str::to_owned);
     let body = parse_json(&read_body(request.into_body(), BODY_BYTES_MAX).await?)?;
-    caller
-        .run(move |bank, person| bank.convert((person, &company), kind, key, body))
-        .await
-        .map(Json)
+    caller.run(move |bank, person| bank.convert(person, &company, kind, key, body)).await.map(Json)
 }
 
 /// Turns a deposit into tokens. It debits the account, and then issues into the account's wallet.
@@ -100,7 +97,7 @@ pub(super) async fn list(
     Query(ListQuery { open, before }): Query<ListQuery>,
 ) -> Result<Json<RequestPage>> {
     caller
-        .run(move |bank, person| bank.requests((person, &path.company), open, before.as_deref()))
+        .run(move |bank, person| bank.requests(person, &path.company, open, before.as_deref()))
         .await
         .map(Json)
 }

@@ -175,7 +175,8 @@ impl Manager {
     /// they are left out.
     fn own_hold(
         &self,
-        (from, to): (WalletId, WalletId),
+        from: WalletId,
+        to: WalletId,
         agent: Option<UserId>,
         is_linked: bool,
     ) -> Result<Option<OwnHold>> {
@@ -197,7 +198,7 @@ impl Manager {
             return Err(unknown());
         };
         let is_linked = it.chain != it.id || !it.members.is_empty();
-        Ok((self.own_hold((it.from, it.to), it.agent, is_linked)?.ok_or_else(unknown)?, it))
+        Ok((self.own_hold(it.from, it.to, it.agent, is_linked)?.ok_or_else(unknown)?, it))
     }
 
     /// Returns the record of a hold whose payer's money the client may bind further, and the
@@ -275,7 +276,7 @@ impl Manager {
 
     /// Describes a node's view of a hold, if it is one of the manager's.
     fn hold_details(&self, view: HoldView) -> Result<Option<HoldDetails>> {
-        let own = self.own_hold((view.from, view.to), view.agent, view.is_linked)?;
+        let own = self.own_hold(view.from, view.to, view.agent, view.is_linked)?;
         let Some(OwnHold { from, to, .. }) = own else { return Ok(None) };
         let decimal = |amount| Decimal::new(amount, view.decimals);
         let hold = Hold {

@@ -145,7 +145,8 @@ impl Manager {
         &self,
         client: &str,
         receipt: &Receipt,
-        (user, version): (UserId, u64),
+        user: UserId,
+        version: u64,
         name: &Name,
     ) -> Result<Option<AttributeOpening>> {
         let opening = name.opening()?;
@@ -185,7 +186,7 @@ impl Manager {
                 Some(_) => return Err(problem::idempotency_conflict()),
                 None if published.status == PayeeNameStatus::Unregistered => break,
                 None if check.is_multiple_of(CHECKS_PER_COMMITMENT) => {
-                    unpublished = self.commit_again(client, receipt, (user, version), &name)?;
+                    unpublished = self.commit_again(client, receipt, user, version, &name)?;
                 }
                 None => std::thread::sleep(CHECK_PAUSE),
             }

@@ -99,7 +99,9 @@ impl Manager {
     /// Translates the part with this index, if the client may pay it from `payer`.
     fn split_part(
         &self,
-        (rights, payer, token): (Rights, &Party, &ProvenToken),
+        rights: Rights,
+        payer: &Party,
+        token: &ProvenToken,
         (index, part): (usize, &Part),
     ) -> Result<SplitPart> {
         let field = |name| format!("parts[{index}]{name}");
@@ -144,7 +146,7 @@ pub(super) fn plan_split(manager: &Manager, rights: Rights, request: NewSplit) -
     }
     let (payer, token) =
         (manager.own_party(&request.from, "from")?, manager.token(&request.token)?);
-    let part = |part| manager.split_part((rights, &payer, &token), part);
+    let part = |part| manager.split_part(rights, &payer, &token, part);
     let parts = request.parts.iter().enumerate().map(part).collect::<Result<_>>()?;
     let amount = request.amount.as_ref().map(|amount| amount.units(&token)).transpose()?;
     let (label, token, from) = (request.label(), token.id, payer.wallet);

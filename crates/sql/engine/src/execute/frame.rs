@@ -54,7 +54,8 @@ impl<'a> Partition<'a> {
     /// Takes the partition of the sorted rows that begins at position `start`.
     pub(super) fn at(
         window: &'a Window,
-        (rows, start): (&'a RowStore, usize),
+        rows: &'a RowStore,
+        start: usize,
         context: &Context<'_>,
     ) -> Result<Self> {
         let (mut peer_starts, mut memory) = (vec![0], context.memory());
@@ -164,7 +165,7 @@ impl<'a> Partition<'a> {
             (FrameBound::Offset { is_preceding, .. }, _) if frame.unit == FrameUnit::Range => {
                 let mut memory = self.memory.sibling();
                 memory.grow(self.len() * size_of::<usize>())?;
-                let positions = self.range_positions((is_end, *is_preceding, offset), env)?;
+                let positions = self.range_positions(is_end, *is_preceding, offset, env)?;
                 Ok(Edge::Positions(positions, memory))
             }
             (FrameBound::Offset { is_preceding, .. }, Datum::Int(distance)) => {
@@ -179,7 +180,9 @@ impl<'a> Partition<'a> {
     /// though adding a month or a day to a later timestamp can give an earlier one.
     fn range_positions(
         &self,
-        (is_end, is_preceding, offset): (bool, bool, &Datum),
+        is_end: bool,
+        is_preceding: bool,
+        offset: &Datum,
         env: &dyn Environment,
     ) -> Result<Vec<usize>> {
         let key = self.window.keys.last().ok_or_else(|| malformed("a RANGE frame has no order"))?;

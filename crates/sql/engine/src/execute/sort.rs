@@ -64,7 +64,8 @@ pub(super) fn order(
 
 /// Merges the sorted `runs` of a file.
 fn merge(
-    (file, runs): (&RowFile, &[Range<usize>]),
+    file: &RowFile,
+    runs: &[Range<usize>],
     keys: &[SortKey],
     context: &Context<'_>,
 ) -> Result<RowStore> {
@@ -97,8 +98,10 @@ fn merge(
 /// show that no further row can be among them.
 pub(super) fn sorted(
     input: &Operator,
-    (keys, saved): (&[SortKey], &[ColumnId]),
-    (limit, presorted): (Option<usize>, usize),
+    keys: &[SortKey],
+    saved: &[ColumnId],
+    limit: Option<usize>,
+    presorted: usize,
     context: &mut Context<'_>,
 ) -> Result<RowStore> {
     let (mut input, mut rows, mut key) =
@@ -138,7 +141,7 @@ pub(super) fn sorted(
     };
     runs.push(write_run(&mut file, &rows, context.env)?);
     drop(rows);
-    merge((&file, &runs), keys, context)
+    merge(&file, &runs, keys, context)
 }
 
 pub(super) fn sort(sort: Arc<Sort>, context: &mut Context<'_>) -> Result<Rows> {
@@ -146,7 +149,7 @@ pub(super) fn sort(sort: Arc<Sort>, context: &mut Context<'_>) -> Result<Rows> {
         Some(Datum::Int(limit)) => usize::try_from(*limit).ok(),
         _ => None,
     };
-    let rows = sorted(&sort.input, (&sort.keys, &sort.saved), (limit, sort.presorted), context)?;
+    let rows = sorted(&sort.input, &sort.keys, &sort.saved, limit, sort.presorted, context)?;
     let mut positions = 0..rows.len();
     Ok(Box::new(move |context| {
         context.env.check_interrupt()?;

@@ -26,7 +26,7 @@ pub(super) fn window(window: Arc<Window>, context: &mut Context<'_>) -> Result<R
         .iter()
         .map(|call| offsets(&call.frame, context))
         .collect::<Result<Vec<_>>>()?;
-    let rows = sorted(&window.input, (&window.keys, &window.saved), (None, 0), context)?;
+    let rows = sorted(&window.input, &window.keys, &window.saved, None, 0, context)?;
     let result_bytes_max = context.env.spill_bytes() / (2 * window.spec.calls.len().max(1));
     // The results of each call for the rows `current`.
     let (mut results, mut current, mut next) = (Vec::<RowStore>::new(), 0..0, 0);
@@ -36,7 +36,7 @@ pub(super) fn window(window: Arc<Window>, context: &mut Context<'_>) -> Result<R
             return Ok(false);
         }
         if next == current.end {
-            let partition = Partition::at(&window, (&rows, next), context)?;
+            let partition = Partition::at(&window, &rows, next, context)?;
             current = next..next + partition.len();
             results.clear();
             for (call, offsets) in window.spec.calls.iter().zip(&offsets) {

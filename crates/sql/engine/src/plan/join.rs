@@ -331,7 +331,7 @@ impl Planner<'_> {
         let probes = if left.is_ordered { 1.0 } else { left_rows };
         let is_pinned = padded.is_some() || left.is_ordered || !relation.after.is_subset(outer);
         let reduction = (is_repeatable && !is_pinned && relation.rows > 2.0 * left_rows)
-            .then(|| self.reduction(&relation.node, &conditions, (&left.operator, outer)))
+            .then(|| self.reduction(&relation.node, &conditions, &left.operator, outer))
             .flatten();
         let is_reduced = reduction.is_some();
         let right = if is_lateral

@@ -160,7 +160,8 @@ impl Planner<'_> {
         &mut self,
         log: &Node,
         conditions: &[Predicate],
-        (left, outer): (&Operator, &ColumnSet),
+        left: &Operator,
+        outer: &ColumnSet,
     ) -> Option<Predicate> {
         let Node::Scan { table, columns } = log else { return None };
         let (schema, own): (_, ColumnSet) = (table.schema(), columns.iter().copied().collect());

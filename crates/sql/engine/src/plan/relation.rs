@@ -74,7 +74,7 @@ impl Planner<'_> {
                 self.distinct(*input, keys, &mut request.predicates)?.into()
             }
             Node::SetOperation { operator, is_all, inputs, columns } => self
-                .set_operation((operator, is_all), inputs, columns, &mut request.predicates)?
+                .set_operation(operator, is_all, inputs, columns, &mut request.predicates)?
                 .into(),
             node => {
                 self.need(&request.predicates);
@@ -405,7 +405,8 @@ impl Planner<'_> {
 
     fn set_operation(
         &mut self,
-        (operator, is_all): (SetOperator, bool),
+        operator: SetOperator,
+        is_all: bool,
         inputs: Vec<bound::Query>,
         mut columns: Vec<ColumnId>,
         predicates: &mut Vec<Predicate>,

@@ -64,7 +64,8 @@ impl Locations {
     fn check(
         &mut self,
         database: &Database,
-        (blocks, from): (&[DecodedBlock], i64),
+        blocks: &[DecodedBlock],
+        from: i64,
         comparison: &mut Comparison,
     ) -> Result<()> {
         let written = blocks.iter().flat_map(DecodedBlock::rows).filter_map(|(row, at)| {
@@ -111,7 +112,7 @@ pub(super) fn check(
     };
     let mut history = OldBlocks::new(ledger.clone(), &check_block);
     let mut reader =
-        BackwardReader::new(ledger.clone(), (cursor.height + 1, cursor.header_hash), floor);
+        BackwardReader::new(ledger.clone(), cursor.height + 1, cursor.header_hash, floor);
     let mut locations = Locations::default();
     while !comparison.is_full()
         && let Some(blocks) = reader.next()?
@@ -132,7 +133,7 @@ pub(super) fn check(
             check_written(checker, &Changes::of(&blocks), comparison)
         })?;
         let from = if reader.end == 0 { i64::MIN } else { bigint(reader.end) };
-        locations.check(database, (&blocks, from), comparison)?;
+        locations.check(database, &blocks, from, comparison)?;
     }
     // The cursor is not trusted either: whoever deletes old rows can move it too.
     if reader.end < cursor.history_from {
@@ -160,7 +161,7 @@ fn check_written(
             let current: Versions<'_> = current
                 .map(|(key, it)| (**key, RowVersion { row: Cow::Borrowed(&*it.row), at: it.at }))
                 .collect();
-            checker.compare_state((table, &current), &among(current.keys()), comparison)?;
+            checker.compare_state(table, &current, &among(current.keys()), comparison)?;
         }
     }
     Ok(())

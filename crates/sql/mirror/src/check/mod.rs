@@ -146,7 +146,8 @@ impl Checker<'_> {
     /// Compares everything that the mirror derives from a built-in table's rows.
     fn compare_state(
         &self,
-        (table, versions): (Table, &Versions<'_>),
+        table: Table,
+        versions: &Versions<'_>,
         condition: &str,
         comparison: &mut Comparison,
     ) -> Result<()> {

@@ -47,7 +47,8 @@ fn adjacent(key: RowKey, is_higher: bool) -> RowKey {
 fn proven_records(
     statement: Statement,
     table: Table,
-    (from, to): (RowKey, RowKey),
+    from: RowKey,
+    to: RowKey,
 ) -> Result<Vec<Record>> {
     let Fact::Ranges { ranges } = statement.fact else {
         return Err(MirrorError::Untrusted("it did not send a range proof".to_owned()));
@@ -131,7 +132,7 @@ impl RangeCheck<'_> {
         while from <= last && !self.comparison.is_full() {
             let step = || {
                 self.start_at(&Cursor::loaded(database)?)?;
-                let to = self.range_end(table, (from, last), rows)?;
+                let to = self.range_end(table, from, last, rows)?;
                 // The first and the last range also cover keys that no row can have.
                 let lower = (from != first)
                     .then(|| format!("kanjo_key > '\\x{}'", adjacent(from, false).0));
@@ -214,12 +215,7 @@ impl RangeCheck<'_> {
 
     /// Returns the end of a range that has at most `rows` of the mirror's rows, and as many changed
     /// ones.
-    fn range_end(
-        &self,
-        table: Table,
-        (from, last): (RowKey, RowKey),
-        rows: usize,
-    ) -> Result<RowKey> {
+    fn range_end(&self, table: Table, from: RowKey, last: RowKey, rows: usize) -> Result<RowKey> {
         let query = format!(
             "SELECT kanjo_key, height, position FROM {} AND {} AND length(kanjo_key) = 32
              ORDER BY kanjo_key OFFSET {} LIMIT 1",
@@ -255,12 +251,12 @@ impl RangeCheck<'_> {
             Some((key, RowVersion::new(record, locations.get(&key).copied().unwrap_or_default())))
         };
         let versions: Versions<'_> =
-            proven_records(statement, table, (from, to))?.into_iter().filter_map(version).collect();
+            proven_records(statement, table, from, to)?.into_iter().filter_map(version).collect();
         let Some(relation) = relation else {
-            return checker.compare_state((table, &versions), &condition, self.comparison);
+            return checker.compare_state(table, &versions, &condition, self.comparison);
         };
         let own = format!("{condition} AND {}", records::between(relation_bounds(relation)));
-        checker.compare_state((table, &versions), &own, self.comparison)?;
+        checker.compare_state(table, &versions, &own, self.comparison)?;
         let record =
             records::get(checker.database, Table::Relations, &[RowKey::relation(relation)])?;
         let shape = relations(record.iter()).next().map(|it| Shape::load(checker.database, it));

@@ -106,7 +106,7 @@ impl Editor {
     }
 
     /// Returns the table in a schema that has an index of this name.
-    fn index_in(&self, (schema, name): (&str, &str)) -> Option<Arc<Relation>> {
+    fn index_in(&self, schema: &str, name: &str) -> Option<Arc<Relation>> {
         let has_index = |table: &Definition| index_names(table).any(|index| index == name);
         self.catalog
             .in_schema(schema)
@@ -116,7 +116,7 @@ impl Editor {
 
     /// Returns whether a relation or index has this name.
     pub(super) fn is_taken(&self, (schema, name): (&str, &str)) -> bool {
-        self.catalog.named(schema, name).is_some() || self.index_in((schema, name)).is_some()
+        self.catalog.named(schema, name).is_some() || self.index_in(schema, name).is_some()
     }
 
     pub(super) fn check_free(&self, place: (&str, &str)) -> Result<()> {
@@ -127,7 +127,7 @@ impl Editor {
     }
 
     /// Returns whether any table of a schema has a constraint of this name.
-    pub(super) fn has_constraint(&self, (schema, name): (&str, &str)) -> bool {
+    pub(super) fn has_constraint(&self, schema: &str, name: &str) -> bool {
         self.catalog
             .in_schema(schema)
             .any(|relation| relation.record.table().is_some_and(|it| it.constraint(name).is_some()))
@@ -164,7 +164,7 @@ impl Editor {
 
     fn table_of_index(&self, name: &QualifiedName) -> Option<Arc<Relation>> {
         let schemas = self.context.scope().ok()?.schemas_for(name);
-        schemas.into_iter().find_map(|schema| self.index_in((schema, &name.name)))
+        schemas.into_iter().find_map(|schema| self.index_in(schema, &name.name))
     }
 
     /// Resolves the name of an index to its table, which must be the user's own.

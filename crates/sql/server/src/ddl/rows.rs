@@ -136,7 +136,7 @@ impl Editor {
         let violations = Violations { store, relation: &new };
         let enums = [from, to].map(|table| self.enums_of(table));
         scan(&mut |row| {
-            let values = self.rewritten((from, to), &enums, &row.values, computed)?;
+            let values = self.rewritten(from, to, &enums, &row.values, computed)?;
             to.columns
                 .iter()
                 .zip(&values)
@@ -167,7 +167,8 @@ impl Editor {
 
     fn rewritten(
         &self,
-        (from, to): (&Definition, &Definition),
+        from: &Definition,
+        to: &Definition,
         [old_enums, enums]: &[EnumColumns; 2],
         old: &[Value],
         computed: &[(u16, Expr)],

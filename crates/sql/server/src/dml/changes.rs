@@ -87,7 +87,7 @@ impl Changes {
                     if unique.is_plain()
                         && (unique.columns == definition.key || is_kept(&unique.columns)) => {}
                 Rule::Unique(unique) => {
-                    self.check_unique(violations, (constraint, unique), key, &new)?
+                    self.check_unique(violations, constraint, unique, key, &new)?
                 }
                 // A target that exists now can only go by a removal, which has its own check.
                 Rule::Foreign(foreign) if !is_kept(&foreign.columns) => {
@@ -135,12 +135,13 @@ impl Changes {
     fn check_unique(
         &mut self,
         violations: Violations<'_>,
-        (constraint, unique): (&Constraint, &UniqueKey),
+        constraint: &Constraint,
+        unique: &UniqueKey,
         key: RowKey,
         row: &[Value],
     ) -> Result<()> {
         let Violations { store, relation } = violations;
-        let Some(other) = self.duplicate(violations, (constraint, unique), Some(key), row)? else {
+        let Some(other) = self.duplicate(violations, constraint, unique, Some(key), row)? else {
             return Ok(());
         };
         let values = project(relation, row, &unique.columns)?;
@@ -157,14 +158,15 @@ impl Changes {
     pub(super) fn duplicate(
         &mut self,
         violations: Violations<'_>,
-        (constraint, unique): (&Constraint, &UniqueKey),
+        constraint: &Constraint,
+        unique: &UniqueKey,
         own: Option<RowKey>,
         row: &[Value],
     ) -> Result<Option<LiveRow>> {
         let Violations { store, relation } = violations;
         let Some(wanted) = violations.unique_key(unique, row)? else { return Ok(None) };
         let candidates = if unique.columns.is_empty() {
-            let rows = self.computed_keys(violations, (constraint, unique))?;
+            let rows = self.computed_keys(violations, constraint, unique)?;
             let found = match own {
                 Some(own) => rows.insert(wanted.clone(), own),
                 None => rows.get(&wanted).copied(),
@@ -193,7 +195,8 @@ impl Changes {
     fn computed_keys(
         &mut self,
         violations: Violations<'_>,
-        (constraint, unique): (&Constraint, &UniqueKey),
+        constraint: &Constraint,
+        unique: &UniqueKey,
     ) -> Result<&mut HashMap<Vec<u8>, RowKey>> {
         let Violations { store, relation } = violations;
         let name = (relation.record.number, constraint.name.clone());

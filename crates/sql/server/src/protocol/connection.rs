@@ -283,8 +283,8 @@ impl Connection {
                 let (cursor, context) =
                     (&mut *cursor.borrow_mut(), StatementContext::new(&self.backend.session));
                 let columns = cursor.columns.clone();
-                let rows = self.send_rows((cursor, &context), b'D', rows_max, |out, row| {
-                    output::put_row(out, (row, &columns), formats, &*context)
+                let rows = self.send_rows(cursor, &context, b'D', rows_max, |out, row| {
+                    output::put_row(out, row, &columns, formats, &*context)
                 })?;
                 if rows < rows_max { Ok(cursor.tag(rows)) } else { Err(b's') }
             }
@@ -302,7 +302,8 @@ impl Connection {
     /// Sends each row as a message of the given kind, and returns their number.
     pub(super) fn send_rows(
         &mut self,
-        (cursor, context): (&mut Cursor, &StatementContext),
+        cursor: &mut Cursor,
+        context: &StatementContext,
         kind: u8,
         rows_max: u64,
         encode: impl Fn(&mut Vec<u8>, &[kanjo_sql_types::Datum]) -> Result<()>,

@@ -62,7 +62,8 @@ impl Connection {
         let declared = message.type_oids.iter().copied().map(declared_type);
         self.backend.prepare(
             name,
-            (command, &message.query),
+            command,
+            &message.query,
             &declared.collect::<Result<Vec<_>>>()?,
         )?;
         self.output.message(b'1', &[]);

@@ -74,7 +74,8 @@ fn put_sized<E>(
 /// Appends the fields of a row, as in `DataRow` and in binary `COPY`.
 pub(super) fn put_row(
     out: &mut Vec<u8>,
-    (row, columns): (&[Datum], &[OutputColumn]),
+    row: &[Datum],
+    columns: &[OutputColumn],
     formats: &[bool],
     env: &dyn Environment,
 ) -> Result<()> {

@@ -152,7 +152,7 @@ impl RowReader {
         let (it, mut history) =
             (self.transaction.insert(it), LogHistory::new(&self.scope, env, &mut self.origins));
         let mut labels =
-            posting_labels(&mut history, (&it.entry, &it.body), &it.postings, &[line.number])?;
+            posting_labels(&mut history, &it.entry, &it.body, &it.postings, &[line.number])?;
         Ok(labels.remove(&line.number).and_then(|it| it.label))
     }
 
@@ -189,7 +189,7 @@ impl catalog::Table for JournalTable {
 
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
         let scope = Arc::clone(scope_of(env)?);
-        let mut blocks = LogScan::new((&SCHEMA, request.index.as_ref()), self.as_of, &scope, env)?;
+        let mut blocks = LogScan::new(&SCHEMA, request.index.as_ref(), self.as_of, &scope, env)?;
         let filter = PaymentFilter::new(&SCHEMA, request.index.as_ref());
         let (is_read, tokens) = (request.columns.to_vec(), BTreeMap::new());
         let mut reader = RowReader {

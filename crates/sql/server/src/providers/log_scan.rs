@@ -146,7 +146,8 @@ fn first_height_of_wallets(scan: &IndexScan, scope: &Scope) -> Result<u64> {
 /// Searches the first or last of some heights for the transactions that have one of the `terms`.
 fn search_any(
     terms: &[u64],
-    (mut heights, is_reversed): ((u64, u64), bool),
+    mut heights: (u64, u64),
+    is_reversed: bool,
     scope: &Scope,
     env: &dyn Environment,
 ) -> Result<SearchBatch> {
@@ -174,7 +175,8 @@ fn search_any(
 /// Each search skips to the first match of the previous ones.
 fn search_all(
     conditions: &[Vec<u64>],
-    (mut heights, is_reversed): ((u64, u64), bool),
+    mut heights: (u64, u64),
+    is_reversed: bool,
     scope: &Scope,
     env: &dyn Environment,
 ) -> Result<SearchBatch> {
@@ -186,7 +188,7 @@ fn search_all(
             Some((Some(first), _)) => (first.0, heights.1),
             Some(_) => break,
         };
-        let batch = search_any(terms, (within, is_reversed), scope, env)?;
+        let batch = search_any(terms, within, is_reversed, scope, env)?;
         heights =
             if is_reversed { (batch.heights.0, heights.1) } else { (heights.0, batch.heights.1) };
         let Some(mut found) = batch.locations else {
@@ -226,7 +228,7 @@ fn with_heirs(
     while !new.is_empty() && terms.len() <= TERMS_MAX {
         let (wanted, mut from) = (std::mem::take(&mut new), 1);
         while from <= newest && terms.len() <= TERMS_MAX {
-            let batch = search_any(&wanted, ((from, newest), false), scope, env)?;
+            let batch = search_any(&wanted, (from, newest), false, scope, env)?;
             let Some(locations) = batch.locations.filter(|it| it.len() <= TERMS_MAX) else {
                 return Ok(None);
             };
@@ -289,7 +291,8 @@ pub(super) struct LogScan {
 impl LogScan {
     /// Starts a scan up to the height `as_of`, or else the snapshot's.
     pub(super) fn new(
-        (table, scan): (&TableSchema, Option<&IndexScan>),
+        table: &TableSchema,
+        scan: Option<&IndexScan>,
         as_of: Option<u64>,
         scope: &Scope,
         env: &dyn Environment,
@@ -368,7 +371,7 @@ impl LogScan {
             let next = if self.is_reversed { self.heights.back() } else { self.heights.front() };
             let Some(&heights) = next else { return Ok(None) };
             let SearchBatch { heights: (from, to), locations } =
-                search_all(&self.conditions, (heights, self.is_reversed), scope, env)?;
+                search_all(&self.conditions, heights, self.is_reversed, scope, env)?;
             if self.is_reversed {
                 self.heights.pop_back();
                 self.heights.extend((heights.0 < from).then(|| (heights.0, from - 1)));

@@ -133,7 +133,8 @@ fn record_fees(scope: &Scope, done: &DryRun) {
 
 /// Scans the key ranges of `balances` or `wallet_states`, as the transaction's payments leave them.
 pub(super) fn scan(
-    (table, definition): (&dyn catalog::Table, &'static RowTable),
+    table: &dyn catalog::Table,
+    definition: &'static RowTable,
     ranges: &[Range],
     request: ScanRequest<'_>,
     env: &dyn Environment,

@@ -218,7 +218,8 @@ struct RowReader {
 impl RowReader {
     fn record(
         &self,
-        (table, key): (Table, RowKey),
+        table: Table,
+        key: RowKey,
         env: &dyn Environment,
     ) -> Result<Option<(Arc<Record>, Location)>> {
         if let (Some(reads), None) = (&self.scope.reads, self.as_of) {
@@ -243,12 +244,12 @@ impl RowReader {
         if !has_row(transaction, posting, |it| SnapshotRows(&self.scope.snapshot).owner(it)) {
             return Ok(None);
         }
-        let lookup = |table, key| self.record((table, key), env);
+        let lookup = |table, key| self.record(table, key, env);
         let returns = ReturnRows::read(transaction, (number, posting), lookup)?.returns();
         let needs_label = self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read);
         let (wanted, mut history) =
             (needs_label.then_some(number), LogHistory::new(&self.scope, env, &mut self.origins));
-        let labels = posting_labels(&mut history, (entry, body), postings, wanted.as_slice())?;
+        let labels = posting_labels(&mut history, entry, body, postings, wanted.as_slice())?;
         let label = labels.get(&number).and_then(|it| it.label.as_deref());
         let unit = match token_unit(&mut self.tokens, &self.scope, posting.token) {
             // A payment can fail because its token does not exist.
@@ -280,7 +281,7 @@ impl catalog::Table for PaymentTable {
 
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
         let (scope, as_of) = (Arc::clone(scope_of(env)?), self.as_of);
-        let mut blocks = LogScan::new((&SCHEMA, request.index.as_ref()), as_of, &scope, env)?;
+        let mut blocks = LogScan::new(&SCHEMA, request.index.as_ref(), as_of, &scope, env)?;
         let filter = PaymentFilter::new(&SCHEMA, request.index.as_ref());
         let (is_read, tokens) = (request.columns.to_vec(), TokenCache::new());
         let mut reader = RowReader {

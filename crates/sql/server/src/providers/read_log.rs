@@ -64,10 +64,10 @@ impl Table for LoggedTable {
         let (scope, table, is_read) =
             (Arc::clone(scope_of(env)?), self.definition, request.columns.to_vec());
         let mut blocks =
-            LogScan::new((self.schema, request.index.as_ref()), self.as_of, &scope, env)?;
+            LogScan::new(self.schema, request.index.as_ref(), self.as_of, &scope, env)?;
         if table.granularity == Granularity::Movement {
             let filter = PaymentFilter::new(self.schema, request.index.as_ref());
-            return Ok(movements((table, is_read, scope), blocks, filter));
+            return Ok(movements(table, is_read, scope, blocks, filter));
         }
         let fill = move |env: &dyn Environment| {
             let Some(block) = blocks.next(&scope, env)? else { return Ok(None) };
@@ -138,7 +138,9 @@ fn rows(
 /// Returns the rows of `transfers`. Unlike [`rows`], it converts only the operations that may be
 /// needed, and each when it is reached, because one transaction can have thousands.
 fn movements(
-    (table, is_read, scope): (&'static LogTable, Vec<bool>, Arc<Scope>),
+    table: &'static LogTable,
+    is_read: Vec<bool>,
+    scope: Arc<Scope>,
     mut blocks: LogScan,
     filter: PaymentFilter,
 ) -> Box<dyn Cursor> {

@@ -104,7 +104,8 @@ fn add_indexes(schema: &mut TableSchema, table: &Definition, is_current: bool) {
 /// Converts the ranges of a scan over some columns. A bound that cannot be converted is left out.
 fn value_ranges(
     ranges: &[KeyRange],
-    (table, enums): (&Definition, &EnumColumns),
+    table: &Definition,
+    enums: &EnumColumns,
     columns: &[u16],
 ) -> Vec<ValueRange> {
     let value = |datum: &Datum, place: usize| {
@@ -152,7 +153,7 @@ pub(crate) fn key_ranges(
     let (table, number) = (relation.table()?, relation.record.number);
     let Some(ranges) = ranges else { return Ok(vec![relation_bounds(number)]) };
     Ok(merged(
-        value_ranges(ranges, (table, enums), &table.key)
+        value_ranges(ranges, table, enums, &table.key)
             .iter()
             .filter_map(|range| range.row_keys(number, table)),
     ))
@@ -229,7 +230,7 @@ impl Table for UserTable {
             (columns.filter_map(|at| u16::try_from(*at).ok()).collect(), relation.table()?);
         let search = index.map(|(IndexScan { ranges, is_ordered, is_reversed, .. }, _)| Search {
             columns: &columns,
-            ranges: value_ranges(ranges, (table, &self.enums), &columns),
+            ranges: value_ranges(ranges, table, &self.enums, &columns),
             is_ordered: *is_ordered,
             is_reversed: *is_reversed,
         });

@@ -273,8 +273,8 @@ impl IndexScan {
     }
 
     /// Returns the pending rows within a range, in the order of the scan.
-    fn pending(&self, source: Source<'_>, (from, to): (&[u8], &[u8])) -> VecDeque<Entry> {
-        let keys = source.writes.rows_by(source.relation, &self.columns, (from, to));
+    fn pending(&self, source: Source<'_>, from: &[u8], to: &[u8]) -> VecDeque<Entry> {
+        let keys = source.writes.rows_by(source.relation, &self.columns, from, to);
         let entry = |key| {
             let row = source.writes.rows.get(&key)?;
             let entry = self.definition.entry(key, row.values.as_ref()?);
@@ -289,7 +289,7 @@ impl IndexScan {
         let Some((first, last)) = self.ranges.front().cloned() else { return Ok(None) };
         let current = self.current.take();
         let ((mut from, mut to), mut pending) = current.unwrap_or_else(|| {
-            ((first.clone(), last.clone()), self.pending(source, (&first, &last)))
+            ((first.clone(), last.clone()), self.pending(source, &first, &last))
         });
         let limit = self.size.next();
         // A table that the transaction has created has no committed rows.
@@ -298,7 +298,7 @@ impl IndexScan {
             false => source
                 .scope
                 .snapshot
-                .scan_index(&self.definition, (&from, &to), self.is_reversed, limit)
+                .scan_index(&self.definition, &from, &to, self.is_reversed, limit)
                 .sql()?,
         };
         let Some(found) = found else {

@@ -178,7 +178,7 @@ impl catalog::Table for TrackedTable {
                 let balances =
                     self.state.filter(|_| table == Table::WalletStates && !self.is_history);
                 if let Some(balances) = balances.filter(|_| scope.writes.payments() > 0) {
-                    return own_payments::scan((&*self.table, balances), &ranges, request, env);
+                    return own_payments::scan(&*self.table, balances, &ranges, request, env);
                 }
                 own_payments::check_unaffected(scope, Some(table), name)?;
             }

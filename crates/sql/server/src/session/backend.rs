@@ -172,7 +172,8 @@ impl Backend {
     pub(crate) fn prepare(
         &mut self,
         name: &str,
-        (command, text): (Command, &str),
+        command: Command,
+        text: &str,
         declared: &[Option<Type>],
     ) -> Result<()> {
         self.check_not_failed(Some(&command))?;

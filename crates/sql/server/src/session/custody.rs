@@ -63,7 +63,8 @@ fn not_permitted(message: impl Into<String>) -> SqlError {
 /// Signs operations with a role's key, if its policy allows them.
 pub(crate) fn sign(
     engine: &Engine,
-    (name, role): (&str, &Role),
+    name: &str,
+    role: &Role,
     (operations, idempotency_key): (Vec<Operation>, Option<&str>),
     snapshot: &Snapshot,
 ) -> Result<(SignedTransaction, Charge), SqlError> {

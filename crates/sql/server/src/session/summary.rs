@@ -74,7 +74,7 @@ pub fn summarize(
         match operation {
             _ if operation.is_condition() => conditions += 1,
             Operation::Define { relation, expected, change } => {
-                lines.push(define(&records, &mut tables, (*relation, *expected), change)?);
+                lines.push(define(&records, &mut tables, *relation, *expected, change)?);
             }
             Operation::Write { relation, definition, changes } => {
                 let table = table(&records, &mut tables, *relation, *definition)?;
@@ -151,7 +151,8 @@ fn write(
 fn define(
     records: &BTreeMap<Hash, &Record>,
     tables: &mut BTreeMap<RelationId, TableInfo>,
-    (relation, expected): (Option<RelationId>, Hash),
+    relation: Option<RelationId>,
+    expected: Hash,
     change: &RelationChange,
 ) -> Result<String, MissingRecord> {
     if let RelationChange::Create { schema, name, kind } = change {

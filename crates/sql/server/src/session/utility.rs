@@ -108,7 +108,7 @@ impl Backend {
                     Ok(Some(ty).filter(|ty| *ty != Type::UNKNOWN))
                 });
                 let types = declared.collect::<Result<Vec<_>>>()?;
-                self.prepare(name, (command, query.text()), &types).map(|()| "PREPARE")
+                self.prepare(name, command, query.text(), &types).map(|()| "PREPARE")
             }
             Command::Deallocate(Some(name)) => {
                 self.statement(name).map(|_| self.close_statement(name)).map(|()| "DEALLOCATE")
@@ -117,9 +117,9 @@ impl Backend {
                 self.statements.retain(|name, _| name.is_empty());
                 Ok("DEALLOCATE ALL")
             }
-            Command::Declare { name, query, scroll, is_held } => self
-                .declare(name, (query, parameters), *scroll, *is_held)
-                .map(|()| "DECLARE CURSOR"),
+            Command::Declare { name, query, scroll, is_held } => {
+                self.declare(name, query, parameters, *scroll, *is_held).map(|()| "DECLARE CURSOR")
+            }
             Command::Close(Some(name)) => {
                 self.portal(name).map(|_| self.close_portal(name)).map(|()| "CLOSE CURSOR")
             }
@@ -206,7 +206,8 @@ impl Backend {
     fn declare(
         &mut self,
         name: &str,
-        (query, parameters): (&Query, &[Datum]),
+        query: &Query,
+        parameters: &[Datum],
         scroll: Scroll,
         is_held: bool,
     ) -> Result<()> {

@@ -289,7 +289,7 @@ impl Reader {
             }
             BaseReader::User(relation, is_read, effects) => {
                 let Some(record) =
-                    effects.effective((row, at), &relation.record, &self.scope, env)?
+                    effects.effective(row, at, &relation.record, &self.scope, env)?
                 else {
                     return Ok(None);
                 };

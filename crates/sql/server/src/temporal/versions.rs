@@ -118,7 +118,8 @@ impl Effects {
     /// one that was not published.
     pub(super) fn effective<'r>(
         &mut self,
-        (row, at): (&'r Row, Location),
+        row: &'r Row,
+        at: Location,
         table: &RelationRecord,
         scope: &Scope,
         env: &dyn Environment,

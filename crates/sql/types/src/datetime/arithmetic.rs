@@ -86,14 +86,15 @@ pub(super) fn add(left: &Datum, right: &Datum, ty: Type, call: &Call<'_>) -> Res
 pub(crate) fn compare_shifted(
     value: &Datum,
     base: &Datum,
-    (offset, sign): (Interval, i128),
+    offset: Interval,
+    sign: i128,
     ty: Type,
     env: &dyn Environment,
 ) -> Result<Ordering> {
     let edge: Datum = match base {
         Datum::Date(_) => {
             let [value, base] = [value, base].map(|date| convert(date, ty, Type::TIMESTAMP, env));
-            return compare_shifted(&value?, &base?, (offset, sign), Type::TIMESTAMP, env);
+            return compare_shifted(&value?, &base?, offset, sign, Type::TIMESTAMP, env);
         }
         Datum::Timestamp(base) => {
             base.add(Interval::default().add(offset, sign)?, &rules_of(ty, env))?.into()

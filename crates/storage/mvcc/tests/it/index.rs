@@ -66,7 +66,7 @@ fn entries(
     index: &IndexDefinition,
 ) -> Result<BTreeSet<Box<[u8]>>, SnapshotError> {
     loop {
-        if let Some(found) = snapshot.scan_index(index, (&[], &[0xff]), false, usize::MAX)? {
+        if let Some(found) = snapshot.scan_index(index, &[], &[0xff], false, usize::MAX)? {
             return Ok(found.into_iter().map(|(entry, ..)| entry).collect());
         }
     }
@@ -140,7 +140,7 @@ fn blocks_are_applied_while_an_index_is_built() {
     while store
         .snapshot()
         .unwrap()
-        .scan_index(&index(&[1]), (&[], &[0xff]), false, 1)
+        .scan_index(&index(&[1]), &[], &[0xff], false, 1)
         .unwrap()
         .is_none()
     {

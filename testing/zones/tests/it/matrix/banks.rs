@@ -57,19 +57,15 @@ fn fund(world: &mut World, name: &str, token: TokenId) {
     }
 }
 
-fn payment(
-    world: &mut World,
-    (payer, token): (&str, TokenId),
-    payee: (&str, TokenId),
-) -> Operation {
+fn payment(world: &mut World, payer: &str, token: TokenId, payee: (&str, TokenId)) -> Operation {
     fund(world, payer, token);
     let [from, to] = [payer, payee.0].map(|name| world.zones.fz.wallet(name));
-    interbank_transfer((token, from), (payee.1, to), AMOUNT)
+    interbank_transfer(token, from, payee.1, to, AMOUNT)
 }
 
 pub fn transfer(world: &mut World, leg: Leg) -> Movement {
     let (ann, bob) = leg.agree(world, PLAIN);
-    let transfer = payment(world, ("ann", ann), ("bob", bob));
+    let transfer = payment(world, "ann", ann, ("bob", bob));
     leg.of(signed(world, "ann", transfer))
 }
 
@@ -78,7 +74,7 @@ fn paid_to_ann(world: &mut World, leg: Leg) -> Entry {
     let policy = Policy { reversal: world.charter.reversal, ..Policy::default() };
     let other = create_token(&mut world.zones.fz, "OTHER", policy, &[]);
     let (ann, bob) = leg.agree(world, other);
-    let transfer = payment(world, ("bob", bob), ("ann", ann));
+    let transfer = payment(world, "bob", bob, ("ann", ann));
     world.zones.ok(Financial, &["bob"], transfer)
 }
 
@@ -121,7 +117,7 @@ pub fn order(world: &mut World, leg: Leg) -> Movement {
 fn ordered_to_ann(world: &mut World, leg: Leg) -> Entry {
     let (ann, bob) = bind_both(world, leg);
     fund(world, "bob", bob);
-    order_of_bob(world, (bob, ann), Payee::User(world.zones.fz.user("ann")))
+    order_of_bob(world, bob, ann, Payee::User(world.zones.fz.user("ann")))
 }
 
 pub fn refunded_order(world: &mut World, leg: Leg) -> Movement {
@@ -150,7 +146,7 @@ fn settlement(world: &mut World, mode: SettlementMode) -> Movement {
         world.zones.ok(Financial, &[name], crate::economy::transfer(YEN, from, to, FUNDS));
     }
     let agreed = world.zones.try_agree([(PLAIN, "ann"), (other, "bob")], (token, mode), AMOUNT);
-    let payment = payment(world, ("dan", PLAIN), ("cat", other));
+    let payment = payment(world, "dan", PLAIN, ("cat", other));
     let movement = if !agreed.is_ok() {
         ann_to_bob(world, move |_| agreed.code().to_owned())
     } else if mode == SettlementMode::Netting {

@@ -150,7 +150,8 @@ fn bundle(world: &mut World) -> Movement {
 fn schedule(
     world: &mut World,
     (payer, payee): (&str, &str),
-    (token, amount): (TokenId, u128),
+    token: TokenId,
+    amount: u128,
     on_insufficient_funds: OnInsufficientFunds,
 ) -> ScheduleId {
     let chain = &world.zones.fz;
@@ -174,7 +175,7 @@ fn pass(zones: &mut Economy, ms: u64) {
 }
 
 fn scheduled(world: &mut World) -> Movement {
-    schedule(world, ("ann", "bob"), (YEN, AMOUNT), OnInsufficientFunds::Skip);
+    schedule(world, ("ann", "bob"), YEN, AMOUNT, OnInsufficientFunds::Skip);
     ann_to_bob(world, |zones| {
         pass(zones, 1_000);
         let Some(Record::Schedule(it)) = rows(&zones.fz, Table::Schedules).next() else { panic!() };
@@ -188,7 +189,7 @@ fn queued(world: &mut World) -> Movement {
     let token = world.create_token(Financial, "QUEUED", charter);
     let wait = OnInsufficientFunds::Wait { priority: 0 };
     let mut schedules = [(("ann", "bob"), 50_000 + AMOUNT), (("bob", "ann"), 50_000)]
-        .map(|(parties, amount)| schedule(world, parties, (token, amount), wait));
+        .map(|(parties, amount)| schedule(world, parties, token, amount, wait));
     schedules.sort_unstable();
     pass(&mut world.zones, 1_000);
     let netting = Operation::NetPayments { token, schedules: schedules.to_vec() };
@@ -280,7 +281,7 @@ fn imported(
     signers: &'static [&'static str],
 ) -> Movement {
     world.govern(Financial, vec![open_books(YEN)]);
-    let import = import(&world.zones.fz, (YEN, wallets(world).0), sides, AMOUNT);
+    let import = import(&world.zones.fz, YEN, wallets(world).0, sides, AMOUNT);
     to_herself(ann_to_bob(world, move |zones| submit(zones, Financial, signers, import)))
 }
 
@@ -468,7 +469,8 @@ fn spender_settlement(world: &mut World) -> Movement {
 /// Lets Bob charge `token`, and pay an order from it. Returns the settlement.
 pub fn order_of_bob(
     world: &mut World,
-    (token, payee_token): (TokenId, TokenId),
+    token: TokenId,
+    payee_token: TokenId,
     payee: Payee,
 ) -> Entry {
     let zones = &mut world.zones;
@@ -487,13 +489,13 @@ pub fn between_zone_wallets(world: &World, movement: Movement) -> Movement {
 
 fn refunded_order(world: &mut World) -> Movement {
     bind(world);
-    let paid = order_of_bob(world, (YEN, YEN), Payee::User(world.zones.fz.user("ann")));
+    let paid = order_of_bob(world, YEN, YEN, Payee::User(world.zones.fz.user("ann")));
     between_zone_wallets(world, signed(world, "ann", refund(&world.zones.fz, &paid, 0, 1)))
 }
 
 fn refunded_outside(world: &mut World) -> Movement {
     bind(world);
-    let paid = order_of_bob(world, (YEN, YEN), Payee::Wallet(wallets(world).0));
+    let paid = order_of_bob(world, YEN, YEN, Payee::Wallet(wallets(world).0));
     let movement = signed(world, "ann", refund(&world.zones.fz, &paid, 0, 1));
     Movement { payee: in_zone(world, "bob"), ..movement }
 }

@@ -32,7 +32,8 @@ const DELEGATE: Select = |it| it.delegate;
 const NOTHING: Option<Amount> = Some(Amount::ZERO);
 
 fn probe(
-    (name, codes): (&'static str, &'static [&'static str]),
+    name: &'static str,
+    codes: &'static [&'static str],
     select: Select,
     impose: impl Fn(&mut World, &Movement, Party) -> bool + 'static,
 ) -> Probe {
@@ -48,7 +49,7 @@ fn order(world: &mut World, movement: &Movement, operation: Operation) -> bool {
 }
 
 fn suspension(select: Select) -> Probe {
-    probe(("suspension", &["user_suspended", "signer_suspended"]), select, |world, it, party| {
+    probe("suspension", &["user_suspended", "signer_suspended"], select, |world, it, party| {
         // A mirror user follows the original.
         let side = if HOLDERS.contains(&party.name) { Financial } else { it.side };
         let user = world.zones[side].user(party.name);
@@ -70,7 +71,7 @@ fn drain(world: &mut World, movement: &Movement, from: WalletId) -> u128 {
 }
 
 fn closure(select: Select) -> Probe {
-    probe(("closure", &["wallet_closed"]), select, |world, it, Party { name, home, .. }| {
+    probe("closure", &["wallet_closed"], select, |world, it, Party { name, home, .. }| {
         drain(world, it, home);
         submit(&mut world.zones, it.side, &[name], Operation::CloseWallet { wallet: home }) == "ok"
     })
@@ -78,7 +79,7 @@ fn closure(select: Select) -> Probe {
 
 fn freezes(select: Select, direction: Direction, codes: &'static [&'static str]) -> Vec<Probe> {
     let of = |name, target: fn(&World, &Movement, Party) -> FreezeTarget| {
-        probe((name, codes), select, move |world, it, party| {
+        probe(name, codes, select, move |world, it, party| {
             order(world, it, freeze(it.token, target(world, it, party), direction))
         })
     };
@@ -93,14 +94,11 @@ fn token_freeze(direction: Direction) -> Probe {
     let impose = move |world: &mut World, it: &Movement| {
         order(world, it, freeze(it.token, FreezeTarget::Token, direction))
     };
-    Probe {
-        impose: Box::new(impose),
-        ..probe(("token", &["token_frozen"]), PAYER, |_, _, _| false)
-    }
+    Probe { impose: Box::new(impose), ..probe("token", &["token_frozen"], PAYER, |_, _, _| false) }
 }
 
 /// Pays into one of a party's wallets, in a transaction that can be reversed.
-fn fund(world: &mut World, it: &Movement, (party, to): (Party, WalletId), amount: u128) -> Entry {
+fn fund(world: &mut World, it: &Movement, party: Party, to: WalletId, amount: u128) -> Entry {
     if to == party.home {
         let from = world.zones[it.side].wallet(RELAYER);
         world.zones.ok(it.side, &[RELAYER], transfer(it.token, from, to, amount))
@@ -112,16 +110,16 @@ fn fund(world: &mut World, it: &Movement, (party, to): (Party, WalletId), amount
 
 /// Reverses a payment into a wallet while that is empty, and then gives it its balance back.
 fn claim(name: &'static str, wallet_of: fn(Party) -> WalletId) -> Probe {
-    probe((name, &["claim_open"]), PAYER, move |world, it, party| {
+    probe(name, &["claim_open"], PAYER, move |world, it, party| {
         let wallet = wallet_of(party);
         // The reversal would release the wallet's holds instead.
         if state(&world.zones[it.side], wallet, it.token).1.reserved.0 > 0 {
             return false;
         }
-        let payment = fund(world, it, (party, wallet), 5);
+        let payment = fund(world, it, party, wallet, 5);
         let balance = drain(world, it, wallet);
         let is_reversed = order(world, it, reversal(&world.zones[it.side], it.token, &payment));
-        fund(world, it, (party, wallet), balance);
+        fund(world, it, party, wallet, balance);
         is_reversed
     })
 }
@@ -135,7 +133,7 @@ fn limit(
     let impose = |world: &mut World, it: &Movement, party: Party| {
         order(world, it, terms(it.token, party.home, false, 1))
     };
-    Probe { charter, ..probe((codes[0], codes), select, impose) }
+    Probe { charter, ..probe(codes[0], codes, select, impose) }
 }
 
 fn add_class(charter: &mut Policy, limit: fn(&mut ClassLimits)) {
@@ -159,7 +157,7 @@ fn fee(is_flat: bool) -> Probe {
         true => |it, chain| it.fee = Some(tariff(chain, FEE, 0)),
         false => |it, chain| it.fee = Some(tariff(chain, 0, FEE * 10_000 / AMOUNT)),
     };
-    Probe { charter, impose: Box::new(impose), ..probe(("fee", &["fee"]), PAYER, |_, _, _| false) }
+    Probe { charter, impose: Box::new(impose), ..probe("fee", &["fee"], PAYER, |_, _, _| false) }
 }
 
 fn floor() -> Probe {
@@ -169,7 +167,7 @@ fn floor() -> Probe {
             AdminAction::SetTerms { token, wallet, approved: false, class: 0, credit, floor };
         order(world, it, action(terms))
     };
-    Probe { charter: |it, _| it.floors = true, ..probe(("floor", &["below_floor"]), PAYER, impose) }
+    Probe { charter: |it, _| it.floors = true, ..probe("floor", &["below_floor"], PAYER, impose) }
 }
 
 /// Returns the probes of a column.
@@ -196,7 +194,7 @@ pub fn of(column: &str) -> Vec<Probe> {
             let remove = |world: &mut World, it: &Movement, party: Party| {
                 order(world, it, terms(it.token, party.home, false, 0))
             };
-            let removal = probe(("allow list", &["not_approved"]), PAYEE, remove);
+            let removal = probe("allow list", &["not_approved"], PAYEE, remove);
             vec![Probe { charter: |it, _| it.allow_list = true, ..removal }]
         }
         "open claims" => vec![

@@ -75,7 +75,7 @@ impl World {
             0 | 1 => {
                 let [from, to] = [name, self.holder()].map(|it| self.zones.fz.wallet(it));
                 let amount = self.rng.u128(1..300);
-                let transfer = interbank_transfer((token, from), (other_bank(token), to), amount);
+                let transfer = interbank_transfer(token, from, other_bank(token), to, amount);
                 self.attempt(Financial, &[name], transfer);
             }
             2 | 3 => {

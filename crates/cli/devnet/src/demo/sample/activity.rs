@@ -24,7 +24,8 @@ pub(super) fn pause(now_ms: u64, rng: &mut SplitMix64) -> Duration {
 /// Returns a payment between two members.
 pub(super) fn transfer(
     token: TokenId,
-    (from, to): (&Member, &Member),
+    from: &Member,
+    to: &Member,
     amount: u64,
     reference: &str,
 ) -> Operation {
@@ -35,7 +36,8 @@ pub(super) fn transfer(
 /// Returns a hold that the payee may capture for a week.
 pub(super) fn hold(
     token: TokenId,
-    (from, to): (&Member, &Member),
+    from: &Member,
+    to: &Member,
     amount: u64,
     reference: &str,
 ) -> Operation {
@@ -69,12 +71,10 @@ impl Economy {
         let price = (price / 2 + rng.below(price)) / 10 * 10;
         let receipt = format!("{item} #{}", 10_000 + rng.below(90_000));
         let (token, operation) = match rng.below(20) {
-            0 | 1 => {
-                (tokens.yen, transfer(tokens.yen, (customer, friend), price, "Split the bill"))
-            }
-            2 => (tokens.dollar, transfer(tokens.dollar, (customer, friend), price + 5, "Travel")),
-            3 => (tokens.yen, hold(tokens.yen, (customer, shop), price * 2, &receipt)),
-            _ => (tokens.yen, transfer(tokens.yen, (customer, shop), price, &receipt)),
+            0 | 1 => (tokens.yen, transfer(tokens.yen, customer, friend, price, "Split the bill")),
+            2 => (tokens.dollar, transfer(tokens.dollar, customer, friend, price + 5, "Travel")),
+            3 => (tokens.yen, hold(tokens.yen, customer, shop, price * 2, &receipt)),
+            _ => (tokens.yen, transfer(tokens.yen, customer, shop, price, &receipt)),
         };
         let is_hold = matches!(operation, Operation::Reserve(_));
         let (author, follow_up) = match self.attempt(customer, vec![operation])? {

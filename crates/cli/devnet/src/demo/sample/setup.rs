@@ -117,7 +117,7 @@ impl Economy {
             on_insufficient_funds: OnInsufficientFunds::Skip,
             reference: "Commuter pass".to_owned(),
         });
-        self.run(customer, vec![hold(token, (customer, hotel), 28_000, "Booking 4711"), pass])
+        self.run(customer, vec![hold(token, customer, hotel, 28_000, "Booking 4711"), pass])
             .map(drop)
     }
 
@@ -125,7 +125,7 @@ impl Economy {
     /// second.
     fn add_cases(&self, token: TokenId) -> CliResult {
         let ([maker, checker], [_, victim, ..]) = (&self.officers, &self.customers);
-        let scam = transfer(token, (victim, &self.suspect), 48_000, "Concert tickets");
+        let scam = transfer(token, victim, &self.suspect, 48_000, "Concert tickets");
         let scam = self.run(victim, vec![scam])?;
         let propose = |action| {
             let reason = Reason { code: "FRAUD".to_owned(), reference: "Case 2041".to_owned() };

@@ -149,7 +149,7 @@ pub(crate) fn apply_bridge(
 ) -> OperationResult {
     match operation {
         BridgeOperation::Register { name, chain_id, contract, signers } => {
-            register_bridge(tx, name, (*chain_id, *contract), signers)
+            register_bridge(tx, name, *chain_id, *contract, signers)
         }
         BridgeOperation::SetSigners { bridge, signers } => {
             let mut bridge = find_bridge(tx, *bridge)?;
@@ -170,15 +170,9 @@ pub(crate) fn apply_bridge(
             limits,
             policy,
             grants,
-        } => list_guest(
-            tx,
-            (*bridge, *contract),
-            (symbol, name, *decimals),
-            *limits,
-            (policy, grants),
-        ),
+        } => list_guest(tx, *bridge, *contract, (symbol, name, *decimals), *limits, policy, grants),
         &BridgeOperation::Send { bridge, token, from, to, amount, timeout_s } => {
-            send_outbound(tx, (bridge, token), (from, to), amount, timeout_s)
+            send_outbound(tx, bridge, token, from, to, amount, timeout_s)
         }
         BridgeOperation::Relay { bridge, batch, signatures } => {
             // The outcome of a packet must not depend on the relayer's quotas.
@@ -190,7 +184,7 @@ pub(crate) fn apply_bridge(
         }
         BridgeOperation::Resume { bridge, head } => resume(tx, *bridge, *head),
         &BridgeOperation::Cover { bridge, token, from, amount } => {
-            cover_shortfall(tx, (bridge, token), from, amount)
+            cover_shortfall(tx, bridge, token, from, amount)
         }
         BridgeOperation::Claim { bridge, sequence } => claim_refund(tx, *bridge, *sequence),
     }
@@ -199,7 +193,8 @@ pub(crate) fn apply_bridge(
 fn register_bridge(
     tx: &mut Transaction<'_>,
     name: &str,
-    (chain_id, contract): (u64, Address),
+    chain_id: u64,
+    contract: Address,
     signers: &BridgeSigners,
 ) -> OperationResult {
     check_governors_or_operator(tx)?;
@@ -258,10 +253,12 @@ fn allow_bridge(
 
 fn list_guest(
     tx: &mut Transaction<'_>,
-    (id, contract): (BridgeId, Address),
+    id: BridgeId,
+    contract: Address,
     description: (&str, &str, u8),
     limits: BridgeLimits,
-    (charter, grants): (&Policy, &[Grant]),
+    charter: &Policy,
+    grants: &[Grant],
 ) -> OperationResult {
     let mut bridge = find_bridge(tx, id)?;
     check_governors_or_operator(tx)?;
@@ -290,8 +287,10 @@ fn list_guest(
 
 fn send_outbound(
     tx: &mut Transaction<'_>,
-    (id, token): (BridgeId, TokenId),
-    (from, to): (WalletId, Address),
+    id: BridgeId,
+    token: TokenId,
+    from: WalletId,
+    to: Address,
     amount: Amount,
     timeout_s: u32,
 ) -> OperationResult {

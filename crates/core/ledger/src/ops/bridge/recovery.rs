@@ -122,7 +122,8 @@ fn undo_transfers(
 
 pub(super) fn cover_shortfall(
     tx: &mut Transaction<'_>,
-    (id, token): (BridgeId, TokenId),
+    id: BridgeId,
+    token: TokenId,
     from: WalletId,
     amount: Amount,
 ) -> OperationResult {

@@ -34,7 +34,8 @@ struct LedgerHost<'a, 'state> {
 
 pub(super) fn with_host<T>(
     tx: &mut Transaction<'_>,
-    (caller, contract): (Address, Address),
+    caller: Address,
+    contract: Address,
     run: impl FnOnce(&mut dyn Host) -> T,
 ) -> T {
     // Contracts cannot change these, and every savepoint would copy them.
@@ -200,7 +201,7 @@ impl Host for LedgerHost<'_, '_> {
         let Transfer { token, from, to, amount, spender, .. } = transfer;
         self.tx.charge_work(OPERATION)?;
         self.check_allowance(token, from, spender)?;
-        release_prepayment(self.tx, order, (to, token), amount)
+        release_prepayment(self.tx, order, to, token, amount)
     }
 
     fn privacy(&self) -> Option<&dyn Privacy> {

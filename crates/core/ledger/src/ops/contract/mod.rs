@@ -119,7 +119,7 @@ pub(crate) fn run_message(tx: &mut Transaction<'_>, message: Message) -> Outcome
     let mut budget = trace_of(tx).budget;
     let mut tracer = tx.tracer.map(RefCell::borrow_mut);
     let outcome = tx.watch_call(|tx| {
-        with_host(tx, (message.from, contract), |host| {
+        with_host(tx, message.from, contract, |host| {
             environment.run(host, message, &mut budget, tracer.as_deref_mut())
         })
     });

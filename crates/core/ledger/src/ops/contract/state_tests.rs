@@ -37,7 +37,7 @@ fn commit<T>(ledger: &mut Ledger, change: impl FnOnce(&mut dyn Host) -> T) -> T 
     let (block, id) = (BlockContext { height: 2, time_ms: 0 }, TransactionId::default());
     let mut writes = WriteSet::default();
     let mut tx = Transaction::begin(ledger, &mut writes, Context::system(block, id));
-    let result = with_host(&mut tx, (Address::ZERO, Address::ZERO), change);
+    let result = with_host(&mut tx, Address::ZERO, Address::ZERO, change);
     let (raw, witness) = (&Default::default(), Hash::ZERO);
     let parts = TransactionParts { raw, id, witness, author_record: Hash::ZERO, operations: &[] };
     ledger.state_mut().conclude(&writes, block, 0, &parts, None);

@@ -150,15 +150,11 @@ pub(crate) fn execute_action(
             Ok(())
         }
         AdminAction::Reverse { token, originals, trail } => {
-            reverse(tx, record.id, *token, (originals, trail), evidence)
+            reverse(tx, record.id, *token, originals, trail, evidence)
         }
-        AdminAction::ReversePart { token, transactions, wallets, amount, posting } => reverse_part(
-            tx,
-            record.id,
-            (*token, *amount),
-            (transactions, wallets, *posting),
-            evidence,
-        ),
+        AdminAction::ReversePart { token, transactions, wallets, amount, posting } => {
+            reverse_part(tx, record.id, *token, *amount, transactions, wallets, *posting, evidence)
+        }
         AdminAction::Seize { token, from, to, amount } => {
             release_to_cover(tx, *from, *token, *amount)?;
             let accounts = (Account::Balance(*from), Account::Balance(*to));
@@ -173,7 +169,7 @@ pub(crate) fn execute_action(
         }
         AdminAction::Recover { user, access } => replace_keys(tx, *user, access),
         AdminAction::ClosePeriod { token, through, trial_balance, .. } => {
-            close_period(tx, record.id, (*token, *through), *trial_balance)
+            close_period(tx, record.id, *token, *through, *trial_balance)
         }
         // The action's own record is the only effect.
         AdminAction::Audit { .. } => Ok(()),

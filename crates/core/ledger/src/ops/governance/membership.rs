@@ -332,8 +332,10 @@ fn change(
 /// that remains or is admitted votes at once.
 pub(crate) fn recover(
     next: &mut Membership,
-    (keep, admit): (&[u16], &[NodeCertificate]),
-    (floor, reason): (Option<Quorum>, &str),
+    keep: &[u16],
+    admit: &[NodeCertificate],
+    floor: Option<Quorum>,
+    reason: &str,
     genesis: QuorumRules,
 ) -> Result<(), NoticeError> {
     if keep.is_empty() || !keep.is_sorted_by(|a, b| a < b) {

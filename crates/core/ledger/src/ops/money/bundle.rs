@@ -44,7 +44,7 @@ pub(crate) fn require(tx: &mut Transaction<'_>, condition: &Condition) -> Operat
             (before == Some(version), ResultCode::UserChanged)
         }
         Condition::Unchanged { table, from, to, height } => {
-            (is_unchanged(tx, table, (from, to), height)?, ResultCode::RowChanged)
+            (is_unchanged(tx, table, from, to, height)?, ResultCode::RowChanged)
         }
         Condition::RowIs { .. } | Condition::RelationIs { .. } => {
             return require_rows(tx, condition);
@@ -57,7 +57,8 @@ pub(crate) fn require(tx: &mut Transaction<'_>, condition: &Condition) -> Operat
 fn is_unchanged(
     tx: &Transaction<'_>,
     table: Table,
-    (from, to): (RowKey, RowKey),
+    from: RowKey,
+    to: RowKey,
     height: u64,
 ) -> Result<bool, ResultCode> {
     // Each further partition and each row may have to be read from disk.

@@ -80,7 +80,7 @@ fn set_aside(
     let whole = pending.amount.checked_add(amount).ok_or(ResultCode::BalanceOverflow)?;
     let part = Some(Box::new(Part { whole, charged: whole, charged_before: pending.amount }));
     let accounts = (Account::Balance(pending.from), Account::Reserved(pending.from));
-    let hold = movement(pending, (reason, PostingKind::Hold), accounts, amount);
+    let hold = movement(pending, reason, PostingKind::Hold, accounts, amount);
     let fee = tx.move_money(Movement { beneficiary: Some(pending.to), part, ..hold })?.amount;
     pending.fee = pending.fee.checked_add(fee).ok_or(ResultCode::BalanceOverflow)?;
     let earlier = if tx.is_today(pending.counted_ms) { pending.counted.0 } else { 0 };
@@ -116,7 +116,8 @@ fn join_chain(
 pub(crate) fn increase_hold(
     tx: &mut Transaction<'_>,
     pending: PendingId,
-    (token, amount): (TokenId, Amount),
+    token: TokenId,
+    amount: Amount,
 ) -> OperationResult {
     let mut pending = single(chain_of_payers(tx, pending)?)?;
     if pending.token != token {
@@ -140,8 +141,7 @@ pub(crate) fn extend_hold(
         }
         // Held funds are out of the payer's hands, so whoever cannot place a hold cannot keep one.
         let accounts = (Account::Balance(pending.from), Account::Reserved(pending.from));
-        let hold =
-            movement(&pending, (MoveReason::Hold, PostingKind::Hold), accounts, Amount::ZERO);
+        let hold = movement(&pending, MoveReason::Hold, PostingKind::Hold, accounts, Amount::ZERO);
         tx.check_movement(&Movement { beneficiary: Some(pending.to), ..hold })?;
         keep_open(tx, PendingRecord { expires_ms, ..pending })?;
     }
@@ -230,7 +230,7 @@ fn capture_one(
         release_rest(tx, &mut pending, PostingKind::Release)?;
     }
     let accounts = (Account::Reserved(from), Account::Balance(to));
-    let capture = movement(&pending, (MoveReason::Capture, PostingKind::Capture), accounts, amount);
+    let capture = movement(&pending, MoveReason::Capture, PostingKind::Capture, accounts, amount);
     tx.move_money(Movement { held_fee, ..capture })?;
     if stays_open {
         return keep_open(tx, pending);
@@ -270,7 +270,7 @@ fn give_back(
     let PendingRecord { token, from, .. } = *pending;
     let back = amount.checked_add(fee).ok_or(ResultCode::BalanceOverflow)?;
     let accounts = (Account::Reserved(from), Account::Balance(from));
-    tx.move_money(movement(pending, (MoveReason::Release, kind), accounts, back))?;
+    tx.move_money(movement(pending, MoveReason::Release, kind, accounts, back))?;
     let uncounted = amount.min(pending.counted);
     pending.counted.0 -= uncounted.0;
     tx.uncount_payment(from, token, uncounted, pending.counted_ms);
@@ -419,7 +419,8 @@ fn find_hold<'t>(tx: &'t Transaction<'_>, id: PendingId) -> Option<&'t PendingRe
 /// Returns a movement that a hold causes.
 fn movement(
     pending: &PendingRecord,
-    (reason, kind): (MoveReason, PostingKind),
+    reason: MoveReason,
+    kind: PostingKind,
     accounts: (Account, Account),
     amount: Amount,
 ) -> Movement {

@@ -35,7 +35,9 @@ type Flows = BTreeMap<(WalletId, Option<WalletId>), i128>;
 
 pub(crate) fn limit_netting(
     tx: &mut Transaction<'_>,
-    (token, from, to): (TokenId, WalletId, Option<WalletId>),
+    token: TokenId,
+    from: WalletId,
+    to: Option<WalletId>,
     max_amount: Option<Amount>,
 ) -> OperationResult {
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;

@@ -31,7 +31,8 @@ pub(crate) fn evidence_height(mut evidence: &[u8]) -> Option<u64> {
 /// Verifies that `evidence` proves a payment that `refund` goes back along, and returns it.
 fn proven_payment(
     tx: &Transaction<'_>,
-    (id, evidence): (PaymentId, &[u8]),
+    id: PaymentId,
+    evidence: &[u8],
     refund: &Payment,
 ) -> Result<Posting, ResultCode> {
     let evidence: PaymentEvidence =
@@ -52,8 +53,8 @@ pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Refund) -> Op
     let &Refund { payment, token, from, to, amount, ref reference, ref evidence } = operation;
     let refund = Payment::later(tx, token, from, to, amount)?;
     refund.check_signed(tx)?;
-    let paid = proven_payment(tx, (payment, evidence), &refund)?;
-    let mut record = returns_of(tx, payment, (token, to, from), paid.amount);
+    let paid = proven_payment(tx, payment, evidence, &refund)?;
+    let mut record = returns_of(tx, payment, token, to, from, paid.amount);
     let reversal = tx.get::<ReversalRecord>(RowKey::reversal(payment.transaction, token));
     let left = left_of(&record).saturating_sub(followed_from(tx, reversal, from)?);
     if reversal.is_some_and(|it| left == 0 || it.kind == ReversalKind::Reversed) {
@@ -93,7 +94,9 @@ fn refunds_of<'t>(tx: &'t Transaction<'_>, payment: PaymentId) -> Option<&'t Ref
 fn returns_of(
     tx: &Transaction<'_>,
     payment: PaymentId,
-    (token, payer, payee): (TokenId, WalletId, WalletId),
+    token: TokenId,
+    payer: WalletId,
+    payee: WalletId,
     paid: Amount,
 ) -> RefundRecord {
     let (links, refunded, reversed) = (Links::default(), Amount::ZERO, Amount::ZERO);
@@ -127,7 +130,8 @@ fn followed_from(
 pub(crate) fn reverse_postings(
     tx: &mut Transaction<'_>,
     postings: &[(PaymentId, Posting)],
-    ([payer, payee], only): ([WalletId; 2], Option<u32>),
+    [payer, payee]: [WalletId; 2],
+    only: Option<u32>,
     amount: Amount,
 ) -> OperationResult {
     tx.charge_work(ROW_SCANNED * postings.len())?;
@@ -141,7 +145,7 @@ pub(crate) fn reverse_postings(
     let reversal = tx.get(RowKey::reversal(first.transaction, posting.token));
     let (mut followed, mut missing) = (followed_from(tx, reversal, payee)?, amount.0);
     for (id, posting) in postings {
-        let mut record = returns_of(tx, *id, (posting.token, payer, payee), posting.amount);
+        let mut record = returns_of(tx, *id, posting.token, payer, payee, posting.amount);
         let part = missing.min(left_of(&record).saturating_sub(followed));
         followed = followed.saturating_sub(left_of(&record));
         if part > 0 && only.is_none_or(|only| only == id.posting) {

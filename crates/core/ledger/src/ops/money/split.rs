@@ -22,7 +22,7 @@ pub(crate) fn split(tx: &mut Transaction<'_>, operation: &Split) -> OperationRes
     }
     let (total, spare) = match amount {
         Some(total) => (total, Amount::ZERO),
-        None => largest_total(tx, (token, from), parts)?,
+        None => largest_total(tx, token, from, parts)?,
     };
     let amounts = apportion(total, parts).filter(|_| total > Amount::ZERO);
     let paid = parts.iter().zip(amounts.ok_or(ResultCode::InsufficientFunds)?);
@@ -52,7 +52,8 @@ pub(crate) fn split(tx: &mut Transaction<'_>, operation: &Split) -> OperationRes
 /// are paid without a further fee, because the wallet must end up empty, for example to be closed.
 fn largest_total(
     tx: &Transaction<'_>,
-    (token, from): (TokenId, WalletId),
+    token: TokenId,
+    from: WalletId,
     parts: &[SplitPart],
 ) -> Result<(Amount, Amount), ResultCode> {
     let available = tx.spendable(from, token).min(tx.current_state(from, token).0);

@@ -529,7 +529,7 @@ fn a_bank_recovers_its_balance_from_its_key_and_its_account() {
     assert_eq!(fixture.result("bob", pay_out), ResultCode::Ok);
     fixture.banks = Fixture::new().banks;
     let NettingAccount { balance, opening, .. } = fixture.account("bob");
-    let mut load = |name| fixture.bank(name).load_account((&balance, &opening), std::iter::empty());
+    let mut load = |name| fixture.bank(name).load_account(&balance, &opening, std::iter::empty());
     assert!(load("ann").is_err() && load("bob").is_ok());
     let pay_out = fixture.pay_out("bob", 65);
     assert_eq!(fixture.result("bob", pay_out), ResultCode::Ok);

@@ -63,7 +63,7 @@ pub(crate) fn require_unchanged(
         let is_changed = match selection.single_keys() {
             Some(keys) => keys.into_iter().any(|key| is_written_above(tx, relation, key, height)),
             None if may_search || is_whole(relation, selection) => {
-                has_changes_in(tx, (relation, definition), height, selection)?
+                has_changes_in(tx, relation, definition, height, selection)?
             }
             None => return Err(ResultCode::NotPermitted),
         };
@@ -81,7 +81,8 @@ fn is_written_above(tx: &Transaction<'_>, relation: RelationId, key: RowKey, hei
 
 fn has_changes_in(
     tx: &Transaction<'_>,
-    (relation, definition): (RelationId, &Definition),
+    relation: RelationId,
+    definition: &Definition,
     height: u64,
     selection: &RowSelection,
 ) -> Result<bool, ResultCode> {

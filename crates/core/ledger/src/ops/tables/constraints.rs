@@ -150,7 +150,8 @@ impl<'a> Checker<'a> {
     /// Returns a row other than `except` that has `bytes` in an index.
     fn indexed(
         &self,
-        (relation, key): (RelationId, &UniqueKey),
+        relation: RelationId,
+        key: &UniqueKey,
         bytes: KeyBytes,
         except: Option<RowKey>,
     ) -> Result<Option<RowKey>, ResultCode> {
@@ -205,7 +206,7 @@ impl<'a> Checker<'a> {
         }
         let plain = plain_key(columns);
         let key = definition.unique_over(columns).map_or(&plain, |(_, key)| key);
-        self.indexed((relation, key), key_bytes(&sort_key(values)), None)
+        self.indexed(relation, key, key_bytes(&sort_key(values)), None)
     }
 
     /// Checks a stored row's key, types, NOT NULL and CHECK constraints.
@@ -239,7 +240,7 @@ impl<'a> Checker<'a> {
             work.check().map_err(failure)?;
             if let Some(bytes) = bytes
                 && let Some(other) =
-                    self.indexed((relation, key), bytes, Some(row.key)).map_err(failure)?
+                    self.indexed(relation, key, bytes, Some(row.key)).map_err(failure)?
             {
                 // Of two written rows, the later change is at fault.
                 let origin = |key: &RowKey| self.tx.writes.relations.rows.get(key).copied();

@@ -28,7 +28,7 @@ pub(crate) fn define(
     change: &RelationChange,
 ) -> OperationResult {
     let record = if let RelationChange::Create { schema, name, kind } = change {
-        new_relation(tx, (relation, expected), (schema, name), kind)?
+        new_relation(tx, relation, expected, (schema, name), kind)?
     } else {
         let number = relation.ok_or(ResultCode::NoSuchRelation)?;
         let changed = changed_relation(tx, number, expected, change);
@@ -48,7 +48,8 @@ pub(super) fn stage_definition(tx: &mut Transaction<'_>, record: RelationRecord)
 /// Assigns the next relation number, and returns the record that the caller must write.
 pub(super) fn new_relation(
     tx: &mut Transaction<'_>,
-    (wanted, expected): (Option<RelationId>, Hash),
+    wanted: Option<RelationId>,
+    expected: Hash,
     name: (&str, &str),
     kind: &RelationKind,
 ) -> Result<RelationRecord, ResultCode> {

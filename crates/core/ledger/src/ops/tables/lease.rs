@@ -105,7 +105,7 @@ fn leased_record(
     let LeaseRequest { relation, expected, name, kind } = request;
     let (mut record, kind) = if let Some((schema, name)) = name {
         let kind = kind.as_ref().ok_or(ResultCode::BadDefinition)?;
-        let new = new_relation(tx, (Some(*relation), *expected), (schema, name), kind)?;
+        let new = new_relation(tx, Some(*relation), *expected, (schema, name), kind)?;
         (RelationRecord { kind: new.kind.emptied(), dropped: true, ..new.clone() }, new.kind)
     } else {
         let record = current_relation(tx, *relation)?;
@@ -209,7 +209,8 @@ fn validate_step(
 fn visit_rows(
     tx: &Transaction<'_>,
     relation: RelationId,
-    (from, until): (RowKey, u64),
+    from: RowKey,
+    until: u64,
     mut visit: impl FnMut(&RowRecord) -> Result<(), Failure>,
 ) -> Result<Option<RowKey>, Failure> {
     let work = tx.work();
@@ -236,7 +237,7 @@ fn index_rows(
     let Some(definition) = working_rows(record).filter(|_| !keys.is_empty()) else {
         return Ok(None);
     };
-    visit_rows(tx, record.number, (from, until), |row| {
+    visit_rows(tx, record.number, from, until, |row| {
         row.values
             .iter()
             .for_each(|values| add_indexing_work(definition, &keys, values, tx.work()));
@@ -256,7 +257,7 @@ fn check_rows(
     let (table, checker) = ((record.number, definition), Checker::new(tx));
     let dependents =
         dependents_of(tx, record.number).map_err(|code| Failure::new(code, record.number))?;
-    visit_rows(tx, record.number, (from, until), |row| {
+    visit_rows(tx, record.number, from, until, |row| {
         let is_staged = row.is_unpublished(record);
         if row.values.is_some() && (is_staged || lease.checks_all) {
             if !is_staged {

@@ -22,16 +22,16 @@ pub(crate) fn apply_zone(tx: &mut Transaction<'_>, operation: &ZoneOperation) ->
     match *operation {
         ZoneOperation::Allow { client, token, allowed } => allow_zone(tx, client, token, allowed),
         ZoneOperation::AllowContracts { client, token, custodian, contracts_max } => {
-            allow_contracts(tx, (client, token), custodian, contracts_max)
+            allow_contracts(tx, client, token, custodian, contracts_max)
         }
         ZoneOperation::Bind { client, token, home } => bind(tx, client, token, home),
         ZoneOperation::Charge { client, token, owner, amount } => {
-            charge_zone(tx, (client, owner, token), amount)
+            charge_zone(tx, client, owner, token, amount)
         }
         ZoneOperation::Recall { client, token, owner, amount } => {
-            recall(tx, (client, owner, token), amount)
+            recall(tx, client, owner, token, amount)
         }
-        ZoneOperation::Unbind { client, token, owner } => unbind(tx, (client, owner, token)),
+        ZoneOperation::Unbind { client, token, owner } => unbind(tx, client, owner, token),
         ZoneOperation::Sync { client, ref bindings } => send_syncs(tx, client, bindings),
         ZoneOperation::MirrorToken {
             client,
@@ -40,7 +40,7 @@ pub(crate) fn apply_zone(tx: &mut Transaction<'_>, operation: &ZoneOperation) ->
             ref name,
             decimals,
             wallets_max,
-        } => create_mirror_token(tx, (client, origin), (symbol, name, decimals), wallets_max),
+        } => create_mirror_token(tx, client, origin, (symbol, name, decimals), wallets_max),
         ZoneOperation::Order { .. } => {
             accept_order(tx, OrderId::derive(tx.id(), tx.operation(), 0), operation, None)
         }
@@ -67,7 +67,7 @@ pub(super) fn on_finish(tx: &mut Transaction<'_>, sent: &PacketRecord) {
     let Packet { source_client, sequence, ref payload, .. } = sent.packet;
     match guaranteed(ZonePayload::decode(payload), "this ledger encoded the payload") {
         ZonePayload::Sync(sync) => {
-            finish_sync(tx, (source_client, sequence), &sync, sent.status.error());
+            finish_sync(tx, source_client, sequence, &sync, sent.status.error());
         }
         ZonePayload::Order(order) => {
             let held = guaranteed(sent.reservation(), "an order has a reservation");
@@ -75,8 +75,8 @@ pub(super) fn on_finish(tx: &mut Transaction<'_>, sent: &PacketRecord) {
             let outcome = guaranteed(order.outcome(&sent.status), "the packet is finished");
             publish_outcome(tx, order.id, outcome);
             match outcome {
-                OrderOutcome::Settled { fee } => deliver_order(tx, (&order, &held), fee),
-                OrderOutcome::Refused(_) => return_order(tx, (&order, &held)),
+                OrderOutcome::Settled { fee } => deliver_order(tx, &order, &held, fee),
+                OrderOutcome::Refused(_) => return_order(tx, &order, &held),
             }
         }
     }

@@ -94,14 +94,16 @@ pub(super) fn bind(
     if count_bindings(tx, owner)? >= BINDINGS_MAX {
         return Err(ResultCode::TooManyBindings);
     }
-    stage_new_binding(tx, (client, owner, token), home, None);
+    stage_new_binding(tx, client, owner, token, home, None);
     Ok(())
 }
 
 /// Stages a user's first binding to a zone in a token, and its zone wallet if it has none.
 pub(super) fn stage_new_binding(
     tx: &mut Transaction<'_>,
-    (client, owner, token): (ClientId, UserId, TokenId),
+    client: ClientId,
+    owner: UserId,
+    token: TokenId,
     home: WalletId,
     contract: Option<Address>,
 ) {
@@ -127,7 +129,9 @@ pub(super) fn stage_new_binding(
 
 pub(super) fn unbind(
     tx: &mut Transaction<'_>,
-    (client, owner, token): (ClientId, UserId, TokenId),
+    client: ClientId,
+    owner: UserId,
+    token: TokenId,
 ) -> OperationResult {
     let binding = bound_by_signer(tx, client, owner, token)?;
     let (balance, _) = tx.current_state(binding.wallet, token);
@@ -140,7 +144,9 @@ pub(super) fn unbind(
 
 pub(super) fn charge_zone(
     tx: &mut Transaction<'_>,
-    (client, owner, token): (ClientId, UserId, TokenId),
+    client: ClientId,
+    owner: UserId,
+    token: TokenId,
     amount: Amount,
 ) -> OperationResult {
     let binding = bound_by_signer(tx, client, owner, token)?;
@@ -150,10 +156,12 @@ pub(super) fn charge_zone(
 
 pub(super) fn recall(
     tx: &mut Transaction<'_>,
-    (client, owner, token): (ClientId, UserId, TokenId),
+    client: ClientId,
+    owner: UserId,
+    token: TokenId,
     amount: Option<Amount>,
 ) -> OperationResult {
-    follow_custodian(tx, (client, owner, token));
+    follow_custodian(tx, client, owner, token);
     let binding = own_binding(tx, client, owner, token)?;
     if binding.contract.is_some() {
         check_out_of_use(tx, client, token)?;

@@ -105,7 +105,8 @@ pub(super) fn change_client(
 
 pub(crate) fn register_zone(
     tx: &mut Transaction<'_>,
-    (name, peer): (&str, ChainId),
+    name: &str,
+    peer: ChainId,
     trust: ClientTrust,
     slots: Option<u32>,
 ) -> OperationResult {

@@ -17,7 +17,8 @@ use kanjo_types::{Address, ClientId, ResultCode, TokenId, UserId, WalletId};
 
 pub(super) fn allow_contracts(
     tx: &mut Transaction<'_>,
-    (client, token): (ClientId, TokenId),
+    client: ClientId,
+    token: TokenId,
     custodian: WalletId,
     contracts_max: u32,
 ) -> OperationResult {
@@ -36,7 +37,9 @@ pub(super) fn allow_contracts(
 /// Gives the contract for which `payee` stands a zone wallet in `token`, unless it has one.
 pub(super) fn bind_contract(
     tx: &mut Transaction<'_>,
-    (client, payee, token): (ClientId, UserId, TokenId),
+    client: ClientId,
+    payee: UserId,
+    token: TokenId,
     contract: Address,
 ) -> OperationResult {
     if payee != contract_user(tx.chain(), client, contract) {
@@ -52,14 +55,16 @@ pub(super) fn bind_contract(
     if !tx.user_known(&payee) {
         tx.stage_user(payee, UserWrite { access: contract.access(), sponsor: payee });
     }
-    stage_new_binding(tx, (client, payee, token), home, Some(contract));
+    stage_new_binding(tx, client, payee, token, home, Some(contract));
     Ok(())
 }
 
 /// Makes the present custodian's wallet the home of a binding, if that is a contract's.
 pub(super) fn follow_custodian(
     tx: &mut Transaction<'_>,
-    (client, owner, token): (ClientId, UserId, TokenId),
+    client: ClientId,
+    owner: UserId,
+    token: TokenId,
 ) {
     let binding = find_binding(tx, client, owner, token).filter(|it| it.contract.is_some());
     let Some(binding) = binding.cloned() else { return };

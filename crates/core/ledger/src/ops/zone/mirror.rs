@@ -67,7 +67,8 @@ fn mirror_of<'t>(
 
 pub(super) fn create_mirror_token(
     tx: &mut Transaction<'_>,
-    (client, origin): (ClientId, TokenId),
+    client: ClientId,
+    origin: TokenId,
     description: (&str, &str, u8),
     wallets_max: u32,
 ) -> OperationResult {

@@ -38,7 +38,8 @@ struct Entry<'a> {
 impl Entry<'_> {
     fn movement(
         self,
-        (reason, kind): (MoveReason, PostingKind),
+        reason: MoveReason,
+        kind: PostingKind,
         accounts: (Account, Account),
         amount: Amount,
     ) -> Movement {
@@ -50,12 +51,13 @@ impl Entry<'_> {
     }
 
     fn hold(self, reason: MoveReason, wallet: WalletId, amount: Amount) -> Movement {
-        self.movement((reason, PostingKind::Hold), (Balance(wallet), Reserved(wallet)), amount)
+        self.movement(reason, PostingKind::Hold, (Balance(wallet), Reserved(wallet)), amount)
     }
 
     fn release(self, wallet: WalletId, amount: Amount) -> Movement {
         self.movement(
-            (MoveReason::Release, PostingKind::Release),
+            MoveReason::Release,
+            PostingKind::Release,
             (Reserved(wallet), Balance(wallet)),
             amount,
         )
@@ -192,7 +194,8 @@ fn prepare_order(
 pub(crate) fn release_prepayment(
     tx: &mut Transaction<'_>,
     order: OrderId,
-    (contract, token): (Address, TokenId),
+    contract: Address,
+    token: TokenId,
     amount: Amount,
 ) -> OperationResult {
     let zone = find_client(tx, tx.mirror_token(token).ok_or(ResultCode::NotMirrored)?.client)?;
@@ -259,7 +262,8 @@ fn reserve_goods(
 /// Moves the mirror money and the goods of an order that was settled for `fee`.
 pub(super) fn deliver_order(
     tx: &mut Transaction<'_>,
-    (order, held): (&OrderPayload, &OrderReservation),
+    order: &OrderPayload,
+    held: &OrderReservation,
     fee: Amount,
 ) {
     let (token, from) = (held.token, wallet_of_mirror(tx, held.payer));
@@ -275,7 +279,8 @@ pub(super) fn deliver_order(
     };
     let mut pay = |entry: Entry<'_>, kind, to, amount| {
         tx.move_guaranteed(entry.movement(
-            (MoveReason::MirrorUpdate, kind),
+            MoveReason::MirrorUpdate,
+            kind,
             (Reserved(from), to),
             amount,
         ));
@@ -296,7 +301,7 @@ pub(super) fn deliver_order(
         let entry = Entry { order: order.id, token: leg.token, reference: &leg.reference };
         let accounts = (Reserved(leg.from), Balance(leg.to));
         let delivery =
-            entry.movement((MoveReason::GoodsDelivery, PostingKind::Order), accounts, leg.amount);
+            entry.movement(MoveReason::GoodsDelivery, PostingKind::Order, accounts, leg.amount);
         let held_fee = FeeCharge { amount: *fee, receiver: *fee_receiver };
         tx.move_guaranteed(Movement { held_fee, ..delivery });
     }
@@ -305,7 +310,8 @@ pub(super) fn deliver_order(
 /// Gives back all that a refused or timed-out order holds.
 pub(super) fn return_order(
     tx: &mut Transaction<'_>,
-    (order, held): (&OrderPayload, &OrderReservation),
+    order: &OrderPayload,
+    held: &OrderReservation,
 ) {
     let (token, wallet) = (held.token, wallet_of_mirror(tx, held.payer));
     let entry = Entry { order: order.id, token, reference: &order.reference };

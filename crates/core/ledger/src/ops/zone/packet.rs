@@ -170,7 +170,7 @@ pub(crate) fn relay_packets(
         for range in &proof.ranges {
             let slots = slots_of(range, counterparty).ok_or(ResultCode::WrongZone)?;
             if range.table == Table::ZoneReceipts {
-                finish_packets(tx, id, (range, slots), proof.at.header.time_ms)?;
+                finish_packets(tx, id, range, slots, proof.at.header.time_ms)?;
                 continue;
             }
             for row in &range.rows {
@@ -228,7 +228,8 @@ fn receive_packet(tx: &mut Transaction<'_>, id: ClientId, sent: &PacketRecord) -
 fn finish_packets(
     tx: &mut Transaction<'_>,
     id: ClientId,
-    (receipts, slots): (&ProvenRange, RangeInclusive<u32>),
+    receipts: &ProvenRange,
+    slots: RangeInclusive<u32>,
     time_ms: u64,
 ) -> OperationResult {
     let receipts = receipts.rows.iter().filter_map(|row| match &row.record {

@@ -34,12 +34,12 @@ pub(super) fn settle_order(
         return Err(ResultCode::InvalidPacket);
     }
     check_zone_allowed(tx, client, token)?;
-    follow_custodian(tx, (client, payer, token));
+    follow_custodian(tx, client, payer, token);
     if let Payee::User(payee) = order.payee {
         if let Some(contract) = order.payee_contract {
-            bind_contract(tx, (client, payee, token), contract)?;
+            bind_contract(tx, client, payee, token, contract)?;
         }
-        follow_custodian(tx, (client, payee, order.payee_token.unwrap_or(token)));
+        follow_custodian(tx, client, payee, order.payee_token.unwrap_or(token));
     }
     let (movement, payee) = movement_of(tx, client, order)?;
     let keys = tx.committed().user(payer).map(|row| keys_digest(&row.access));

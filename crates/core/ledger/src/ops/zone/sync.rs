@@ -73,7 +73,8 @@ pub(super) fn send_syncs(
 /// Records how a sync ended, unless its binding has changed since it was sent.
 pub(super) fn finish_sync(
     tx: &mut Transaction<'_>,
-    (client, sequence): (ClientId, u64),
+    client: ClientId,
+    sequence: u64,
     sync: &SyncPayload,
     error: Option<ResultCode>,
 ) {

@@ -245,7 +245,8 @@ impl Transaction<'_> {
     /// and the supply cap apply to their sum, because that ledger had rules of its own.
     pub(crate) fn move_imported(
         &mut self,
-        (wallet, token): (WalletId, TokenId),
+        wallet: WalletId,
+        token: TokenId,
         postings: Vec<(Posting, Date)>,
     ) -> OperationResult {
         let (before, spendable) =

@@ -95,7 +95,7 @@ impl History {
     }
 
     fn add_to(&self, all: &mut Vectors, name: &str, policy: &TrustPolicy, verdict: &str) {
-        all.add(name, (&self.ledger.genesis, &self.file()), policy, verdict);
+        all.add(name, &self.ledger.genesis, &self.file(), policy, verdict);
     }
 }
 
@@ -194,7 +194,7 @@ fn recoveries(all: &mut Vectors) {
     let mut add = |name, verdict, change: &dyn Fn(&mut ProofFile)| {
         let mut file = history.file();
         change(&mut file);
-        all.add(name, (&genesis, &file), policy, verdict);
+        all.add(name, &genesis, &file, policy, verdict);
     };
     let block = |at| Proof::Block(BlockProof { at, within: None });
     add("a block that governors certified", ACCEPTED, &|file| {
@@ -228,7 +228,7 @@ fn successions(all: &mut Vectors) {
     let mut add = |name, verdict, change: &dyn Fn(&mut ProofFile)| {
         let mut file = history.file();
         change(&mut file);
-        all.add(name, (&history.ledger.genesis, &file), policy, verdict);
+        all.add(name, &history.ledger.genesis, &file, policy, verdict);
     };
     add("omitted membership", "unknown_epoch", &|file| drop(file.memberships.remove(0)));
     add("changed membership", "merkle_path", &|file| {
@@ -287,7 +287,7 @@ fn trusted_header(all: &mut Vectors) {
         TrustPolicy { trusted_header, ..base }
     };
     let policy = &trusting(TRUSTED, TrustPolicy::default());
-    let mut add = |name, file, policy, verdict| all.add(name, (genesis, &file), policy, verdict);
+    let mut add = |name, file, policy, verdict| all.add(name, genesis, &file, policy, verdict);
     let old = || genuine.file_of(ledger.transaction_proof(LONE_EPOCH + 1, 0));
     add("at the trusted header", restored().file(), policy, ACCEPTED);
     add("above the trusted header", genuine.link(genuine.file(), TRUSTED), policy, ACCEPTED);

@@ -16,7 +16,8 @@ pub(super) type Forgery<'a, P> = (&'a str, &'a str, &'a dyn Fn(&mut P));
 pub(super) fn add_each<P: Clone>(
     all: &mut Vectors,
     ledger: &Ledger,
-    (valid, wrap): (P, fn(P) -> Proof),
+    valid: P,
+    wrap: fn(P) -> Proof,
     forgeries: &[Forgery<'_, P>],
 ) {
     for (name, verdict, change) in forgeries {
@@ -59,14 +60,14 @@ fn certificates(all: &mut Vectors, ledger: &Ledger) {
         ("vote of a stranger", "unknown_voter", &|p| p.at = sign(p.at.header.clone(), 0, &[0, 3])),
         ("changed header", "bad_vote", &|p| p.at.header.state_root = OTHER),
     ];
-    add_each(all, ledger, (valid, Proof::Block), forgeries);
+    add_each(all, ledger, valid, Proof::Block, forgeries);
     let (file, policy) =
         (ProofFile::new(ledger.chain, ledger.block_proof(0, None)), TrustPolicy::default());
-    all.add("another genesis", (&genesis(2), &file), &policy, "wrong_chain");
+    all.add("another genesis", &genesis(2), &file, &policy, "wrong_chain");
     let mut twice = genesis(2);
     twice.voters[1].key = twice.voters[0].key;
     let file = ProofFile { chain: twice.chain_id(), ..file };
-    all.add("one key for two voters", (&twice, &file), &policy, "genesis");
+    all.add("one key for two voters", &twice, &file, &policy, "genesis");
 }
 
 fn rows(all: &mut Vectors, ledger: &Ledger) {
@@ -81,7 +82,7 @@ fn rows(all: &mut Vectors, ledger: &Ledger) {
         ("path of another table", "wrong_partition", &|p| p.row.path.table = Table::Users),
         ("slot outside its tree", "state_path", &|p| p.row.path.slot = u32::MAX),
     ];
-    add_each(all, ledger, (valid, Proof::State), forgeries);
+    add_each(all, ledger, valid, Proof::State, forgeries);
     let denied = ledger.absence(Table::WalletStates, state(1));
     all.add_plain("denied row", ledger, denied, "not_between");
     let Proof::Wallet(valid) = ledger.wallet(wallet_id(1)) else { panic!("a wallet") };
@@ -90,7 +91,7 @@ fn rows(all: &mut Vectors, ledger: &Ledger) {
         ("page passed off as the whole wallet", "truncated_range", &|p| drop(p.states.pop())),
         ("omitted balance", "broken_list", &|p| drop(p.states.remove(1))),
     ];
-    add_each(all, ledger, (valid, Proof::Wallet), forgeries);
+    add_each(all, ledger, valid, Proof::Wallet, forgeries);
 }
 
 fn ranges(all: &mut Vectors, ledger: &Ledger) {
@@ -107,7 +108,7 @@ fn ranges(all: &mut Vectors, ledger: &Ledger) {
         ("row outside the range", "outside_range", &|p| p.to = state(2)),
         ("row of another table", "wrong_record", &|p| p.rows[0] = user.clone()),
     ];
-    add_each(all, ledger, (valid, Proof::Range), forgeries);
+    add_each(all, ledger, valid, Proof::Range, forgeries);
     let Proof::Ranges(mut proof) = ledger.ranges(&[range]) else { panic!("ranges") };
     proof.ranges[0].filter = Some(PrimaryKeyFilter::Key(Vec::new()));
     all.add_plain("mislabelled range", ledger, Proof::Ranges(proof), "key_mismatch");
@@ -131,7 +132,7 @@ fn transactions(all: &mut Vectors, ledger: &Ledger) {
         ("changed position", "value_mismatch", &|p| p.transaction.record.position += 1),
         ("changed record", "receipt_mismatch", &|p| p.transaction.record.author_record = OTHER),
     ];
-    add_each(all, ledger, (valid, Proof::Transaction), forgeries);
+    add_each(all, ledger, valid, Proof::Transaction, forgeries);
     let Proof::Version(valid) = ledger.version(1, 2, 1, false) else { panic!("a version") };
     let forgeries: &[Forgery<'_, VersionProof>] = &[
         ("version of another transaction", "receipt_mismatch", &|p| {
@@ -139,7 +140,7 @@ fn transactions(all: &mut Vectors, ledger: &Ledger) {
         }),
         ("version at another index", "merkle_path", &|p| p.index = 0),
     ];
-    add_each(all, ledger, (valid, Proof::Version), forgeries);
+    add_each(all, ledger, valid, Proof::Version, forgeries);
 }
 
 fn histories(all: &mut Vectors, ledger: &Ledger) {
@@ -150,7 +151,7 @@ fn histories(all: &mut Vectors, ledger: &Ledger) {
         ("changed consistency path", "merkle_path", &|p| p.consistency[0] = OTHER),
         ("uncertified later header", "not_enough_votes", &|p| p.later.at.certificate.votes.clear()),
     ];
-    add_each(all, ledger, (valid, Proof::Extends), forgeries);
+    add_each(all, ledger, valid, Proof::Extends, forgeries);
 }
 
 /// Most of these need rows that an honest ledger never has; verification must not rely on that.
@@ -166,7 +167,7 @@ fn reversals(all: &mut Vectors, ledger: &Ledger) {
             p.action = later.reversal_proof(1, 0, action_id()).action;
         }),
     ];
-    add_each(all, ledger, (ledger.reversal_proof(1, 0, action_id()), wrap), forgeries);
+    add_each(all, ledger, ledger.reversal_proof(1, 0, action_id()), wrap, forgeries);
     let (id, done, stranger) = (action_id(), ActionStatus::Done, ActionId(spread(71)));
     for (name, verdict, id, status, token, position) in [
         ("reversal of another record", "original_mismatch", id, done, 1, 1),
@@ -197,7 +198,7 @@ fn ages(all: &mut Vectors, ledger: &Ledger) {
     ] {
         let max_age = Some(MaxAge { now_ms, age_ms: 60_000 });
         let policy = TrustPolicy { max_age, ..TrustPolicy::default() };
-        all.add(name, (&ledger.genesis, &file), &policy, verdict);
+        all.add(name, &ledger.genesis, &file, &policy, verdict);
     }
 }
 
@@ -240,7 +241,7 @@ fn subjects(all: &mut Vectors, ledger: &Ledger) {
         for (subject, verdict) in [(right, ACCEPTED), (wrong, "wrong_subject")] {
             let name = format!("{name}, expecting {subject}");
             let policy = TrustPolicy { subject: Some(subject), ..TrustPolicy::default() };
-            all.add(&name, (&ledger.genesis, &file), &policy, verdict);
+            all.add(&name, &ledger.genesis, &file, &policy, verdict);
         }
     }
 }

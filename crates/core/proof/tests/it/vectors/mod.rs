@@ -26,7 +26,8 @@ impl Vectors {
     fn add(
         &mut self,
         name: &str,
-        (genesis, file): (&Genesis, &ProofFile),
+        genesis: &Genesis,
+        file: &ProofFile,
         policy: &TrustPolicy,
         verdict: &str,
     ) {
@@ -52,7 +53,7 @@ impl Vectors {
     /// Adds a proof of the genesis voters, under the default policy.
     fn add_plain(&mut self, name: &str, ledger: &Ledger, proof: Proof, verdict: &str) {
         let file = ProofFile::new(ledger.chain, proof);
-        self.add(name, (&ledger.genesis, &file), &TrustPolicy::default(), verdict);
+        self.add(name, &ledger.genesis, &file, &TrustPolicy::default(), verdict);
     }
 }
 

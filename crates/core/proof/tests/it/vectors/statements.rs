@@ -36,17 +36,21 @@ impl History {
         let (payment, capture) = (PostingKind::Payment, PostingKind::Capture);
         let mut history = Self::start();
         history.push(
-            (70, 0, 0),
+            70,
+            0,
+            0,
             vec![posting(payment, (own, other), paid).with_reference("家賃 \"7\"")],
         );
         history.push(
-            (70, 0, 0),
+            70,
+            0,
+            0,
             vec![posting(payment, (other, own), 5), posting(payment, (own, other), 5)],
         );
-        history.push((0, 20, 90), vec![hold(posting(PostingKind::Hold, (own, held), 90))]);
+        history.push(0, 20, 90, vec![hold(posting(PostingKind::Hold, (own, held), 90))]);
         let release = posting(PostingKind::Release, (held, own), 50);
-        history.push((30, 0, 0), vec![hold(release), hold(posting(capture, (held, other), 40))]);
-        history.push((30, 0, 0), Vec::new());
+        history.push(30, 0, 0, vec![hold(release), hold(posting(capture, (held, other), 40))]);
+        history.push(30, 0, 0, Vec::new());
         history.ledger.block(&[]);
         history
     }
@@ -71,7 +75,7 @@ impl History {
         Self { ledger, versions: vec![StatementVersion { state, journal }] }
     }
 
-    fn push(&mut self, (balance, overdraft, reserved): (u128, u128, u128), postings: Vec<Posting>) {
+    fn push(&mut self, balance: u128, overdraft: u128, reserved: u128, postings: Vec<Posting>) {
         self.ledger.block(&[]);
         let (last, height) =
             (self.versions.last().unwrap().state.clone(), self.ledger.blocks.len());
@@ -112,7 +116,7 @@ impl History {
     }
 
     /// Returns a proof for the times of the heights `from..to`, with the versions `first..=last`.
-    fn proof(&self, (from, to): (u64, u64), (first, last): (usize, usize)) -> StatementProof {
+    fn proof(&self, from: u64, to: u64, first: usize, last: usize) -> StatementProof {
         StatementProof {
             wallet: wallet(1),
             token: TOKEN,
@@ -133,16 +137,13 @@ impl History {
             token,
             anchor: anchor(absence),
             versions: Vec::new(),
-            ..self.proof((0, 9), (1, 1))
+            ..self.proof(0, 9, 1, 1)
         }
     }
 
     /// Returns the two pages of the statement for the heights 1 to 8.
     fn pages(&self) -> [StatementProof; 2] {
-        [
-            self.proof((1, 9), (1, 3)),
-            StatementProof { after: Some(3), ..self.proof((1, 9), (3, 6)) },
-        ]
+        [self.proof(1, 9, 1, 3), StatementProof { after: Some(3), ..self.proof(1, 9, 3, 6) }]
     }
 }
 
@@ -166,12 +167,12 @@ fn valid(history: &History) -> Vec<(&'static str, StatementProof, &'static str)>
     let mut joined = first.clone();
     joined.append(second.clone());
     vec![
-        ("statement", history.proof((2, 8), (1, 5)), "100 -20 5 None true"),
-        ("statement from the genesis", history.proof((0, 1), (1, 2)), "0 100 1 None true"),
-        ("statement that ends at the header", history.proof((7, 11), (4, 6)), "-20 30 3 None true"),
-        ("statement that is not over", history.proof((7, 12), (4, 6)), "-20 30 3 None false"),
-        ("statement between two versions", history.proof((3, 4), (2, 3)), "70 70 0 None true"),
-        ("statement of the future", history.proof((50, 60), (6, 6)), "30 30 0 None false"),
+        ("statement", history.proof(2, 8, 1, 5), "100 -20 5 None true"),
+        ("statement from the genesis", history.proof(0, 1, 1, 2), "0 100 1 None true"),
+        ("statement that ends at the header", history.proof(7, 11, 4, 6), "-20 30 3 None true"),
+        ("statement that is not over", history.proof(7, 12, 4, 6), "-20 30 3 None false"),
+        ("statement between two versions", history.proof(3, 4, 2, 3), "70 70 0 None true"),
+        ("statement of the future", history.proof(50, 60, 6, 6), "30 30 0 None false"),
         ("statement of an unused token", history.unused(), "0 0 0 None true"),
         ("first page of a statement", first, "100 70 3 Some(3) false"),
         ("last page of a statement", second, "70 30 5 None true"),
@@ -187,7 +188,7 @@ pub(super) fn add(all: &mut Vectors) {
     forgeries(all, &history);
     subjects(all, &history);
     let wrong = History::new(31);
-    let proof = wrap(wrong.proof((2, 8), (1, 5)));
+    let proof = wrap(wrong.proof(2, 8, 1, 5));
     all.add_plain(
         "certified postings that do not add up",
         &wrong.ledger,
@@ -220,11 +221,11 @@ fn forgeries(all: &mut Vectors, history: &History) {
         ("statement without versions", "broken_list", &|p| p.versions.clear()),
         ("statement cut at its start", "truncated_range", &|p| drop(p.versions.remove(0))),
         ("page after another version", "truncated_range", &|p| p.after = Some(2)),
-        ("page that does not advance", "truncated_range", &|p| *p = history.proof((2, 8), (1, 1))),
+        ("page that does not advance", "truncated_range", &|p| *p = history.proof(2, 8, 1, 1)),
         ("statement with an earlier entry", "outside_range", &|p| p.from_ms = time_ms(3)),
         ("statement with a later entry", "outside_range", &|p| p.to_ms = time_ms(6)),
         ("page after the range", "outside_range", &|p| {
-            *p = StatementProof { after: Some(6), ..history.proof((2, 8), (6, 6)) };
+            *p = StatementProof { after: Some(6), ..history.proof(2, 8, 6, 6) };
         }),
         ("statement of no time", "invalid_range", &|p| p.to_ms = p.from_ms),
         ("statement of another wallet", "wrong_record", &|p| p.wallet = wallet(2)),
@@ -239,7 +240,7 @@ fn forgeries(all: &mut Vectors, history: &History) {
             anchor.row.record = Record::WalletState(p.versions[1].state.clone());
         }),
     ];
-    add_each(all, &history.ledger, (history.proof((2, 8), (1, 5)), wrap), forgeries);
+    add_each(all, &history.ledger, history.proof(2, 8, 1, 5), wrap, forgeries);
 }
 
 fn subjects(all: &mut Vectors, history: &History) {
@@ -247,7 +248,7 @@ fn subjects(all: &mut Vectors, history: &History) {
     let StatementProof { wallet, token, from_ms, to_ms, .. } = first;
     let whole = |to_ms| Subject::Statement { wallet, token, from_ms, to_ms };
     let page = |after| Subject::StatementPage { wallet, token, from_ms, to_ms, after };
-    let complete = history.proof((1, 9), (1, 6));
+    let complete = history.proof(1, 9, 1, 6);
     for (name, proof, subject, verdict) in [
         ("whole statement", &complete, whole(to_ms), ACCEPTED),
         ("statement of another range", &complete, whole(to_ms + 1), "wrong_subject"),
@@ -259,7 +260,7 @@ fn subjects(all: &mut Vectors, history: &History) {
     ] {
         let file = ProofFile::new(history.ledger.chain, wrap(proof.clone()));
         let policy = TrustPolicy { subject: Some(subject), ..TrustPolicy::default() };
-        all.add(name, (&history.ledger.genesis, &file), &policy, verdict);
+        all.add(name, &history.ledger.genesis, &file, &policy, verdict);
     }
 }
 

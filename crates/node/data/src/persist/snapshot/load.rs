@@ -101,14 +101,16 @@ pub(crate) fn seed_index(
     }
     // There can be as many of them as the snapshot has rows.
     let storage = TemporaryStore::storage(&store.state.scratch_dir(), CREATED_ROWS_BYTES);
-    storage.guard(|| index_rows(store, (index, first), (&base, &storage), is_stopping))?
+    storage.guard(|| index_rows(store, index, first, &base, &storage, is_stopping))?
 }
 
 /// Indexes the rows of `base`, except those that the blocks from `first` on have created.
 fn index_rows(
     store: &BlockStore,
-    (index, first): (&Index, u64),
-    (base, storage): (&Snapshot, &Arc<Storage>),
+    index: &Index,
+    first: u64,
+    base: &Snapshot,
+    storage: &Arc<Storage>,
     is_stopping: &dyn Fn() -> bool,
 ) -> Result<(), SnapshotError> {
     let mut created_later = Cache::<33, ()>::new(&storage.rows(), Kind::Rows.into(), None);

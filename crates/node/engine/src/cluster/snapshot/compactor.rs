@@ -165,7 +165,7 @@ impl Compactor {
         let below = match self.cluster.is_witness {
             // A witness seldom flushes, and the snapshot holds all of its state.
             true => older_below(&store.log, limit, before_ms)?,
-            false => archivable_below((&store.log, &self.files.data), limit, before_ms)?,
+            false => archivable_below(&store.log, &self.files.data, limit, before_ms)?,
         };
         let first = store.log.first_local_height();
         if below <= first {

@@ -235,7 +235,8 @@ pub fn request_payment(ledger: &TestLedger, to: usize, amount: u128, expires_ms:
 pub fn pay_request(
     ledger: &TestLedger,
     request: PaymentRequestId,
-    (from, to): (usize, usize),
+    from: usize,
+    to: usize,
     amount: u128,
 ) -> Operation {
     let (from, to, amount) = (ledger.wallets[from], ledger.wallets[to], Amount(amount));

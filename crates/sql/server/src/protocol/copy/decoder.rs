@@ -285,7 +285,7 @@ mod tests {
             let (options, mut data) = (Options { escape, ..Options::new(format) }, Vec::new());
             for row in &rows {
                 for (at, field) in row.iter().enumerate() {
-                    options.put_field(&mut data, field.as_deref(), (at, row.len()), false);
+                    options.put_field(&mut data, field.as_deref(), at, row.len(), false);
                 }
                 data.push(b'\n');
             }

@@ -8,7 +8,8 @@ impl Options {
         &self,
         out: &mut Vec<u8>,
         text: Option<&str>,
-        (at, count): (usize, usize),
+        at: usize,
+        count: usize,
         forces_quotes: bool,
     ) {
         match text {

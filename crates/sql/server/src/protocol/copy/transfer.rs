@@ -137,15 +137,15 @@ impl Connection {
         if options.header != Header::None {
             let mut line = Vec::new();
             for (at, name) in names.iter().enumerate() {
-                options.put_field(&mut line, Some(name), (at, names.len()), false);
+                options.put_field(&mut line, Some(name), at, names.len(), false);
             }
             line.push(b'\n');
             self.output.message(b'd', &line);
         }
-        let rows = self.send_rows((cursor, &context), b'd', u64::MAX, |out, row| {
+        let rows = self.send_rows(cursor, &context, b'd', u64::MAX, |out, row| {
             if is_binary {
                 out.extend(header.take());
-                return put_row(out, (row, &columns), &[true], &*context);
+                return put_row(out, row, &columns, &[true], &*context);
             }
             let start = out.len();
             for (at, (value, column)) in row.iter().zip(&*columns).enumerate() {
@@ -153,7 +153,7 @@ impl Connection {
                     .then(|| io::to_text(value, column.ty, &*context))
                     .transpose()?;
                 let forces_quotes = quoted.as_ref().is_none_or(|it| it.get(at) == Some(&true));
-                options.put_field(out, text.as_deref(), (at, row.len()), forces_quotes);
+                options.put_field(out, text.as_deref(), at, row.len(), forces_quotes);
                 context.check_value_size(out.len() - start)?;
             }
             out.push(b'\n');

@@ -26,7 +26,7 @@ fn books() -> RowTable {
         ),
         column("backdated_height", Kind::Bigint, of!(Books, it => number(it.backdated_height))),
     ];
-    table(("token_books", Table::Books), &[TOKEN], columns)
+    table("token_books", Table::Books, &[TOKEN], columns)
 }
 
 fn parent_of(category: &str) -> Value {
@@ -40,7 +40,7 @@ fn categories() -> RowTable {
         optional("parent", Kind::Text, of!(Category, it => parent_of(&it.category))),
         column("normal_side", Kind::Text, of!(Category, it => Value::name(&it.normal_side))),
     ];
-    table(("chart_categories", Table::Categories), &[TOKEN], columns)
+    table("chart_categories", Table::Categories, &[TOKEN], columns)
 }
 
 fn classifications() -> RowTable {
@@ -51,7 +51,7 @@ fn classifications() -> RowTable {
         column("normal_side", Kind::Text, of!(Classification, it => Value::name(&it.normal_side))),
         column("since", Kind::Date, of!(Classification, it => Value::Date(it.since))),
     ];
-    table(("classifications", Table::Classifications), WALLET_AND_TOKEN, columns)
+    table("classifications", Table::Classifications, WALLET_AND_TOKEN, columns)
 }
 
 fn accruals() -> RowTable {
@@ -69,7 +69,7 @@ fn accruals() -> RowTable {
             of!(Accrual, it => Value::option(it.charged_through, Value::Date)),
         ),
     ];
-    table(("accruals", Table::Accruals), WALLET_AND_TOKEN, columns)
+    table("accruals", Table::Accruals, WALLET_AND_TOKEN, columns)
 }
 
 fn closes() -> RowTable {
@@ -79,7 +79,7 @@ fn closes() -> RowTable {
         column("trial_balance", Kind::Text, of!(Close, it => Value::text(it.trial_balance))),
         column("action", Kind::Text, of!(Close, it => Value::text(it.action))),
     ];
-    table(("closed_periods", Table::Closes), &[TOKEN], columns)
+    table("closed_periods", Table::Closes, &[TOKEN], columns)
 }
 
 fn netting_of(mode: SettlementMode) -> Value {
@@ -111,5 +111,5 @@ fn agreements() -> RowTable {
         column("unsettled", Kind::Units, of!(Interbank, it => Value::Signed(it.unsettled(), 0))),
     ];
     let key = &[TOKEN, KeyPart { column: "other_token", encoding: KeyEncoding::Number32 }];
-    table(("interbank_agreements", Table::InterbankAgreements), key, columns)
+    table("interbank_agreements", Table::InterbankAgreements, key, columns)
 }

@@ -25,7 +25,7 @@ fn accounts() -> RowTable {
         ),
     ];
     let key = &[KeyPart { column: "address", encoding: KeyEncoding::Account }];
-    table(("evm_accounts", Table::EvmAccounts), key, columns)
+    table("evm_accounts", Table::EvmAccounts, key, columns)
 }
 
 fn code() -> RowTable {
@@ -34,7 +34,7 @@ fn code() -> RowTable {
         column("code", Kind::Text, of!(EvmCode, it => prefixed(&it.code))),
     ];
     let key = &[KeyPart { column: "code_hash", encoding: KeyEncoding::Word }];
-    table(("evm_code", Table::EvmCode), key, columns)
+    table("evm_code", Table::EvmCode, key, columns)
 }
 
 fn storage() -> RowTable {
@@ -44,7 +44,7 @@ fn storage() -> RowTable {
         column("value", Kind::Text, of!(EvmStorage, it => prefixed(&it.value.0))),
     ];
     let key = &[ADDRESS, KeyPart { column: "slot", encoding: KeyEncoding::Slot }];
-    table(("evm_storage", Table::EvmStorage), key, columns)
+    table("evm_storage", Table::EvmStorage, key, columns)
 }
 
 fn receipts() -> RowTable {
@@ -54,7 +54,7 @@ fn receipts() -> RowTable {
         column("calls", Kind::Text, of!(EvmReceipt, it => Value::json(&it.calls))),
     ];
     let key = &[KeyPart { column: "hash", encoding: KeyEncoding::Word }];
-    table(("evm_receipts", Table::EvmReceipts), key, columns)
+    table("evm_receipts", Table::EvmReceipts, key, columns)
 }
 
 fn bridges() -> RowTable {
@@ -85,7 +85,7 @@ fn bridges() -> RowTable {
         column("received", Kind::Bigint, of!(Bridge, it => number(it.counters.received))),
         column("halted", Kind::Boolean, of!(Bridge, it => Value::Boolean(it.halt.is_some()))),
     ];
-    table(("bridges", Table::Bridges), &[KeyPart { column: "id", ..BRIDGE }], columns)
+    table("bridges", Table::Bridges, &[KeyPart { column: "id", ..BRIDGE }], columns)
 }
 
 fn bridge_tokens() -> RowTable {
@@ -99,7 +99,7 @@ fn bridge_tokens() -> RowTable {
         column("unclaimed", Kind::Units, of!(BridgeToken, it => Value::units(it.unclaimed))),
         column("shortfall", Kind::Units, of!(BridgeToken, it => Value::units(it.shortfall))),
     ];
-    table(("bridge_tokens", Table::BridgeTokens), &[BRIDGE, TOKEN], columns)
+    table("bridge_tokens", Table::BridgeTokens, &[BRIDGE, TOKEN], columns)
 }
 
 fn transfers() -> RowTable {
@@ -137,5 +137,5 @@ fn transfers() -> RowTable {
         KeyPart { column: "direction", encoding: KeyEncoding::Direction },
         KeyPart { column: "sequence", encoding: KeyEncoding::Number64 },
     ];
-    table(("bridge_transfers", Table::BridgeTransfers), key, columns)
+    table("bridge_transfers", Table::BridgeTransfers, key, columns)
 }

@@ -20,7 +20,8 @@ pub(super) fn number(value: impl Into<u64>) -> Value {
 }
 
 pub(super) fn table(
-    (name, table): (&'static str, Table),
+    name: &'static str,
+    table: Table,
     key: &'static [KeyPart],
     columns: impl IntoIterator<Item = Column>,
 ) -> RowTable {
@@ -51,7 +52,7 @@ fn clients() -> RowTable {
         column("received", Kind::Bigint, of!(ZoneClient, it => number(it.received))),
     ];
     let key = &[KeyPart { column: "id", encoding: KeyEncoding::Client }];
-    table(("zone_clients", Table::ZoneClients), key, columns)
+    table("zone_clients", Table::ZoneClients, key, columns)
 }
 
 fn packet<'a>(cell: &'a Cell<'_>) -> Result<&'a Packet> {
@@ -93,7 +94,7 @@ fn packets() -> RowTable {
             of!(ZonePacket, it => Value::option(it.status.error().as_ref(), Value::name)),
         ),
     ]);
-    table(("zone_packets", Table::ZonePackets), &[CLIENT, SLOT], columns)
+    table("zone_packets", Table::ZonePackets, &[CLIENT, SLOT], columns)
 }
 
 fn receipts() -> RowTable {
@@ -106,7 +107,7 @@ fn receipts() -> RowTable {
             of!(ZoneReceipt, it => Value::name(&it.acknowledgement.result)),
         ),
     ]);
-    table(("zone_receipts", Table::ZoneReceipts), &[CLIENT, SLOT], columns)
+    table("zone_receipts", Table::ZoneReceipts, &[CLIENT, SLOT], columns)
 }
 
 fn permits() -> RowTable {
@@ -122,7 +123,7 @@ fn permits() -> RowTable {
         column("contracts", Kind::Bigint, of!(ZonePermit, it => number(it.contracts))),
         column("contracts_max", Kind::Bigint, of!(ZonePermit, it => number(it.contracts_max))),
     ];
-    table(("zone_permits", Table::ZonePermits), &[CLIENT, TOKEN], columns)
+    table("zone_permits", Table::ZonePermits, &[CLIENT, TOKEN], columns)
 }
 
 fn bindings() -> RowTable {
@@ -156,7 +157,7 @@ fn bindings() -> RowTable {
         KeyPart { column: "owner", encoding: KeyEncoding::User },
         TOKEN,
     ];
-    table(("zone_bindings", Table::Bindings), key, columns)
+    table("zone_bindings", Table::Bindings, key, columns)
 }
 
 fn mirror_tokens() -> RowTable {
@@ -167,7 +168,7 @@ fn mirror_tokens() -> RowTable {
         column("wallets", Kind::Bigint, of!(MirrorToken, it => number(it.wallets))),
         column("wallets_max", Kind::Bigint, of!(MirrorToken, it => number(it.wallets_max))),
     ];
-    table(("mirror_tokens", Table::MirrorTokens), &[TOKEN], columns)
+    table("mirror_tokens", Table::MirrorTokens, &[TOKEN], columns)
 }
 
 fn mirrors() -> RowTable {
@@ -180,5 +181,5 @@ fn mirrors() -> RowTable {
         column("balances", Kind::Text, of!(Mirror, it => Value::json(&it.balances))),
     ];
     let key = &[KeyPart { column: "user_id", encoding: KeyEncoding::User }];
-    table(("mirror_users", Table::Mirrors), key, columns)
+    table("mirror_users", Table::Mirrors, key, columns)
 }

@@ -226,7 +226,7 @@ pub(crate) fn submit(
     snapshot: &Snapshot,
 ) -> Result<Committed, CommitFailure> {
     let (transaction, charge) =
-        custody::sign(engine, (role, role_of(engine, role)?), content, snapshot)?;
+        custody::sign(engine, role, role_of(engine, role)?, content, snapshot)?;
     let done = send(engine, &transaction);
     if done.as_ref().is_err_and(|failure| failure.error.code != code::OUTCOME_UNKNOWN) {
         engine.authenticator.custodian.release(charge);

@@ -87,7 +87,8 @@ fn empty_indexes(definition: &Definition) -> Vec<PendingIndex> {
 fn index_row(
     indexes: &mut [PendingIndex],
     definition: &Definition,
-    (key, pending): (RowKey, &PendingWrite),
+    key: RowKey,
+    pending: &PendingWrite,
     is_present: bool,
 ) -> usize {
     let Some(values) = &pending.values else { return ROW_BYTES };
@@ -180,7 +181,8 @@ impl WriteSet {
         &self,
         relation: &Relation,
         columns: &[u16],
-        (from, to): (&[u8], &[u8]),
+        from: &[u8],
+        to: &[u8],
     ) -> Vec<RowKey> {
         let number = relation.record.number;
         let is_within = |key: &[u8]| key <= to || key.starts_with(to);
@@ -212,14 +214,13 @@ impl WriteSet {
         let indexes = self.indexes.entry(number).or_insert_with(|| empty_indexes(definition));
         let mut pending = PendingWrite { before, values };
         if let Some(old) = self.rows.get(&key) {
-            self.bytes =
-                self.bytes.saturating_sub(index_row(indexes, definition, (key, old), false));
+            self.bytes = self.bytes.saturating_sub(index_row(indexes, definition, key, old, false));
             pending.before = old.before;
         }
         if pending.before.is_zero() && pending.values.is_none() {
             self.rows.remove(&key);
         } else {
-            self.bytes += index_row(indexes, definition, (key, &pending), true);
+            self.bytes += index_row(indexes, definition, key, &pending, true);
             self.rows.insert(key, pending);
         }
         self.reservation.grow_to(self.bytes)

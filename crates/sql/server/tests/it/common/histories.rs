@@ -95,7 +95,8 @@ impl Money {
     /// Reads or pays a random payee.
     async fn step(
         &self,
-        (client, number): (&Client, usize),
+        client: &Client,
+        number: usize,
         txn: &mut TransactionLog,
         rng: &mut ChaCha8Rng,
     ) -> Result<(), Error> {
@@ -124,7 +125,8 @@ pub struct History {
 }
 
 async fn random_transaction(
-    (client, number): (&Client, usize),
+    client: &Client,
+    number: usize,
     money: Option<&Money>,
     txn: &mut TransactionLog,
     rng: &mut ChaCha8Rng,
@@ -133,7 +135,7 @@ async fn random_transaction(
     client.batch_execute(&format!("BEGIN ISOLATION LEVEL {level}")).await?;
     for _ in 0..=rng.next_u32() % if money.is_some() { 5 } else { 3 } {
         if let Some(money) = money.filter(|_| !rng.next_u32().is_multiple_of(4)) {
-            money.step((client, number), txn, rng).await?;
+            money.step(client, number, txn, rng).await?;
             continue;
         }
         let register = i64::from(rng.next_u32()) % REGISTERS;
@@ -182,7 +184,8 @@ pub async fn run_with(clients: Vec<Client>, each: u64, money: Option<&Arc<Money>
                 let id = i64::try_from(number * each + round + 1).unwrap();
                 let mut txn = TransactionLog { id, ..TransactionLog::default() };
                 match random_transaction(
-                    (&client, number as usize),
+                    &client,
+                    number as usize,
                     money.as_deref(),
                     &mut txn,
                     &mut rng,

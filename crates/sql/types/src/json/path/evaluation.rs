@@ -210,7 +210,7 @@ impl<'a> Evaluation<'a> {
                 self.operand(chain, current, true)?.map(|it| !it.is_empty())
             }
             Predicate::Compare(left, comparison, right) => {
-                self.any_pair((left, right, true), current, |a, b| match (a, b) {
+                self.any_pair(left, right, true, current, |a, b| match (a, b) {
                     _ if a.kind() == b.kind() && a.kind().is_scalar() => {
                         Some(comparison.holds(a.cmp(b)))
                     }
@@ -219,7 +219,7 @@ impl<'a> Evaluation<'a> {
                 })?
             }
             Predicate::StartsWith(left, right) => {
-                self.any_pair((left, right, false), current, |a, b| match (a, b) {
+                self.any_pair(left, right, false, current, |a, b| match (a, b) {
                     (Json::String(text), Json::String(prefix)) => Some(text.starts_with(prefix)),
                     _ => None,
                 })?
@@ -230,7 +230,9 @@ impl<'a> Evaluation<'a> {
     /// Tests whether any item on the left is related to any on the right.
     fn any_pair(
         &self,
-        (left, right, unwraps_right): (&'a Chain, &'a Chain, bool),
+        left: &'a Chain,
+        right: &'a Chain,
+        unwraps_right: bool,
         current: &'a Json,
         test: impl Fn(&Json, &Json) -> Option<bool>,
     ) -> Truth {

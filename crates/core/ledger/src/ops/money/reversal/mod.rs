@@ -48,7 +48,8 @@ pub(crate) fn reverse(
     tx: &mut Transaction<'_>,
     action: ActionId,
     token: TokenId,
-    (originals, trail): (&[TransactionId], &[TransactionId]),
+    originals: &[TransactionId],
+    trail: &[TransactionId],
     evidence: &[ReversalEvidence],
 ) -> OperationResult {
     let policy = tx.policy(token, tx.time_ms());
@@ -92,8 +93,11 @@ pub(crate) fn reverse(
 pub(crate) fn reverse_part(
     tx: &mut Transaction<'_>,
     action: ActionId,
-    (token, amount): (TokenId, Amount),
-    (transactions, wallets, mut posting): (&[TransactionId], &[WalletId], Option<u32>),
+    token: TokenId,
+    amount: Amount,
+    transactions: &[TransactionId],
+    wallets: &[WalletId],
+    mut posting: Option<u32>,
     evidence: &[ReversalEvidence],
 ) -> OperationResult {
     let policy = tx.policy(token, tx.time_ms());
@@ -106,14 +110,14 @@ pub(crate) fn reverse_part(
         && let Some(leg) = payment.leg_from_other_bank([payer, payee], posting)
     {
         check_window(tx, rule, payment)?;
-        return reverse_between_banks(tx, action, (payment, leg), [payer, payee], amount);
+        return reverse_between_banks(tx, action, payment, leg, [payer, payee], amount);
     }
     proven.iter_mut().for_each(|it| it.postings.retain(|(_, posting)| !posting.is_interbank()));
     let mut net = NetPositions::new();
     for (payment, parties) in proven.into_iter().zip(wallets.array_windows()) {
         check_window(tx, rule, &payment)?;
         check_reversible(tx, token, &payment)?;
-        reverse_postings(tx, &payment.postings, (*parties, posting.take()), amount)?;
+        reverse_postings(tx, &payment.postings, *parties, posting.take(), amount)?;
         let [paid, received] =
             parties.map(|it| payment.changes.iter().find(|one| one.wallet == it));
         let (paid, received) = paid.zip(received).ok_or(ResultCode::BadEvidence)?;
@@ -131,7 +135,8 @@ pub(crate) fn reverse_part(
 fn reverse_between_banks(
     tx: &mut Transaction<'_>,
     action: ActionId,
-    (payment, leg): (&ProvenEffects, &(PaymentId, Posting)),
+    payment: &ProvenEffects,
+    leg: &(PaymentId, Posting),
     [payer, payee]: [WalletId; 2],
     amount: Amount,
 ) -> OperationResult {
@@ -139,11 +144,11 @@ fn reverse_between_banks(
     if kind == PostingKind::Reversal {
         return Err(ResultCode::NotReversible);
     }
-    reverse_postings(tx, std::slice::from_ref(leg), ([payer, payee], None), amount)?;
+    reverse_postings(tx, std::slice::from_ref(leg), [payer, payee], None, amount)?;
     let received = payment.changes.iter().find(|it| it.wallet == payee);
     let taken = Change { delta: amount.into(), ..*received.ok_or(ResultCode::BadEvidence)? };
     stage_reversal(tx, action, token, payment, ReversalKind::Partial, vec![undone(&taken)])?;
-    let share = home_share(tx, (payee, token), amount.0)?;
+    let share = home_share(tx, payee, token, amount.0)?;
     let mut take = |from, to, amount, payee_token| {
         if make_available(tx, from, token, amount)? < amount {
             return Err(ResultCode::FundsMoved);
@@ -416,7 +421,8 @@ fn make_available(
 /// A contract cannot recall, and owes its claims itself.
 fn home_share(
     tx: &Transaction<'_>,
-    (wallet, token): (WalletId, TokenId),
+    wallet: WalletId,
+    token: TokenId,
     amount: u128,
 ) -> Result<Option<(WalletId, Amount)>, ResultCode> {
     let missing = Amount(amount.saturating_sub(tx.current_state(wallet, token).0.0));
@@ -435,7 +441,7 @@ fn with_home_wallets(
 ) -> Result<NetPositions, ResultCode> {
     let mut passed = net.clone();
     for (wallet, delta) in net {
-        if let Some((home, missing)) = home_share(tx, (*wallet, token), delta.gain())?
+        if let Some((home, missing)) = home_share(tx, *wallet, token, delta.gain())?
             && net.get(&home).is_none_or(|it| it.loss() == 0)
         {
             add_to(&mut passed, *wallet, SignedAmount::from(missing).negated())?;
