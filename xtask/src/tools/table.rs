@@ -424,10 +424,12 @@ pub const UMOCI: Tool = Tool {
     ..DEFAULTS
 };
 
+/// This package reports its version as `dev`. So the probe prints the version of Docker's plugin
+/// protocol, which Compose has had since version 2.
 pub const COMPOSE: Tool = Tool {
     name: "docker-compose",
-    versions: "^5",
-    probe: "docker-compose version",
+    versions: "^0.1",
+    probe: "docker-compose docker-cli-plugin-metadata",
     source: Conda(&["docker-compose=5.5.1"]),
     programs: &["bin/docker-compose"],
     ..DEFAULTS
