@@ -6,6 +6,7 @@ use crate::describe::{Labels, operation_text};
 use crate::error::{CliError, CliResult};
 use crate::files::{DOCUMENT_BYTES_MAX, read_text};
 use kanjo_client::Cosigning;
+use kanjo_types::genesis::{GENESIS_VERSION, UnsupportedGenesis};
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::Path;
@@ -49,6 +50,10 @@ pub fn read(path: &Path) -> CliResult<Cosigning> {
         CliError::new("damaged_draft", format!("{} is not a draft: {error}", path.display()))
             .hint("write one with: kanjo tx draft FROM TO AMOUNT --token SYMBOL --out FILE")
     })?;
+    let version = draft.proofs().map_or(GENESIS_VERSION, |proofs| proofs.genesis.version);
+    if version != GENESIS_VERSION {
+        return Err(UnsupportedGenesis { version }.into());
+    }
     draft.check()?;
     Ok(draft)
 }

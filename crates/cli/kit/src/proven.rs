@@ -18,7 +18,6 @@ use crate::home::{Denomination, Home, TokenPins};
 use crate::output::text::note;
 use kanjo_client::{Client, ClientError, DraftProofs, Prover};
 use kanjo_proof::{Fact, ProofError, ProofFile, Statement, Subject, TrustPolicy};
-use kanjo_types::genesis::{GENESIS_VERSION, UnsupportedGenesis};
 use kanjo_types::record::{RowKey, Table, TokenRecord};
 use kanjo_types::{ChainId, Genesis, Membership, Record, TokenId};
 use std::cell::{OnceCell, RefCell};
@@ -106,9 +105,6 @@ impl ProvenRecords {
     }
 
     fn set_genesis(&self, genesis: Genesis) -> CliResult<&Genesis> {
-        if genesis.version != GENESIS_VERSION {
-            return Err(UnsupportedGenesis { version: genesis.version }.into());
-        }
         let found = genesis.chain_id();
         if found != self.chain {
             let chain = self.chain;

@@ -67,7 +67,12 @@ pub fn link_to(client: &Client, file: &mut ProofFile, trusted: TrustedHeader) ->
     file.history_links.clear();
     for (from, to) in file.links_needed(height) {
         let fetched = ProofFile::from_json(&client.proof_of_extension(from, to)?);
-        match fetched.map_err(|error| CliError::new("bad_proof", error))?.proof {
+        let fetched = fetched.map_err(|error| CliError::new("bad_proof", error))?;
+        if fetched.chain != file.chain {
+            let message = format!("the proof is of another ledger than that at {}", client.url());
+            return Err(CliError::new("wrong_chain", message).hint("check --node"));
+        }
+        match fetched.proof {
             Proof::Extends(proof) => file.history_links.push(proof.into()),
             _ => return Err(CliError::new("bad_proof", "the node did not send an extends proof")),
         }

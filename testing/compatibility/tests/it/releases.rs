@@ -4,6 +4,8 @@
 use kanjo_compatibility::{Fixture, assert_contains, entries, name_of, releases};
 use sha2::{Digest as _, Sha256};
 use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 
@@ -69,6 +71,8 @@ fn the_data_of_an_earlier_build_is_refused_and_stays_untouched() {
         "api-key create shop --scope submit --credentials ledgers/financial/node/auth/credentials.json",
         "tls init --data new --ca ledgers/financial/node --host bank.example",
         "tx review financial.draft",
+        "tx export financial.draft",
+        "tx submit financial.draft",
         "tx sign financial.draft --key alice",
         "proof check proof --genesis ledgers/business/node/genesis.json",
     ] {
@@ -80,6 +84,11 @@ fn the_data_of_an_earlier_build_is_refused_and_stays_untouched() {
     for ledger in ["financial", "business"] {
         let config = kanjo_node::Config::new(&fixture.nodes(ledger)[0]);
         let error = kanjo_node::start(config).err().expect("a refusal").to_string();
+        assert!(error.contains("created by an earlier build"), "{error}");
+    }
+    let node = serve_earlier_status();
+    for words in ["alerts", "api-key revoke shop", "block show 1", "node leave", "status"] {
+        let error = fixture.try_cli(&format!("{words} --node http://{node}")).unwrap_err();
         assert!(error.contains("created by an earlier build"), "{error}");
     }
     let error = fixture.try_cli("init backups/financial").unwrap_err();
@@ -94,6 +103,22 @@ fn the_data_of_an_earlier_build_is_refused_and_stays_untouched() {
     // A directory is not refused for an unrelated ledger below it.
     let error = fixture.try_cli("verify --data ledgers/financial").unwrap_err();
     assert!(error.contains("holds no ledger"), "{error}");
+}
+
+/// Answers requests for the status as genesis version 1 did, and stops at any other request.
+fn serve_earlier_status() -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+            assert!(head[0].starts_with("GET /v1/status "), "{head:?}");
+            let body = r#"{"version": "0.1.0", "header_hash": "00"}"#;
+            write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{body}").unwrap();
+        }
+    });
+    address
 }
 
 fn assert_answers_and_continues(fixture: &Fixture, ledger: &str) {
