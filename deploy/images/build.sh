@@ -3,7 +3,7 @@
 set -euo pipefail
 [ $# = 3 ] || { echo "usage: $0 BIN_DIR TAG OUT_DIR" >&2; exit 2; }
 bin=$1 tag=$2 suffix=$2-linux-$(uname -m).oci.tar image=$(dirname "$0")/image.sh
-# The binaries look for this file: see crates/runtime/seal.
+# The binaries look for this file: see crates/runtime/src/seal.rs.
 seal=$(mktemp -d)/kanjo.sealed
 trap 'rm -r "${seal%/*}"' EXIT
 

@@ -107,7 +107,7 @@ macro_rules! route_table {
 }
 
 route_table! {
-    /// The routes whose handlers are in `kanjo_node::http`.
+    /// The routes whose handlers are in `kanjo-node-http`.
     node_routes {
         get "/v1/status" PUBLIC => lookup::status,
         get "/v1/alerts" MONITOR => limits::alerts,
