@@ -2,7 +2,7 @@
 
 use crate::coalescer::Coalescer;
 use crate::error::ClientError;
-use crate::transport::{Limits, Transport};
+use crate::transport::{Limits, STATUS_PATH, Server, Transport};
 use kanjo_api::{
     Alert, BatchSubmitResponse, BlockPage, BlockView, HistoryPage, OUTCOMES_MAX, PAGE_MAX,
     RecordView, Status, SubmitOutcome, TokenView, TransactionView, UserView, WalletView,
@@ -26,7 +26,8 @@ pub struct Page {
 }
 
 /// A blocking HTTP client for a node or gateway. It is thread-safe and cheap to clone; clones share
-/// connections.
+/// connections. Every request fails with [`ClientError::Genesis`] if another build created the
+/// node's ledger.
 #[derive(Debug, Clone)]
 pub struct Client {
     pub(crate) transport: Transport,
@@ -70,7 +71,8 @@ impl Client {
     /// [`ClientError::BadUrl`] if a URL is invalid, or would carry the key unencrypted to another
     /// machine; [`ClientError::Tls`] if a certificate or its key is unusable.
     pub fn with_auth(url: &str, limits: Limits, auth: &ClientAuth) -> Result<Self, ClientError> {
-        Ok(Self { transport: Transport::new(url, limits, auth)?, coalescer: Arc::default() })
+        let transport = Transport::new(Server::Ledger, url, limits, auth)?;
+        Ok(Self { transport, coalescer: Arc::default() })
     }
 
     /// Returns the URL currently in use.
@@ -88,11 +90,9 @@ impl Client {
     /// Fetches the status of the node and its ledger.
     ///
     /// # Errors
-    /// Any [`ClientError`]; [`ClientError::Genesis`] if another build created the ledger.
+    /// Any [`ClientError`].
     pub fn status(&self) -> Result<Status, ClientError> {
-        let json = self.transport.get("/v1/status")?;
-        crate::version::check_status(&json)?;
-        self.transport.parse_json(&json)
+        self.transport.get_json(STATUS_PATH)
     }
 
     /// Fetches the clients that the node or gateway is refusing repeatedly.
@@ -108,9 +108,7 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`].
     pub fn genesis(&self) -> Result<Genesis, ClientError> {
-        let json = self.transport.get("/v1/genesis")?;
-        kanjo_types::genesis::check_version(&json)?;
-        self.transport.parse_json(&json)
+        self.transport.get_json("/v1/genesis")
     }
 
     /// Fetches a final transaction.

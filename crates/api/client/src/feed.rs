@@ -26,7 +26,7 @@ impl Client {
         Ok(tip)
     }
 
-    /// Like [`Client::feed_tip`], but makes a single attempt, which takes at most `timeout`.
+    /// Like [`Client::feed_tip`], but makes a single attempt, and waits `timeout` for a response.
     #[must_use]
     pub fn try_feed_tip(&self, timeout: Duration) -> Option<FeedTip> {
         let mut transport = self.transport.clone();

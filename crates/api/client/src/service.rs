@@ -2,7 +2,7 @@
 //! credentials, TLS and problem responses, but have their own paths.
 
 use crate::error::ClientError;
-use crate::transport::{Limits, RequestBody, Transport, TransportError};
+use crate::transport::{Limits, RequestBody, Server, Transport, TransportError};
 use kanjo_auth::ClientAuth;
 use serde::de::DeserializeOwned;
 
@@ -16,7 +16,7 @@ impl ServiceClient {
     /// # Errors
     /// As [`Client::with_auth`](crate::Client::with_auth).
     pub fn new(url: &str, limits: Limits, auth: &ClientAuth) -> Result<Self, ClientError> {
-        Transport::new(url, limits, auth).map(Self)
+        Transport::new(Server::Service, url, limits, auth).map(Self)
     }
 
     /// Fetches the body at `path`.

@@ -1,5 +1,9 @@
 //! The HTTP layer under the typed requests: connection pooling, failover between addresses,
 //! response size limits and error mapping.
+//!
+//! # Invariants
+//! - Before any other request to an address, a ledger's client asks for the status there, and
+//!   refuses a node of another build. It asks again after the address was unreachable.
 
 use crate::error::ClientError;
 use crate::tls::TlsConnector;
@@ -8,10 +12,12 @@ use kanjo_api::timeline::{LEDGER_RESTORED, TIMELINE_HEADER};
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
 use kanjo_auth::{ClientAuth, is_safe_for_secrets};
 use kanjo_runtime::backoff::Backoff;
+use kanjo_types::genesis::{self, GENESIS_VERSION, UnsupportedGenesis};
+use kanjo_types::invariant::guaranteed;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use ureq::config::Config;
 use ureq::http::{HeaderValue, Response, StatusCode, Uri, header};
@@ -109,6 +115,27 @@ const STREAM_LIFETIME: Duration = Duration::from_secs(60);
 /// Maximum number of addresses per client.
 const ADDRESSES_MAX: usize = 64;
 
+/// The path of a node's status, which reports the genesis version.
+pub(crate) const STATUS_PATH: &str = "/v1/status";
+
+/// The kind of server that a transport connects to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Server {
+    /// A node or a gateway.
+    Ledger,
+    /// A service beside the ledger, which has no genesis version.
+    Service,
+}
+
+/// The address of one server.
+#[derive(Debug, Clone)]
+struct Address {
+    /// The URL without a path.
+    base: String,
+    /// Whether the server is known to have this build's genesis version.
+    is_checked: Arc<AtomicBool>,
+}
+
 /// Resolves IP addresses on the calling thread. To enforce a timeout, the default resolver starts a
 /// thread for every request, which takes longer than a request to a node on the same machine.
 #[derive(Debug)]
@@ -145,7 +172,9 @@ pub(crate) struct Transport {
     agent: Agent,
     /// The `Authorization` header, if the client has an API key.
     authorization: Option<HeaderValue>,
-    bases: Arc<[String]>,
+    server: Server,
+    /// Never empty.
+    addresses: Arc<[Address]>,
     /// Index of the current address, modulo the number of addresses. Only increases.
     current: Arc<AtomicUsize>,
     seen: Arc<Mutex<Seen>>,
@@ -172,7 +201,12 @@ pub fn http_agent(tls: kanjo_auth::rustls::ClientConfig, connect_timeout: Durati
 }
 
 impl Transport {
-    pub(crate) fn new(url: &str, limits: Limits, auth: &ClientAuth) -> Result<Self, ClientError> {
+    pub(crate) fn new(
+        server: Server,
+        url: &str,
+        limits: Limits,
+        auth: &ClientAuth,
+    ) -> Result<Self, ClientError> {
         let bases = url.split(',').map(check_url).collect::<Result<Vec<_>, _>>()?;
         if bases.len() > ADDRESSES_MAX {
             return Err(bad_url(url, "at most 64 addresses are allowed"));
@@ -186,7 +220,11 @@ impl Transport {
         Ok(Self {
             agent: http_agent(tls, limits.connect),
             authorization: auth.api_key.as_ref().map(kanjo_auth::ApiKey::header),
-            bases: bases.into(),
+            server,
+            addresses: bases
+                .into_iter()
+                .map(|base| Address { base, is_checked: Arc::default() })
+                .collect(),
             current: Arc::default(),
             seen: Arc::default(),
             keeps_timeline: false,
@@ -201,23 +239,30 @@ impl Transport {
         }
     }
 
+    /// Returns the address currently in use.
+    fn address(&self) -> &Address {
+        let current = self.current.load(Ordering::Relaxed) % self.addresses.len();
+        guaranteed(self.addresses.get(current), "the index is within the addresses")
+    }
+
     /// Returns the base URL currently in use.
     pub(crate) fn base(&self) -> &str {
-        let current = self.current.load(Ordering::Relaxed);
-        self.bases.get(current % self.bases.len().max(1)).map_or("", String::as_str)
+        &self.address().base
     }
 
     /// Returns a transport for each address alone. They share the connection pool.
     pub(crate) fn split(&self) -> impl Iterator<Item = Self> + '_ {
-        self.bases.iter().map(|base| {
-            let (current, seen) = Default::default();
-            Self { bases: [base.clone()].into(), current, seen, ..self.clone() }
+        self.addresses.iter().map(|address| Self {
+            addresses: [address.clone()].into(),
+            current: Arc::default(),
+            seen: Arc::default(),
+            ..self.clone()
         })
     }
 
     /// Returns whether there is more than one address.
     pub(crate) fn has_alternatives(&self) -> bool {
-        self.bases.len() > 1
+        self.addresses.len() > 1
     }
 
     /// Switches to the next address, unless another thread has already moved on from `failed`.
@@ -229,7 +274,7 @@ impl Transport {
 
     /// Returns the maximum number of attempts, which is at least one per address.
     pub(crate) fn attempts(&self) -> u32 {
-        self.limits.attempts.max(u32::try_from(self.bases.len()).unwrap_or(u32::MAX))
+        self.limits.attempts.max(u32::try_from(self.addresses.len()).unwrap_or(u32::MAX))
     }
 
     /// Requires later reads to see the block at `height`.
@@ -245,9 +290,13 @@ impl Transport {
         Some(timeline)
     }
 
+    fn plain_query(&self, address: &Address, path: &str) -> RequestBuilder<WithoutBody> {
+        self.authorized(self.agent.get(format!("{}{path}", address.base)))
+    }
+
     /// Starts a GET request whose response must continue what this client has seen.
-    fn query(&self, path: &str) -> RequestBuilder<WithoutBody> {
-        let mut request = self.authorized(self.agent.get(format!("{}{path}", self.base())));
+    fn query(&self, address: &Address, path: &str) -> RequestBuilder<WithoutBody> {
+        let mut request = self.plain_query(address, path);
         let Seen { height, timeline } = *self.seen.lock();
         if height > 0 {
             request = request.header(AT_LEAST_HEADER, height);
@@ -262,28 +311,76 @@ impl Transport {
     /// balances and accepts no transaction, so that is safe for every request.
     fn skipping_witnesses<T>(
         &self,
-        send: impl Fn() -> Result<T, TransportError>,
+        send: impl Fn(&Address) -> Result<T, TransportError>,
     ) -> Result<T, TransportError> {
-        for _ in 1..self.bases.len() {
-            let base = self.base();
-            match send() {
-                Err(TransportError::Final(error)) if error.code() == Some("witness") => {
-                    self.fail_over_from(base);
+        let mut others = self.addresses.len() - 1;
+        loop {
+            let address = self.address();
+            match send(address) {
+                Err(TransportError::Final(error))
+                    if others > 0 && error.code() == Some("witness") =>
+                {
+                    others -= 1;
+                    self.fail_over_from(&address.base);
+                }
+                Err(failure @ TransportError::NotSent(_)) => {
+                    // The server is down, and another build may start in its place.
+                    address.is_checked.store(false, Ordering::Relaxed);
+                    return Err(failure);
                 }
                 sent => return sent,
             }
         }
-        send()
+    }
+
+    /// Fails if the node at `address` runs the ledger of another build, whose formats may differ.
+    fn check_build(&self, address: &Address) -> Result<(), TransportError> {
+        if self.server == Server::Service || address.is_checked.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        // A plain query, so that a restore is reported to the caller's request and not to this one.
+        match self.call(self.plain_query(address, STATUS_PATH)) {
+            Ok(status) => self.check_status(address, &status),
+            // Some requests need no credential, and a gateway serves others without any node.
+            Err(TransportError::Final(ClientError::Refused { .. })) => Ok(()),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Checks the genesis version in a status, whose other fields may differ between builds.
+    fn check_status(&self, address: &Address, status: &[u8]) -> Result<(), TransportError> {
+        #[derive(serde::Deserialize)]
+        struct Versioned {
+            genesis_version: u8,
+        }
+        let checked = match serde_json::from_slice(status) {
+            Ok(Versioned { genesis_version: GENESIS_VERSION }) => Ok(()),
+            Ok(Versioned { genesis_version: version }) => Err(UnsupportedGenesis { version }),
+            // The first builds state their version only in the genesis, which can be large.
+            Err(_) => genesis::check_version(&self.call(self.plain_query(address, "/v1/genesis"))?),
+        };
+        address.is_checked.store(checked.is_ok(), Ordering::Relaxed);
+        checked.map_err(|error| TransportError::Final(error.into()))
     }
 
     /// Sends a GET request, without retries.
     pub(crate) fn get_once(&self, path: &str) -> Result<Vec<u8>, TransportError> {
-        self.skipping_witnesses(|| {
-            let request = self.query(path).config().timeout_global(Some(self.limits.read)).build();
-            let response =
-                request.call().map_err(|error| self.classify_error(error, self.limits.read))?;
-            self.read_response(response, self.limits.read)
+        self.skipping_witnesses(|address| {
+            // Most commands begin with the status, and so need no further round trip for the check.
+            if self.server == Server::Ledger && path == STATUS_PATH {
+                let status = self.call(self.query(address, path))?;
+                return self.check_status(address, &status).map(|()| status);
+            }
+            self.check_build(address)?;
+            self.call(self.query(address, path))
         })
+    }
+
+    fn call(&self, request: RequestBuilder<WithoutBody>) -> Result<Vec<u8>, TransportError> {
+        let request = request.config().timeout_global(Some(self.limits.read)).build();
+        let response =
+            request.call().map_err(|error| self.classify_error(error, self.limits.read))?;
+        self.read_response(response, self.limits.read)
     }
 
     /// Sends a POST request, without retries.
@@ -297,7 +394,14 @@ impl Transport {
             Accept::Json => "application/json",
             Accept::Binary => BINARY_MEDIA_TYPE,
         };
-        self.skipping_witnesses(|| self.send(self.post(path).header("accept", accept), content))
+        self.skipping_witnesses(|address| {
+            self.check_build(address).map_err(|failure| match failure {
+                // Only the request for the status may have been received.
+                TransportError::Unknown(error) => TransportError::NotSent(error),
+                failure => failure,
+            })?;
+            self.send(self.post(address, path).header("accept", accept), content)
+        })
     }
 
     /// Sends a POST request with an `Idempotency-Key`, if there is one, without retries.
@@ -307,14 +411,15 @@ impl Transport {
         key: Option<&str>,
         content: RequestBody<'_>,
     ) -> Result<Vec<u8>, TransportError> {
+        let request = self.post(self.address(), path);
         match key {
-            Some(key) => self.send(self.post(path).header("idempotency-key", key), content),
-            None => self.send(self.post(path), content),
+            Some(key) => self.send(request.header("idempotency-key", key), content),
+            None => self.send(request, content),
         }
     }
 
-    fn post(&self, path: &str) -> RequestBuilder<WithBody> {
-        self.authorized(self.agent.post(format!("{}{path}", self.base())))
+    fn post(&self, address: &Address, path: &str) -> RequestBuilder<WithBody> {
+        self.authorized(self.agent.post(format!("{}{path}", address.base)))
     }
 
     fn send(
@@ -339,8 +444,9 @@ impl Transport {
         path: &str,
         last_id: Option<EventId>,
     ) -> Result<ureq::BodyReader<'static>, ClientError> {
-        let open = || {
-            let mut request = self.query(path).header("accept", "text/event-stream");
+        let open = |address: &Address| {
+            self.check_build(address)?;
+            let mut request = self.query(address, path).header("accept", "text/event-stream");
             if let Some(id) = last_id {
                 request = request.header(LAST_EVENT_ID_HEADER, id.to_string());
             }
@@ -362,7 +468,7 @@ impl Transport {
     /// Sends a GET request, retrying after a lost connection within the limits. With several
     /// addresses, each is tried once before backoff begins.
     pub(crate) fn get(&self, path: &str) -> Result<Vec<u8>, ClientError> {
-        let others = u32::try_from(self.bases.len()).unwrap_or(u32::MAX).saturating_sub(1);
+        let others = u32::try_from(self.addresses.len()).unwrap_or(u32::MAX).saturating_sub(1);
         let (mut attempt, mut answer) = (0u32, None);
         loop {
             std::thread::sleep(self.limits.backoff_before(attempt.saturating_sub(others)));
@@ -564,7 +670,7 @@ mod tests {
     fn a_key_never_leaves_the_machine_unencrypted() {
         let api_key = Some(kanjo_auth::ApiKey::generate().expect("a key"));
         let auth = ClientAuth { api_key, ..ClientAuth::default() };
-        let accepts = |url| Transport::new(url, Limits::default(), &auth).is_ok();
+        let accepts = |url| Transport::new(Server::Ledger, url, Limits::default(), &auth).is_ok();
         for url in ["https://node:1", "http://127.0.0.2:1", "http://localhost:1", "http://[::1]:1"]
         {
             assert!(accepts(url), "{url}");
@@ -584,9 +690,13 @@ mod tests {
 
     #[test]
     fn a_port_where_nothing_listens_is_reported_at_once() {
-        let transport =
-            Transport::new("http://127.0.0.1:1", Limits::default(), &ClientAuth::default())
-                .expect("fine url");
+        let transport = Transport::new(
+            Server::Ledger,
+            "http://127.0.0.1:1",
+            Limits::default(),
+            &ClientAuth::default(),
+        )
+        .expect("fine url");
         let error = transport.get("/v1/status").expect_err("nothing there");
         assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
     }

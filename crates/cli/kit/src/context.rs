@@ -11,7 +11,7 @@ use crate::proven::{ProvenRecords, untrusted};
 use clap::Args;
 use kanjo_api::{Status, TokenView};
 use kanjo_client::keys::{KeyFile, KeyStore, Passphrase};
-use kanjo_client::{Client, ClientAuth, ClientError, Limits};
+use kanjo_client::{Client, ClientAuth, Limits};
 use kanjo_custody::KeySource;
 use kanjo_custody::pkcs11::{self, Pkcs11Uri};
 use kanjo_types::signature::SecretKey;
@@ -21,7 +21,6 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// Default URL of a node's API.
@@ -130,15 +129,8 @@ impl Context {
         self.connection.as_ref().ok()?.as_ref()
     }
 
-    /// Returns a client for the node, unless that runs the ledger of another build.
+    /// Returns a client for the node.
     pub fn client(&self) -> CliResult<Client> {
-        // Other failures are left to the caller's requests: a service may start before its node.
-        let timeout = Duration::from_secs(2);
-        let limits = Limits { attempts: 1, connect: timeout, read: timeout, ..Limits::default() };
-        let probe = Client::with_auth(self.node_url(), limits, &self.auth()?);
-        if let Err(ClientError::Genesis(error)) = probe.and_then(|probe| probe.status()) {
-            return Err(error.into());
-        }
         self.client_of(self.node_url())
     }
 
@@ -179,7 +171,7 @@ impl Context {
 
     /// Fetches the node's status and loads the address book of its ledger.
     pub fn session(&self) -> CliResult<Session> {
-        self.session_of(self.client_of(self.node_url())?, self.connection().and_then(|it| it.chain))
+        self.session_of(self.client()?, self.connection().and_then(|it| it.chain))
     }
 
     /// Opens a session like [`Self::session`], but with the ledger that has the local name `zone`,

@@ -4,9 +4,8 @@
 use crate::context::Session;
 use crate::describe::{Labels, operation_text};
 use crate::error::{CliError, CliResult};
-use crate::files::{DOCUMENT_BYTES_MAX, read_text};
+use crate::files::{DOCUMENT_BYTES_MAX, check_genesis_version, read_text};
 use kanjo_client::Cosigning;
-use kanjo_types::genesis::{GENESIS_VERSION, UnsupportedGenesis};
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::Path;
@@ -46,14 +45,15 @@ fn write(path: &Path, draft: &Cosigning, options: &mut OpenOptions) -> CliResult
 pub fn read(path: &Path) -> CliResult<Cosigning> {
     let text = read_text(path, DOCUMENT_BYTES_MAX)?;
     Cosigning::check_version(&text)?;
+    // The transaction of another build may not parse, and would then be called damaged.
+    let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+    if let Some(genesis) = json.pointer("/proofs/genesis") {
+        check_genesis_version(genesis.to_string().as_bytes(), path.display())?;
+    }
     let draft: Cosigning = serde_json::from_str(&text).map_err(|error| {
         CliError::new("damaged_draft", format!("{} is not a draft: {error}", path.display()))
             .hint("write one with: kanjo tx draft FROM TO AMOUNT --token SYMBOL --out FILE")
     })?;
-    let version = draft.proofs().map_or(GENESIS_VERSION, |proofs| proofs.genesis.version);
-    if version != GENESIS_VERSION {
-        return Err(UnsupportedGenesis { version }.into());
-    }
     draft.check()?;
     Ok(draft)
 }

@@ -1,11 +1,12 @@
 //! Bounded reads of the files that a user names, which may be devices or pipes without an end.
 
 use crate::error::{CliError, CliResult};
+use kanjo_auth::AuthDir;
 use kanjo_types::{Genesis, genesis};
 use std::fmt::Display;
 use std::fs::File;
 use std::io::Read as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Maximum size of settings, a passphrase or a certificate.
 pub const SETTINGS_BYTES_MAX: u64 = 1 << 20;
@@ -54,6 +55,11 @@ pub fn read_genesis(path: &Path) -> CliResult<Genesis> {
 pub fn check_genesis_version(json: &[u8], source: impl Display) -> CliResult {
     genesis::check_version(json)
         .map_err(|error| CliError { message: format!("{source}: {error}"), ..error.into() })
+}
+
+/// Returns the file that names the ledger of a cluster's directory, whose members may have moved.
+pub fn chain_file(dir: &Path) -> PathBuf {
+    AuthDir::of(dir).path().join("chain-id")
 }
 
 /// Like [`check_genesis_version`], for a directory that may belong to a node or service.

@@ -2,7 +2,7 @@
 //! [settings](kanjo_runtime::settings).
 
 use crate::error::{CliError, CliResult};
-use crate::files::check_directory_version;
+use crate::files::{chain_file, check_directory_version};
 use crate::output::report;
 use clap::{ArgMatches, Command, FromArgMatches};
 use kanjo_runtime::seal::SealError;
@@ -51,7 +51,7 @@ fn check_directories(matches: &ArgMatches) -> CliResult {
             refuse_backup(dir)?;
             check_directory_version(dir)?;
             // The directory of a cluster or of several zones has a genesis in each subdirectory.
-            if matches!(id, "dir" | "site") || dir.join("auth/chain-id").exists() {
+            if matches!(id, "dir" | "site") || chain_file(dir).exists() {
                 let mut inside = dir.read_dir().into_iter().flatten().flatten();
                 inside.try_for_each(|entry| check_directory_version(&entry.path()))?;
             }

@@ -9,7 +9,7 @@ use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes, now_ms
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::credentials::{Files, audit};
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::files::{chain_file, read_genesis};
 use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, note, parse_when, utc};
 use kanjo_cli_kit::say;
 use kanjo_gateway::access::view;
@@ -136,11 +136,6 @@ pub(crate) fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
     let inside = inside.filter(|path| has_auth(path) && !is_service(path));
     let inside: BTreeSet<PathBuf> = inside.collect();
     Ok([dir.to_owned()].into_iter().chain(inside).collect())
-}
-
-/// Returns the file that names the ledger of a cluster's directory, whose members may have moved.
-pub(crate) fn chain_file(dir: &Path) -> PathBuf {
-    AuthDir::of(dir).path().join("chain-id")
 }
 
 /// Returns the directories of nodes among `dirs`. A cluster's own directory may have a genesis too.

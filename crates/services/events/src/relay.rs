@@ -75,10 +75,8 @@ impl Relay {
             .map_err(|source| RelayError::System { action: "listen for metrics", source })?;
         let file = CursorFile::lock(&config.cursor_file)?;
         let saved = Cursor::read(&config.cursor_file)?.map_or_else(|| config.new_cursor(), Ok)?;
-        match config.client.status() {
-            Ok(status) => saved.check_chain(status.chain)?,
-            Err(error @ ClientError::Genesis(_)) => return Err(error.into()),
-            Err(_) => {}
+        if let Ok(status) = config.client.status() {
+            saved.check_chain(status.chain)?;
         }
         // A cursor that cannot be written must fail before anything is delivered.
         file.write(saved)?;

@@ -105,7 +105,7 @@ fn the_data_of_an_earlier_build_is_refused_and_stays_untouched() {
     assert!(error.contains("holds no ledger"), "{error}");
 }
 
-/// Answers requests for the status as genesis version 1 did, and stops at any other request.
+/// Answers requests for the status and the genesis as version 1 did, and stops at any other.
 fn serve_earlier_status() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -113,8 +113,11 @@ fn serve_earlier_status() -> SocketAddr {
         for mut stream in listener.incoming().flatten() {
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
             let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-            assert!(head[0].starts_with("GET /v1/status "), "{head:?}");
-            let body = r#"{"version": "0.1.0", "header_hash": "00"}"#;
+            let body = match head[0].as_str() {
+                "GET /v1/status HTTP/1.1" => r#"{"version": "0.1.0", "header_hash": "00"}"#,
+                "GET /v1/genesis HTTP/1.1" => r#"{"version": 1}"#,
+                _ => panic!("{head:?}"),
+            };
             write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{body}").unwrap();
         }
     });

@@ -1,10 +1,12 @@
 //! Retry and failover tests: a payment is never made twice and its outcome is never lost, whatever
 //! happens to the connection.
 //!
-//! The node is a mock that follows a script, with one step per connection.
+//! The node is a mock that follows a script, with one step per connection. It reports its genesis
+//! version outside the script.
 
 use kanjo_api::{BatchSubmitResponse, ErrorBody, OUTCOMES_MAX, SubmitOutcome, frames};
 use kanjo_client::{Client, ClientError, Limits, TransactionBuilder};
+use kanjo_types::genesis::{GENESIS_VERSION, UnsupportedGenesis};
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::SignedTransaction;
@@ -60,25 +62,47 @@ fn node(steps: Vec<Step>) -> (Client, JoinHandle<Vec<Request>>) {
 /// Starts a mock node that performs one step per connection and then exits. Its thread returns the
 /// requests that it received.
 fn server(steps: Vec<Step>) -> (String, JoinHandle<Vec<Request>>) {
+    server_with_status(Some(status(GENESIS_VERSION)), steps)
+}
+
+/// Like [`server`]. Without `status`, the requests for it are part of the script.
+fn server_with_status(
+    status: Option<Step>,
+    steps: Vec<Step>,
+) -> (String, JoinHandle<Vec<Request>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
     let url = format!("http://{}", listener.local_addr().expect("address"));
     let handle = std::thread::spawn(move || {
         let mut requests = Vec::new();
-        for step in steps {
-            let (mut stream, _) = listener.accept().expect("a connection");
-            requests.push(read_request(&stream));
-            if let Step::Respond(status, body) = step {
-                let head = format!(
-                    "HTTP/1.1 {status} x\r\ncontent-length: {}\r\nretry-after: 1\r\nconnection: close\r\n\r\n",
-                    body.len()
-                );
-                stream.write_all(head.as_bytes()).expect("head");
-                stream.write_all(&body).expect("body");
+        while let Some(step) = steps.get(requests.len()) {
+            let (stream, _) = listener.accept().expect("a connection");
+            let request = read_request(&stream);
+            match status.as_ref().filter(|_| request.line.starts_with("GET /v1/status ")) {
+                Some(status) => respond(stream, status),
+                None => {
+                    respond(stream, step);
+                    requests.push(request);
+                }
             }
         }
         requests
     });
     (url, handle)
+}
+
+fn respond(mut stream: TcpStream, step: &Step) {
+    if let Step::Respond(status, body) = step {
+        let head = format!(
+            "HTTP/1.1 {status} x\r\ncontent-length: {}\r\nretry-after: 1\r\nconnection: close\r\n\r\n",
+            body.len()
+        );
+        stream.write_all(head.as_bytes()).expect("head");
+        stream.write_all(body).expect("body");
+    }
+}
+
+fn status(genesis_version: u8) -> Step {
+    Step::Respond(200, json(&serde_json::json!({ "genesis_version": genesis_version })))
 }
 
 fn client(urls: &str) -> Client {
@@ -395,4 +419,49 @@ fn a_full_disk_sends_clients_to_the_next_address() {
     assert_eq!(both.submit(&signed), Ok(recorded(&signed)));
     let other = client(&format!("{first},{second}"));
     assert_eq!(other.tokens(), Ok(Vec::new()));
+}
+
+fn paths(node: JoinHandle<Vec<Request>>) -> Vec<String> {
+    let path = |request: &Request| request.line.split(' ').nth(1).expect("a path").to_owned();
+    node.join().expect("the node").iter().map(path).collect()
+}
+
+#[test]
+fn the_build_of_a_node_is_checked_once() {
+    let no_tokens = || Step::Respond(200, b"[]".to_vec());
+    let steps = vec![status(GENESIS_VERSION), no_tokens(), no_tokens()];
+    let (url, node) = server_with_status(None, steps);
+    let client = client(&url);
+    client.tokens().expect("the first request");
+    client.each_node()[0].tokens().expect("the second request");
+    assert_eq!(paths(node), ["/v1/status", "/v1/tokens", "/v1/tokens"]);
+}
+
+#[test]
+fn a_node_of_another_build_gets_no_request_even_after_a_failover() {
+    let version = GENESIS_VERSION + 1;
+    let (url, node) = server_with_status(None, vec![status(version), status(version)]);
+    let client = client(&format!("{UNREACHABLE_URL},{url}"));
+    let refusal = Some(ClientError::Genesis(UnsupportedGenesis { version }));
+    assert_eq!(client.submit(&payment()).err(), refusal);
+    assert_eq!(client.tokens().err(), refusal);
+    assert_eq!(paths(node), ["/v1/status", "/v1/status"]);
+}
+
+#[test]
+fn the_genesis_decides_if_the_status_has_no_version() {
+    let steps =
+        vec![Step::Respond(200, b"{}".to_vec()), Step::Respond(200, br#"{"version": 1}"#.to_vec())];
+    let (url, node) = server_with_status(None, steps);
+    let refusal = Some(ClientError::Genesis(UnsupportedGenesis { version: 1 }));
+    assert_eq!(client(&url).status().err(), refusal);
+    assert_eq!(paths(node), ["/v1/status", "/v1/genesis"]);
+}
+
+#[test]
+fn a_lost_status_is_neither_a_passed_check_nor_an_unknown_outcome() {
+    let (url, node) = server_with_status(None, vec![Step::Drop]);
+    let error = client(&url).submit(&payment()).expect_err("no status");
+    assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
+    assert_eq!(paths(node), ["/v1/status"]);
 }

@@ -1,7 +1,7 @@
 //! `kanjo cluster enroll`: gives a member or gateway its key, the cluster's credentials and, if
 //! the cluster uses TLS, a certificate. Also the same for the members of a new cluster.
 
-use crate::api_key::{chain_file, node_dirs, server_dirs};
+use crate::api_key::{node_dirs, server_dirs};
 use clap::Args;
 use kanjo_auth::files::write_private;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
@@ -9,6 +9,7 @@ use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::credentials::Files;
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::chain_file;
 use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::say;
 use kanjo_types::{ChainId, Genesis};

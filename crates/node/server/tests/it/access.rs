@@ -335,7 +335,9 @@ fn revocation_ends_a_stream_and_the_logs_say_who_did_what() {
         assert!(audit.contains(&expected), "{expected}\n{audit}");
     }
     let access = std::fs::read_to_string(dir.access_log()).unwrap();
-    let first: serde_json::Value = serde_json::from_str(access.lines().next().unwrap()).unwrap();
+    // The client has checked the node's build before.
+    let first = access.lines().find(|line| !line.contains("GET /v1/status")).unwrap();
+    let first: serde_json::Value = serde_json::from_str(first).unwrap();
     assert_eq!(first["request"], format!("GET /v1/stream/wallets/{}", ledger.wallets[1]));
     assert_eq!((&first["name"], &first["status"]), (&"one".into(), &200.into()));
     assert_eq!(first["address"], IpAddr::V4(Ipv4Addr::LOCALHOST).to_string());
