@@ -69,6 +69,24 @@ pub enum ClientError {
     },
 }
 
+/// Turns the refusal for an item that does not exist into `None`.
+pub trait Optional<T> {
+    /// Returns `None` if the error [is a 404](ClientError::is_not_found).
+    ///
+    /// # Errors
+    /// Any other [`ClientError`].
+    fn optional(self) -> Result<Option<T>, ClientError>;
+}
+
+impl<T> Optional<T> for Result<T, ClientError> {
+    fn optional(self) -> Result<Option<T>, ClientError> {
+        match self {
+            Err(error) if error.is_not_found() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+}
+
 fn transactions_text(ids: &[TransactionId]) -> String {
     match ids {
         [id] => format!("transaction {id}"),

@@ -66,7 +66,7 @@ pub use attribute::AttributeOpening;
 pub use builder::{BuildError, TransactionBuilder, VALID_FOR_DEFAULT, now_ms};
 pub use client::{Client, Page};
 pub use cosign::{CosignError, Cosigning, DraftProofs, Signer, SignerProgress};
-pub use error::ClientError;
+pub use error::{ClientError, Optional};
 pub use kanjo_auth::{ApiKey, ClientAuth};
 pub use prover::{ProveError, ProvenToken, Prover};
 pub use records::{ReversalParts, Subject};

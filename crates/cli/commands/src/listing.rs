@@ -8,6 +8,7 @@ use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{Table as TextTable, dim};
 use kanjo_cli_kit::say;
+use kanjo_client::Optional as _;
 use kanjo_client::Subject;
 use kanjo_types::record::{Record, RowKey, SubjectKind, Table};
 
@@ -104,8 +105,5 @@ pub fn unexpected_record() -> CliError {
 
 /// Fetches a user's latest revocation of its standing authority, if there is one.
 pub fn revocation(session: &Session, user: kanjo_types::UserId) -> CliResult<Option<RecordView>> {
-    match session.client.record(Table::Revocations, RowKey::user(user)) {
-        Err(error) if error.is_not_found() => Ok(None),
-        view => Ok(Some(view?)),
-    }
+    Ok(session.client.record(Table::Revocations, RowKey::user(user)).optional()?)
 }

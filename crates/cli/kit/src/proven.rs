@@ -16,6 +16,7 @@
 use crate::error::{CliError, CliResult};
 use crate::home::{Denomination, Home, TokenPins};
 use crate::output::text::note;
+use kanjo_client::Optional as _;
 use kanjo_client::{Client, ClientError, DraftProofs, Prover};
 use kanjo_proof::{Fact, ProofError, ProofFile, Statement, Subject, TrustPolicy};
 use kanjo_types::record::{RowKey, Table, TokenRecord};
@@ -152,10 +153,8 @@ impl ProvenRecords {
             (Err(error), Some(client)) if error.code == "forbidden" => client,
             (found, _) => return found,
         };
-        let version = match client.record(table, key) {
-            Err(error) if error.is_not_found() => return Ok(None),
-            view => view?.record.version(),
-        };
+        let Some(view) = client.record(table, key).optional()? else { return Ok(None) };
+        let version = view.record.version();
         let text = client.proof_of_record_version(table, key, version)?;
         let proof = ProofFile::from_json(&text).map_err(untrusted)?;
         match self.check(&proof, Some(Subject::Version { table, key, version }))?.fact {

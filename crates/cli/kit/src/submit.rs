@@ -9,6 +9,7 @@ use crate::proven::untrusted;
 use clap::Args;
 use kanjo_api::SubmitOutcome;
 use kanjo_api::submit::{ItemKind, created};
+use kanjo_client::Optional as _;
 use kanjo_client::{Client, Cosigning, Signer, TransactionBuilder, VALID_FOR_DEFAULT};
 use kanjo_proof::{Fact, ProofFile, Subject};
 use kanjo_types::record::Record;
@@ -132,11 +133,8 @@ pub fn earlier_operations(
     sign: &SignArgs,
 ) -> CliResult<Vec<Operation>> {
     let Some(key) = &sign.idempotency_key else { return Ok(Vec::new()) };
-    let id = match session.client.outcome_by_key(author, key) {
-        Ok(SubmitOutcome::Recorded { id, .. }) => id,
-        Err(error) if !error.is_not_found() => return Err(error.into()),
-        _ => return Ok(Vec::new()),
-    };
+    let outcome = session.client.outcome_by_key(author, key).optional()?;
+    let Some(SubmitOutcome::Recorded { id, .. }) = outcome else { return Ok(Vec::new()) };
     let proof =
         ProofFile::from_json(&session.client.proof_of_transaction(id)?).map_err(untrusted)?;
     let body = match session.proven.check(&proof, Some(Subject::Transaction { id }))?.fact {

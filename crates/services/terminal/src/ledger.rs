@@ -6,6 +6,7 @@
 
 use crate::config::LedgerConfig;
 use crate::state_machine::AccountSnapshot;
+use kanjo_client::Optional as _;
 use kanjo_client::api::interbank::InterbankPosition;
 use kanjo_client::api::{RecordView, SubmitOutcome, TokenRef};
 use kanjo_client::{BuildError, Client, ClientError, Page, TransactionBuilder, VALID_FOR_DEFAULT};
@@ -157,17 +158,12 @@ impl LedgerClient {
     /// # Errors
     /// [`LedgerError`], for example if the ledger does not allow open registration.
     pub fn register(&self) -> Result<(), LedgerError> {
-        let exists = |found: Result<(), ClientError>| match found {
-            Ok(()) => Ok(true),
-            Err(error) if error.is_not_found() => Ok(false),
-            Err(error) => Err(error),
-        };
         let mut operations = Vec::new();
-        if !exists(self.client.user(self.user).map(drop))? {
+        if self.client.user(self.user).optional()?.is_none() {
             let access = Access::Single(self.key.public());
             operations.push(Operation::CreateUser { access, number: 0 });
         }
-        if !exists(self.client.wallet(self.wallet).map(drop))? {
+        if self.client.wallet(self.wallet).optional()?.is_none() {
             operations.push(Operation::CreateWallet { owner: self.user, number: 0 });
         }
         if operations.is_empty() { Ok(()) } else { self.submit(operations).map(drop) }

@@ -10,6 +10,7 @@ use crate::keyring::Snapshot;
 use crate::manager::Manager;
 use crate::problem::{self, Result};
 use kanjo_api::{UserView, schema};
+use kanjo_client::Optional as _;
 use kanjo_client::{AttributeOpening, Client, ClientError, Page};
 use kanjo_limits::RecentMap;
 use kanjo_types::label::{LabelKind, LabelSubject, LabelTarget};
@@ -209,12 +210,9 @@ pub(crate) fn had_own_key(
 ) -> std::result::Result<bool, ClientError> {
     // The user's first version may be in a pruned block. But the transaction that creates a
     // customer also opens its wallet, whose record never changes and has the hash of that version.
-    let wallet = match client.record(Table::Wallets, RowKey::wallet(WalletId::derive(chain, id, 0)))
-    {
-        Err(error) if error.is_not_found() => None,
-        wallet => Some(wallet?.record),
-    };
-    if let Some(Record::Wallet(wallet)) = wallet {
+    let key = RowKey::wallet(WalletId::derive(chain, id, 0));
+    let wallet = client.record(Table::Wallets, key).optional()?;
+    if let Some(Record::Wallet(wallet)) = wallet.map(|view| view.record) {
         let (sponsor, previous, transaction) =
             (settings.user(chain), Hash::ZERO, wallet.transaction);
         let first = |access| UserRecord { id, version: 1, access, sponsor, previous, transaction };

@@ -1,6 +1,7 @@
 //! The problem codes of the Wallets Manager, and the translation of other errors into them.
 
 use axum::http::StatusCode;
+use kanjo_client::Optional as _;
 use kanjo_client::{ClientError, ProveError};
 use kanjo_custody::CustodyError;
 use kanjo_http::{ApiError, Code};
@@ -101,10 +102,7 @@ pub(crate) fn of_query(error: ClientError) -> ApiError {
 
 /// Turns the result of a query into `None` if the node reports that the item does not exist.
 pub(crate) fn optional<T>(result: std::result::Result<T, ClientError>) -> Result<Option<T>> {
-    match result {
-        Err(error) if error.is_not_found() => Ok(None),
-        other => other.map(Some).map_err(of_query),
-    }
+    result.optional().map_err(of_query)
 }
 
 pub(crate) fn of_proof(error: ProveError) -> ApiError {

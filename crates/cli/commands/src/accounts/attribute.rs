@@ -12,6 +12,7 @@ use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, red, utc};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use kanjo_client::AttributeOpening;
+use kanjo_client::Optional as _;
 use kanjo_types::record::auxiliary::AttributeRecord;
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
 use kanjo_types::{Hash, Operation, UserId};
@@ -142,13 +143,11 @@ fn read_value(given: &str) -> CliResult<String> {
 
 /// Fetches the attribute's record from the ledger, if there is one.
 fn fetch_record(session: &Session, user: UserId, name: &str) -> CliResult<Option<AttributeRecord>> {
-    match session.client.record(LedgerTable::Attributes, RowKey::attribute(user, name)) {
-        Ok(view) => match view.record {
-            Record::Attribute(record) => Ok(Some(*record)),
-            _ => Err(listing::unexpected_record()),
-        },
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error.into()),
+    let view = session.client.record(LedgerTable::Attributes, RowKey::attribute(user, name));
+    match view.optional()?.map(|view| view.record) {
+        Some(Record::Attribute(record)) => Ok(Some(*record)),
+        Some(_) => Err(listing::unexpected_record()),
+        None => Ok(None),
     }
 }
 

@@ -8,6 +8,7 @@ use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits};
 use kanjo_cli_kit::parse::ArgError;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signers, send_cosigned};
+use kanjo_client::Optional as _;
 use kanjo_types::money::Reason;
 use kanjo_types::quota::{QUOTA_MAX, Resource};
 use kanjo_types::record::{Record, RowKey};
@@ -85,12 +86,9 @@ pub fn operators(session: &Session) -> CliResult<Vec<UserId>> {
 
 /// Returns whether an operator has given `user` a quota of users.
 pub(super) fn may_register_users(session: &Session, user: UserId) -> CliResult<bool> {
-    match session.client.record(kanjo_types::Table::Quotas, RowKey::user(user)).map(|it| it.record)
-    {
-        Ok(Record::Quota(quota)) => Ok(quota.own_limit(Resource::Users).is_some()),
-        Err(error) if !error.is_not_found() => Err(error.into()),
-        _ => Ok(false),
-    }
+    let view = session.client.record(kanjo_types::Table::Quotas, RowKey::user(user)).optional()?;
+    let Some(Record::Quota(quota)) = view.map(|it| it.record) else { return Ok(false) };
+    Ok(quota.own_limit(Resource::Users).is_some())
 }
 
 fn send_as_operator(

@@ -9,6 +9,7 @@ use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits, grouped, write_file};
 use kanjo_cli_kit::say;
+use kanjo_client::Optional as _;
 use kanjo_types::books::CATEGORY_SEPARATOR;
 use kanjo_types::journal::Side;
 use kanjo_types::{Amount, Date, SignedAmount};
@@ -140,10 +141,7 @@ pub fn trial_balance(ctx: &Context, args: &TrialBalanceArgs) -> CliResult {
     let token = session.token(&args.token)?;
     let TrialBalanceArgs { date, height, .. } = *args;
     let (number, time_zone) = (TokenRef::Number(token.id), args.time_zone.clone());
-    let has_books = match session.client.books(&number) {
-        Err(error) if !error.is_not_found() => return Err(error.into()),
-        books => books.is_ok(),
-    };
+    let has_books = session.client.books(&number).optional()?.is_some();
     let query = TrialBalanceQuery { token: number, date, time_zone, height };
     let spinner = spinner();
     let trial = session.client.trial_balance(&query);

@@ -2,7 +2,7 @@
 //! earlier run has written.
 
 use super::batch::{Phase, SIGNERS_MAX};
-use super::plan::{Plan, Presence, optional};
+use super::plan::{Plan, Presence};
 use super::source::{OPENING_REFERENCE, net, signed};
 use super::table::{Origin, Problems};
 use crate::books::is_frozen;
@@ -11,6 +11,7 @@ use kanjo_api::{PAGE_MAX, TokenRef};
 use kanjo_cli_kit::context::Session;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::keyring::{Keyring, parties};
+use kanjo_client::Optional as _;
 use kanjo_client::Page;
 use kanjo_types::books::{CATEGORIES_MAX, CATEGORY_SEPARATOR};
 use kanjo_types::journal::{PostingKind, Side};
@@ -202,7 +203,7 @@ impl Checker<'_> {
     /// Returns a row about an account's wallet in the token.
     fn record(&self, table: Table, index: usize) -> CliResult<Option<Record>> {
         let key = RowKey::wallet_state(self.plan.account(index).1.wallet, self.plan.token.id);
-        Ok(optional(self.plan.client.record(table, key))?.map(|it| it.record))
+        Ok(self.plan.client.record(table, key).optional()?.map(|it| it.record))
     }
 
     /// Finds out whether an existing wallet changes its category, and checks that it can.
@@ -235,7 +236,7 @@ impl Checker<'_> {
         let Plan { client, token, .. } = &*self.plan;
         let key = RowKey::wallet_state(self.plan.account(index).1.wallet, token.id);
         let (table, mut first) = (Table::Classifications, None::<(Date, String)>);
-        let mut next = optional(client.record_history(table, key, Page::default()))?;
+        let mut next = client.record_history(table, key, Page::default()).optional()?;
         while let Some(page) = next {
             for version in page.versions {
                 let Record::Classification(it) = version.record else { continue };
@@ -260,7 +261,7 @@ impl Checker<'_> {
         let mut cursor = None::<String>;
         loop {
             let page = self.plan.client.journal(wallet, &token, cursor.as_deref(), PAGE_MAX);
-            let Some(page) = optional(page)? else { return Ok(None) };
+            let Some(page) = page.optional()? else { return Ok(None) };
             for it in &page.entries {
                 if it.kind != PostingKind::Import {
                     return Ok(None);
@@ -307,7 +308,7 @@ impl Checker<'_> {
         let Some(first_date) = pending.first_date else { return Ok(()) };
         let (token, to, name) = (plan.token.id, target.wallet, &account.name);
         let mut balances =
-            optional(plan.client.wallet_page(to, token))?.into_iter().flat_map(|it| it.balances);
+            plan.client.wallet_page(to, token).optional()?.into_iter().flat_map(|it| it.balances);
         let state = balances.find(|it| it.token == token);
         if let Some((_, origin)) =
             account.opening.filter(|_| state.is_some() && !pending.is_started)
@@ -382,7 +383,7 @@ impl Checker<'_> {
         let Plan { client, sponsor, targets, .. } = &*self.plan;
         let Some(mut quotas) = client.user(*sponsor)?.quotas else { return Ok(()) };
         let has_own_limit = matches!(
-            optional(client.record(Table::Quotas, RowKey::user(*sponsor)))?.map(|it| it.record),
+            client.record(Table::Quotas, RowKey::user(*sponsor)).optional()?.map(|it| it.record),
             Some(Record::Quota(it)) if it.own_limit(Resource::Users).is_some()
         );
         if !has_own_limit && !self.session.proven.genesis()?.rules.open_registration {

@@ -27,13 +27,14 @@ use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, group_digits, 
 use kanjo_cli_kit::roles::holders;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::SignArgs;
+use kanjo_client::Optional as _;
 use kanjo_types::hash::{TAG_ITEM, digest_of};
 use kanjo_types::journal::Side;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::Role;
 use kanjo_types::record::{self, RowKey};
 use kanjo_types::{Operation, SignedAmount, WalletId};
-use plan::{Plan, Presence, number_from, optional};
+use plan::{Plan, Presence, number_from};
 use serde_json::json;
 use source::{FileArgs, Source, is_valid, net, signed};
 use std::collections::BTreeSet;
@@ -89,9 +90,9 @@ pub struct ImportArgs {
 /// Returns whether the token's issuer or accountant signed a transaction that both created a wallet
 /// and gave it its external id.
 fn is_signed_for_token(plan: &Plan, wallet: WalletId, id: &str) -> CliResult<bool> {
-    let created = optional(plan.client.record(record::Table::Wallets, RowKey::wallet(wallet)))?;
+    let created = plan.client.record(record::Table::Wallets, RowKey::wallet(wallet)).optional()?;
     let Some(created) = created else { return Ok(false) };
-    let Some(view) = optional(plan.client.transaction(created.transaction_id))? else {
+    let Some(view) = plan.client.transaction(created.transaction_id).optional()? else {
         return Ok(false);
     };
     let body = view.transaction.body;

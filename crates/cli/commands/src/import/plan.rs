@@ -12,6 +12,7 @@ use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::keyring::parties;
 use kanjo_cli_kit::submit::access_of;
 use kanjo_client::Client;
+use kanjo_client::Optional as _;
 use kanjo_types::hash::{TAG_ITEM, digest_of};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::Side;
@@ -176,7 +177,7 @@ impl Plan {
         for (account, target) in self.source.accounts.iter().zip(&mut self.targets) {
             if target.presence == Presence::Unknown
                 && let Ok(wallet) = session.book.wallet(&account.name)
-                && let Some(view) = optional(self.client.wallet(wallet))?
+                && let Some(view) = self.client.wallet(wallet).optional()?
             {
                 *target =
                     Target { presence: Presence::Existing, owner: view.owner, wallet, ..*target };
@@ -227,7 +228,7 @@ impl Plan {
     }
 
     fn locate(&self, table: Table, key: RowKey) -> CliResult<Option<Recorded>> {
-        let view = optional(self.client.record(table, key))?;
+        let view = self.client.record(table, key).optional()?;
         Ok(view.map(|it| Recorded {
             id: it.transaction_id,
             height: it.height,
@@ -316,13 +317,5 @@ fn label(target: LabelTarget, external_id: String) -> Operation {
         external_id: Some(external_id),
         category: None,
         metadata: BTreeMap::new(),
-    }
-}
-
-/// Turns the error for something that does not exist into `None`.
-pub(super) fn optional<T>(result: Result<T, kanjo_client::ClientError>) -> CliResult<Option<T>> {
-    match result {
-        Err(error) if error.is_not_found() => Ok(None),
-        result => Ok(Some(result?)),
     }
 }

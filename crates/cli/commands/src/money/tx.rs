@@ -19,6 +19,7 @@ use kanjo_cli_kit::submit::{
     DRAFT_VALID_FOR, SignArgs, fit_validity, orders_of, sign_locally, submit_tracked,
 };
 use kanjo_cli_kit::{draft, say};
+use kanjo_client::Optional as _;
 use kanjo_client::{Client, Cosigning, now_ms};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::{Operation, TransactionBody, TransactionId};
@@ -147,11 +148,7 @@ fn is_recorded(client: &Client, body: &TransactionBody) -> CliResult<bool> {
         Some(key) => client.outcome_by_key(body.author, key).map(drop),
         None => client.transaction(body.id()).map(drop),
     };
-    match earlier {
-        Ok(()) => Ok(true),
-        Err(error) if error.is_not_found() => Ok(false),
-        Err(error) => Err(error.into()),
-    }
+    Ok(earlier.optional()?.is_some())
 }
 
 /// Repeats the quorum check of a drafted membership change, because members may have stopped or
