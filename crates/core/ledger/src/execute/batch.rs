@@ -49,6 +49,7 @@ impl TransferBatch {
     pub(super) fn hash(&mut self) {
         let Self { entries, postings, .. } = self;
         let paid = entries.iter().filter(|entry| entry.result.is_ok());
+        assert_eq!(paid.clone().count(), postings.len(), "a successful transfer has one posting");
         let journals = shared_hashes(paid.map(|entry| &entry.record).zip(&*postings));
         let paid = entries.iter_mut().filter(|entry| entry.result.is_ok());
         for (entry, journal) in paid.zip(journals) {
@@ -170,7 +171,14 @@ impl State {
     pub(super) fn install_batch(&mut self, batch: TransferBatch) -> Vec<Entry> {
         for Entry { record, rows, .. } in &batch.entries {
             let at = Location { height: record.height, position: record.position };
-            rows.iter().for_each(|row| self.install(row, at, record.time_ms));
+            for row in rows {
+                // The versions were built before any was installed. If two transfers had a wallet
+                // state in common, the second would overwrite the first, and money would be lost.
+                let state = guaranteed(row.state(), "a simple transfer writes only wallet states");
+                let current = self.states().get(&state.key()).map(|current| current.hash);
+                assert_eq!(current, Some(state.previous), "a batch has no conflicts");
+                self.install(row, at, record.time_ms);
+            }
         }
         batch.entries
     }

@@ -257,6 +257,8 @@ fn pay_to_wallet(
     account: NettingAccount,
     amount: Amount,
 ) -> OperationResult {
+    assert_eq!(account.netting, netting.id, "an account is paid by its own netting");
+    // This can fail after the issuer has given an absent member more than its balance.
     netting.held = netting.held.checked_sub(amount).ok_or(ResultCode::InsufficientFunds)?;
     if amount > Amount::ZERO {
         let accounts = (Account::Netting(netting.id), Account::Balance(account.wallet));

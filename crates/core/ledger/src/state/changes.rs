@@ -170,12 +170,7 @@ impl State {
     /// and no block may be produced from such a state.
     pub fn end_block(&mut self) -> BlockEffects {
         let leaves = self.take_leaves();
-        let mut touched_tokens = std::mem::take(&mut self.changes.touched_tokens);
-        touched_tokens.sort_unstable();
-        touched_tokens.dedup();
-        touched_tokens.iter().for_each(|token| self.check_supply(*token));
-        touched_tokens.clear();
-        self.changes.touched_tokens = touched_tokens;
+        self.assert_supplies();
         let changed = std::mem::take(&mut self.changes.supply_changed);
         let supply = changed.into_iter().filter_map(|token| self.supply_of(token)).collect();
         let fees = std::mem::take(&mut self.changes.fees).into_iter();
@@ -185,6 +180,17 @@ impl State {
         self.relation_index.free_retired();
         self.undo.iter_mut().for_each(UndoLog::end);
         BlockEffects { leaves, supply, fees }
+    }
+
+    /// Asserts that the balances add up to the supply, in every token in which one has changed
+    /// since the last call.
+    pub(super) fn assert_supplies(&mut self) {
+        let mut touched_tokens = std::mem::take(&mut self.changes.touched_tokens);
+        touched_tokens.sort_unstable();
+        touched_tokens.dedup();
+        touched_tokens.drain(..).for_each(|token| self.check_supply(token));
+        // The next block reuses the allocation.
+        self.changes.touched_tokens = touched_tokens;
     }
 
     /// Adds fees to the block's totals, which saturate at 2¹²⁸ − 1.

@@ -111,6 +111,7 @@ impl State {
         blocks.extend(std::iter::from_fn(|| undo.blocks.pop_back_if(|it| it.height > height)));
         let mut shortened = Shortened::new();
         blocks.into_iter().for_each(|block| self.rollback_block(block, &mut shortened));
+        self.assert_supplies();
         self.clear_block_changes();
         self.generation = Generation::new();
         self.retirement_height = self.retirement_height.min(height);

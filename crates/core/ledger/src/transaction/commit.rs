@@ -72,6 +72,9 @@ impl State {
         let record = parts.record(block, position, spent);
         let hash = record.hash();
         self.executed_height = block.height;
+        if failure.is_some() && write_set.survives_failure {
+            assert!(write_set.postings.is_empty(), "a failed transaction moves no money");
+        }
         let (rows, stored_postings) = if failure.is_none() || write_set.survives_failure {
             (self.commit(write_set, &record, hash, &named), write_set.stored_postings())
         } else {
@@ -103,6 +106,8 @@ impl State {
         let count = write_set.order.len() + write_set.states.iter().count();
         let mut rows = Vec::with_capacity(count);
         let slot_chooser = SlotChooser::new(write_set, record.time_ms);
+        // Each row is installed before the next is built, because a row contains the hashes of
+        // those that it refers to: a new wallet, that of an owner created just before it.
         for written in &write_set.order {
             let version = match written {
                 WriteKey::User(id) => self.user_row(*id, write_set, transaction),
@@ -112,10 +117,9 @@ impl State {
                     self.auxiliary_row(*table, *key, write_set, transaction, &slot_chooser)
                 }
             };
-            if let Some(row) = version {
-                self.install(&row, at, record.time_ms);
-                rows.push(row);
-            }
+            let row = guaranteed(version, "a pending write and the rows that it names exist");
+            self.install(&row, at, record.time_ms);
+            rows.push(row);
         }
         let others = rows.len();
         for ((key, write), named) in write_set.states.iter().zip(named) {
@@ -165,8 +169,7 @@ impl State {
         named: bool,
     ) -> Row {
         let resolved = resolved.or_else(|| self.resolve_wallet(wallet));
-        #[allow(clippy::expect_used)] // Operations write only states of existing wallets.
-        let resolved = resolved.expect("the wallet of a written state exists");
+        let resolved = guaranteed(resolved, "the wallet of a written state exists");
         let before = write.before;
         let record = Record::WalletState(WalletStateRecord {
             wallet,

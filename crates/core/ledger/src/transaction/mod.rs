@@ -217,6 +217,9 @@ impl<'a> Transaction<'a> {
 
     /// Completes the write set for the commit.
     pub(crate) fn finish(mut self) {
+        assert!(self.dry_run.is_none(), "a dry run is never committed");
+        assert!(!self.defers_funds_check, "every deferred check of funds has been made");
+        assert!(!self.writes.has_savepoint(), "every savepoint has been released");
         self.stage_quota_records();
     }
 

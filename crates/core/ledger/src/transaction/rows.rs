@@ -5,6 +5,7 @@ use crate::transaction::cost::Cost;
 use crate::transaction::write_set::{UserWrite, WalletWrite, WriteKey};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work;
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Policy, TokenRules};
 use kanjo_types::record::{AuxiliaryRecord, Record, RowKey, Table, TokenRecord};
@@ -132,7 +133,7 @@ impl Transaction<'_> {
     /// Stages a new version of an auxiliary row, and charges its weight, work and quotas.
     pub(crate) fn put(&mut self, record: impl Into<Record>) {
         let record = record.into();
-        let Some((table, key)) = record.table_and_key() else { return };
+        let (table, key) = guaranteed(record.table_and_key(), "a rule puts only rows of tables");
         let cost = Cost::of(&record);
         self.writes.weight = self.writes.weight.saturating_add(cost.weight);
         self.work().add(work::of_record(cost.bytes));

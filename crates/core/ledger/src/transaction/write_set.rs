@@ -107,7 +107,9 @@ impl<K: Copy + Eq + std::hash::Hash, D: Clone> WriteMap<K, D> {
         Some(write)
     }
 
+    /// Adds the first write of `key`, and returns its position.
     pub(crate) fn push(&mut self, key: K, write: D) -> usize {
+        assert!(self.position(&key).is_none(), "a row has one pending write");
         let position = self.items.len();
         self.items.push((key, write));
         if self.items.len() == LINEAR_MAX + 1 {

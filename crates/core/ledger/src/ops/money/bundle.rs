@@ -143,6 +143,7 @@ pub(crate) fn agree_bundle(tx: &mut Transaction<'_>, bundle: BundleId) -> Operat
         return Err(ResultCode::BundleExpired);
     }
     let row = (Table::Bundles, RowKey::item(bundle.id.0));
+    // A revocation withdraws a party's earlier consent, which a thief may have given.
     bundle.parties.iter_mut().for_each(|party| party.agreed &= !tx.is_revoked(party.user, row));
     let mut changed = false;
     for party in bundle.parties.iter_mut().filter(|party| tx.signed_by(&party.user)) {
@@ -179,6 +180,7 @@ fn open_bundle(tx: &Transaction<'_>, id: BundleId) -> Result<BundleRecord, Resul
 /// Stages the bundle. If all parties have agreed, first checks its conditions and pays its legs
 /// in order.
 fn pay_when_agreed(tx: &mut Transaction<'_>, mut bundle: BundleRecord) -> OperationResult {
+    assert_eq!(bundle.status, BundleStatus::Open, "a bundle is paid once");
     if bundle.parties.iter().all(|party| party.agreed) {
         tx.depend_on_funds_of(bundle.parties.iter().map(|party| party.user));
         let steps = bundle.conditions.len() + bundle.legs.len();

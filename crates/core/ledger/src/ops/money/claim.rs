@@ -7,6 +7,7 @@
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
@@ -23,23 +24,24 @@ pub(crate) struct Debt {
 
 pub(crate) fn settle_claim(tx: &mut Transaction<'_>, claim: ClaimId) -> OperationResult {
     let mut record = claim_record(tx, claim).ok_or(ResultCode::UnknownClaim)?.clone();
-    let outstanding = record.amount.0.saturating_sub(record.paid.0);
-    if outstanding == 0 {
+    let outstanding = record.amount.checked_sub(record.paid);
+    let outstanding = guaranteed(outstanding, "no more is paid than is claimed");
+    if outstanding == Amount::ZERO {
         return Err(ResultCode::ClaimSettled);
     }
     let (token, debtor, creditor) = (record.token, record.debtor, record.creditor);
     tx.depend_on_funds_of(tx.owner_of(debtor));
     let (balance, _) = tx.current_state(debtor, token);
-    let paid = Amount(balance.0.min(outstanding));
+    let paid = balance.min(outstanding);
     if paid == Amount::ZERO {
         return Err(ResultCode::NothingToPay);
     }
     let claims = tx.claims_mut(debtor, token);
-    claims.0 = claims.0.saturating_sub(paid.0);
+    *claims = guaranteed(claims.checked_sub(paid), "a wallet's state counts all of its claims");
     let accounts = (Account::Balance(debtor), Account::Balance(creditor));
     let posting = Posting::new(PostingKind::Claim, token, accounts, paid);
     tx.move_money(Movement::new(MoveReason::Reversal, posting.with_item(Item::Claim(claim))))?;
-    record.paid = Amount(record.paid.0.saturating_add(paid.0));
+    record.paid.0 += paid.0;
     tx.put(record);
     Ok(())
 }
@@ -56,6 +58,9 @@ pub(crate) fn create_claims(
     debt: &[Debt],
 ) -> OperationResult {
     for (part, debt) in (0u32..).zip(debt) {
+        // A claim of nothing, or of a wallet against itself, could never be settled.
+        assert!(debt.amount > 0, "a claim has an amount");
+        assert_ne!(debt.debtor, debt.creditor, "a wallet either returns money or receives it");
         let amount = Amount(debt.amount);
         let claims = tx.claims_mut(debt.debtor, token);
         *claims = claims.checked_add(amount).ok_or(ResultCode::BalanceOverflow)?;

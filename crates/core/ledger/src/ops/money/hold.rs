@@ -22,6 +22,7 @@ use crate::transaction::money::reason::MoveReason;
 use crate::transaction::money::{Delegate, FeeCharge, Movement, Part};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::{CHAIN_MAX, HOLD_CHANGES_MAX};
 use kanjo_types::outcome::ResultCode;
@@ -83,6 +84,7 @@ fn set_aside(
     let hold = movement(pending, reason, PostingKind::Hold, accounts, amount);
     let fee = tx.move_money(Movement { beneficiary: Some(pending.to), part, ..hold })?.amount;
     pending.fee = pending.fee.checked_add(fee).ok_or(ResultCode::BalanceOverflow)?;
+    // A release gives back only what the hold has added to today's total, not to an earlier day's.
     let earlier = if tx.is_today(pending.counted_ms) { pending.counted.0 } else { 0 };
     (pending.counted, pending.counted_ms) = (Amount(earlier + amount.0), tx.time_ms());
     pending.amount = whole;
@@ -169,11 +171,15 @@ pub(crate) fn decrease_hold(
 
 /// Stages a hold that has changed and stays open.
 fn keep_open(tx: &mut Transaction<'_>, pending: PendingRecord) -> OperationResult {
+    assert_eq!(pending.status, PendingStatus::Open, "only an open hold changes");
+    assert!(pending.remaining() > Amount::ZERO, "an open hold has something left to capture");
+    assert!(pending.fee_paid <= pending.fee, "a hold pays no more fee than was set aside");
     if pending.changes >= HOLD_CHANGES_MAX {
         return Err(ResultCode::HoldChangeLimit);
     }
     // The new version is later than any revocation, so it must remember the dispute.
     let disputed = disputing(tx, std::slice::from_ref(&pending)).next().is_some();
+    assert!(disputed || !pending.disputed, "no change ends a dispute");
     tx.put(PendingRecord { changes: pending.changes + 1, disputed, ..pending });
     Ok(())
 }
@@ -222,6 +228,7 @@ fn capture_one(
         set_aside(tx, &mut pending, MoveReason::Tolerance, excess)?;
     }
     pending.captured.0 += amount.0;
+    assert!(pending.captured <= pending.amount, "only what is held is captured");
     let due = fee_due(tx, &pending, pending.captured);
     let held_fee = FeeCharge { amount: Amount(due.amount.0 - pending.fee_paid.0), ..due };
     pending.fee_paid = due.amount;
@@ -268,7 +275,7 @@ fn give_back(
     fee: Amount,
 ) -> OperationResult {
     let PendingRecord { token, from, .. } = *pending;
-    let back = amount.checked_add(fee).ok_or(ResultCode::BalanceOverflow)?;
+    let back = guaranteed(amount.checked_add(fee), "held funds fit in an amount");
     let accounts = (Account::Reserved(from), Account::Balance(from));
     tx.move_money(movement(pending, MoveReason::Release, kind, accounts, back))?;
     let uncounted = amount.min(pending.counted);
@@ -322,7 +329,9 @@ pub(crate) fn release_to_cover(
 /// Releases an expired hold. Runs as a system transaction for the head of an open chain,
 /// and cannot fail then, because balance plus held funds never overflows.
 pub(crate) fn expire_hold(tx: &mut Transaction<'_>, pending: PendingId) -> OperationResult {
-    let chain = chain_of(tx, pending).ok_or(ResultCode::UnknownPending)?;
+    let chain = guaranteed(chain_of(tx, pending), "a hold with a timer is the head of a chain");
+    let is_due = chain.iter().all(|pending| tx.time_ms() > pending.expires_ms);
+    assert!(is_due, "the holds of a chain expire together, after their deadline");
     release_chain(tx, chain, PendingStatus::Expired)
 }
 
@@ -334,6 +343,8 @@ fn release_chain(
     let is_expired = status == PendingStatus::Expired;
     let kind = if is_expired { PostingKind::Expiry } else { PostingKind::Release };
     for mut pending in chain {
+        // Otherwise this would release the funds of the wallet's other holds.
+        assert_eq!(pending.status, PendingStatus::Open, "a hold ends once");
         release_rest(tx, &mut pending, kind)?;
         tx.put(PendingRecord { status, ..pending });
     }

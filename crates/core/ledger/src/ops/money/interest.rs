@@ -48,6 +48,7 @@ pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &PayInterest) ->
     }
     let posting = payment.posting(PostingKind::Interest).with_item(Item::Period(period));
     tx.move_money(Movement::new(MoveReason::Interest, posting))?;
+    assert!(accrual.through(side) < Some(period.last), "no day earns interest twice");
     match side {
         Side::Credit => accrual.paid_through = Some(period.last),
         Side::Debit => accrual.charged_through = Some(period.last),

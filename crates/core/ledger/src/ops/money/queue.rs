@@ -16,7 +16,7 @@ use crate::ops::money::schedule::{is_revoked, scheduled_payment};
 use crate::transaction::cost::WEIGHT_MAX;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
-use kanjo_types::invariant::narrow;
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::journal::PostingKind;
 use kanjo_types::money::{OnInsufficientFunds, WAITING_MAX};
 use kanjo_types::netting::{NETTED_MAX, NettingLimit};
@@ -98,6 +98,7 @@ pub(crate) fn net_payments(
     let queue: Vec<QueuedPayment<WalletId>> = waiting.iter().filter_map(queued).collect();
     assert_eq!(queue.len(), waiting.len(), "only payments that are allowed to wait are waiting");
     let resolved = resolve(&queue, &netting_limits(tx, token, &queue));
+    assert_eq!(resolved.settles.len(), queue.len(), "every queued payment is decided");
     if !resolved.settles.contains(&true) {
         return Err(ResultCode::NothingSettles);
     }
@@ -165,10 +166,12 @@ fn update_netting_limits(tx: &mut Transaction<'_>, token: TokenId, flows: &Flows
     for (between, flow) in flows {
         let Some(limit) = netting_limit(tx, token, *between) else { continue };
         let mut limit = limit.clone();
-        let size = flow.unsigned_abs();
-        let left = limit.remaining.0;
-        limit.remaining =
-            Amount(if *flow > 0 { left.saturating_sub(size) } else { left.saturating_add(size) });
+        let size = Amount(flow.unsigned_abs());
+        limit.remaining = if *flow > 0 {
+            guaranteed(limit.remaining.checked_sub(size), "netting keeps within every limit")
+        } else {
+            Amount(limit.remaining.0.saturating_add(size.0))
+        };
         tx.put(limit);
     }
 }

@@ -79,6 +79,8 @@ pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Refund) -> Op
 /// Stages what has gone back of a payment. One from another bank has a second leg in `payer_token`,
 /// which is all that its payer sees, so that leg gets a copy.
 fn put_returns(tx: &mut Transaction<'_>, record: RefundRecord, payer_token: Option<TokenId>) {
+    let returned = record.refunded.checked_add(record.reversed);
+    assert!(returned.is_some_and(|it| it <= record.paid), "no more goes back than was paid");
     if let Some(token) = payer_token {
         let payment = PaymentId { posting: record.payment.posting + 1, ..record.payment };
         tx.put(RefundRecord { payment, token, ..record.clone() });
@@ -105,7 +107,7 @@ fn returns_of(
 }
 
 fn left_of(record: &RefundRecord) -> u128 {
-    record.paid.0.saturating_sub(record.refunded.0).saturating_sub(record.reversed.0)
+    record.paid.0 - record.refunded.0 - record.reversed.0
 }
 
 /// Returns what reversals that followed a transaction have taken from a wallet. They do not say
@@ -146,6 +148,7 @@ pub(crate) fn reverse_postings(
     let (mut followed, mut missing) = (followed_from(tx, reversal, payee)?, amount.0);
     for (id, posting) in postings {
         let mut record = returns_of(tx, *id, posting.token, payer, payee, posting.amount);
+        // What was followed away belongs to no posting, so it is taken from the first ones.
         let part = missing.min(left_of(&record).saturating_sub(followed));
         followed = followed.saturating_sub(left_of(&record));
         if part > 0 && only.is_none_or(|only| only == id.posting) {

@@ -50,6 +50,7 @@ pub(crate) fn pay_request(tx: &mut Transaction<'_>, operation: &PayRequest) -> O
         return Err(ResultCode::PaymentRequestMismatch);
     }
     check_open(tx, &record)?;
+    // The payment's posting is the next one, because its fee comes after it.
     let number = narrow(tx.postings().len(), "the work budget bounds the postings");
     let posting = payment.posting(PostingKind::Payment).with_reference(&record.reference);
     tx.move_money(Movement::new(MoveReason::Transfer, posting.with_item(Item::Request(request))))?;
@@ -70,6 +71,8 @@ pub(crate) fn cancel_request(tx: &mut Transaction<'_>, id: PaymentRequestId) -> 
 /// Runs as a system transaction for an open request whose deadline has passed.
 pub(crate) fn expire_request(tx: &mut Transaction<'_>, id: PaymentRequestId) -> OperationResult {
     let record = find(tx, id)?;
+    assert_eq!(record.status, PaymentRequestStatus::Open, "a request ends once");
+    assert!(tx.time_ms() > record.expires_ms, "a request expires after its deadline");
     tx.put(PaymentRequestRecord { status: PaymentRequestStatus::Expired, ..record });
     Ok(())
 }

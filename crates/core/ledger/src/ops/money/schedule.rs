@@ -140,6 +140,8 @@ pub(crate) fn is_revoked(tx: &Transaction<'_>, schedule: &ScheduleRecord) -> boo
 /// the schedule's new version is written, which records the reason.
 pub(crate) fn run_schedule(tx: &mut Transaction<'_>, schedule: ScheduleId) -> OperationResult {
     let mut record = schedule_at(tx, RowKey::item(schedule.0))?.clone();
+    assert_eq!(record.status, ScheduleStatus::Active, "only an active schedule runs");
+    assert!(record.next_ms <= tx.time_ms(), "a schedule never pays early");
     let result = tx.on_behalf_of(record.payer, |tx| tx.atomically(|tx| pay_scheduled(tx, &record)));
     record_run(&mut record, result.err().unwrap_or(ResultCode::Ok), tx.time_ms());
     tx.put(record);

@@ -27,6 +27,8 @@ pub(crate) fn split(tx: &mut Transaction<'_>, operation: &Split) -> OperationRes
     let amounts = apportion(total, parts).filter(|_| total > Amount::ZERO);
     let paid = parts.iter().zip(amounts.ok_or(ResultCode::InsufficientFunds)?);
     let paid: Vec<_> = paid.filter(|(_, amount)| *amount > Amount::ZERO).collect();
+    let sum: u128 = paid.iter().map(|(_, amount)| amount.0).sum();
+    assert_eq!(sum, total.0, "the parts of a split add up to its total");
     let first = |is_wanted: fn(&SplitPart) -> bool| paid.iter().position(|(it, _)| is_wanted(it));
     let gets_spare =
         first(|part| part.portion == Portion::Remainder).or(first(|part| part.fixed().is_none()));
@@ -69,6 +71,7 @@ fn largest_total(
             left.checked_sub(amount)?.checked_sub(tx.fee_amount(tariff, from, amount)?)
         })
     };
+    // A binary search, which decides one bit of the total at a time.
     let mut best = (Amount::ZERO, available);
     for bit in (0..u128::BITS - available.0.leading_zeros()).rev() {
         tx.charge_work(ROW_SCANNED * parts.len())?;

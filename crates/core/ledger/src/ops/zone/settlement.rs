@@ -51,6 +51,8 @@ pub(super) fn settle_order(
         tx.check_allowance(token, None, Some(Delegate { user, wallet }))?;
     }
     let fee = tx.move_money(movement)?.amount;
+    // The business zone has set no more aside, and must not fail when it delivers the order.
+    assert!(fee <= order.max_fee, "an order pays at most its maximum fee");
     if let Some(payee) = payee.filter(|_| order.mirrored_payee().is_none()) {
         add_to_totals(tx, payee, Side::Credit, order.received(fee));
     }

@@ -56,6 +56,19 @@ impl StateWrite {
         &self.extra
     }
 
+    /// Asserts the module's invariants on amounts. A failed movement can leave them broken, so
+    /// they hold only for what is committed.
+    fn assert_valid(&self) {
+        assert!(
+            self.balance == Amount::ZERO || self.extra.overdraft == Amount::ZERO,
+            "a wallet has a balance or an overdraft, never both"
+        );
+        assert!(
+            self.balance.checked_add(self.extra.reserved).is_some(),
+            "a balance and its held funds together fit in an amount"
+        );
+    }
+
     /// Takes from the balance, down to the floor or into the credit line.
     fn take(&mut self, amount: Amount, terms: Terms) -> OperationResult {
         let Some(balance) = self.balance.checked_sub(amount) else {
@@ -194,6 +207,7 @@ impl Transaction<'_> {
         let terms =
             policy.map(|policy| self.terms_under(policy, wallet, token)).unwrap_or_default();
         let (balance, extra) = self.current_state(wallet, token);
+        // A wallet that must keep a floor never reaches its credit line.
         if terms.floor > Amount::ZERO {
             return Amount(balance.0.saturating_sub(terms.floor.0));
         }
@@ -327,6 +341,7 @@ impl Transaction<'_> {
         let (day, is_today) = (day_of(self.time_ms()), self.is_today(held_ms));
         let extra = &mut self.stage_state(wallet, token).extra;
         if extra.day == day && is_today {
+            // The hold was not counted if the token had no daily limit at the time.
             extra.paid_today = Amount(extra.paid_today.0.saturating_sub(amount.0));
         }
     }
@@ -339,7 +354,7 @@ impl WriteSet {
     }
 
     /// Asserts that the postings lead from the previous version of every written state to its new
-    /// one, and touch no other state.
+    /// one, which is valid, and touch no other state.
     pub(crate) fn assert_postings_explain_states(&self) {
         let before = self.states.iter().map(|(_, write)| write.before.map(|it| it.balances));
         let mut running: SmallVec<[Balances; 4]> = before.map(Option::unwrap_or_default).collect();
@@ -353,6 +368,7 @@ impl WriteSet {
                 *balances = guaranteed(next, "a running balance stays in range");
             }
         }
+        self.states.iter().for_each(|(_, write)| write.assert_valid());
         let after = self.states.iter().map(|(_, it)| Balances::new(it.balance, &it.extra));
         assert!(after.eq(running), "the postings explain every changed wallet state");
     }

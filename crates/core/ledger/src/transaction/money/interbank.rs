@@ -93,6 +93,10 @@ impl Transaction<'_> {
 
     /// Stages both rows with the flows of `own`.
     pub(crate) fn put_agreement(&mut self, Agreement { own, other }: Agreement) {
+        assert_eq!((own.token, own.other), (other.other, other.token), "the rows name each other");
+        for flow in [own.sent, own.received] {
+            assert!(flow.settled <= flow.total, "banks settle no more than was paid");
+        }
         let other = InterbankRecord { sent: own.received, received: own.sent, ..other };
         self.put(own);
         self.put(other);
@@ -119,7 +123,8 @@ impl Transaction<'_> {
         // The credit is posted first, so that a fee cannot come between the legs. The payer's
         // restrictions are still reported first, as in any payment.
         self.check_movement(&debit)?;
-        self.move_money(credit)?;
+        let payee_fee = self.move_money(credit)?;
+        assert_eq!(payee_fee.amount, Amount::ZERO, "only the payer's bank charges a fee");
         // The supply is the bank's cash. Only money that it has lent can exceed it.
         let fee = self.move_money(debit).map_err(|code| match code {
             ResultCode::NothingIssued => ResultCode::InterbankUnfunded,

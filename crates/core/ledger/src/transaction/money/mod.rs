@@ -23,6 +23,7 @@ use crate::transaction::money::reason::{MoveReason, Rule, Rules};
 use crate::transaction::restrictions::Terms;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::POSTING;
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ContractFeePolicy, Fee};
@@ -114,6 +115,24 @@ impl Movement {
         }
     }
 
+    /// Asserts what the rule that built this movement must have made sure of.
+    fn assert_well_formed(&self) {
+        let Posting { from, to, amount, .. } = self.posting;
+        assert!(self.payee_token.is_none(), "a payment between banks is made as two legs");
+        assert!(
+            !(from.changes_supply() && to.changes_supply()),
+            "a movement issues or redeems, but not both"
+        );
+        if self.beneficiary.is_some() {
+            let payer = guaranteed(from.wallet(), "only a wallet places a hold");
+            assert_eq!(to, Account::Reserved(payer), "held funds stay in the payer's wallet");
+        }
+        if let Some(part) = self.part.as_deref() {
+            assert!(amount <= part.whole, "a part is at most the whole payment");
+            assert!(part.charged_before <= part.charged, "a payment's charged amount only grows");
+        }
+    }
+
     /// Returns the wallets of the payer and the payee.
     fn parties(&self) -> [Option<WalletId>; 2] {
         [self.posting.from.wallet(), self.beneficiary.or(self.posting.to.wallet())]
@@ -152,6 +171,7 @@ impl Transaction<'_> {
     #[inline]
     fn move_under(&mut self, movement: Movement, rules: Rules) -> Result<FeeCharge, ResultCode> {
         let Posting { token, from, to, amount, .. } = movement.posting;
+        movement.assert_well_formed();
         self.check_suspension(&movement, rules)?;
         if let Some(date) = self.value_date {
             self.check_value_date(&movement.posting, date)?;
@@ -176,6 +196,7 @@ impl Transaction<'_> {
         }
         let fee = self.fee_of(&movement, rules.fee, tariff)?;
         let total = amount.checked_add(fee.amount).ok_or(ResultCode::InsufficientFunds)?;
+        // A hold sets its fee aside with the amount. The receiver gets it only at the capture.
         let is_hold = movement.beneficiary.is_some();
         let (amount, paid_fee) = if is_hold { (total, Amount::ZERO) } else { (amount, fee.amount) };
         self.debit(from, token, total, terms.unwrap_or_default())?;
@@ -184,6 +205,7 @@ impl Transaction<'_> {
             self.check_balance_limit(payee, &movement.posting, movement.expected)?;
         }
         self.book_supply(&movement.posting)?;
+        // An import checks the supply once, after all of its entries: see `move_imported`.
         let changes_supply = from.changes_supply() || to.changes_supply();
         if changes_supply && amount > Amount::ZERO && movement.reason != MoveReason::Import {
             // A reversal from another bank only returns what this one had issued before.
@@ -194,8 +216,8 @@ impl Transaction<'_> {
         let item = movement.posting.item;
         self.push_posting(Posting { amount, ..movement.posting });
         // The receiver of fees has no limits, or one full wallet would stop all payments.
-        if let Some(receiver) = fee.receiver.filter(|_| paid_fee > Amount::ZERO) {
-            let to = Account::Balance(receiver);
+        if paid_fee > Amount::ZERO {
+            let to = Account::Balance(guaranteed(fee.receiver, "a fee has a receiver"));
             self.credit(to, token, paid_fee, rules.payee_open)?;
             self.writes.fees.push((token, paid_fee));
             let posting = Posting::new(PostingKind::Fee, token, (from, to), paid_fee);
@@ -257,6 +279,7 @@ impl Transaction<'_> {
         let change = change.filter(|change| change.loss() <= spendable.0);
         let is_gain = change.ok_or(ResultCode::InsufficientFunds)?.gain() > 0;
         if is_gain {
+            // The entries are booked already, so the limit is checked with a posting of nothing.
             let accounts = (Account::Issuance, Account::Balance(wallet));
             let sum = Posting::new(PostingKind::Import, token, accounts, Amount::ZERO);
             self.check_balance_limit(Actor { wallet, home: wallet }, &sum, Amount::ZERO)?;
@@ -298,6 +321,7 @@ impl Transaction<'_> {
             return Ok(if rule == Rule::Held { movement.held_fee } else { FeeCharge::default() });
         };
         let fee_for = |amount| self.fee_amount(tariff, payer.home, amount);
+        // A part pays the difference of two fees, so that an increased hold pays a flat fee once.
         let amount = match movement.part.as_deref() {
             None if movement.from_contract => Some(movement.held_fee.amount),
             None => fee_for(movement.posting.amount),

@@ -25,6 +25,7 @@ use crate::state::table::Row as _;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
@@ -300,6 +301,7 @@ fn follow_payment(
         let kept = recoverable_funds(tx, payer.wallet, token);
         let owed = net.get(&payer.wallet).copied().unwrap_or_default().gain();
         let got = held.get(&payer.wallet).copied().unwrap_or_default();
+        // A payee is liable only for what its payer cannot return, paid here, and had got by then.
         let passable = owed.saturating_sub(kept.0).min(payer.delta.loss()).min(got);
         let mut left = passable;
         while left > 0
@@ -387,6 +389,8 @@ fn claw_back(
             missing.push((*wallet, delta.loss() - now));
         }
     }
+    assert_eq!(collected, 0, "all that is taken is given back, and nothing stays in clearing");
+    assert!(!has_one_payer || given.len() <= 1, "only one wallet is paid without clearing");
     let payer = given.first().filter(|_| has_one_payer);
     let to = payer.map_or(Account::Clearing, |(wallet, _)| Account::Balance(*wallet));
     let debits = taken.iter().map(|(wallet, amount)| ((Account::Balance(*wallet), to), *amount));
@@ -528,13 +532,14 @@ fn undone(change: &Change) -> ReversalMove {
     }
 }
 
-/// Matches debtors to creditors in order, covering each creditor in full before the next.
+/// Matches debtors to creditors in order, covering each creditor in full before the next. The
+/// creditors must lack at least what the debtors owe.
 fn match_debts(debtors: &[(WalletId, u128)], creditors: &[(WalletId, u128)]) -> Vec<Debt> {
     let mut owed = Vec::new();
     let mut creditors = creditors.iter().copied().peekable();
     for (debtor, mut rest) in debtors.iter().copied() {
         while rest > 0 {
-            let Some((creditor, missing)) = creditors.peek_mut() else { return owed };
+            let (creditor, missing) = guaranteed(creditors.peek_mut(), "every debt has a creditor");
             let amount = rest.min(*missing);
             rest -= amount;
             *missing -= amount;
