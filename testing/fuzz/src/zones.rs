@@ -51,7 +51,7 @@ pub fn zone_evidence(data: &[u8]) {
     }
     let Some(evidence) = decode::<PacketEvidence>(data) else { return };
     let PacketEvidence { succession, proof } = &evidence;
-    let is_trusted = succession.signers_since(*trust, &[&proof.at]).is_some();
+    let is_trusted = succession.signers_since(trust.0, trust.1, &[&proof.at]).is_some();
     if evidence.check().is_err() || !is_trusted {
         return;
     }

@@ -51,7 +51,7 @@ impl Chain {
     #[must_use]
     pub fn succession(&self, first: u64, last: u64) -> Succession {
         let genesis = Membership::from_genesis(&self.genesis);
-        Succession::between(&genesis, &self.steps, (first, last)).expect("known epochs")
+        Succession::between(&genesis, &self.steps, first, last).expect("known epochs")
     }
 
     /// Returns the trust in this ledger's newest membership, as a registration would state it.

@@ -53,7 +53,8 @@ impl Client {
     pub fn feed_retirements(
         &self,
         table: Table,
-        (from, height): (RowKey, u64),
+        from: RowKey,
+        height: u64,
         to: RowKey,
     ) -> Result<RetirementPage, ClientError> {
         let (table, from, to) = (table.name(), from.0, to.0);
@@ -93,7 +94,8 @@ impl Client {
     pub fn feed_search(
         &self,
         terms: &[u64],
-        (from, to): (u64, u64),
+        from: u64,
+        to: u64,
         is_descending: bool,
     ) -> Result<SearchPage, ClientError> {
         let query = format!("terms={}&from={from}&to={to}&descending={is_descending}", list(terms));

@@ -78,7 +78,8 @@ impl Client {
     pub fn slot_versions(
         &self,
         client: ClientId,
-        (first, last): (u64, u64),
+        first: u64,
+        last: u64,
     ) -> Result<SlotVersions, ClientError> {
         let path = format!("/v1/relay/{client}/versions?first={first}&last={last}");
         self.transport.get_borsh(&path)

@@ -43,7 +43,8 @@ impl ServiceClient {
         &self,
         path: &str,
         idempotency_key: Option<&str>,
-        (media_type, bytes): (&'static str, &[u8]),
+        media_type: &'static str,
+        bytes: &[u8],
     ) -> Result<T, ClientError> {
         let sent = self.0.post_with_key(path, idempotency_key, RequestBody { media_type, bytes });
         self.0.parse_json(&sent.map_err(TransportError::into_error)?)

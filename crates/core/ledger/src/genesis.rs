@@ -79,8 +79,8 @@ pub fn genesis_rows(genesis: &Genesis) -> Vec<Row> {
         let balances: BTreeMap<TokenId, Amount> =
             wallet.balances.iter().filter_map(named).filter(|(_, amount)| amount.0 > 0).collect();
         for (token, balance) in balances {
-            let start = (chain, genesis.time_ms);
-            let journal = StateJournal::of_genesis(start, rows.len(), (id, token), balance);
+            let journal =
+                StateJournal::of_genesis(chain, genesis.time_ms, rows.len(), (id, token), balance);
             rows.push(row(Record::WalletState(WalletStateRecord {
                 wallet: id,
                 token,

@@ -173,7 +173,8 @@ impl AbsenceProof {
 pub(crate) fn check_range(
     header: &Header,
     table: Table,
-    (from, to): (RowKey, RowKey),
+    from: RowKey,
+    to: RowKey,
     low: &ProvenLeaf,
     rows: &[ProvenRow],
 ) -> Result<(), ProofError> {
@@ -206,7 +207,7 @@ impl RangeProof {
     fn check(&self, light_client: &LightClient) -> CheckResult {
         let at = light_client.check(&self.at)?;
         let (table, from, to) = (self.table, self.from, self.to);
-        check_range(&self.at.header, table, (from, to), &self.low, &self.rows)?;
+        check_range(&self.at.header, table, from, to, &self.low, &self.rows)?;
         let records = self.rows.iter().map(|row| row.record.clone()).collect();
         Ok((at, Fact::Range { rows: table, from, to, records }))
     }
@@ -222,8 +223,9 @@ impl WalletProof {
         self.wallet.check(&self.at.header)?;
         let tokens = self.tokens;
         let key = |token| RowKey::wallet_state(wallet.id, token);
-        let range = (key(tokens.first), key(tokens.last));
-        check_range(&self.at.header, Table::WalletStates, range, &self.low, &self.states)?;
+        let first = key(tokens.first);
+        let last = key(tokens.last);
+        check_range(&self.at.header, Table::WalletStates, first, last, &self.low, &self.states)?;
         let states = self.states.iter().filter_map(|row| match &row.record {
             Record::WalletState(state) => Some(state.clone()),
             _ => None,

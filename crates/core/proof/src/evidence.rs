@@ -101,7 +101,8 @@ impl Succession {
     pub fn between(
         genesis: &Membership,
         steps: &[MembershipProof],
-        (first, last): (u64, u64),
+        first: u64,
+        last: u64,
     ) -> Option<Self> {
         let step = |epoch| steps.iter().find(|step| step.membership.epoch == epoch);
         let trusted = if first == 0 { genesis } else { &step(first)?.membership };
@@ -131,7 +132,8 @@ impl Succession {
     #[must_use]
     pub fn signers_since(
         &self,
-        (epoch, hash): (u64, Hash),
+        epoch: u64,
+        hash: Hash,
         headers: &[&SignedHeader],
     ) -> Option<Vec<(u64, Quorum)>> {
         let start = self.memberships().position(|it| it.epoch == epoch && it.hash() == hash)?;

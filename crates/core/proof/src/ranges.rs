@@ -93,7 +93,7 @@ impl ProvenRange {
         if !filter.as_ref().is_none_or(matches_range) {
             return Err(ProofError::KeyMismatch { from: *from, to: *to });
         }
-        check_range(header, *table, (*from, *to), low, rows)
+        check_range(header, *table, *from, *to, low, rows)
     }
 
     fn check(&self, header: &Header) -> Result<VerifiedRange, ProofError> {

@@ -319,6 +319,23 @@ pub struct Posting {
     pub value_date: Option<Date>,
 }
 
+/// The two accounts of a posting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AccountPair {
+    /// The account that is debited.
+    pub from: Account,
+    /// The account that is credited.
+    pub to: Account,
+}
+
+impl AccountPair {
+    /// Returns the accounts of a payment from one wallet's balance to another's.
+    #[must_use]
+    pub fn balances(from: WalletId, to: WalletId) -> Self {
+        Self { from: Account::Balance(from), to: Account::Balance(to) }
+    }
+}
+
 /// The postings of a transaction. A simple transfer has one.
 pub type Postings = SmallVec<[Posting; 1]>;
 
@@ -328,7 +345,7 @@ impl Posting {
     pub fn new(
         kind: PostingKind,
         token: TokenId,
-        (from, to): (Account, Account),
+        AccountPair { from, to }: AccountPair,
         amount: Amount,
     ) -> Self {
         let (reference, item, value_date) = (String::new(), None, None);

@@ -138,7 +138,7 @@ fn run(
     let height = ledger.executed_height().max(reader.tip().height);
     let block = BlockContext { height: height + 1, time_ms };
     let DryRunOutcome { failure, mut movements, mut states, has_skipped_rules } =
-        ledger.dry_run(block, (body, &headers), is_restricted || !viewer.reads_ledger())?;
+        ledger.dry_run(block, body, &headers, is_restricted || !viewer.reads_ledger())?;
     join_legs(&mut movements);
     movements.retain(|PlannedMovement { posting, .. }| {
         // What a capture above a hold sets aside first is part of that capture.

@@ -147,7 +147,7 @@ pub(super) async fn evidence(
         let proof = ranges_proof(reader, answer)?;
         let (genesis, steps) =
             (Membership::from_genesis(&reader.genesis), reader.membership_proofs(last)?);
-        let succession = Succession::between(&genesis, &steps, (epoch.min(last), last));
+        let succession = Succession::between(&genesis, &steps, epoch.min(last), last);
         let height = proof.at.header.height;
         let succession = succession.ok_or(HistoryError::NoSuchVersion { height })?;
         Ok(codec::to_bytes(&PacketEvidence { succession, proof }))

@@ -23,11 +23,11 @@ pub(crate) fn post_json<T: DeserializeOwned>(
     body: &impl Serialize,
 ) -> Result<T> {
     // The API's types always serialise, and a server would refuse the empty body.
-    service.post(path, key, ("application/json", &serde_json::to_vec(body).unwrap_or_default()))
+    service.post(path, key, "application/json", &serde_json::to_vec(body).unwrap_or_default())
 }
 
 pub(crate) fn post_empty<T: DeserializeOwned>(service: &ServiceClient, path: &str) -> Result<T> {
-    service.post(path, None, ("application/json", &[]))
+    service.post(path, None, "application/json", &[])
 }
 
 /// A blocking client. Every call is safe to repeat after an error, and returns [`ClientError`].
@@ -69,7 +69,7 @@ impl BankClient {
         let ImportOptions { dry_run, allow_duplicates } = how;
         let query = format!("dry_run={dry_run}&allow_duplicates={allow_duplicates}");
         let path = format!("/v1/companies/{}/files?{query}", escape(company));
-        self.0.post(&path, Some(key), ("application/octet-stream", file))
+        self.0.post(&path, Some(key), "application/octet-stream", file)
     }
 
     /// Fetches a page of a company's requests, or of its open ones.

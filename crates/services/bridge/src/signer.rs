@@ -163,7 +163,7 @@ impl Attester for RemoteSigner {
     fn attest(&self, request: &AttestationRequest) -> Result<[u8; SIGNATURE_BYTES]> {
         let json = serde_json::json!(request).to_string();
         let answer: Attestation =
-            self.0.post(ATTESTATIONS, None, ("application/json", json.as_bytes()))?;
+            self.0.post(ATTESTATIONS, None, "application/json", json.as_bytes())?;
         Ok(answer.signature)
     }
 }

@@ -11,7 +11,7 @@ use super::log_rows::ReturnRecords;
 use super::records::Changes;
 use kanjo_api::payments::StoredTransaction;
 use kanjo_types::books::BooksRecord;
-use kanjo_types::journal::{Account, Posting, PostingKind, Postings};
+use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind, Postings};
 use kanjo_types::record::{Record, Table};
 use kanjo_types::{Amount, Date, PaymentId, TokenId, TransactionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,7 +103,8 @@ fn load_postings(database: &Database, ids: &[String]) -> Result<BTreeMap<Transac
         let token = TokenId(u32::try_from(unsigned(&row, "token")?).map_err(|_| damaged())?);
         let is_capture: bool = row.try_get("is_capture")?;
         let kind = if is_capture { PostingKind::Capture } else { PostingKind::Payment };
-        let posting = Posting::new(kind, token, (account("payer")?, account("payee")?), amount);
+        let accounts = AccountPair { from: account("payer")?, to: account("payee")? };
+        let posting = Posting::new(kind, token, accounts, amount);
         all.entry(id).or_default().push(posting);
     }
     Ok(all)

@@ -253,7 +253,7 @@ fn a_restricted_dry_run_refuses_another_users_zone_wallet() {
         operations: vec![transfer(YEN, from, to, 1)],
         idempotency_key: None,
     };
-    let outcome = chain.ledger.dry_run(block, (&body, &[]), true).unwrap();
+    let outcome = chain.ledger.dry_run(block, &body, &[], true).unwrap();
     assert_eq!(outcome.failure, Some((ZoneWallet, 0)));
 }
 

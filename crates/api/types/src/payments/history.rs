@@ -2,7 +2,9 @@
 
 use super::{PaymentStep, PaymentStepKind};
 use kanjo_types::codec::DecodeError;
-use kanjo_types::journal::{Account, Item, Posting, PostingKind, Postings, all_postings};
+use kanjo_types::journal::{
+    Account, AccountPair, Item, Posting, PostingKind, Postings, all_postings,
+};
 use kanjo_types::record::RowKey;
 use kanjo_types::split::apportion;
 use kanjo_types::stored::{Entry, Location, decode_signed};
@@ -65,7 +67,7 @@ pub struct StoredTransaction {
 fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
     let attempt =
         |kind, token: &TokenId, (from, to): (&WalletId, &WalletId), amount, reference: &str| {
-            let accounts = (Account::Balance(*from), Account::Balance(*to));
+            let accounts = AccountPair::balances(*from, *to);
             Posting {
                 operation,
                 ..Posting::new(kind, *token, accounts, amount).with_reference(reference)
@@ -138,7 +140,7 @@ fn bounced(entry: &Entry, body: &TransactionBody) -> Option<(Posting, ResultCode
     let [Operation::RunSchedule { .. }] = body.operations.as_slice() else { return None };
     let Record::Schedule(it) = &entry.rows.first()?.record else { return None };
     let result = it.last_attempt.as_ref()?.result;
-    let accounts = (Account::Balance(it.from), Account::Balance(it.to));
+    let accounts = AccountPair::balances(it.from, it.to);
     let posting = Posting::new(PostingKind::Schedule, it.token, accounts, it.amount);
     let posting = posting.with_reference(&it.reference).with_item(Item::Schedule(it.id));
     (!result.is_ok()).then_some((posting, result))

@@ -12,7 +12,7 @@ use kanjo_cli_kit::describe::{Labels, operation_text};
 use kanjo_cli_kit::output::text::{bold, dim, red};
 use kanjo_cli_kit::say;
 use kanjo_proof::Fact;
-use kanjo_types::journal::{Account, Item, Posting, PostingKind};
+use kanjo_types::journal::{AccountPair, Item, Posting, PostingKind};
 use kanjo_types::split::apportion;
 use kanjo_types::transaction::{PayRequest, Refund, Split};
 use kanjo_types::{Amount, Operation, Receipt, Record};
@@ -49,7 +49,7 @@ pub(super) fn captures(
         if let (Some((operation, Operation::Post { amount: None, .. })), None) =
             (posts.next(), posts.next())
         {
-            let accounts = (Account::Balance(hold.from), Account::Balance(hold.to));
+            let accounts = AccountPair::balances(hold.from, hold.to);
             let capture = Posting::new(PostingKind::Capture, hold.token, accounts, amount);
             let capture = capture.with_reference(&hold.reference).with_item(Item::Pending(hold.id));
             found.push(Posting { operation, ..capture });
@@ -73,7 +73,7 @@ fn movements_at(
 /// Returns the movements that an operation certainly makes if it succeeds, without their fees.
 fn movements_of(operation: &Operation, labels: &Labels<'_>) -> Vec<Posting> {
     let posting = |kind, token, (from, to), amount| {
-        Posting::new(kind, token, (Account::Balance(from), Account::Balance(to)), amount)
+        Posting::new(kind, token, AccountPair::balances(from, to), amount)
     };
     if let &Operation::Split(Split { token, from, amount: Some(total), ref parts, ref reference }) =
         operation

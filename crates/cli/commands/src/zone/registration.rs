@@ -57,7 +57,7 @@ impl AnchorArgs {
             .map_err(|it| proof_error(&it))?
             .at;
         let founders = Membership::from_genesis(genesis);
-        let found = Succession::between(&founders, &file.memberships, (at.epoch, at.epoch));
+        let found = Succession::between(&founders, &file.memberships, at.epoch, at.epoch);
         Ok((found.ok_or_else(|| untrusted("the proof lacks its membership"))?.trusted, at.height))
     }
 
@@ -205,9 +205,10 @@ pub fn report(ctx: &Context, args: &ReportArgs) -> CliResult {
     let (a, b) = first.proof.headers().into_iter().find_map(conflict).ok_or_else(|| {
         CliError::new("no_conflict", "the proofs have no two different headers of one height")
     })?;
-    let (height, epochs) = (a.header.height, (client.trust.epoch, a.certificate.epoch));
+    let height = a.header.height;
+    let founders = Membership::from_genesis(&genesis);
     let succession =
-        Succession::between(&Membership::from_genesis(&genesis), &first.memberships, epochs);
+        Succession::between(&founders, &first.memberships, client.trust.epoch, a.certificate.epoch);
     let succession = succession.ok_or_else(|| {
         CliError::new(
             "retired_epoch",

@@ -138,7 +138,7 @@ pub fn prefetch<'a, 't>(
     let name = |prefetch: &mut Prefetch| {
         let ledger = ledger.read();
         ledger.warm(&transactions);
-        transactions.iter().for_each(|it| ledger.predict_reads(it, limits, prefetch));
+        transactions.iter().for_each(|it| ledger.predict_reads(it, limits.0, limits.1, prefetch));
         ledger
     };
     let mut prefetch = Prefetch::default();

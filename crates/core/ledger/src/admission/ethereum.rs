@@ -33,7 +33,8 @@ impl State {
     #[cold]
     pub(crate) fn check_ethereum(
         &self,
-        (sender, raw): (Address, &[u8]),
+        sender: Address,
+        raw: &[u8],
         may_be_early: bool,
     ) -> Result<(), RefusalError> {
         let transaction = EthereumTransaction::decode(raw)?;

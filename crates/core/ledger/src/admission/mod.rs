@@ -477,13 +477,14 @@ impl State {
     pub fn predict_reads(
         &self,
         transaction: &PreparedTransaction,
-        (time_ms, operations_max): (u64, usize),
+        time_ms: u64,
+        operations_max: usize,
         prefetch: &mut Prefetch,
     ) {
         let body = &transaction.transaction().body;
         self.users().prefetch(&body.author, prefetch);
         self.auxiliary(Table::Quotas).prefetch(&RowKey::user(body.author), prefetch);
-        self.windows.prefetch((&transaction.id, transaction.fingerprint()), time_ms, prefetch);
+        self.windows.prefetch(&transaction.id, transaction.fingerprint(), time_ms, prefetch);
         for operation in body.operations.iter().filter(|_| body.operations.len() <= operations_max)
         {
             for state in operation.touches().into_iter().flatten() {

@@ -56,7 +56,7 @@ impl State {
         }
         self.check_not_repeated(transaction, block.time_ms)?;
         self.check_validity(prepared, block.time_ms)?;
-        body.ethereum().map_or(Ok(()), |ethereum| self.check_ethereum(ethereum, false))?;
+        body.ethereum().map_or(Ok(()), |(sender, raw)| self.check_ethereum(sender, raw, false))?;
         if self.is_block_full() {
             return Err(RefusalError::new(
                 Refusal::Overloaded,
@@ -79,8 +79,8 @@ impl State {
         time_ms: u64,
     ) -> Result<(), RefusalError> {
         let body = &transaction.transaction().body;
-        if let Some(ethereum) = body.ethereum() {
-            self.check_ethereum(ethereum, true)?;
+        if let Some((sender, raw)) = body.ethereum() {
+            self.check_ethereum(sender, raw, true)?;
             return self.check_not_suspended(body);
         }
         if body.valid_until_ms < time_ms {

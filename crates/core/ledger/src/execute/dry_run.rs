@@ -37,7 +37,8 @@ impl State {
     pub fn dry_run(
         &self,
         block: BlockContext,
-        (body, headers): (&TransactionBody, &[(u64, Hash)]),
+        body: &TransactionBody,
+        headers: &[(u64, Hash)],
         is_restricted: bool,
     ) -> Result<DryRunOutcome, RefusalError> {
         if let Some(index) = body.operations.iter().position(|it| !it.has_dry_run()) {

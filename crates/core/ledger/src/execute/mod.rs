@@ -149,8 +149,9 @@ impl Ledger {
         let author_record = self.state.admit(block, transaction)?;
         let failure = self.state.run_operations(&mut self.writes, block, transaction, restriction);
         let work = self.transaction_work() + self.writes.gas_work;
-        let sent = (&transaction.prepared().transaction().body, transaction.prepared().raw().len());
-        let mut checked = self.check_log_budget(&self.writes, sent, block.time_ms, failure);
+        let body = &transaction.prepared().transaction().body;
+        let bytes = transaction.prepared().raw().len();
+        let mut checked = self.check_log_budget(&self.writes, body, bytes, block.time_ms, failure);
         if restriction.is_some_and(|it| it.withholds(failure.is_some() || checked.is_err())) {
             checked = Err(RefusalError::new(Refusal::HiddenBalance, "body.operations"));
         }

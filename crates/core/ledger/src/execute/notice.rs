@@ -82,8 +82,7 @@ impl State {
             }
             Notice::Quarantine { height, voted, vote, certified, certificate } => {
                 self.check_status(vote.voter, &[MemberStatus::Voting])?;
-                let headers = (*voted, *certified);
-                self.check_wrong_vote(block, *height, headers, vote, certificate)?;
+                self.check_wrong_vote(block, *height, *voted, *certified, vote, certificate)?;
                 let reason = format!("voted for another header at height {height}");
                 set_status(&mut next, vote.voter, MemberStatus::Quarantined, &reason);
             }
@@ -175,7 +174,8 @@ impl State {
         &self,
         block: BlockContext,
         height: u64,
-        (voted, certified): (Hash, Hash),
+        voted: Hash,
+        certified: Hash,
         vote: &Vote,
         certificate: &Certificate,
     ) -> Result<(), NoticeError> {

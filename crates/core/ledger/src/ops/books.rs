@@ -11,7 +11,7 @@ use kanjo_types::books::{
     BooksRecord, CATEGORIES_MAX, CATEGORY_SEPARATOR, CategoryRecord, ClassificationRecord,
     CloseRecord, ImportedEntry, lineage,
 };
-use kanjo_types::journal::{Account, Posting, PostingKind, Side};
+use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind, Side};
 use kanjo_types::money::Role;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
@@ -120,8 +120,8 @@ pub(crate) fn import_entries(
     }
     let dated = |entry: &ImportedEntry| {
         let accounts = match entry.side {
-            Side::Credit => (Account::Issuance, Account::Balance(wallet)),
-            Side::Debit => (Account::Balance(wallet), Account::Issuance),
+            Side::Credit => AccountPair { from: Account::Issuance, to: Account::Balance(wallet) },
+            Side::Debit => AccountPair { from: Account::Balance(wallet), to: Account::Issuance },
         };
         let posting = Posting::new(PostingKind::Import, token, accounts, entry.amount);
         (posting.with_reference(&entry.reference), entry.date)

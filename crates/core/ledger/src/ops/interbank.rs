@@ -115,7 +115,8 @@ fn is_signed(tx: &Transaction<'_>, side: &InterbankRecord) -> bool {
 /// Returns the agreement of two banks if it is for netting in `settlement_token`.
 fn netted_agreement(
     tx: &Transaction<'_>,
-    (token, other): (TokenId, TokenId),
+    token: TokenId,
+    other: TokenId,
     settlement_token: TokenId,
 ) -> Option<Agreement> {
     tx.agreement(token, other).filter(|it| {
@@ -136,7 +137,7 @@ fn round_members(
     for row in tx.committed().range(Table::InterbankAgreements, first, last) {
         tx.charge_work(OPERATION)?;
         let other = InterbankRecord::from_record(&row.record).map(|it| it.other);
-        let agreement = other.and_then(|it| netted_agreement(tx, (token, it), settlement_token));
+        let agreement = other.and_then(|it| netted_agreement(tx, token, it, settlement_token));
         members.extend(other.filter(|_| agreement.is_some_and(|it| is_signed(tx, &it.own))));
     }
     if members.is_empty() {
@@ -160,7 +161,9 @@ pub(crate) fn net_interbank(
     let pairs = members.iter().flat_map(|own| members.iter().map(move |other| (*own, *other)));
     let pairs = pairs.filter(|(own, other)| own < other);
     let (mut offset, mut debts) = (Vec::new(), Vec::new());
-    for agreement in pairs.filter_map(|pair| netted_agreement(tx, pair, settlement_token)) {
+    for agreement in
+        pairs.filter_map(|(own, other)| netted_agreement(tx, own, other, settlement_token))
+    {
         let is_creditor = agreement.own.unsettled().gain() > 0;
         let debtor = if is_creditor { agreement.swapped() } else { agreement };
         let amount = Amount(debtor.own.unsettled().loss());

@@ -27,7 +27,7 @@ use kanjo_netting::settlement::{
     Accounts, Pair, Payout, SettledPrefix, Settlement, SettlementError, paid_in,
 };
 use kanjo_netting::{LEAVE_MESSAGE, Party, Roster};
-use kanjo_types::journal::{Account, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
 use kanjo_types::money::Role;
 use kanjo_types::netting::{
     CLOSING_PERIOD_MS, Commitment, DECIMALS_MAX, EncryptedOpening, MESSAGES_MAX, NettingAccount,
@@ -123,7 +123,7 @@ fn check_no_fee_or_limit(
 /// paid, so it must be allowed both.
 fn check_may_settle(tx: &Transaction<'_>, netting: &NettingRecord, member: u16) -> OperationResult {
     let wallet = netting_account(tx, netting.id, member)?.wallet;
-    let accounts = (Account::Balance(wallet), Account::Balance(wallet));
+    let accounts = AccountPair::balances(wallet, wallet);
     let posting = Posting::new(PostingKind::Netting, netting.token, accounts, Amount::ZERO);
     tx.check_movement(&Movement::new(MoveReason::NettingSettlement, posting))?;
     check_no_fee_or_limit(tx, netting.token, wallet)
@@ -211,7 +211,7 @@ pub(crate) fn pay_into_netting(
         return Err(ResultCode::NotMemberWallet);
     }
     check_no_fee_or_limit(tx, netting.token, from)?;
-    let accounts = (Account::Balance(from), Account::Netting(id));
+    let accounts = AccountPair { from: Account::Balance(from), to: Account::Netting(id) };
     let posting = Posting::new(PostingKind::PayIn, netting.token, accounts, amount);
     tx.move_money(Movement::new(MoveReason::IntoNetting, posting))?;
     let held = netting.held.checked_add(amount).filter(|held| held.0 <= HELD_MAX);
@@ -261,7 +261,10 @@ fn pay_to_wallet(
     // This can fail after the issuer has given an absent member more than its balance.
     netting.held = netting.held.checked_sub(amount).ok_or(ResultCode::InsufficientFunds)?;
     if amount > Amount::ZERO {
-        let accounts = (Account::Netting(netting.id), Account::Balance(account.wallet));
+        let accounts = AccountPair {
+            from: Account::Netting(netting.id),
+            to: Account::Balance(account.wallet),
+        };
         let posting = Posting::new(PostingKind::PayOut, netting.token, accounts, amount);
         tx.move_money(Movement::new(reason, posting))?;
     }

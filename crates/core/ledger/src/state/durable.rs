@@ -103,7 +103,7 @@ impl State {
     /// Adds a row of a snapshot, which was written at location `at` and ledger time `time_ms`, and
     /// whose leaf names the key `next`. Tables must come in ascending order, and the rows of a
     /// partition in slot order. The caller must [take](State::take_leaves) the leaves.
-    pub fn restore(&mut self, record: &Record, (at, time_ms): (Location, u64), next: RowKey) {
+    pub fn restore(&mut self, record: &Record, at: Location, time_ms: u64, next: RowKey) {
         self.relation_index.stale = true;
         self.place(record, record.hash(), at.into(), time_ms, Placement::Restored { next });
         self.clear_block_changes();

@@ -209,7 +209,8 @@ impl Windows {
     /// Names a transaction's id and idempotency key to a prefetch.
     pub(crate) fn prefetch(
         &self,
-        (id, fingerprint): (&TransactionId, Option<&Fingerprint>),
+        id: &TransactionId,
+        fingerprint: Option<&Fingerprint>,
         time_ms: u64,
         prefetch: &mut Prefetch,
     ) {

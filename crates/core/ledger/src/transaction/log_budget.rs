@@ -215,7 +215,8 @@ impl State {
     pub(crate) fn check_log_budget(
         &self,
         writes: &WriteSet,
-        (body, bytes): (&TransactionBody, usize),
+        body: &TransactionBody,
+        bytes: usize,
         time_ms: u64,
         failure: Option<(ResultCode, u32)>,
     ) -> Result<(), RefusalError> {

@@ -17,7 +17,7 @@ pub(crate) mod relations;
 pub(crate) mod restrictions;
 mod retirement;
 pub(crate) mod roles;
-mod rows;
+pub(crate) mod rows;
 pub(crate) mod write_set;
 
 use crate::state::committed::Committed;

@@ -12,6 +12,14 @@ use kanjo_types::record::{AuxiliaryRecord, Record, RowKey, Table, TokenRecord};
 use kanjo_types::zone::client::ClientRecord;
 use kanjo_types::{Access, Amount, ClientId, Hash, TokenId, UserId, WalletId};
 
+/// How a new token is named and displayed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TokenDescription<'a> {
+    pub symbol: &'a str,
+    pub name: &'a str,
+    pub decimals: u8,
+}
+
 impl Transaction<'_> {
     pub(crate) fn user_known(&self, id: &UserId) -> bool {
         self.writes.users.position(id).is_some() || self.state.users().contains(id)
@@ -79,7 +87,7 @@ impl Transaction<'_> {
     /// Stages a token under the next id, and returns that id. The caller must check authorization.
     pub(crate) fn stage_new_token(
         &mut self,
-        (symbol, name, decimals): (&str, &str, u8),
+        TokenDescription { symbol, name, decimals }: TokenDescription<'_>,
         issuer: UserId,
         policy: &Policy,
     ) -> Result<TokenId, ResultCode> {

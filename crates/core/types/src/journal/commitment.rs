@@ -1,6 +1,6 @@
 //! The commitment of a wallet state to the postings that led to it.
 
-use super::{Account, Posting, PostingKind};
+use super::{Account, AccountPair, Posting, PostingKind};
 use crate::amount::Amount;
 use crate::hash::{self, Hash, TAG_JOURNAL};
 use crate::id::{ChainId, TokenId, TransactionId, WalletId};
@@ -63,12 +63,13 @@ impl StateJournal {
     /// the state among the genesis rows.
     #[must_use]
     pub fn of_genesis(
-        (chain, time_ms): (ChainId, u64),
+        chain: ChainId,
+        time_ms: u64,
         row: usize,
         (wallet, token): StateKey,
         balance: Amount,
     ) -> Self {
-        let accounts = (Account::Issuance, Account::Balance(wallet));
+        let accounts = AccountPair { from: Account::Issuance, to: Account::Balance(wallet) };
         let posting = Posting::new(PostingKind::Issue, token, accounts, balance);
         let number = narrow(row, "a genesis has fewer than 2^32 rows");
         let postings = vec![NumberedPosting { number, posting }];

@@ -5,6 +5,7 @@
 
 use super::{Account, Item, Posting, Side, StateJournal};
 use crate::amount::{Amount, SignedAmount};
+use crate::block::Header;
 use crate::date::Date;
 use crate::id::{PaymentId, TokenId, TransactionId, WalletId};
 use crate::record::{StateExtra, WalletStateRecord};
@@ -207,10 +208,11 @@ pub fn entry_lines(entry: &Entry) -> Result<Vec<JournalLine>, JournalError> {
 /// # Errors
 /// Returns [`JournalError`] if the block is not valid.
 pub fn block_lines(block: &Block) -> Result<Vec<JournalLine>, JournalError> {
-    let (mut lines, genesis) = (Vec::new(), (block.header.chain, block.header.time_ms));
+    let mut lines = Vec::new();
+    let Header { chain, time_ms, .. } = block.header;
     for (index, row) in block.genesis_rows.iter().enumerate() {
         let Some(state) = row.state() else { continue };
-        let journal = StateJournal::of_genesis(genesis, index, state.key(), state.balance);
+        let journal = StateJournal::of_genesis(chain, time_ms, index, state.key(), state.balance);
         lines.extend(journal.roll_back(&mut wallets_of(std::slice::from_ref(row)))?);
     }
     for entry in &block.entries {

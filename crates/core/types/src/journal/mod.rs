@@ -17,7 +17,7 @@
 mod commitment;
 mod lines;
 
-pub use crate::posting::{Account, Item, Posting, PostingKind, Postings, Side};
+pub use crate::posting::{Account, AccountPair, Item, Posting, PostingKind, Postings, Side};
 pub use commitment::{NumberedPosting, PostingIndex, StateJournal, hash_journals, shared_hashes};
 pub use lines::{Balances, JournalError, JournalLine, block_lines, entry_lines};
 
@@ -34,14 +34,16 @@ impl Posting {
         use Account::{Balance, Issuance};
         let posting = match operation {
             Operation::Issue { token, to, amount } => {
-                Self::new(PostingKind::Issue, *token, (Issuance, Balance(*to)), *amount)
+                let accounts = AccountPair { from: Issuance, to: Balance(*to) };
+                Self::new(PostingKind::Issue, *token, accounts, *amount)
             }
             Operation::Redeem { token, from, amount } => {
-                Self::new(PostingKind::Redeem, *token, (Balance(*from), Issuance), *amount)
+                let accounts = AccountPair { from: Balance(*from), to: Issuance };
+                Self::new(PostingKind::Redeem, *token, accounts, *amount)
             }
             Operation::Transfer { token, from, to, amount, reference } => {
-                Self::new(PostingKind::Payment, *token, (Balance(*from), Balance(*to)), *amount)
-                    .with_reference(reference)
+                let accounts = AccountPair::balances(*from, *to);
+                Self::new(PostingKind::Payment, *token, accounts, *amount).with_reference(reference)
             }
             _ => return None,
         };

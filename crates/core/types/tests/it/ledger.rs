@@ -5,7 +5,9 @@
 use kanjo_types::access::{Access, PublicKey};
 use kanjo_types::block::{Certificate, Header, SupplyChange, TokenAmount, Vote};
 use kanjo_types::codec;
-use kanjo_types::journal::{Account, Item, Posting, PostingIndex, PostingKind, StateJournal};
+use kanjo_types::journal::{
+    Account, AccountPair, Item, Posting, PostingIndex, PostingKind, StateJournal,
+};
 use kanjo_types::record::auxiliary::{Links, PendingRecord, PendingStatus};
 use kanjo_types::record::{
     Record, SpentState, StateExtra, TokenRecord, TransactionRecord, UserRecord, WalletRecord,
@@ -416,7 +418,7 @@ impl WriteSet {
                 for SplitPart { to, .. } in parts {
                     self.debit(ledger, (*from, *token), Amount(1))?;
                     self.credit(ledger, (*to, *token), Amount(1))?;
-                    let accounts = (Account::Balance(*from), Account::Balance(*to));
+                    let accounts = AccountPair::balances(*from, *to);
                     self.postings.push(Posting::new(
                         PostingKind::Split,
                         *token,
@@ -448,7 +450,7 @@ impl WriteSet {
         let before = ledger.rows.values().filter(|stored| is_pending(&stored.record)).count();
         let here = self.others.iter().filter(|record| is_pending(record)).count();
         let id = pending(u8::try_from(before + here + 1).ok()?);
-        let accounts = (Account::Balance(*from), Account::Reserved(*from));
+        let accounts = AccountPair { from: Account::Balance(*from), to: Account::Reserved(*from) };
         let hold = Posting::new(PostingKind::Hold, *token, accounts, *amount);
         self.postings.push(hold.with_item(Item::Pending(id)));
         self.others.push(Record::Pending(Box::new(PendingRecord {
@@ -489,7 +491,8 @@ impl WriteSet {
         let (key, amount) = ((found.from, found.token), found.amount);
         self.update_extra(ledger, key, |extra| extra.reserved.0 -= amount.0);
         self.credit(ledger, key, amount)?;
-        let accounts = (Account::Reserved(found.from), Account::Balance(found.from));
+        let accounts =
+            AccountPair { from: Account::Reserved(found.from), to: Account::Balance(found.from) };
         let expiry = Posting::new(PostingKind::Expiry, found.token, accounts, amount);
         self.postings.push(expiry.with_item(Item::Pending(id)));
         found.status = PendingStatus::Expired;

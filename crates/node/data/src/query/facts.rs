@@ -17,7 +17,7 @@ use kanjo_api::payments::all_attempts;
 use kanjo_api::zones::Order;
 use kanjo_ledger::Ledger;
 use kanjo_types::books::CloseRecord;
-use kanjo_types::journal::{Account, Item, Posting, PostingKind, all_postings};
+use kanjo_types::journal::{AccountPair, Item, Posting, PostingKind, all_postings};
 use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{AdminAction, FreezeTarget, Reason, ReversalEvidence, Scope};
 use kanjo_types::record::RowKey;
@@ -690,7 +690,7 @@ impl<'a> FactList<'a> {
             reversed.next().filter(|_| reversed.next().is_none()).and_then(|it| it.original);
         let fact = self.add(EventType::ClaimCreated, Some(row));
         fact.original = original;
-        let accounts = (Account::Balance(claim.debtor), Account::Balance(claim.creditor));
+        let accounts = AccountPair::balances(claim.debtor, claim.creditor);
         let owed = Posting::new(PostingKind::Claim, claim.token, accounts, claim.amount);
         fact.event.movement = Some(movement(&owed.with_item(Item::Claim(claim.id))));
         fact.concerns([claim.debtor, claim.creditor])
@@ -742,7 +742,7 @@ impl<'a> FactList<'a> {
                 payment, token, from, to, amount, ref reference, ..
             }) => {
                 fact = self.add_declined(EventType::RefundDeclined, from)?;
-                let accounts = (Account::Balance(from), Account::Balance(to));
+                let accounts = AccountPair::balances(from, to);
                 let refund = Posting::new(PostingKind::Refund, token, accounts, amount);
                 let refund = refund.with_reference(reference).with_item(Item::Payment(payment));
                 fact.event.movement = Some(movement(&refund));

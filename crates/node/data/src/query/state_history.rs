@@ -247,11 +247,16 @@ impl<'a> VersionReader<'a> {
         };
         if at.height == 0 {
             let block = self.reader.store.log.read(0)?;
-            let genesis = (block.header.chain, block.header.time_ms);
+            let header = &block.header;
             for (index, row) in block.genesis_rows.iter().enumerate() {
                 let Some(found) = wanted(row) else { continue };
-                let journal =
-                    StateJournal::of_genesis(genesis, index, found.0.key(), found.0.balance);
+                let journal = StateJournal::of_genesis(
+                    header.chain,
+                    header.time_ms,
+                    index,
+                    found.0.key(),
+                    found.0.balance,
+                );
                 push(found, journal, PostingLabels::new());
             }
             return Ok(versions);

@@ -198,9 +198,10 @@ fn without_a_snapshot_blocks_are_moved_but_never_deleted() {
 fn assert_searches_name_the_gap(ledger: &TestLedger, is_descending: bool) {
     let client = common::admin(&ledger.data());
     let (tip, payer) = (client.feed_tip().unwrap().height, Term::Payer(ledger.wallets[0]).digest());
-    let first = client.feed_search(&[payer], (0, tip), is_descending).unwrap();
-    let rest = if is_descending { (0, first.heights.0 - 1) } else { (first.heights.1 + 1, tip) };
-    let mut pages = [first, client.feed_search(&[payer], rest, is_descending).unwrap()];
+    let first = client.feed_search(&[payer], 0, tip, is_descending).unwrap();
+    let (from, to) =
+        if is_descending { (0, first.heights.0 - 1) } else { (first.heights.1 + 1, tip) };
+    let mut pages = [first, client.feed_search(&[payer], from, to, is_descending).unwrap()];
     pages.sort_by_key(|page| page.heights);
     let ([gap, held], end) = (&pages, pages[1].heights.0);
     assert_eq!((gap.heights, &gap.locations, held.heights), ((0, end - 1), &None, (end, tip)));

@@ -5,7 +5,9 @@ use kanjo_api::journal::{JournalEntry, OperationLabel, Period, Statement, TokenU
 use kanjo_bank_files::iso20022::camt::{self, Report};
 use kanjo_bank_files::statement::{Holder, OffLedger};
 use kanjo_bank_files::zengin;
-use kanjo_types::journal::{Account, Balances, Item, JournalLine, Posting, PostingKind};
+use kanjo_types::journal::{
+    Account, AccountPair, Balances, Item, JournalLine, Posting, PostingKind,
+};
 use kanjo_types::{Amount, Hash, PendingId, SignedAmount, TokenId, TransactionId, WalletId};
 
 /// 2026-03-02 00:30 in Tokyo, which is still 1 March in UTC.
@@ -41,8 +43,8 @@ fn statement_of(symbol: &str, decimals: u8, reference: &str, postings: &[Step]) 
     let period = period.expect("valid");
     let mut after = Balances { balance: SignedAmount::between(100, 0), reserved: Amount(100) };
     let mut statement = Statement::new(WALLET, &unit, &period, after);
-    for (number, &(kind, accounts, amount, hold)) in (0..).zip(postings) {
-        let posting = Posting::new(kind, unit.id, accounts, Amount(amount));
+    for (number, &(kind, (from, to), amount, hold)) in (0..).zip(postings) {
+        let posting = Posting::new(kind, unit.id, AccountPair { from, to }, Amount(amount));
         let item = hold.map(|id| Item::Pending(PendingId([id; 16])));
         let posting = Posting { item, ..posting.with_reference(reference) };
         for (side, account) in

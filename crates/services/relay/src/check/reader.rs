@@ -213,8 +213,8 @@ impl SlotHistory<'_> {
     pub(super) fn before(&mut self, record: &Record) -> Result<Option<Record>, CheckError> {
         let (reader, hash) = (self.reader, record.previous());
         while record.version() > 1 && !self.records.contains_key(&hash) && !self.unread.is_empty() {
-            let heights = (self.unread.start, self.unread.end - 1);
-            let page = reader.node.slot_versions(reader.client, heights);
+            let page =
+                reader.node.slot_versions(reader.client, self.unread.start, self.unread.end - 1);
             let page = page.map_err(|error| reader.failed(error))?;
             self.bytes += codec::to_bytes(&page.records).len();
             if !self.unread.contains(&page.first) || self.bytes > HISTORY_BYTES_MAX {

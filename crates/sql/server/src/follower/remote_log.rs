@@ -109,7 +109,7 @@ impl LogSource for RemoteLog {
         heights: (u64, u64),
         is_descending: bool,
     ) -> Result<SearchBatch, LogError> {
-        let page = self.0.client.feed_search(terms, heights, is_descending);
+        let page = self.0.client.feed_search(terms, heights.0, heights.1, is_descending);
         let page = page.map_err(FollowError::Node)?;
         self.0.check_chain(page.chain)?;
         Ok(SearchBatch { heights: page.heights, locations: page.locations })
@@ -137,7 +137,8 @@ impl LogSource for RemoteLog {
         from: (RowKey, u64),
         to: RowKey,
     ) -> Result<RetirementBatch, LogError> {
-        let page = self.0.client.feed_retirements(table, from, to).map_err(FollowError::Node)?;
+        let page =
+            self.0.client.feed_retirements(table, from.0, from.1, to).map_err(FollowError::Node)?;
         self.0.check_chain(page.chain)?;
         let row = |it: Retirement| {
             let at = Location { height: it.version_height, position: it.version_position };

@@ -23,6 +23,7 @@ use crate::ops::money::supply::check_fee_receiver;
 use crate::ops::money::transfer::Payment;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
+use crate::transaction::rows::TokenDescription;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
 use kanjo_evm_abi::bridge::{GUEST_PREFIX, Packet};
@@ -31,7 +32,7 @@ use kanjo_types::bridge::{
     BridgeSigners, BridgeTokenRecord, BridgeTransferRecord, BridgeUsage, GUESTS_MAX, escrow_owner,
 };
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, Item, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::{AdminAction, FreezeTarget, Grant, Role, Scope};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{RowKey, Table};
@@ -41,7 +42,7 @@ use kanjo_types::{Address, Amount, BridgeId, Hash, Policy, ResultCode, TokenId, 
 pub(crate) fn bridge_posting(
     of: &BridgeTransferRecord,
     token: TokenId,
-    accounts: (Account, Account),
+    accounts: AccountPair,
 ) -> Posting {
     let posting = Posting::new(PostingKind::Bridge, token, accounts, of.amount);
     let reference = format!("{} {}", of.direction.name(), of.sequence);
@@ -170,7 +171,10 @@ pub(crate) fn apply_bridge(
             limits,
             policy,
             grants,
-        } => list_guest(tx, *bridge, *contract, (symbol, name, *decimals), *limits, policy, grants),
+        } => {
+            let description = TokenDescription { symbol, name, decimals: *decimals };
+            list_guest(tx, *bridge, *contract, description, *limits, policy, grants)
+        }
         &BridgeOperation::Send { bridge, token, from, to, amount, timeout_s } => {
             send_outbound(tx, bridge, token, from, to, amount, timeout_s)
         }
@@ -255,7 +259,7 @@ fn list_guest(
     tx: &mut Transaction<'_>,
     id: BridgeId,
     contract: Address,
-    description: (&str, &str, u8),
+    description: TokenDescription<'_>,
     limits: BridgeLimits,
     charter: &Policy,
     grants: &[Grant],
@@ -320,7 +324,8 @@ fn send_outbound(
         head: None,
     };
     transfer.packet_hash = Packet::outbound(&transfer).hash();
-    let accounts = (Account::Balance(from), Account::Reserved(bridge.escrow));
+    let accounts =
+        AccountPair { from: Account::Balance(from), to: Account::Reserved(bridge.escrow) };
     tx.move_money(Movement::new(
         MoveReason::BridgeOutbound,
         bridge_posting(&transfer, token, accounts),

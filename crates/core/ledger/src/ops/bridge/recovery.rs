@@ -26,7 +26,7 @@ use kanjo_types::bridge::{
 };
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::Account::{Balance, Issuance, Reserved};
-use kanjo_types::journal::{Item, Posting, PostingKind};
+use kanjo_types::journal::{AccountPair, Item, Posting, PostingKind};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Amount, BridgeId, ResultCode, TokenId, WalletId};
 use std::collections::BTreeMap;
@@ -108,7 +108,7 @@ fn undo_transfers(
             let in_flight = bridged.in_flight.checked_add(transfer.amount);
             bridged.in_flight = in_flight.ok_or(ResultCode::BalanceOverflow)?;
             if bridged.guest.is_some() {
-                let accounts = (Issuance, Reserved(bridge.escrow));
+                let accounts = AccountPair { from: Issuance, to: Reserved(bridge.escrow) };
                 let posting = bridge_posting(&transfer, bridged.token, accounts);
                 tx.move_money(Movement::new(MoveReason::BridgeOutcome, posting))?;
             }
@@ -132,7 +132,8 @@ pub(super) fn cover_shortfall(
     let mut bridged = bridged_token(tx, id, token).ok_or(ResultCode::NotBridged)?;
     bridged.shortfall = bridged.shortfall.checked_sub(amount).ok_or(ResultCode::NothingOwed)?;
     let to = if bridged.guest.is_some() { Issuance } else { Reserved(bridge.escrow) };
-    let posting = Posting::new(PostingKind::Bridge, token, (Balance(from), to), amount);
+    let posting =
+        Posting::new(PostingKind::Bridge, token, AccountPair { from: Balance(from), to }, amount);
     let posting = posting.with_reference("shortfall").with_item(Item::Bridge(id));
     tx.move_money(Movement::new(MoveReason::BridgeOutbound, posting))?;
     tx.put(bridged);

@@ -25,6 +25,7 @@ use kanjo_types::bridge::{
 };
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::Account::{Balance, Issuance, Reserved};
+use kanjo_types::journal::AccountPair;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::transaction::NUMBER_MAX;
 use kanjo_types::{Amount, BridgeId, ResultCode, TokenId, WalletId};
@@ -130,7 +131,7 @@ fn finish_outbound(
             end_flight(&mut bridged, &mut sent);
             // A token of this ledger that has arrived stays in the escrow.
             if bridged.guest.is_some() {
-                let accounts = (Reserved(bridge.escrow), Issuance);
+                let accounts = AccountPair { from: Reserved(bridge.escrow), to: Issuance };
                 let posting = bridge_posting(&sent, bridged.token, accounts);
                 tx.move_guaranteed(Movement::new(MoveReason::BridgeOutcome, posting));
             }
@@ -171,7 +172,11 @@ fn pay_refund(
     if tx.current_state(bridge.escrow, token).1.reserved < sent.amount {
         return Err(ResultCode::EscrowExceeded);
     }
-    let posting = bridge_posting(sent, token, (Reserved(bridge.escrow), Balance(wallet)));
+    let posting = bridge_posting(
+        sent,
+        token,
+        AccountPair { from: Reserved(bridge.escrow), to: Balance(wallet) },
+    );
     tx.move_money(Movement::new(MoveReason::BridgeRefund, posting)).map(drop)
 }
 
@@ -270,7 +275,7 @@ fn pay_inbound(
         Reserved(bridge.escrow)
     };
     tx.owner_of(to).ok_or(ResultCode::UnknownTargetWallet)?;
-    let posting = bridge_posting(transfer, token, (from, Balance(to)));
+    let posting = bridge_posting(transfer, token, AccountPair { from, to: Balance(to) });
     tx.move_money(Movement::new(MoveReason::BridgeInbound, posting))?;
     // A repeat of a forgotten deposit times out, so it is not paid again either.
     let oldest_s = (tx.time_ms() / 1_000).saturating_sub(u64::from(TIMEOUT_MAX_S));

@@ -14,7 +14,7 @@ use crate::transaction::money::reason::MoveReason;
 use crate::transaction::write_set::UserWrite;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
-use kanjo_types::journal::{Account, Item, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::{AdminAction, FreezeTarget, Grant, ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ClawbackPolicy, Policy, ScheduledPolicy, TokenRules};
@@ -124,7 +124,7 @@ pub(crate) fn execute_action(
     check_permitted(tx, &record.action)?;
     match &record.action {
         AdminAction::Issue { token, to, amount } => {
-            let accounts = (Account::Issuance, Account::Balance(*to));
+            let accounts = AccountPair { from: Account::Issuance, to: Account::Balance(*to) };
             let posting = Posting::new(PostingKind::Issue, *token, accounts, *amount);
             let posting = posting.with_item(Item::Action(record.id));
             tx.move_money(Movement::new(MoveReason::Issue, posting)).map(drop)
@@ -135,7 +135,7 @@ pub(crate) fn execute_action(
             if !record.approved_by.contains(&owner) {
                 return Err(ResultCode::NotWalletOwner);
             }
-            let accounts = (Account::Balance(*from), Account::Issuance);
+            let accounts = AccountPair { from: Account::Balance(*from), to: Account::Issuance };
             let posting = Posting::new(PostingKind::Redeem, *token, accounts, *amount);
             let posting = posting.with_item(Item::Action(record.id));
             tx.move_money(Movement::new(MoveReason::ApprovedRedeem, posting)).map(drop)
@@ -157,7 +157,7 @@ pub(crate) fn execute_action(
         }
         AdminAction::Seize { token, from, to, amount } => {
             release_to_cover(tx, *from, *token, *amount)?;
-            let accounts = (Account::Balance(*from), Account::Balance(*to));
+            let accounts = AccountPair::balances(*from, *to);
             let posting = Posting::new(PostingKind::Seizure, *token, accounts, *amount);
             let posting = posting.with_item(Item::Action(record.id));
             tx.move_money(Movement::new(MoveReason::Seizure, posting)).map(drop)

@@ -8,7 +8,7 @@ use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, Item, Posting, PostingKind};
+use kanjo_types::journal::{AccountPair, Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{ClaimRecord, Links};
@@ -38,7 +38,7 @@ pub(crate) fn settle_claim(tx: &mut Transaction<'_>, claim: ClaimId) -> Operatio
     }
     let claims = tx.claims_mut(debtor, token);
     *claims = guaranteed(claims.checked_sub(paid), "a wallet's state counts all of its claims");
-    let accounts = (Account::Balance(debtor), Account::Balance(creditor));
+    let accounts = AccountPair::balances(debtor, creditor);
     let posting = Posting::new(PostingKind::Claim, token, accounts, paid);
     tx.move_money(Movement::new(MoveReason::Reversal, posting.with_item(Item::Claim(claim))))?;
     record.paid.0 += paid.0;

@@ -23,7 +23,7 @@ use crate::transaction::money::{Delegate, FeeCharge, Movement, Part};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, Item, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::{CHAIN_MAX, HOLD_CHANGES_MAX};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{Links, PendingRecord, PendingStatus};
@@ -80,7 +80,8 @@ fn set_aside(
 ) -> OperationResult {
     let whole = pending.amount.checked_add(amount).ok_or(ResultCode::BalanceOverflow)?;
     let part = Some(Box::new(Part { whole, charged: whole, charged_before: pending.amount }));
-    let accounts = (Account::Balance(pending.from), Account::Reserved(pending.from));
+    let accounts =
+        AccountPair { from: Account::Balance(pending.from), to: Account::Reserved(pending.from) };
     let hold = movement(pending, reason, PostingKind::Hold, accounts, amount);
     let fee = tx.move_money(Movement { beneficiary: Some(pending.to), part, ..hold })?.amount;
     pending.fee = pending.fee.checked_add(fee).ok_or(ResultCode::BalanceOverflow)?;
@@ -142,7 +143,10 @@ pub(crate) fn extend_hold(
             return Err(ResultCode::InvalidTime);
         }
         // Held funds are out of the payer's hands, so whoever cannot place a hold cannot keep one.
-        let accounts = (Account::Balance(pending.from), Account::Reserved(pending.from));
+        let accounts = AccountPair {
+            from: Account::Balance(pending.from),
+            to: Account::Reserved(pending.from),
+        };
         let hold = movement(&pending, MoveReason::Hold, PostingKind::Hold, accounts, Amount::ZERO);
         tx.check_movement(&Movement { beneficiary: Some(pending.to), ..hold })?;
         keep_open(tx, PendingRecord { expires_ms, ..pending })?;
@@ -236,7 +240,7 @@ fn capture_one(
     if !stays_open {
         release_rest(tx, &mut pending, PostingKind::Release)?;
     }
-    let accounts = (Account::Reserved(from), Account::Balance(to));
+    let accounts = AccountPair { from: Account::Reserved(from), to: Account::Balance(to) };
     let capture = movement(&pending, MoveReason::Capture, PostingKind::Capture, accounts, amount);
     tx.move_money(Movement { held_fee, ..capture })?;
     if stays_open {
@@ -276,7 +280,7 @@ fn give_back(
 ) -> OperationResult {
     let PendingRecord { token, from, .. } = *pending;
     let back = guaranteed(amount.checked_add(fee), "held funds fit in an amount");
-    let accounts = (Account::Reserved(from), Account::Balance(from));
+    let accounts = AccountPair { from: Account::Reserved(from), to: Account::Balance(from) };
     tx.move_money(movement(pending, MoveReason::Release, kind, accounts, back))?;
     let uncounted = amount.min(pending.counted);
     pending.counted.0 -= uncounted.0;
@@ -432,7 +436,7 @@ fn movement(
     pending: &PendingRecord,
     reason: MoveReason,
     kind: PostingKind,
-    accounts: (Account, Account),
+    accounts: AccountPair,
     amount: Amount,
 ) -> Movement {
     let posting = Posting::new(kind, pending.token, accounts, amount);

@@ -58,7 +58,8 @@ pub(crate) fn limit_netting(
 fn netting_limit<'t>(
     tx: &'t Transaction<'_>,
     token: TokenId,
-    (from, to): (WalletId, Option<WalletId>),
+    from: WalletId,
+    to: Option<WalletId>,
 ) -> Option<&'t NettingLimit> {
     tx.get::<NettingLimit>(RowKey::netting_limit(token, from, to))
         .filter(|it| it.max_amount.is_some())
@@ -150,11 +151,11 @@ fn netting_limits(
     for QueuedPayment { payer, payee, .. } in queue {
         if !limits.funds.contains_key(payer) {
             limits.funds.insert(*payer, tx.spendable(*payer, token).0);
-            if let Some(limit) = netting_limit(tx, token, (*payer, None)) {
+            if let Some(limit) = netting_limit(tx, token, *payer, None) {
                 limits.multilateral.insert(*payer, limit.remaining.0);
             }
         }
-        if let Some(limit) = netting_limit(tx, token, (*payer, Some(*payee))) {
+        if let Some(limit) = netting_limit(tx, token, *payer, Some(*payee)) {
             limits.bilateral.entry(*payer).or_default().insert(*payee, limit.remaining.0);
         }
     }
@@ -163,8 +164,8 @@ fn netting_limits(
 
 /// Subtracts net outflows from the netting limits in force, and adds net inflows back.
 fn update_netting_limits(tx: &mut Transaction<'_>, token: TokenId, flows: &Flows) {
-    for (between, flow) in flows {
-        let Some(limit) = netting_limit(tx, token, *between) else { continue };
+    for (&(from, to), flow) in flows {
+        let Some(limit) = netting_limit(tx, token, from, to) else { continue };
         let mut limit = limit.clone();
         let size = Amount(flow.unsigned_abs());
         limit.remaining = if *flow > 0 {

@@ -17,7 +17,7 @@ use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
-use kanjo_types::journal::{Account, Item, Posting, PostingKind};
+use kanjo_types::journal::{AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::{
     CANCELLED_SCHEDULES_MAX, INTERVAL_MIN_MS, OnInsufficientFunds, Recurrence,
     SCHEDULE_FAILURES_MAX,
@@ -36,7 +36,7 @@ const PAUSE_MAX_MS: u64 = 256 * INTERVAL_MIN_MS;
 
 /// Returns one of the schedule's payments.
 pub(crate) fn scheduled_payment(schedule: &ScheduleRecord, kind: PostingKind) -> Movement {
-    let accounts = (Account::Balance(schedule.from), Account::Balance(schedule.to));
+    let accounts = AccountPair::balances(schedule.from, schedule.to);
     let posting = Posting::new(kind, schedule.token, accounts, schedule.amount);
     let posting = posting.with_reference(&schedule.reference);
     Movement::new(MoveReason::Schedule, posting.with_item(Item::Schedule(schedule.id)))

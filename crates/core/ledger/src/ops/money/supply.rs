@@ -3,8 +3,9 @@
 use crate::ops::governance::approval::stage_grant;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
+use crate::transaction::rows::TokenDescription;
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::journal::{Account, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
 use kanjo_types::money::{Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::Policy;
@@ -21,7 +22,7 @@ pub(crate) fn issue(
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
     tx.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
     tx.check_role(token, Role::Issuer)?;
-    let accounts = (Account::Issuance, Account::Balance(to));
+    let accounts = AccountPair { from: Account::Issuance, to: Account::Balance(to) };
     let posting = Posting::new(PostingKind::Issue, token, accounts, amount);
     tx.move_money(Movement::new(MoveReason::Issue, posting)).map(drop)
 }
@@ -38,7 +39,7 @@ pub(crate) fn redeem(
     if !tx.signed_by(&owner) {
         return Err(ResultCode::NotWalletOwner);
     }
-    let accounts = (Account::Balance(from), Account::Issuance);
+    let accounts = AccountPair { from: Account::Balance(from), to: Account::Issuance };
     let posting = Posting::new(PostingKind::Redeem, token, accounts, amount);
     tx.move_money(Movement::new(MoveReason::Redeem, posting)).map(drop)
 }
@@ -51,7 +52,8 @@ pub(crate) fn create_token(tx: &mut Transaction<'_>, operation: &CreateToken) ->
     tx.check_users_known(&[*issuer])?;
     grants.iter().try_for_each(|grant| tx.check_holders(grant))?;
     check_fee_receiver(tx, policy)?;
-    let id = tx.stage_new_token((symbol, name, *decimals), *issuer, policy)?;
+    let description = TokenDescription { symbol, name, decimals: *decimals };
+    let id = tx.stage_new_token(description, *issuer, policy)?;
     tx.use_quota(tx.author(), Resource::Tokens, 1);
     for grant in grants {
         stage_grant(tx, Scope::Token(id), grant, 0);

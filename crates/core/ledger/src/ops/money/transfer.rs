@@ -3,7 +3,7 @@
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::journal::{Account, Posting, PostingKind};
+use kanjo_types::journal::{AccountPair, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::{Amount, TokenId, UserId, WalletId};
 
@@ -53,7 +53,7 @@ impl Payment {
 
     /// Returns the posting of the payment, without its fee.
     pub(crate) fn posting(&self, kind: PostingKind) -> Posting {
-        let accounts = (Account::Balance(self.from), Account::Balance(self.to));
+        let accounts = AccountPair::balances(self.from, self.to);
         Posting::new(kind, self.token, accounts, self.amount)
     }
 }

@@ -7,6 +7,7 @@ use crate::ops::zone::mirror::{create_mirror_token, receive_sync};
 use crate::ops::zone::order::{accept_order, deliver_order, return_order};
 use crate::ops::zone::settlement::settle_order;
 use crate::ops::zone::sync::{finish_sync, send_syncs};
+use crate::transaction::rows::TokenDescription;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::OPERATION;
 use kanjo_types::invariant::guaranteed;
@@ -40,7 +41,10 @@ pub(crate) fn apply_zone(tx: &mut Transaction<'_>, operation: &ZoneOperation) ->
             ref name,
             decimals,
             wallets_max,
-        } => create_mirror_token(tx, client, origin, (symbol, name, decimals), wallets_max),
+        } => {
+            let description = TokenDescription { symbol, name, decimals };
+            create_mirror_token(tx, client, origin, description, wallets_max)
+        }
         ZoneOperation::Order { .. } => {
             accept_order(tx, OrderId::derive(tx.id(), tx.operation(), 0), operation, None)
         }

@@ -19,7 +19,7 @@ use crate::transaction::money::reason::MoveReason;
 use crate::transaction::write_set::WalletWrite;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
-use kanjo_types::journal::{Account, Posting, PostingKind, Side};
+use kanjo_types::journal::{AccountPair, Posting, PostingKind, Side};
 use kanjo_types::money::Role;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
@@ -215,7 +215,7 @@ fn move_own_money(
     } else {
         (MoveReason::ZoneRecall, wallet, home)
     };
-    let posting = Posting::new(kind, token, (Account::Balance(from), Account::Balance(to)), amount);
+    let posting = Posting::new(kind, token, AccountPair::balances(from, to), amount);
     tx.move_money(Movement { homes: Some((home, home)), ..Movement::new(reason, posting) })
         .map(drop)
 }

@@ -34,7 +34,7 @@ fn check_trust(
     if succession.newest().epoch < epoch {
         return Err(ResultCode::RetiredEpoch);
     }
-    let certificates = succession.signers_since((epoch, membership), headers);
+    let certificates = succession.signers_since(epoch, membership, headers);
     let certificates = certificates.ok_or(ResultCode::UntrustedMembership)?;
     if !certificates.iter().all(|(_, signers)| signers.meets(required)) {
         return Err(ResultCode::WeakCertificate);

@@ -15,17 +15,18 @@ use crate::ops::governance::revocation::stage_revocation;
 use crate::ops::zone::client::find_client;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
+use crate::transaction::rows::TokenDescription;
 use crate::transaction::write_set::{UserWrite, WalletWrite};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{CURVE_OPERATION, ROW_SCANNED};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
 use kanjo_types::money::Reason;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::Policy;
 use kanjo_types::quota::SuspensionRecord;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table, TokenRecord};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::zone::binding::{
     MIRROR_TOKENS_MAX, MirrorBalance, MirrorRecord, MirrorTokenRecord, ZoneTotals, contract_user,
@@ -69,14 +70,15 @@ pub(super) fn create_mirror_token(
     tx: &mut Transaction<'_>,
     client: ClientId,
     origin: TokenId,
-    description: (&str, &str, u8),
+    description: TokenDescription<'_>,
     wallets_max: u32,
 ) -> OperationResult {
     find_client(tx, client)?;
     check_governors_or_operator(tx)?;
     let record = if let Some(existing) = mirror_of(tx, client, origin) {
         let token = tx.token_record(existing.token).ok_or(ResultCode::UnknownToken)?;
-        if (token.symbol.as_str(), token.name.as_str(), token.decimals) != description {
+        let TokenRecord { symbol, name, decimals, .. } = token;
+        if (TokenDescription { symbol, name, decimals: *decimals }) != description {
             return Err(ResultCode::MirrorDiffers);
         }
         MirrorTokenRecord { wallets_max, ..existing.clone() }
@@ -110,7 +112,7 @@ pub(super) fn receive_sync(
         }
         (None, None) => MirrorRecord {
             revocations: sync.revocations,
-            ..new_mirror(client, (sync.owner, user), WalletId::derive(tx.chain(), user, 0))
+            ..new_mirror(client, sync.owner, user, WalletId::derive(tx.chain(), user, 0))
         },
     };
     let position = mirror.balances.iter().position(|it| it.origin == sync.token);
@@ -145,7 +147,7 @@ pub(super) fn receive_sync(
     Ok(())
 }
 
-fn new_mirror(client: ClientId, (owner, user): (UserId, UserId), wallet: WalletId) -> MirrorRecord {
+fn new_mirror(client: ClientId, owner: UserId, user: UserId, wallet: WalletId) -> MirrorRecord {
     let (links, balances) = (Links::default(), Vec::new());
     MirrorRecord { user, links, client, owner, wallet, suspended: false, balances, revocations: 0 }
 }
@@ -158,8 +160,8 @@ fn new_contract_mirror(
 ) -> Option<MirrorRecord> {
     let zone = find_client(tx, client).ok()?;
     let owner = contract_user(zone.peer, zone.counterparty, contract);
-    let ids = (owner, mirror_user(zone.peer, owner));
-    Some(new_mirror(client, ids, wallet_at_address(tx, contract)?))
+    let user = mirror_user(zone.peer, owner);
+    Some(new_mirror(client, owner, user, wallet_at_address(tx, contract)?))
 }
 
 /// Makes sure that a contract has a mirror in `token`, for an order that the bank has paid. That
@@ -242,7 +244,7 @@ fn issue_mirror_money(
     }
     let issued = tx.token_record(token).ok_or(ResultCode::UnknownToken)?.issued;
     issued.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
-    let accounts = (Account::Issuance, Account::Balance(wallet));
+    let accounts = AccountPair { from: Account::Issuance, to: Account::Balance(wallet) };
     let posting = Posting::new(PostingKind::Sync, token, accounts, amount);
     tx.move_money(Movement::new(MoveReason::MirrorUpdate, posting)).map(drop)
 }
@@ -253,7 +255,7 @@ fn take_shortfall(tx: &mut Transaction<'_>, wallet: WalletId, balance: &mut Mirr
     let taken = balance.shortfall.min(tx.current_state(wallet, token).0);
     if taken > Amount::ZERO {
         balance.shortfall.0 -= taken.0;
-        let accounts = (Account::Balance(wallet), Account::Issuance);
+        let accounts = AccountPair { from: Account::Balance(wallet), to: Account::Issuance };
         let posting = Posting::new(PostingKind::Sync, token, accounts, taken);
         tx.move_guaranteed(Movement::new(MoveReason::MirrorUpdate, posting));
     }

@@ -18,8 +18,8 @@ use crate::transaction::money::{Delegate, FeeCharge, Movement};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::OPERATION;
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::Account::{self, Balance, Issuance, Reserved};
-use kanjo_types::journal::{Item, Posting, PostingKind};
+use kanjo_types::journal::Account::{Balance, Issuance, Reserved};
+use kanjo_types::journal::{AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::Leg;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::zone::binding::{MirrorRecord, contract_user, mirror_user};
@@ -40,7 +40,7 @@ impl Entry<'_> {
         self,
         reason: MoveReason,
         kind: PostingKind,
-        accounts: (Account, Account),
+        accounts: AccountPair,
         amount: Amount,
     ) -> Movement {
         let posting = Posting::new(kind, self.token, accounts, amount);
@@ -51,14 +51,19 @@ impl Entry<'_> {
     }
 
     fn hold(self, reason: MoveReason, wallet: WalletId, amount: Amount) -> Movement {
-        self.movement(reason, PostingKind::Hold, (Balance(wallet), Reserved(wallet)), amount)
+        self.movement(
+            reason,
+            PostingKind::Hold,
+            AccountPair { from: Balance(wallet), to: Reserved(wallet) },
+            amount,
+        )
     }
 
     fn release(self, wallet: WalletId, amount: Amount) -> Movement {
         self.movement(
             MoveReason::Release,
             PostingKind::Release,
-            (Reserved(wallet), Balance(wallet)),
+            AccountPair { from: Reserved(wallet), to: Balance(wallet) },
             amount,
         )
     }
@@ -281,7 +286,7 @@ pub(super) fn deliver_order(
         tx.move_guaranteed(entry.movement(
             MoveReason::MirrorUpdate,
             kind,
-            (Reserved(from), to),
+            AccountPair { from: Reserved(from), to },
             amount,
         ));
     };
@@ -299,7 +304,7 @@ pub(super) fn deliver_order(
     }
     for ReservedLeg { leg, fee, fee_receiver } in &held.goods {
         let entry = Entry { order: order.id, token: leg.token, reference: &leg.reference };
-        let accounts = (Reserved(leg.from), Balance(leg.to));
+        let accounts = AccountPair { from: Reserved(leg.from), to: Balance(leg.to) };
         let delivery =
             entry.movement(MoveReason::GoodsDelivery, PostingKind::Order, accounts, leg.amount);
         let held_fee = FeeCharge { amount: *fee, receiver: *fee_receiver };

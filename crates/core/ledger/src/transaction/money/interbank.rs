@@ -16,7 +16,7 @@ use crate::transaction::money::{FeeCharge, Movement};
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::interbank::{InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
 use kanjo_types::netting::NettingRecord;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
@@ -36,7 +36,7 @@ impl Agreement {
     /// Returns the movement in which this bank pays the other.
     pub(crate) fn settlement(&self, amount: Amount) -> Movement {
         let (own, other) = (self.own.terms, self.other.terms);
-        let accounts = (Account::Balance(own.wallet), Account::Balance(other.wallet));
+        let accounts = AccountPair::balances(own.wallet, other.wallet);
         let posting = Posting::new(PostingKind::Settlement, own.settlement_token, accounts, amount);
         Movement::new(MoveReason::Settlement, posting)
     }

@@ -24,7 +24,7 @@ use crate::transaction::restrictions::Terms;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::POSTING;
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ContractFeePolicy, Fee};
 use kanjo_types::{Amount, Date, TokenId, UserId, WalletId};
@@ -220,7 +220,7 @@ impl Transaction<'_> {
             let to = Account::Balance(guaranteed(fee.receiver, "a fee has a receiver"));
             self.credit(to, token, paid_fee, rules.payee_open)?;
             self.writes.fees.push((token, paid_fee));
-            let posting = Posting::new(PostingKind::Fee, token, (from, to), paid_fee);
+            let posting = Posting::new(PostingKind::Fee, token, AccountPair { from, to }, paid_fee);
             if let Some(date) = self.value_date {
                 self.check_value_date(&posting, date)?;
             }
@@ -280,7 +280,7 @@ impl Transaction<'_> {
         let is_gain = change.ok_or(ResultCode::InsufficientFunds)?.gain() > 0;
         if is_gain {
             // The entries are booked already, so the limit is checked with a posting of nothing.
-            let accounts = (Account::Issuance, Account::Balance(wallet));
+            let accounts = AccountPair { from: Account::Issuance, to: Account::Balance(wallet) };
             let sum = Posting::new(PostingKind::Import, token, accounts, Amount::ZERO);
             self.check_balance_limit(Actor { wallet, home: wallet }, &sum, Amount::ZERO)?;
         }

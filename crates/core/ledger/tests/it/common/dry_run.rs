@@ -16,7 +16,7 @@ impl Chain {
         is_restricted: bool,
     ) -> Result<DryRunOutcome, RefusalError> {
         let headers = self.headers(required_header_heights(&body.operations));
-        self.ledger.dry_run(block, (body, &headers), is_restricted)
+        self.ledger.dry_run(block, body, &headers, is_restricted)
     }
 }
 

@@ -79,7 +79,7 @@ impl Replica {
         if position % 2 == 1 {
             let mut prefetch = Prefetch::default();
             let name =
-                |it: &mut _| self.predict_reads(transaction.prepared(), (block.time_ms, 8), it);
+                |it: &mut _| self.predict_reads(transaction.prepared(), block.time_ms, 8, it);
             name(&mut prefetch);
             if prefetch.read() {
                 name(&mut prefetch);

@@ -6,7 +6,9 @@ use crate::common::{Ledger, genesis, spread};
 use kanjo_proof::account_statement::{StatementAnchor, StatementVersion};
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_proof::{Fact, Proof, ProofFile, StatementProof, Subject, TrustPolicy};
-use kanjo_types::journal::{Account, Item, NumberedPosting, Posting, PostingKind, StateJournal};
+use kanjo_types::journal::{
+    Account, AccountPair, Item, NumberedPosting, Posting, PostingKind, StateJournal,
+};
 use kanjo_types::record::{RowKey, StateExtra, WalletStateRecord};
 use kanjo_types::{
     Amount, Hash, PaymentId, PendingId, Record, Table, TokenId, TransactionId, WalletId,
@@ -29,9 +31,12 @@ impl History {
     /// Creates a history with a genesis balance, a payment, an offsetting pair, a hold on credit,
     /// its capture, and a version without postings. The first payment has the given amount.
     fn new(paid: u128) -> Self {
-        let (own, held) = (Account::Balance(wallet(1)), Account::Reserved(wallet(1)));
+        let own = Account::Balance(wallet(1));
+        let held = Account::Reserved(wallet(1));
         let other = Account::Balance(wallet(2));
-        let posting = |kind, accounts, amount| Posting::new(kind, TOKEN, accounts, Amount(amount));
+        let posting = |kind, from, to, amount| {
+            Posting::new(kind, TOKEN, AccountPair { from, to }, Amount(amount))
+        };
         let hold = |posting: Posting| posting.with_item(Item::Pending(PendingId(spread(3))));
         let (payment, capture) = (PostingKind::Payment, PostingKind::Capture);
         let mut history = Self::start();
@@ -39,17 +44,17 @@ impl History {
             70,
             0,
             0,
-            vec![posting(payment, (own, other), paid).with_reference("家賃 \"7\"")],
+            vec![posting(payment, own, other, paid).with_reference("家賃 \"7\"")],
         );
         history.push(
             70,
             0,
             0,
-            vec![posting(payment, (other, own), 5), posting(payment, (own, other), 5)],
+            vec![posting(payment, other, own, 5), posting(payment, own, other, 5)],
         );
-        history.push(0, 20, 90, vec![hold(posting(PostingKind::Hold, (own, held), 90))]);
-        let release = posting(PostingKind::Release, (held, own), 50);
-        history.push(30, 0, 0, vec![hold(release), hold(posting(capture, (held, other), 40))]);
+        history.push(0, 20, 90, vec![hold(posting(PostingKind::Hold, own, held, 90))]);
+        let release = posting(PostingKind::Release, held, own, 50);
+        history.push(30, 0, 0, vec![hold(release), hold(posting(capture, held, other, 40))]);
         history.push(30, 0, 0, Vec::new());
         history.ledger.block(&[]);
         history
@@ -59,7 +64,7 @@ impl History {
         let (genesis, balance) = (genesis(3), Amount(100));
         let chain = genesis.chain_id();
         let journal =
-            StateJournal::of_genesis((chain, genesis.time_ms), 0, (wallet(1), TOKEN), balance);
+            StateJournal::of_genesis(chain, genesis.time_ms, 0, (wallet(1), TOKEN), balance);
         let state = WalletStateRecord {
             wallet: wallet(1),
             token: TOKEN,

@@ -20,7 +20,9 @@ use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, Genesis, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
     VoterEndpoint,
 };
-use kanjo_types::journal::{Account, Item, NumberedPosting, Posting, PostingKind, StateJournal};
+use kanjo_types::journal::{
+    Account, AccountPair, Item, NumberedPosting, Posting, PostingKind, StateJournal,
+};
 use kanjo_types::membership::MemberKind;
 use kanjo_types::money::Role;
 use kanjo_types::policy::{Policy, ScheduledPolicy, TokenRules};
@@ -265,16 +267,18 @@ pub fn records() -> Vec<(&'static str, Record)> {
 
 pub fn journal() -> StateJournal {
     let (_, _, wallet, _) = ids();
-    let (own, held) = (Account::Balance(wallet), Account::Reserved(wallet));
-    let posting = |kind, accounts| Posting::new(kind, TokenId(1), accounts, Amount(1_250));
+    let own = Account::Balance(wallet);
+    let held = Account::Reserved(wallet);
+    let posting =
+        |kind, from, to| Posting::new(kind, TokenId(1), AccountPair { from, to }, Amount(1_250));
     let transaction = payment().body.id();
     let refunded = Item::Payment(kanjo_types::PaymentId { transaction, posting: 2 });
     let postings = [
-        posting(PostingKind::Issue, (Account::Issuance, own)),
-        posting(PostingKind::Hold, (own, held))
+        posting(PostingKind::Issue, Account::Issuance, own),
+        posting(PostingKind::Hold, own, held)
             .with_item(Item::Pending(kanjo_types::PendingId([7; 16]))),
-        posting(PostingKind::PayIn, (own, Account::Netting(kanjo_types::NettingId([8; 16])))),
-        posting(PostingKind::Refund, (Account::Balance(WalletId([9; 16])), own))
+        posting(PostingKind::PayIn, own, Account::Netting(kanjo_types::NettingId([8; 16]))),
+        posting(PostingKind::Refund, Account::Balance(WalletId([9; 16])), own)
             .with_reference("invoice 17")
             .with_item(refunded),
     ];

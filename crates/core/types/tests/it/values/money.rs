@@ -1,7 +1,7 @@
 //! Fixed test values: the money and governance operations and their payloads.
 
 use super::*;
-use kanjo_types::journal::{Account, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
 use kanjo_types::money::{
     ActionRequest, AdminAction, Condition, Direction, FreezeTarget, Grant, Leg,
     OnInsufficientFunds, Reason, Recurrence, ReversalEvidence, Role, attribute_commitment,
@@ -178,7 +178,7 @@ pub fn evidence() -> ReversalEvidence {
         postings: vec![Posting::new(
             PostingKind::Issue,
             TokenId(1),
-            (Account::Issuance, Account::Balance(WalletId([0xe3; 16]))),
+            AccountPair { from: Account::Issuance, to: Account::Balance(WalletId([0xe3; 16])) },
             Amount(5),
         )],
     }

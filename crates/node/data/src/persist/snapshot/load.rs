@@ -35,7 +35,7 @@ impl Snapshot {
             for (version, next) in self.linked_versions(*number)? {
                 // A row of the genesis has no transaction, and is not finished.
                 let time_ms = version.transaction.as_ref().map_or(0, |by| by.time_ms);
-                ledger.state_mut().restore(&version.record, (version.location(), time_ms), next);
+                ledger.state_mut().restore(&version.record, version.location(), time_ms, next);
             }
             settle(ledger);
             if done % PROGRESS_CHUNKS == PROGRESS_CHUNKS - 1 {

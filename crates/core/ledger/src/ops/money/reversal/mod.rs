@@ -26,7 +26,7 @@ use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, Item, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
@@ -154,7 +154,7 @@ fn reverse_between_banks(
         if make_available(tx, from, token, amount)? < amount {
             return Err(ResultCode::FundsMoved);
         }
-        let accounts = (Account::Balance(from), Account::Balance(to));
+        let accounts = AccountPair::balances(from, to);
         let posting = Posting::new(PostingKind::Reversal, token, accounts, amount);
         let movement = Movement::new(MoveReason::Reversal, posting.with_item(Item::Action(action)));
         tx.move_money(Movement { payee_token, ..movement }).map(drop)
@@ -393,9 +393,12 @@ fn claw_back(
     assert!(!has_one_payer || given.len() <= 1, "only one wallet is paid without clearing");
     let payer = given.first().filter(|_| has_one_payer);
     let to = payer.map_or(Account::Clearing, |(wallet, _)| Account::Balance(*wallet));
-    let debits = taken.iter().map(|(wallet, amount)| ((Account::Balance(*wallet), to), *amount));
+    let debits = taken
+        .iter()
+        .map(|(wallet, amount)| (AccountPair { from: Account::Balance(*wallet), to }, *amount));
     let credits = given.iter().filter(|_| !has_one_payer);
-    let credits = credits.map(|(wallet, amount)| ((to, Account::Balance(*wallet)), *amount));
+    let credits = credits
+        .map(|(wallet, amount)| (AccountPair { from: to, to: Account::Balance(*wallet) }, *amount));
     for (accounts, amount) in debits.chain(credits).filter(|(_, amount)| *amount > 0) {
         let posting = Posting::new(PostingKind::Reversal, token, accounts, Amount(amount));
         tx.move_money(Movement::new(
