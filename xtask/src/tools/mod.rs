@@ -44,6 +44,8 @@ pub struct Tool {
     prologue: &'static str,
     /// An environment variable for the tests, and the path in the prefix that it names.
     variable: Option<(&'static str, &'static str)>,
+    /// An environment variable with which a user makes the tests start another program.
+    selector: Option<&'static str>,
     /// Completes an installation, given its prefix.
     finish: fn(&Path) -> Result<()>,
     /// The regular Rust tests that need the tool, as nextest's filter expressions.
@@ -85,10 +87,12 @@ impl Tool {
 
     /// Checks the version of the copy in `dir`. An empty path stands for the `PATH`.
     fn check(&self, dir: &Path) -> Result<()> {
-        let mut words = self.probe.split(' ');
-        let program = dir.join(words.next().unwrap_or_default());
+        self.check_program(&dir.join(self.probe.split(' ').next().unwrap_or_default()))
+    }
+
+    fn check_program(&self, program: &Path) -> Result<()> {
         // Some tools print their version to standard error, or exit with an error afterwards.
-        let printed = Command::new(program).args(words).output();
+        let printed = Command::new(program).args(self.probe.split(' ').skip(1)).output();
         let printed = printed.with_context(|| format!("cannot run `{}`", self.probe))?;
         let text = String::from_utf8_lossy(&[printed.stdout, printed.stderr].concat()).into_owned();
         let has_started = printed.status.code().is_some_and(|code| code < 126);
@@ -117,6 +121,18 @@ impl Tool {
             ensure!(env::var_os(name).is_some(), "{name} is not set");
         }
         Ok(())
+    }
+
+    /// Checks the machine's copy, and makes every later child process use it.
+    fn use_machine_copy(&self) -> Result<()> {
+        // Debian installs some programs, such as PostgreSQL's server, in a directory off the PATH.
+        let first = self.programs.first().filter(|_| matches!(self.source, Source::Debian(_)));
+        let dir = first.and_then(|program| Some(Path::new("/").join(program).parent()?.to_owned()));
+        let is_complete = self.programs.iter().all(|it| Path::new("/").join(it).is_file());
+        self.check_machine_copy().or_else(|error| match dir {
+            Some(dir) if is_complete && self.check(&dir).is_ok() => process::prepend_to_path(&dir),
+            _ => Err(error),
+        })
     }
 
     fn install(&self, cache: &Path) -> Result<()> {
@@ -294,15 +310,25 @@ fn provide_in(cache: &Path, tools: &[&'static Tool]) -> Result<MissingTools> {
         lock.lock()?;
     }
     let prefix = |tool: &Tool| cache.join(tool.id());
+    let mut missing = MissingTools::default();
+    let mut unselected = Vec::new();
+    for &tool in tools {
+        let Some(program) = tool.selector.and_then(env::var_os) else {
+            unselected.push(tool);
+            continue;
+        };
+        if let Err(error) = tool.check_program(program.as_ref()) {
+            missing.add(tool, error.context(format!("you have selected {}", program.display())));
+        }
+    }
     let (present, absent): (Vec<&Tool>, Vec<&Tool>) =
-        tools.iter().partition(|tool| tool.check_own_copy(&prefix(tool)).is_ok());
+        unselected.into_iter().partition(|tool| tool.check_own_copy(&prefix(tool)).is_ok());
     present.iter().try_for_each(|tool| tool.activate(&prefix(tool)))?;
     if !absent.is_empty() {
         eprintln!("\nInstalling in {}, which you can delete at any time:", cache.display());
         absent.iter().for_each(|tool| eprintln!("  {:<15}{}", tool.name, tool.source));
         conda::announce_installer(&absent);
     }
-    let mut missing = MissingTools::default();
     for tool in absent {
         eprintln!("▸ installing {}", tool.name);
         let Err(own) = tool.install(cache) else {
@@ -310,7 +336,7 @@ fn provide_in(cache: &Path, tools: &[&'static Tool]) -> Result<MissingTools> {
             continue;
         };
         eprintln!("  failed: {own:#}");
-        match tool.check_machine_copy() {
+        match tool.use_machine_copy() {
             Ok(()) => eprintln!("  using this machine's copy, whose version is suitable"),
             Err(other) => missing.add(tool, anyhow!("{own:#}; on the PATH: {other:#}")),
         }
@@ -360,6 +386,18 @@ mod tests {
         let error = format!("{:#}", NODE.install(cache.path()).unwrap_err());
         assert!(error.contains("cannot run `node --version`"), "{error}");
         assert!(scripts.exists());
+    }
+
+    #[test]
+    fn a_program_that_the_user_selects_is_checked_and_nothing_is_installed() {
+        // Cargo and nextest set this variable to the path of cargo.
+        const OLD: Tool = Tool { selector: Some("CARGO"), versions: ">=999", ..NODE };
+        const NEW: Tool = Tool { versions: ">=1", ..OLD };
+        let cache = tempfile::tempdir().unwrap();
+        provide_in(cache.path(), &[&NEW]).unwrap().deny().unwrap();
+        let reason = provide_in(cache.path(), &[&OLD]).unwrap().deny().unwrap_err().to_string();
+        assert!(reason.contains("you have selected") && reason.contains(">=999"), "{reason}");
+        assert_eq!(fs::read_dir(cache.path()).unwrap().count(), 0);
     }
 
     #[test]

@@ -41,6 +41,7 @@ pub(super) const DEFAULTS: Tool = Tool {
     programs: &[],
     prologue: "",
     variable: None,
+    selector: None,
     finish: |_| Ok(()),
     tests: &[],
 };
@@ -109,6 +110,7 @@ pub const CHROMIUM: Tool = Tool {
     programs: &["usr/lib/chromium/chromium"],
     prologue: r#"export FONTCONFIG_FILE="$prefix/fonts.conf"
         LD_LIBRARY_PATH="$LD_LIBRARY_PATH:$prefix/usr/lib/$arch-linux-gnu/pulseaudio""#,
+    selector: Some("CHROMIUM"),
     finish: debian::configure_fonts,
     ..DEFAULTS
 };
