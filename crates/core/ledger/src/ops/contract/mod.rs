@@ -36,7 +36,7 @@ fn find_account<'t>(tx: &'t Transaction<'_>, address: Address) -> Option<&'t Evm
 fn is_contract(tx: &Transaction<'_>, address: Address) -> bool {
     address.token().is_some_and(|token| tx.token_record(token).is_some())
         || address.is_predeployed()
-        || find_account(tx, address).is_some_and(|account| account.code_hash.is_some())
+        || tx.has_code(address)
 }
 
 /// Returns whether the sender of a call may deploy contracts.

@@ -15,6 +15,12 @@ use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Address, Amount, ResultCode, WalletId};
 
 impl Transaction<'_> {
+    /// Returns whether a contract has been deployed at `address`.
+    pub(crate) fn has_code(&self, address: Address) -> bool {
+        let account = self.get::<EvmAccountRecord>(RowKey::evm_account(address));
+        account.is_some_and(|account| account.code_hash.is_some())
+    }
+
     /// Returns whether a wallet holds the money of a contract of this ledger or a business zone.
     pub(crate) fn is_contract_wallet(&self, wallet: WalletId) -> bool {
         if !self.may_have_rows(Table::EvmCode) && !self.may_have_rows(Table::Bindings) {
@@ -22,9 +28,8 @@ impl Transaction<'_> {
         }
         let keys = self.owner_of(wallet).and_then(|owner| self.keys_of(owner));
         let Some(address) = keys.and_then(Address::of_keyless) else { return false };
-        let account = self.get::<EvmAccountRecord>(RowKey::evm_account(address));
-        let has_code = account.is_some_and(|account| account.code_hash.is_some());
-        self.is_zone_wallet(wallet) || (has_code && address.wallet(self.chain()) == wallet)
+        self.is_zone_wallet(wallet)
+            || (self.has_code(address) && address.wallet(self.chain()) == wallet)
     }
 
     /// Makes a movement a contract's payment, whose fee is deducted from its amount. The payee gets

@@ -16,8 +16,6 @@
 use crate::transaction::Transaction;
 use crate::transaction::money::{FeeCharge, Movement};
 use kanjo_evm::Privacy;
-use kanjo_types::contract::EvmAccountRecord;
-use kanjo_types::record::RowKey;
 use kanjo_types::{Address, Amount, ResultCode, UserId, WalletId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -85,12 +83,11 @@ impl Privacy for Transaction<'_> {
 
 impl Transaction<'_> {
     fn is_hidden_from(&self, restriction: &Restriction, address: Address) -> bool {
-        let account = || self.get::<EvmAccountRecord>(RowKey::evm_account(address));
         !(address == Address::ZERO
             || address.is_predeployed()
             || self.is_own(address)
             || restriction.created.borrow().contains(&address)
-            || account().is_some_and(|account| account.code_hash.is_some()))
+            || self.has_code(address))
     }
 
     fn is_wallet_hidden_from(&self, restriction: &Restriction, wallet: WalletId) -> bool {
