@@ -5,6 +5,7 @@ use crate::proxy::Network;
 use crate::small_disk::SmallDisk;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_cli_devnet::launch::{self, Binaries, Component, Member};
+use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::process::Process;
 use kanjo_cli_operate::cluster::init::ClusterPlan;
 use kanjo_cli_operate::init::GenesisPlan;
@@ -33,6 +34,17 @@ const TAIL_LINES: usize = 12;
 const LOG_FILTER: &str = "warn,kanjo_node=info,kanjo_replica=info";
 /// The log message of a node that rolls back uncommitted blocks in memory.
 const ROLLBACK_MESSAGE: &str = "rolled back blocks in memory";
+
+/// Returns a client that fails over between `apis` in order, as an application's would.
+pub(crate) fn client(apis: &[String]) -> CliResult<Client> {
+    let limits = Limits {
+        connect: Duration::from_secs(1),
+        submit: Duration::from_secs(5),
+        attempts: 10,
+        ..Limits::default()
+    };
+    Ok(Client::with_limits(&apis.join(","), limits)?)
+}
 
 /// The desired state of a supervised process.
 #[derive(Default)]
@@ -104,17 +116,31 @@ impl Cluster {
             if std::env::var_os("KANJO_LOG").is_none() {
                 member.node_env.push(("KANJO_LOG".to_owned(), LOG_FILTER.to_owned()));
             }
-            let (node, sentinel) = (Desired::default(), Desired::default());
+            let node = Desired::default();
+            let sentinel = Desired::default();
             nodes.push(Node { member, node, sentinel, disk: None, is_full: false });
         }
         let home = dir.join("home");
-        let (process_ids, violations) = Default::default();
-        Ok(Self { nodes, network, genesis, process_ids, home, violations, full_disk_exits: 0 })
+        Ok(Self {
+            nodes,
+            network,
+            genesis,
+            process_ids: ProcessIds::default(),
+            home,
+            violations: Vec::new(),
+            full_disk_exits: 0,
+        })
     }
 
     /// Returns the members. Changes to their settings apply from their next start.
     pub fn members(&mut self) -> impl Iterator<Item = &mut Member> {
         self.nodes.iter_mut().map(|node| &mut node.member)
+    }
+
+    /// Returns the API URLs of the executors.
+    pub(crate) fn executor_apis(&self) -> Vec<String> {
+        let executors = self.nodes.iter().filter(|node| node.member.is_executor());
+        executors.map(|node| node.member.api().to_owned()).collect()
     }
 
     /// Moves each node's directory to its own resizable file system.
@@ -173,7 +199,8 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(index) else { return };
         let process = node.desired(component);
         if signal == Signal::TERM {
-            (process.should_run, process.stop_requested) = (false, true);
+            process.should_run = false;
+            process.stop_requested = true;
         }
         let id = node.member.process(component).as_ref().and_then(|it| i32::try_from(it.id()).ok());
         if let Some(pid) = id.and_then(Pid::from_raw) {
@@ -206,7 +233,8 @@ impl Cluster {
                 // With `--json`, a node reports its error on standard output.
                 let output: String =
                     std::iter::from_fn(|| process.next_line(RESTART_AFTER)).collect();
-                let (name, tail) = (process.name(), node.tail(component));
+                let name = process.name();
+                let tail = node.tail(component);
                 self.violations
                     .push(format!("{name} exited unexpectedly: {status}\n{tail}    {output}"));
             }
@@ -290,7 +318,8 @@ impl Cluster {
                 wrong.push(format!("{}: voters {:?}", node.member.name(), status.raft_voters));
             }
         }
-        let (lowest, highest) = (heights.iter().min(), heights.iter().max());
+        let lowest = heights.iter().min();
+        let highest = heights.iter().max();
         if let (Some(lowest), Some(highest)) = (lowest, highest)
             && highest - lowest > 20
         {

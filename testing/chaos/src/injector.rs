@@ -1,10 +1,9 @@
 //! Fault injection: applies one fault at a time to a cluster, and supervises it meanwhile.
 
 use crate::HarnessError;
-use crate::check::Violations;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, client};
 use crate::faults::Fault;
-use crate::load::client;
+use crate::violations::Violations;
 use kanjo_cli_devnet::launch::Component;
 use kanjo_store::faults::SeededRng;
 use kanjo_types::invariant::narrow;
@@ -14,7 +13,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::time::{Duration, Instant};
 
 /// Polling interval of the supervisor.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// Time within which the scrubber must find and repair a flipped bit in a short log.
 const REPAIRED_WITHIN: Duration = Duration::from_secs(120);
 /// The time that is added for each file of the log, which the scrubber reads at a limited rate.
@@ -407,7 +406,8 @@ impl Injector {
             cluster.health_problems().is_empty() && is_same(cluster)
         });
         if !is_healthy {
-            let (heights, wrong) = (self.cluster.heights(), self.cluster.health_problems());
+            let heights = self.cluster.heights();
+            let wrong = self.cluster.health_problems();
             self.violations.add("UNHEALTHY", format!("at the end: {heights:?}, {wrong:?}"));
         }
         let (done, output) = self.cluster.run_cli(0, &["cluster", "compare"])?;

@@ -10,27 +10,26 @@
 //! replays them deterministically. This crate tests what the simulator replaces: processes,
 //! sockets, files, the kernel's full-disk behaviour and client retries.
 //!
-//! [`run`] does all of that with payments. `kanjo drill soak` uses the [`Injector`] with a load of
-//! its own.
+//! [`run`] does all of that with payments. The soak, shards and regions drills use the same
+//! [`workload`] and [`checker`], and the soak also the [`Injector`].
 //!
 //! # Invariants checked in every run
-//! - Every acknowledged payment appears exactly once, at the reported height and with the reported
-//!   result, on every executor.
-//! - No refused payment is recorded. Balances match the responses, and money is conserved.
+//! - Those of the [`checker`]: every executor has exactly what the clients were told.
 //! - All executors have the same state, and each one's data passes verification.
 //! - Within a minute after a fault ends, all nodes are voting and payments succeed.
 //! - No process exits unexpectedly, except a sentinel whose disk is full.
 #![forbid(unsafe_code)]
 
 mod bit_flip;
-mod check;
+pub mod checker;
 mod cluster;
 mod faults;
 mod injector;
-mod load;
 mod proxy;
 mod run;
 mod small_disk;
+mod violations;
+pub mod workload;
 
 pub use cluster::{Cluster, ProcessIds};
 pub use faults::{Fault, FaultGroup, FaultSequence};

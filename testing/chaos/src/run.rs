@@ -1,22 +1,37 @@
 //! One chaos run: starts a cluster and clients, injects faults in sequence, and checks the
 //! invariants at the end.
 
-use crate::check::check;
-use crate::cluster::Cluster;
+use crate::checker::Checker;
+use crate::cluster::{Cluster, client};
 use crate::faults::{Fault, FaultSequence};
-use crate::injector::{Injector, POLL_INTERVAL, RECOVERY_TIMEOUT};
-use crate::load::{
-    Accounts, ClientHistory, ClientOutcome, LoadGenerator, VALID_FOR, client, count_labels,
-    genesis_plan,
-};
+use crate::injector::{Injector, RECOVERY_TIMEOUT};
+use crate::workload::{Response, Workload};
 use crate::{HarnessError, Report};
 use kanjo_cli_devnet::launch::Binaries;
+use kanjo_cli_devnet::load::Pace;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_client::Client;
+use kanjo_store::faults::SeededRng;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Number of client threads.
 const CLIENTS: usize = 8;
+/// Number of accounts that pay each other.
+const ACCOUNTS: usize = 24;
+/// Validity period of payments. Once it has passed, every outcome is certain.
+const VALID_FOR: Duration = Duration::from_secs(25);
+/// Requests per client before it is replaced by one with a new failover order.
+const REQUESTS_PER_CLIENT: u32 = 50;
+/// Mean number of payments in a request, rounded up.
+const PAYMENTS_PER_REQUEST: u64 = 3;
+/// Back-off after a failure.
+const BACKOFF: Duration = Duration::from_millis(20);
+/// The time that a node's write-behind index gets to include the last payments.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Configuration of a run.
 #[derive(Clone, Debug)]
@@ -63,15 +78,53 @@ pub fn run(options: &Options) -> Result<Report, HarnessError> {
     Ok(report)
 }
 
+fn ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// One simulated application.
+#[derive(Clone)]
+struct Application {
+    client: Client,
+    requests: u32,
+}
+
+/// Sends about `rate` payments a second on average, until the workload is stopped. After a stall
+/// the clients exceed that rate until they have caught up.
+fn pay(workload: &Workload, apis: &[String], rate: u64, seed: u64) -> CliResult {
+    let applications = vec![Application { client: client(apis)?, requests: 0 }; CLIENTS];
+    let pace = Pace { rate, each: PAYMENTS_PER_REQUEST };
+    workload.run(applications, pace, Duration::MAX, seed, |application, rng| {
+        if application.requests.is_multiple_of(REQUESTS_PER_CLIENT) {
+            application.client = shuffled_client(apis, rng)?;
+        }
+        application.requests += 1;
+        let count = if rng.below(3) == 0 { 2 + rng.below(10) } else { 1 };
+        let drafts: Vec<_> = (0..count).map(|_| workload.varied_payment(rng)).collect();
+        if !workload.pay_once(&application.client, 0, &drafts)? {
+            std::thread::sleep(BACKOFF);
+        }
+        Ok(())
+    })
+}
+
+/// Returns a client with a random failover order. With one order for all, every client that failed
+/// over from a node would end up on the same next one.
+fn shuffled_client(apis: &[String], rng: &mut SeededRng) -> CliResult<Client> {
+    let mut order = apis.to_vec();
+    order.sort_by_cached_key(|_| rng.next_u64());
+    client(&order)
+}
+
 struct Run<'a> {
     options: &'a Options,
     injector: Injector,
-    accounts: Arc<Accounts>,
-    load: Option<LoadGenerator>,
+    workload: Arc<Workload>,
+    load: Option<JoinHandle<CliResult>>,
     began: Instant,
     report: Report,
-    /// Intervals without a majority, in milliseconds since the load began.
-    no_majority: Vec<(u64, u64)>,
+    /// Intervals without a majority.
+    no_majority: Vec<Range<Instant>>,
 }
 
 impl<'a> Run<'a> {
@@ -81,7 +134,7 @@ impl<'a> Run<'a> {
             dir,
             options.executors,
             options.witnesses,
-            genesis_plan()?,
+            Workload::genesis_plan("Kanjo chaos run")?,
         )?;
         let mut report = Report { seed: options.seed, ..Report::default() };
         let is_disk =
@@ -92,32 +145,23 @@ impl<'a> Run<'a> {
             report.not_run.push(format!("full disks: {error}"));
         }
         let mut injector = Injector::start(cluster, options.seed, options.hold_max)?;
-        let cluster = &injector.cluster;
-        let apis: Vec<String> = cluster
-            .nodes
-            .iter()
-            .filter(|node| node.member.is_executor())
-            .map(|node| node.member.api().to_owned())
-            .collect();
-        let accounts = Arc::new(Accounts::create(&cluster.genesis, &client(&apis)?)?);
-        let load =
-            LoadGenerator::start(&accounts, &apis, CLIENTS, options.payments_per_s, options.seed)?;
+        let apis = injector.cluster.executor_apis();
+        let workload =
+            Workload::open(&injector.cluster.genesis, &client(&apis)?, ACCOUNTS, VALID_FOR)?;
+        let workload = Arc::new(workload);
+        let began = Instant::now();
         if options.verbose {
-            injector.log = Box::new(load.logger());
+            let history = workload.history.clone();
+            injector.log = Box::new(move |text| {
+                let at = began.elapsed();
+                let paid = history.acknowledged();
+                eprintln!("{:>4}.{:03} s {paid:>7} paid  {text}", at.as_secs(), at.subsec_millis());
+            });
         }
-        Ok(Self {
-            options,
-            injector,
-            accounts,
-            began: load.started_at(),
-            load: Some(load),
-            report,
-            no_majority: Vec::new(),
-        })
-    }
-
-    fn now_ms(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+        let Options { payments_per_s, seed, .. } = *options;
+        let shared = workload.clone();
+        let load = Some(std::thread::spawn(move || pay(&shared, &apis, payments_per_s, seed)));
+        Ok(Self { options, injector, workload, load, began, report, no_majority: Vec::new() })
     }
 
     fn log(&self, text: &str) {
@@ -138,10 +182,10 @@ impl<'a> Run<'a> {
         while self.began.elapsed() < self.options.time {
             let Some(fault) = sequence.next(&mut self.injector.rng) else { break };
             *self.report.faults.entry(fault.name()).or_insert(0) += 1;
-            let from = self.now_ms();
+            let from = Instant::now();
             self.injector.inject(fault);
             if !fault.leaves_majority() {
-                self.no_majority.push((from, self.now_ms()));
+                self.no_majority.push(from..Instant::now());
             }
             if !self.await_recovery(&fault.name()) {
                 return;
@@ -155,20 +199,17 @@ impl<'a> Run<'a> {
     /// returns `false` on timeout.
     fn await_recovery(&mut self, after: &str) -> bool {
         let began = Instant::now();
-        let paid = self.load.as_ref().map_or(0, LoadGenerator::count);
+        let paid = self.workload.history.acknowledged();
         if !self.injector.await_health(after) {
             return false;
         }
-        let deadline = Instant::now() + RECOVERY_TIMEOUT;
-        while self.load.as_ref().map_or(0, LoadGenerator::count) == paid {
-            if Instant::now() > deadline {
-                self.log(&format!("after {after}, no payment in 60 s"));
-                self.injector.violations.add("NO PAYMENTS", format!("in 60 s after {after}"));
-                return false;
-            }
-            self.injector.wait(POLL_INTERVAL);
+        let history = &self.workload.history;
+        if !self.injector.wait_until(RECOVERY_TIMEOUT, |_| history.acknowledged() > paid) {
+            self.log(&format!("after {after}, no payment in 60 s"));
+            self.injector.violations.add("NO PAYMENTS", format!("in 60 s after {after}"));
+            return false;
         }
-        let took = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let took = ms(began.elapsed());
         self.log(&format!("  healthy after {took} ms"));
         let longest = &mut self.report.longest_recovery_ms;
         *longest = (*longest).max(took);
@@ -179,22 +220,23 @@ impl<'a> Run<'a> {
 
     fn finish(mut self) -> Result<Report, HarnessError> {
         self.injector.cluster.network.heal();
-        let history = self.load.take().map(LoadGenerator::stop).transpose()?;
-        let history = history.unwrap_or_default();
-        let end_ms = self.now_ms();
+        self.workload.stop();
+        if let Some(load) = self.load.take()
+            && let Err(error) =
+                load.join().map_err(|_| CliError::new("load", "a client panicked"))?
+        {
+            self.injector.violations.add("WRONG RESULT", error.message);
+        }
         self.log("load stopped");
-        self.compute_stats(&history, end_ms);
+        self.compute_stats();
         // Every outcome is certain once the last payment has expired.
-        let is_unknown =
-            |sent: &crate::load::SentPayment| !matches!(sent.outcome, ClientOutcome::Recorded(_));
-        if history.sent.iter().any(is_unknown) {
+        if !self.report.refused.is_empty() || !self.report.unknown.is_empty() {
             self.injector.wait(VALID_FOR + Duration::from_secs(2));
         }
         self.injector.compare()?;
-        let checked =
-            check(&self.injector.cluster, &self.accounts, &history, &mut self.injector.violations)?;
-        self.report.height = checked.height;
-        self.report.unknown_recorded = checked.unknown_recorded;
+        if let Err(error) = self.check() {
+            self.injector.violations.add("no response", error.message);
+        }
         self.log("all payments checked");
         self.injector.cluster.stop();
         self.verify()?;
@@ -207,56 +249,55 @@ impl<'a> Run<'a> {
         Ok(std::mem::take(&mut self.report))
     }
 
-    fn compute_stats(&mut self, history: &ClientHistory, end_ms: u64) {
-        let report = &mut self.report;
-        report.seconds = end_ms / 1_000;
-        for one in &history.sent {
-            match &one.outcome {
-                ClientOutcome::Recorded(_) => report.acknowledged += 1,
-                ClientOutcome::Refused(_) | ClientOutcome::Unknown(_) => {}
+    /// Checks all client responses against the state of every executor.
+    fn check(&mut self) -> CliResult {
+        let apis = self.injector.cluster.executor_apis();
+        let nodes = apis.iter().map(|api| Client::new(api)).collect::<Result<Vec<_>, _>>()?;
+        let verdict = Checker::new(INDEX_TIMEOUT, None).check_cluster(&nodes, &self.workload)?;
+        self.report.height = verdict.height;
+        self.report.unknown_recorded = verdict.unknown_recorded;
+        for node in &verdict.nodes {
+            for violation in &node.violations {
+                let what = format!("{}, {}", node.name, violation.detail);
+                self.injector.violations.add(violation.kind.name(), what);
             }
         }
-        report.refused = count_labels(history.sent.iter().filter_map(|one| match &one.outcome {
-            ClientOutcome::Refused(code) => Some(code.as_str()),
-            _ => None,
-        }));
-        report.unknown = count_labels(history.sent.iter().filter_map(|one| match &one.outcome {
-            ClientOutcome::Unknown(why) => Some(why.as_str()),
-            _ => None,
-        }));
-        let mut times = history.acknowledged_ms.clone();
-        times.sort_unstable();
-        times.push(end_ms);
-        let mut before = 0;
-        for time in times {
-            let gap = time.saturating_sub(before);
-            let lacks_majority =
-                self.no_majority.iter().any(|(from, to)| *from < time && *to > before);
-            let longest = if lacks_majority {
+        Ok(())
+    }
+
+    fn compute_stats(&mut self) {
+        let report = &mut self.report;
+        report.seconds = self.began.elapsed().as_secs();
+        for payment in self.workload.history.payments().iter() {
+            let count = match &payment.response {
+                Response::Acknowledged(_) => &mut report.acknowledged,
+                Response::Refused(code) => report.refused.entry(code.clone()).or_default(),
+                Response::Unknown(reason) => report.unknown.entry(reason.clone()).or_default(),
+            };
+            *count += 1;
+        }
+        for gap in self.workload.history.gaps(self.began) {
+            let overlaps = |it: &Range<Instant>| it.start < gap.end && it.end > gap.start;
+            let longest = if self.no_majority.iter().any(overlaps) {
                 &mut report.longest_gap_without_majority_ms
             } else {
                 &mut report.longest_gap_with_majority_ms
             };
-            if gap > longest.0 {
-                *longest = (gap, before);
+            let gap_ms = ms(gap.end - gap.start);
+            if gap_ms > longest.0 {
+                *longest = (gap_ms, ms(gap.start - self.began));
             }
-            before = time;
         }
     }
 
     fn verify(&mut self) -> Result<(), HarnessError> {
-        for place in 0..self.injector.cluster.nodes.len() {
-            let Some(node) =
-                self.injector.cluster.nodes.get(place).filter(|node| node.member.is_executor())
-            else {
-                continue;
-            };
-            let (name, data) =
-                (node.member.name().to_owned(), node.member.dir.display().to_string());
-            let (done, output) =
-                self.injector.cluster.run_cli(place, &["verify", "--data", &data])?;
+        let Injector { cluster, violations, .. } = &mut self.injector;
+        let nodes = cluster.nodes.iter().enumerate();
+        for (index, node) in nodes.filter(|(_, node)| node.member.is_executor()) {
+            let data = node.member.dir.display().to_string();
+            let (done, output) = cluster.run_cli(index, &["verify", "--data", &data])?;
             if !done {
-                self.injector.violations.add("VERIFY", format!("{name}: {output}"));
+                violations.add("VERIFY", format!("{}: {output}", node.member.name()));
             }
         }
         Ok(())
