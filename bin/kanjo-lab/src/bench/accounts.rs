@@ -128,18 +128,8 @@ pub fn plan(operator: &SecretKey) -> CliResult<GenesisPlan> {
 }
 
 /// Returns [`VALID_FOR`], or less on a ledger with a shorter window.
-pub fn valid_for(genesis: &Genesis) -> Duration {
+fn valid_for(genesis: &Genesis) -> Duration {
     VALID_FOR.min(Duration::from_millis(genesis.rules.replay_window_ms) * 9 / 10)
-}
-
-/// Returns one frame with a transaction of the operator.
-pub fn operator_frame(
-    genesis: &Genesis,
-    operations: impl IntoIterator<Item = Operation>,
-) -> CliResult<Vec<u8>> {
-    let draft = TransactionBuilder::new(genesis.chain_id(), operator_id(genesis)?);
-    let body = draft.operations(operations).valid_for(valid_for(genesis)).body_with_salt(0);
-    Ok(PreparedRequest::of(&[body.sign(&operator()?)]).bytes)
 }
 
 /// Returns the operator's user id.

@@ -6,7 +6,6 @@ mod plot;
 mod recorder;
 mod regions;
 mod report;
-mod responses;
 mod sakura;
 mod sakura_setup;
 mod schedule;

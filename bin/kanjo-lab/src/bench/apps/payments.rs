@@ -3,8 +3,6 @@
 use crate::bench::accounts::{self, Workload, WorkloadConfig};
 use crate::bench::prepare;
 use indicatif::ProgressBar;
-use kanjo_api::TokenRef;
-use kanjo_api::books::TrialBalanceQuery;
 use kanjo_cli_devnet::load::on_all_cores;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::{Client, TransactionBuilder};
@@ -136,22 +134,6 @@ impl RandomPayments {
                 Ok(builder.valid_for(self.valid_for).body_with_salt(salt).sign(&payer.key))
             })
         }
-    }
-
-    /// Returns every wallet, with the VSM that the payments signed so far must leave it.
-    pub fn balances(&self) -> impl Iterator<Item = (WalletId, u128)> {
-        self.accounts.iter().map(|account| (account.wallet, account.balance))
-    }
-
-    /// Returns whether the token's supply, and the sum of all its balances, is the amount issued.
-    pub fn is_supply_exact(&self, client: &Client) -> CliResult<bool> {
-        let issued = Amount(self.accounts.iter().map(|account| account.balance).sum());
-        let trial = client.trial_balance(&TrialBalanceQuery {
-            token: TokenRef::Number(accounts::TOKEN),
-            ..Default::default()
-        })?;
-        Ok([client.token(accounts::TOKEN)?.supply, trial.total_debit, trial.total_credit]
-            == [issued; 3])
     }
 
     /// Checks that the first accounts hold what the payments signed so far must leave them.

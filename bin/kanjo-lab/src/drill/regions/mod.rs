@@ -8,35 +8,31 @@
 //! - The drill runs in a network namespace of its own, and never changes the machine's network.
 //! - Clients keep paying in the isolated region, so a false acknowledgement there would show.
 
-mod load;
 mod network;
 mod report;
 
 use super::common::{finish, ms, retrying_limits, verify, wait};
-use super::responses::Findings;
-use crate::bench::accounts;
 use clap::Args;
+use kanjo_chaos::checker::{Checker, Findings, Kind, require_none};
+use kanjo_chaos::workload::Workload;
 use kanjo_cli_devnet::launch::{Binaries, Cluster, Member};
+use kanjo_cli_devnet::load::Pace;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{note, parse_duration};
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_operate::cluster::init::ClusterPlan;
-use kanjo_cli_operate::init::{GenesisPlan, vsm_and_jpy};
-use kanjo_client::{ApiKey, Client, ClientAuth};
+use kanjo_client::{ApiKey, Client, ClientAuth, VALID_FOR_DEFAULT};
 use kanjo_node::member::Endpoints;
+use kanjo_store::faults::SeededRng;
 use kanjo_testing::netns::UNPRIVILEGED;
-use kanjo_types::genesis::GenesisWallet;
-use kanjo_types::signature::SecretKey;
-use kanjo_types::{Access, Amount, Genesis};
-use load::{Load, OPERATOR, Signer};
+use kanjo_types::Genesis;
 use network::{Network, address};
 use report::{Cut, Latency, Report};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// The end of `--help`.
@@ -60,6 +56,10 @@ const MEMBERS: [(&str, u8, u8); 5] = [
 ];
 /// Clients per executor, each with one payment in flight.
 const CLIENTS: usize = 8;
+/// Accounts that pay each other.
+const ACCOUNTS: usize = 2;
+/// A payment that is this far behind its schedule is skipped, so that no burst follows an outage.
+const LATENESS_MAX: Duration = Duration::from_secs(1);
 /// Payments that are sent one at a time, and the pause after each, in one-way delays.
 const LONE_PAYMENTS: usize = 9;
 const LONE_PAUSE_DELAYS: u32 = 4;
@@ -112,20 +112,21 @@ pub fn run(ctx: &Context, args: &RegionsArgs) -> CliResult {
     // Dropped in reverse order, also after an error: the members stop before their data goes.
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
     let network = Network::start(args.delay).map_err(unsupported)?;
-    let (key, dir) = (accounts::operator()?, temporary.path());
+    let dir = temporary.path();
     note("Starting five members in three sites");
-    let (mut cluster, genesis) = start_cluster(&key, dir, &network)?;
-    let members = cluster.members.iter().map(Member::client).collect::<CliResult<_>>()?;
-    let drill = Drill { args, network: &network, members, load: Load::default(), shutdown };
-    let alone = drill.pay_alone((&genesis, &key), dir, &cluster.apis())?;
+    let (mut cluster, genesis) = start_cluster(dir, &network)?;
+    let members: Vec<_> = cluster.members.iter().map(Member::client).collect::<CliResult<_>>()?;
+    let first = members.first().ok_or_else(|| CliError::new("drill", "there is no member"))?;
+    let workload = Workload::open(&genesis, first, ACCOUNTS, VALID_FOR_DEFAULT)?;
+    let drill = &Drill { args, network: &network, members, workload, shutdown };
+    let apis = &cluster.apis();
+    let alone = drill.pay_alone(dir, apis)?;
     let mut report = std::thread::scope(|scope| {
-        let loads = REGIONS.map(|site| {
-            let (load, signer, cluster) = (&drill.load, (&genesis, &key), cluster.apis());
-            scope.spawn(move || load.run(signer, site, clients(dir, &cluster, site)?, args.rate))
-        });
+        let loads =
+            REGIONS.map(|site| scope.spawn(move || drill.pay(site, clients(dir, apis, site)?)));
         let report = drill.cut_each_site(alone);
         network.cut(None);
-        drill.load.stop.store(true, Ordering::Release);
+        drill.workload.stop();
         for load in loads {
             load.join().map_err(|_| CliError::new("load", "a client panicked"))??;
         }
@@ -141,17 +142,8 @@ pub fn run(ctx: &Context, args: &RegionsArgs) -> CliResult {
     finish(ctx, &report, args.report.as_deref(), "the drill failed: see above")
 }
 
-fn start_cluster(key: &SecretKey, dir: &Path, network: &Network) -> CliResult<(Cluster, Genesis)> {
-    let operator = (OPERATOR.to_owned(), Access::Single(key.public()));
-    let mut ledger = GenesisPlan::new("Kanjo regions drill", vec![operator])?;
-    ledger.tokens = vsm_and_jpy(OPERATOR);
-    let balances = [("VSM".to_owned(), Amount(1_000_000_000_000))];
-    let wallet = |number| GenesisWallet {
-        owner: OPERATOR.to_owned(),
-        number,
-        balances: balances.clone().into(),
-    };
-    ledger.wallets = vec![wallet(0), wallet(1)];
+fn start_cluster(dir: &Path, network: &Network) -> CliResult<(Cluster, Genesis)> {
+    let ledger = Workload::genesis_plan("Kanjo regions drill")?;
     let binaries = Binaries::find(None, None)?;
     let mut plan = ClusterPlan::local(ledger, MEMBERS.len() - 1, 1, &binaries.kanjo)?;
     for (node, (name, site, host)) in plan.nodes.iter_mut().zip(MEMBERS) {
@@ -184,7 +176,7 @@ struct Drill<'a> {
     network: &'a Network,
     /// A client of each member, by member number.
     members: Vec<Client>,
-    load: Load,
+    workload: Workload,
     shutdown: ShutdownSignal,
 }
 
@@ -210,7 +202,7 @@ impl Drill<'_> {
     /// Returns the time by which each of `regions` had acknowledged a payment sent after `since`.
     fn wait_for_payments(&self, regions: &[u8], since: Instant) -> CliResult<Instant> {
         self.wait("payments are acknowledged", TIMEOUT, || {
-            let payments = self.load.payments();
+            let payments = self.workload.history.payments();
             regions.iter().try_fold(since, |latest, site| {
                 let mut fresh = payments.iter().filter(|it| it.site == *site && it.sent_at > since);
                 Some(latest.max(fresh.find(|it| it.is_acknowledged())?.answered_at))
@@ -218,14 +210,14 @@ impl Drill<'_> {
         })
     }
 
-    /// Waits until every member has all blocks that are final now, and returns their height.
-    fn wait_for_members(&self) -> CliResult<u64> {
+    /// Waits until every member has all blocks that are final now.
+    fn wait_for_members(&self) -> CliResult {
         let heights = || -> Option<Vec<u64>> {
             self.members.iter().map(|it| Some(it.cluster().ok()?.heights.certified)).collect()
         };
         let target = self.wait("all members answer", TIMEOUT, || heights()?.into_iter().max())?;
         self.wait("all members have caught up", TIMEOUT, || {
-            heights()?.iter().all(|height| *height >= target).then_some(target)
+            heights()?.iter().all(|height| *height >= target).then_some(())
         })
     }
 
@@ -237,15 +229,24 @@ impl Drill<'_> {
         })
     }
 
+    /// Pays at the configured rate through the `clients` of `site`, until the workload is stopped.
+    fn pay(&self, site: u8, clients: Vec<Client>) -> CliResult {
+        let pace = Pace { rate: self.args.rate, each: 1 };
+        self.workload.run(clients, pace, LATENESS_MAX, site.into(), |client, rng| {
+            self.workload.pay_once(client, site, &[self.workload.payment(rng)]).map(drop)
+        })
+    }
+
     /// Measures payments in the leader's region while nothing else is in flight.
-    fn pay_alone(&self, signer: Signer<'_>, dir: &Path, apis: &[String]) -> CliResult<Latency> {
+    fn pay_alone(&self, dir: &Path, apis: &[String]) -> CliResult<Latency> {
         let site = self.leader()?;
         let clients = clients(dir, apis, site)?;
-        for (number, client) in clients.iter().take(1).cycle().take(LONE_PAYMENTS).enumerate() {
-            self.load.pay(signer, site, client, format!("alone-{number}"))?;
+        let mut rng = SeededRng::new(0);
+        for client in clients.iter().take(1).cycle().take(LONE_PAYMENTS) {
+            self.workload.pay_once(client, site, &[self.workload.payment(&mut rng)])?;
             std::thread::sleep(self.args.delay * LONE_PAUSE_DELAYS);
         }
-        Ok(Latency::of(self.load.payments().iter()))
+        Ok(Latency::of(self.workload.history.payments().iter()))
     }
 
     fn cut_each_site(&self, alone: Latency) -> CliResult<Report> {
@@ -253,7 +254,7 @@ impl Drill<'_> {
         note("Measuring with all sites connected");
         self.measure()?;
         let finality = REGIONS.map(|site| {
-            let payments = self.load.payments();
+            let payments = self.workload.history.payments();
             let own = payments.iter().filter(|it| it.site == site && it.sent_at > start);
             (site_name(site), Latency::of(own))
         });
@@ -285,7 +286,7 @@ impl Drill<'_> {
         self.network.cut(None);
         self.wait_for_members()?;
         self.wait_for_payments(&REGIONS, reconnected_at)?;
-        let payments = self.load.payments();
+        let payments = self.workload.history.payments();
         let during =
             payments.iter().filter(|it| it.sent_at > cut_at && it.sent_at < reconnected_at);
         let isolated =
@@ -301,23 +302,20 @@ impl Drill<'_> {
         })
     }
 
-    /// Reads all blocks from every executor, and compares them with the clients' responses.
+    /// Compares every executor with the clients' responses.
     fn check(&self, report: &mut Report) -> CliResult {
-        let (last, payments) = (self.wait_for_members()?, self.load.payments());
-        let mut ledgers = Vec::new();
-        for (executor, _) in self.members.iter().zip(MEMBERS).filter(|(_, it)| it.1 != WITNESS_SITE)
-        {
-            let mut ledger = Vec::new();
-            for height in 1..=last {
-                let what = format!("block {height} can be read");
-                let block = self.wait(&what, TIMEOUT, || executor.block(height).ok())?;
-                ledger.extend(block.transactions.into_iter().map(|id| (id, height)));
-            }
-            report.findings.check(&payments, &ledger);
-            ledgers.push(ledger);
+        self.wait_for_members()?;
+        let executors = self.members.iter().zip(MEMBERS).filter(|(_, it)| it.1 != WITNESS_SITE);
+        let executors: Vec<Client> = executors.map(|(client, _)| client.clone()).collect();
+        let checker = Checker::new(TIMEOUT, Some(&self.shutdown));
+        let verdict = checker.check_cluster(&executors, &self.workload)?;
+        report.acknowledged = self.workload.history.acknowledged() as usize;
+        report.findings = Findings::of(verdict.violations());
+        report.identical = verdict.violations().all(|it| it.kind != Kind::Divergence);
+        if report.findings.is_empty() && report.identical {
+            // The report has no place for the other kinds of violation.
+            require_none(verdict.violations())?;
         }
-        report.acknowledged = payments.iter().filter(|it| it.is_acknowledged()).count();
-        report.identical = ledgers.iter().all(|ledger| Some(ledger) == ledgers.first());
         Ok(())
     }
 }

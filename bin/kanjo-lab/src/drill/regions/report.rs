@@ -1,7 +1,8 @@
 //! The result of the regions drill, as text, JSON and Markdown.
 
 use crate::drill::common::{DrillReport, ms};
-use crate::drill::responses::{Findings, Payment};
+use kanjo_chaos::checker::Findings;
+use kanjo_chaos::workload::Payment;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::say;
 use serde::Serialize;

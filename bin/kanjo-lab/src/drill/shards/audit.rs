@@ -1,19 +1,10 @@
-//! The checks after the load has drained: acknowledgements, balances, supply and proofs.
+//! The checker's verdict, in the terms of the drill's report.
 
-use super::TIMEOUT;
-use crate::bench::apps::payments::RandomPayments;
-use crate::drill::common::{check_interrupt, ms, wait};
-use crate::drill::responses::{Findings, Payment};
-use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::shutdown::ShutdownSignal;
-use kanjo_client::Client;
-use kanjo_proof::ProofFile;
-use kanjo_types::{Genesis, Header};
+use crate::drill::common::ms;
+use kanjo_chaos::checker::{Kind, NodeAudit};
+use kanjo_types::Header;
 use serde::Serialize;
 use std::time::{SystemTime, UNIX_EPOCH};
-
-/// The number of payments that each survivor must prove.
-const PROOFS: usize = 200;
 
 /// The results of the checks on one node.
 #[derive(Serialize)]
@@ -29,66 +20,26 @@ pub struct SurvivorAudit {
     pub verified: bool,
 }
 
-/// Waits until the block at `height` is final on all `nodes`.
-pub fn wait_for_height(shutdown: &ShutdownSignal, nodes: &[Client], height: u64) -> CliResult {
-    let has_block = |node: &Client| node.status().is_ok_and(|status| status.height >= height);
-    wait(shutdown, "all nodes have caught up", TIMEOUT, || {
-        Ok(nodes.iter().all(has_block).then_some(()))
-    })
-}
-
-/// Compares the acknowledgements with the blocks, and returns all headers. It reads the first node,
-/// and fails if another node's chain differs.
-pub fn check_blocks(
-    shutdown: &ShutdownSignal,
-    nodes: &[Client],
-    payments: &[Payment],
-) -> CliResult<(Vec<Header>, Findings)> {
-    let founder = nodes.first().ok_or_else(|| CliError::new("drill", "no node has survived"))?;
-    let last = nodes.iter().try_fold(0, |last, it| it.status().map(|it| it.height.max(last)))?;
-    wait_for_height(shutdown, nodes, last)?;
-    let (mut headers, mut ledger, mut findings) = (Vec::new(), Vec::new(), Findings::default());
-    for height in 1..=last {
-        check_interrupt(shutdown)?;
-        let block = founder.block(height)?;
-        ledger.extend(block.transactions.into_iter().map(|id| (id, height)));
-        headers.push(block.header);
-    }
-    for node in nodes {
-        if Some(&node.block(last)?.header) != headers.last() {
-            return Err(CliError::new("fork", format!("the survivors differ at block {last}")));
+impl SurvivorAudit {
+    /// Summarises the checks on a running node. The caller sets `verified` once it has stopped.
+    pub fn of(node: &NodeAudit) -> Self {
+        Self {
+            name: node.name.clone(),
+            wrong_balances: node.count(Kind::Balance),
+            supply_exact: node.count(Kind::Sum) == 0,
+            wrong_proofs: node.count(Kind::Proof),
+            verified: false,
         }
     }
-    findings.check(payments, &ledger);
-    Ok((headers, findings))
 }
 
-/// Checks a running node. The caller sets `verified` once the node has stopped.
-pub fn check_survivor(
-    shutdown: &ShutdownSignal,
-    node: &Client,
-    genesis: &Genesis,
-    accounts: &RandomPayments,
-    payments: &[Payment],
-) -> CliResult<SurvivorAudit> {
-    let mut wrong_balances = 0;
-    for (wallet, expected) in accounts.balances() {
-        check_interrupt(shutdown)?;
-        let balances = node.wallet(wallet)?.balances;
-        wrong_balances += usize::from(balances.iter().map(|it| it.balance.0).ne([expected]));
+/// Returns whether the report shows violations of this kind. Any other is an error of the drill.
+pub fn is_reported(kind: Kind) -> bool {
+    match kind {
+        Kind::Lost(_) | Kind::Mismatch(_) | Kind::Duplicated(_) => true,
+        Kind::Balance | Kind::Sum | Kind::Proof => true,
+        Kind::RefusedButRecorded(_) | Kind::History | Kind::Divergence => false,
     }
-    let mut wrong_proofs = 0;
-    for payment in payments.iter().step_by(payments.len() / PROOFS + 1) {
-        let file = ProofFile::from_json(&node.proof_of_transaction(payment.id)?);
-        wrong_proofs += usize::from(!file.is_ok_and(|file| file.check(genesis).is_ok()));
-    }
-    Ok(SurvivorAudit {
-        name: node.cluster()?.name,
-        wrong_balances,
-        supply_exact: accounts.is_supply_exact(node)?,
-        wrong_proofs,
-        verified: false,
-    })
 }
 
 /// Returns the number of sub-chains at the end of each of the `seconds` after `start`.

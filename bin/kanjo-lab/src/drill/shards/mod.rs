@@ -15,9 +15,11 @@ mod report;
 mod scenario;
 
 use super::common::{check_interrupt, finish, verify, wait};
-use crate::bench::apps::payments::RandomPayments;
-use crate::bench::{accounts, count};
+use crate::bench::count;
+use audit::SurvivorAudit;
 use clap::Args;
+use kanjo_chaos::checker::{Checker, Findings, require_none};
+use kanjo_chaos::workload::Workload;
 use kanjo_cli_devnet::launch::{Binaries, Cluster, Member};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -52,6 +54,8 @@ const _: () = assert!(LOW_DIVISOR > 2 * SPLIT_DIVISOR);
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The replay window. Blocks are sharded only once they have left it.
 const WINDOW: Duration = Duration::from_secs(20);
+/// The validity period of a payment, which must be within that window.
+const VALID_FOR: Duration = Duration::from_secs(18);
 /// Timeout for one attempt at a payment.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -115,9 +119,10 @@ pub fn run(ctx: &Context, args: &ShardsArgs) -> CliResult {
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
     let dir = args.data.as_deref().unwrap_or(temporary.path());
     note(&format!("Starting {FOUNDERS} nodes with {} copies of each old block", args.copies));
-    let (mut ledger, binaries) =
-        (accounts::plan(&accounts::operator()?)?, Binaries::find(None, None)?);
-    (ledger.replay_window, ledger.idempotency_window) = (WINDOW, Duration::from_secs(1));
+    let binaries = Binaries::find(None, None)?;
+    let mut ledger = Workload::genesis_plan("Kanjo shards drill")?;
+    ledger.replay_window = WINDOW;
+    ledger.idempotency_window = Duration::from_secs(1);
     let mut plan = ClusterPlan::local(ledger, MEMBERS, 0, &binaries.kanjo)?;
     plan.copies = Some(args.copies);
     let joiners: Vec<_> = plan.nodes.drain(FOUNDERS..).map(|it| (it.name, it.endpoints)).collect();
@@ -128,27 +133,29 @@ pub fn run(ctx: &Context, args: &ShardsArgs) -> CliResult {
 
     note(&format!("Creating {} accounts", grouped(args.accounts as u64)));
     let governor = Client::new(&cluster.apis().join(","))?;
-    let mut accounts = RandomPayments::create(&genesis, &governor, args.accounts)?;
-    audit::wait_for_height(shutdown, &founders, governor.status()?.height)?;
+    let workload = Workload::open(&genesis, &governor, args.accounts, VALID_FOR)?;
+    // It does not retry either: once the partitions are in place, every read must succeed.
+    let checker = &Checker::new(Duration::ZERO, Some(shutdown));
+    checker.wait_for_height(&founders, governor.status()?.height)?;
 
-    let (load, start) = (Load::new(founders, args.rate / LOW_DIVISOR), SystemTime::now());
-    let mut scenario = Scenario { args, shutdown, load: &load, cluster: &mut cluster };
+    let load = Load::new(workload, founders, args.rate / LOW_DIVISOR);
+    let start = SystemTime::now();
+    let mut scenario = Scenario { args, shutdown, checker, load: &load, cluster: &mut cluster };
     let (join, stages) = std::thread::scope(|scope| {
-        let sender = scope.spawn(|| load.run(&mut accounts));
-        let result = scenario.run(&genesis, &governor, &joiners).and_then(|result| {
-            load.state().rate = 0;
+        let sender = scope.spawn(|| load.run());
+        let result = scenario.run(&governor, &joiners).and_then(|result| {
+            load.workload.stop();
             let is_drained = || Ok(sender.is_finished().then_some(()));
             wait(shutdown, "the load has drained", TIMEOUT, is_drained).map(|()| result)
         });
-        load.state().is_aborted = true;
+        load.abort();
         sender.join().map_err(|_| CliError::new("load", "a client panicked"))?.and(result)
     })?;
 
     note("Checking every acknowledgement, and every balance on every survivor");
-    let state = std::mem::take(&mut *load.state());
-    let (headers, findings) = audit::check_blocks(shutdown, &state.nodes, &state.payments)?;
-    let check = |node| audit::check_survivor(shutdown, node, &genesis, &accounts, &state.payments);
-    let mut audits = state.nodes.iter().map(check).collect::<CliResult<Vec<_>>>()?;
+    let verdict = checker.check_cluster(&clients(&cluster)?, &load.workload)?;
+    require_none(verdict.violations().filter(|it| !audit::is_reported(it.kind)))?;
+    let mut audits: Vec<_> = verdict.nodes.iter().map(SurvivorAudit::of).collect();
     let dirs: Vec<PathBuf> = survivors(&cluster).map(|member| member.dir.clone()).collect();
     cluster.stop(|waited| waited > TIMEOUT).into_iter().next().map_or(Ok(()), Err)?;
     for (audit, dir) in audits.iter_mut().zip(dirs) {
@@ -161,12 +168,12 @@ pub fn run(ctx: &Context, args: &ShardsArgs) -> CliResult {
         args,
         join,
         stages,
-        sub_chains: audit::sub_chains_by_second(&headers, start, seconds.len()),
+        sub_chains: audit::sub_chains_by_second(&verdict.headers, start, seconds.len()),
         seconds,
         events,
-        acknowledged: state.payments.len() as u64,
-        retries: state.retries,
-        findings,
+        acknowledged: load.workload.history.acknowledged(),
+        retries: load.submitter.retries.counts(),
+        findings: Findings::of(verdict.violations()),
         survivors: audits,
     };
     finish(ctx, &report, args.report.as_deref(), "the drill failed: see above")

@@ -3,10 +3,11 @@
 use super::load::Load;
 use super::report::{Join, Stage};
 use super::{LOW_DIVISOR, ShardsArgs, TIMEOUT, clients};
-use crate::bench::{accounts, prepare};
 use crate::drill::common::{ms, wait};
 use kanjo_api::BlockSummary;
 use kanjo_api::cluster::{HolderView, ShardsView};
+use kanjo_chaos::checker::Checker;
+use kanjo_chaos::workload::lock;
 use kanjo_cli_devnet::launch::{Cluster, Component, Member};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{grouped, note};
@@ -14,15 +15,17 @@ use kanjo_cli_kit::process::Process;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_client::{Client, Page};
 use kanjo_node::member::Endpoints;
+use kanjo_types::Operation;
 use kanjo_types::membership::MembershipChange;
 use kanjo_types::sub_chain::SubBlock;
-use kanjo_types::{Genesis, Operation};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// A cluster under load. A member's index is its number.
 pub struct Scenario<'a> {
     pub args: &'a ShardsArgs,
     pub shutdown: &'a ShutdownSignal,
+    pub checker: &'a Checker<'a>,
     pub load: &'a Load,
     pub cluster: &'a mut Cluster,
 }
@@ -54,7 +57,6 @@ impl Scenario<'_> {
     /// Takes all steps. `client` reaches the founders.
     pub fn run(
         &mut self,
-        genesis: &Genesis,
         client: &Client,
         joiners: &[(String, Endpoints)],
     ) -> CliResult<(Join, Vec<Stage>)> {
@@ -64,7 +66,7 @@ impl Scenario<'_> {
 
         let start = Instant::now();
         for (name, endpoints) in joiners {
-            self.add(genesis, client, name, endpoints)?;
+            self.add(client, name, endpoints)?;
         }
         let grown = self.finish_stage("Two nodes added".to_owned(), start)?;
 
@@ -82,7 +84,7 @@ impl Scenario<'_> {
     }
 
     fn set_rate(&self, rate: u64) {
-        self.load.state().rate = rate;
+        self.load.rate.store(rate, Ordering::Relaxed);
         self.event(&format!("Set the load to {} payments per second", grouped(rate)));
     }
 
@@ -106,7 +108,7 @@ impl Scenario<'_> {
                     return Err(error.hint("see its node.log, which --data DIR keeps"));
                 }
             }
-            if self.load.state().is_aborted {
+            if self.load.workload.is_stopped() {
                 return Err(CliError::new("load", "the load generator failed"));
             }
             probe()
@@ -159,7 +161,7 @@ impl Scenario<'_> {
     }
 
     /// Runs `kanjo node join`, admits the new node as the governor, and starts it.
-    fn add(&mut self, genesis: &Genesis, client: &Client, name: &str, at: &Endpoints) -> CliResult {
+    fn add(&mut self, client: &Client, name: &str, at: &Endpoints) -> CliResult {
         let contact = self.member(0)?;
         let dir = contact.dir.with_file_name(name);
         let mut join = contact.command(&contact.binaries.kanjo);
@@ -175,9 +177,9 @@ impl Scenario<'_> {
         let contact = contact.client()?;
         let certificate = Box::new(member.file.certificate.clone());
         let admit = Operation::ChangeMembership { change: MembershipChange::Admit { certificate } };
-        prepare::submit(client, &accounts::operator_frame(genesis, [admit])?)?;
+        self.load.workload.execute_as_operator(client, [admit])?;
         // The node asks its contact whether it is admitted.
-        super::audit::wait_for_height(self.shutdown, &[contact], client.status()?.height)?;
+        self.checker.wait_for_height(&[contact], client.status()?.height)?;
         member.node_args = self.args.node_args();
         member.start(Component::Sentinel)?;
         member.start(Component::Node)?;
@@ -200,7 +202,7 @@ impl Scenario<'_> {
     /// Meanwhile, reading an old block may fail temporarily, but must never find it missing.
     fn finish_stage(&mut self, title: String, start: Instant) -> CliResult<Stage> {
         let (nodes, load) = (clients(self.cluster)?, self.load);
-        let serving = load.state().nodes.clone();
+        let serving = lock(&load.submitter.nodes).clone();
         let newest = serving.iter().filter_map(|node| Some(node.status().ok()?.height)).min();
         let old = 0..newest.unwrap_or(0);
         let mut reads = serving.iter().cycle().zip(old.cycle());
@@ -212,12 +214,15 @@ impl Scenario<'_> {
         })?;
         let placed_at = Instant::now();
         self.event(&format!("The partitions are in place on {} nodes", nodes.len()));
-        load.state().nodes = nodes;
+        *lock(&load.submitter.nodes) = nodes;
+        let history = &load.workload.history;
         self.wait("payments are acknowledged", TIMEOUT, || {
-            Ok(load.state().payments.last().filter(|it| it.sent_at > placed_at).map(|_| ()))
+            Ok(history.payments().last().filter(|it| it.sent_at > placed_at).map(|_| ()))
         })?;
         self.hold()?;
-        let (placed_ms, pause_ms) = (ms(placed_at - start), ms(load.longest_pause(start)));
+        let placed_ms = ms(placed_at - start);
+        let pauses = history.gaps(start).into_iter().map(|gap| ms(gap.end - gap.start));
+        let pause_ms = pauses.max().unwrap_or(0);
         Ok(Stage { title, placed_ms, pause_ms, placement })
     }
 }

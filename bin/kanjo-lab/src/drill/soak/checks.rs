@@ -1,22 +1,23 @@
 //! The final checks. Each runs even if an earlier one has failed.
 
 use super::deployment::{
-    BANKS, BOUND_CUSTOMERS, Deployment, MIRROR_TOKEN, RETAIL, World, YEN, kanjo, path,
+    BANKS, BOUND_CUSTOMERS, Deployment, MIRROR_TOKEN, OUTCOME_TIMEOUT, RETAIL, World, kanjo, path,
 };
 use super::faults::{Class, report_exits};
-use super::model::{Balance, require_same};
+use super::model::require_same;
 use super::monitor::{MemberSample, Monitor, Samples};
 use super::report::Report;
-use super::submitter::{Receipt, Setback};
 use super::workloads::{Activity, order_number, query, sql_url, terminal_statuses};
 use super::{Run, failure, lock};
 use crate::drill::common::check_interrupt;
+use kanjo_chaos::checker::{Balance, Checker, require_none};
+use kanjo_chaos::workload::Setback;
 use kanjo_cli_devnet::launch::{Cluster, Component};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::grouped;
 use kanjo_cli_operate::cluster::status::wait_ready;
 use kanjo_client::Client;
-use kanjo_types::{Address, TokenId, WalletId};
+use kanjo_types::{Address, WalletId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -75,7 +76,7 @@ pub fn run_all(
         verify_history(deployment, height.clone()?)
     });
     check("The restored site has every acknowledged outcome", &mut || {
-        restored_site(deployment, world)
+        restored_site(run, deployment, world)
     });
     check("No response was wrong, and no process died unless killed", &mut || {
         let failures = lock(&run.failures).join("; ");
@@ -165,12 +166,6 @@ fn maintenance(samples: &Samples, now: &BTreeMap<String, MemberSample>) -> CliRe
     Ok(format!("on every member at least: {}", reached.join(", ")))
 }
 
-fn balance_at(client: &Client, wallet: WalletId, token: TokenId) -> Result<Balance, Setback> {
-    let found = client.wallet(wallet)?.balances.into_iter().find(|it| it.token == token);
-    let (spendable, held) = found.map_or((0, 0), |it| (it.balance.0, it.reserved.0));
-    Ok(Balance { spendable: spendable.cast_signed(), held: held.cast_signed() })
-}
-
 fn require_equal<T: PartialEq + std::fmt::Debug>(what: &str, found: T, expected: T) -> CliResult {
     if found == expected {
         return Ok(());
@@ -185,19 +180,10 @@ fn nodes(world: &World) -> CliResult<String> {
 
 /// Compares one node with the model.
 fn balances(world: &World, client: &Client) -> Result<String, Setback> {
-    let (model, url) = (lock(&world.model), client.url());
-    let mut total: i128 = model.hidden_balances.iter().sum();
-    for (wallet, expected) in &model.wallets {
-        let found = balance_at(client, *wallet, YEN)?;
-        require_equal(&format!("{wallet} at {url}"), found, *expected)?;
-        total += found.spendable + found.held;
-    }
-    let supply = client.token(YEN)?.supply.0;
-    require_equal(
-        &format!("supply and total at {url}"),
-        [supply.cast_signed(), total],
-        [model.supply; 2],
-    )?;
+    let model = lock(&world.model);
+    let url = client.url();
+    let violations = Checker::new(Duration::ZERO, None).check_balances(client, &model.yen)?;
+    require_none(&violations).map_err(|it| failure(format!("at {url}: {}", it.message)))?;
     for (wallet, expected) in &model.points {
         // The call `balanceOf(address)`.
         let data = format!("0x70a08231{:0>64}", hex::encode(Address::of_wallet(*wallet).0));
@@ -206,7 +192,8 @@ fn balances(world: &World, client: &Client) -> Result<String, Setback> {
         let (found, expected) = (response.get("result"), json!(format!("0x{expected:064x}")));
         require_equal(&format!("the points of {wallet} at {url}"), found, Some(&expected))?;
     }
-    let (wallets, holds, supply) = (model.wallets.len(), model.holds.len(), grouped(supply));
+    let (wallets, holds, supply) =
+        (model.yen.wallets.len(), model.holds.len(), grouped(model.yen.supply.cast_unsigned()));
     Ok(format!("{supply} JPY; {wallets} wallets, {holds} open holds, and the ERC-20 balances"))
 }
 
@@ -217,7 +204,7 @@ fn tables(world: &World, url: &str, schema: &str) -> Result<(), Setback> {
     let row = |(id, it): (&WalletId, &Balance)| {
         vec![id.to_string(), it.spendable.to_string(), it.held.to_string()]
     };
-    require_same(&format!("the balances at {url}"), found, model.wallets.iter().map(row))?;
+    require_same(&format!("the balances at {url}"), found, model.yen.wallets.iter().map(row))?;
     let found = query(url, &format!("SELECT id, amount FROM {schema}.invoices"))?;
     let invoices = model.invoices.iter().map(|(id, it)| vec![id.to_string(), it.to_string()]);
     require_same(&format!("the invoices at {url}"), found, invoices)?;
@@ -254,8 +241,9 @@ fn terminals(world: &World) -> Result<String, Setback> {
 fn zone(deployment: &Deployment, world: &World) -> Result<String, Setback> {
     let (zones, dir) = (world.zones(), &world.dir);
     for it in world.customers.iter().take(BOUND_CUSTOMERS) {
-        let found = balance_at(world.retail.client()?, zones.mirror_wallet(it.user), MIRROR_TOKEN)?;
-        let expected = lock(&world.model).wallets.get(&zones.zone_wallet(it.user)).copied();
+        let mirror = world.retail.client()?.wallet(zones.mirror_wallet(it.user))?;
+        let found = Balance::of(&mirror, MIRROR_TOKEN);
+        let expected = lock(&world.model).yen.wallets.get(&zones.zone_wallet(it.user)).copied();
         require_equal(&format!("the mirror wallet of {}", it.user), Some(found), expected)?;
     }
     let (own, peer) = (path(dir, "node-1/genesis.json"), path(dir, "retail/genesis.json"));
@@ -292,7 +280,7 @@ fn mirror_rows(world: &World) -> CliResult<String> {
     let total = |(id, it): (&WalletId, &Balance)| {
         vec![id.to_string(), (it.spendable + it.held).to_string()]
     };
-    require_same("the sums of the journal", rows(sums)?, model.wallets.iter().map(total))?;
+    require_same("the sums of the journal", rows(sums)?, model.yen.wallets.iter().map(total))?;
     let found = rows(
         "SELECT concat_ws(' ', external_id, transaction_id, from_wallet, to_wallet, amount)
          FROM kanjo.payment_statuses WHERE external_id LIKE 'order-%' AND status <> 'failed'",
@@ -370,7 +358,7 @@ fn verify_history(deployment: &Deployment, height: u64) -> CliResult<String> {
 }
 
 /// Starts the restored members as the runbook says, and looks up every transaction that was signed.
-fn restored_site(deployment: &mut Deployment, world: &World) -> CliResult<String> {
+fn restored_site(run: &Run, deployment: &mut Deployment, world: &World) -> CliResult<String> {
     let names = member_names(deployment);
     let dirs: Vec<_> = names.iter().map(|name| world.dir.join("site").join(name)).collect();
     let mut site = Cluster::open(&dirs, &deployment.binaries)?;
@@ -387,18 +375,13 @@ fn restored_site(deployment: &mut Deployment, world: &World) -> CliResult<String
     eventually(|| Ok(wait_ready(&clients)?))?;
     let client = Client::new(&world.apis.join(","))?;
     eventually(|| balances(world, &client))?;
-    let outcomes = lock(&world.financial.outcomes);
-    for chunk in outcomes.chunks(10_000) {
-        let ids: Vec<_> = chunk.iter().map(|(id, _)| *id).collect();
-        // The members are still building their indexes.
-        let found = world.retries.run(|| Ok(client.outcomes(&ids)?))?;
-        for (id, expected) in chunk {
-            require_equal(&id.to_string(), found.get(id).and_then(Receipt::of), *expected)?;
-        }
-    }
+    let payments = world.financial.history.payments();
+    // The members are still building their indexes.
+    let checker = Checker::new(OUTCOME_TIMEOUT, Some(&run.shutdown));
+    require_none(&checker.check_payments(&client, &payments)?)?;
     site.stop(|waited| waited >= STOP_TIMEOUT).into_iter().next().map_or(Ok(()), Err)?;
-    let absent = outcomes.iter().filter(|(_, receipt)| receipt.is_none()).count();
-    let (recorded, absent) = (grouped((outcomes.len() - absent) as u64), grouped(absent as u64));
+    let absent = payments.iter().filter(|it| !it.is_acknowledged()).count();
+    let (recorded, absent) = (grouped((payments.len() - absent) as u64), grouped(absent as u64));
     Ok(format!("exact balances; {recorded} receipts; none of {absent} expired or replayed ids"))
 }
 

@@ -7,10 +7,10 @@
 //! ```
 
 use super::model::Model;
-use super::submitter::{Draft, Retries, Setback, Submitter};
 use super::{SoakArgs, failure, lock, workloads};
 use crate::drill::common::ms;
 use kanjo_auth::{ApiKey, AuthDir};
+use kanjo_chaos::workload::{Account, Retries, Setback, Submitter, opening, wallet_of};
 use kanjo_chaos::{Cluster, Injector};
 use kanjo_cli_devnet::launch::Binaries;
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -19,21 +19,21 @@ use kanjo_cli_kit::home::{Home, OPERATOR};
 use kanjo_cli_kit::output::text::duration;
 use kanjo_cli_operate::init::{GenesisPlan, development_key, vsm_and_jpy, wallet_with_vsm};
 use kanjo_client::zones::{MIRROR_WALLETS_DEFAULT, ZonePair, register};
+use kanjo_client::{Client, Limits};
 use kanjo_lab::zone_network::Service;
 use kanjo_terminal::config::{self, Arrangement, LedgerConfig};
 use kanjo_terminal::control::{Request, Response};
 use kanjo_testing::free_port;
 use kanjo_testing::postgres::{self, Postgres};
 use kanjo_types::netting::NettingTimeouts;
-use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::zone::client::ClientTrust;
 use kanjo_types::{
-    Access, Address, Amount, ChainId, Genesis, Hash, Membership, Operation, PublicKey, TokenId,
-    UserId, WalletId,
+    Access, Address, Amount, Genesis, Hash, Membership, Operation, PublicKey, Refusal, TokenId,
+    WalletId,
 };
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The token of all workloads: the second of [`vsm_and_jpy`].
@@ -49,34 +49,14 @@ pub const CUSTOMERS: usize = 200;
 pub const BOUND_CUSTOMERS: usize = 20;
 /// The initial yen of each wallet, which no run exhausts.
 pub const FUNDS: u64 = 1_000_000_000;
+/// The time after which an operation without an outcome fails the soak.
+pub const OUTCOME_TIMEOUT: Duration = Duration::from_secs(180);
 
+const BACKOFF: Duration = Duration::from_millis(200);
 const RELAYER: &str = "relayer";
 /// The longest time for which a fault is held.
 const HOLD_MAX: Duration = Duration::from_secs(8);
 const POINTS_CODE: &str = include_str!("../../../../../contracts/artifacts/SampleToken.hex");
-
-/// A user of the financial zone, with its wallet.
-pub struct Account {
-    pub user: UserId,
-    pub wallet: WalletId,
-    pub key: SecretKey,
-}
-
-impl Account {
-    fn customer(chain: ChainId, number: usize) -> CliResult<Self> {
-        let mut seed = chain.0.0;
-        seed.iter_mut().zip(number.to_le_bytes()).for_each(|(to, from)| *to = from);
-        let key = SecretKey::from_seed(KeyKind::Ed25519, seed).map_err(failure)?;
-        let user = UserId::derive(chain, &Access::Single(key.public()), 0);
-        Ok(Self { user, wallet: WalletId::derive(chain, user, 0), key })
-    }
-
-    /// Returns a transaction of this user.
-    pub fn draft(&self, operations: impl IntoIterator<Item = Operation>) -> Draft<'_> {
-        let operations = operations.into_iter().collect();
-        Draft { author: self.user, key: &self.key, operations, idempotency_key: None }
-    }
-}
 
 /// What the clients know: addresses, keys and the model.
 pub struct World {
@@ -88,7 +68,7 @@ pub struct World {
     pub retail_api: String,
     pub financial: Submitter,
     pub retail: Submitter,
-    pub retries: Retries,
+    pub retries: Arc<Retries>,
     pub operator: Account,
     pub customers: Vec<Account>,
     /// The ERC-20 contract.
@@ -109,15 +89,9 @@ impl World {
 
     /// Registers and funds the user with `key`, and returns its wallet.
     fn open_account(&self, key: PublicKey, operations: &mut Vec<Operation>) -> WalletId {
-        let (chain, access) = (self.financial.chain, Access::Single(key));
-        let owner = UserId::derive(chain, &access, 0);
-        let to = WalletId::derive(chain, owner, 0);
-        operations.extend([
-            Operation::CreateUser { access, number: 0 },
-            Operation::CreateWallet { owner, number: 0 },
-            Operation::Issue { token: YEN, to, amount: Amount(FUNDS.into()) },
-        ]);
-        lock(&self.model).issue(to, FUNDS);
+        let to = wallet_of(self.financial.chain, key);
+        operations.extend(opening(self.financial.chain, key, YEN, FUNDS));
+        lock(&self.model).yen.issue(to, FUNDS);
         to
     }
 }
@@ -150,6 +124,27 @@ fn operator(home: &Home, genesis: &Genesis) -> CliResult<Account> {
     Ok(Account { user, wallet: WalletId::derive(genesis.chain_id(), user, 0), key })
 }
 
+/// Returns a submitter with a client for each of `apis`, which fails over to the others.
+fn submitter(genesis: &Genesis, apis: &[String], retries: &Arc<Retries>) -> CliResult<Submitter> {
+    // The library gives up early, so that unknown outcomes occur.
+    let connect = Duration::from_secs(1);
+    let submit = Duration::from_secs(3);
+    let limits = Limits { connect, submit, read: submit, attempts: 3, ..Limits::default() };
+    let client = |first| {
+        let mut order = apis.to_vec();
+        order.rotate_left(first);
+        Client::with_limits(&order.join(","), limits)
+    };
+    let nodes = (0..apis.len()).map(client).collect::<Result<_, _>>()?;
+    let valid_for = Duration::from_millis(genesis.rules.replay_window_ms / 2);
+    let mut submitter = Submitter::new(genesis.chain_id(), valid_for, nodes, retries.clone());
+    // The replay window is so short that a fault can outlast a signature.
+    submitter.is_retried = |refusal| {
+        refusal.is_temporary() || matches!(refusal, Refusal::Expired | Refusal::AlreadyUsed)
+    };
+    Ok(submitter)
+}
+
 /// Returns the path of `name` in `dir`, as an argument.
 pub fn path(dir: &Path, name: &str) -> String {
     dir.join(name).display().to_string()
@@ -172,7 +167,8 @@ fn create_cluster(
     sql_ports: &[u16],
 ) -> CliResult<Cluster> {
     let mut ledger = plan("Kanjo soak", home)?;
-    (ledger.replay_window, ledger.idempotency_window) = (args.window(), args.window());
+    ledger.replay_window = args.window();
+    ledger.idempotency_window = args.window();
     ledger.contracts = Some(ledger.open_contracts());
     ledger.tokens = vsm_and_jpy(OPERATOR);
     ledger.wallets = vec![wallet_with_vsm(OPERATOR, Amount::ZERO)];
@@ -217,12 +213,15 @@ impl Deployment {
         let genesis = cluster.genesis.clone();
         let injector = Injector::start(cluster, args.seed, HOLD_MAX)?;
         let retail = plan("Kanjo soak retail zone", &home)?.create(&dir.join(RETAIL))?;
-        let (retail_address, retries) = (format!("127.0.0.1:{}", free_port()), Retries::default());
+        let (retail_address, retries) = (
+            format!("127.0.0.1:{}", free_port()),
+            Arc::new(Retries::new(OUTCOME_TIMEOUT, BACKOFF)),
+        );
         let (retail_api, chain) = (format!("http://{retail_address}"), genesis.chain_id());
         let mut world = World {
             dir: dir.to_owned(),
-            financial: Submitter::new(&genesis, &apis, &retries)?,
-            retail: Submitter::new(&retail, std::slice::from_ref(&retail_api), &retries)?,
+            financial: submitter(&genesis, &apis, &retries)?,
+            retail: submitter(&retail, std::slice::from_ref(&retail_api), &retries)?,
             apis,
             sql_ports: sql_ports.to_vec(),
             mirror_url: postgres.url(),
@@ -230,11 +229,11 @@ impl Deployment {
             retries,
             operator: operator(&home, &genesis)?,
             customers: (0..CUSTOMERS)
-                .map(|n| Account::customer(chain, n))
+                .map(|n| Account::derive(chain, n))
                 .collect::<CliResult<_>>()?,
             points: Address::default(),
             roster: Hash::default(),
-            model: Mutex::default(),
+            model: Mutex::new(Model::new()),
         };
         let mut this = Self { services: Vec::new(), injector, postgres, binaries, dir: dir.into() };
         let mirror = this.client_service("mirror", &["mirror"], &world);
@@ -314,7 +313,7 @@ impl Deployment {
         for it in world.customers.iter().take(BOUND_CUSTOMERS) {
             let charge = zones.charge(YEN, it.user, Amount((FUNDS / 2).into()));
             world.financial.execute(it.draft([zones.bind(YEN, it.wallet), charge]))?;
-            lock(&world.model).pay(it.wallet, zones.zone_wallet(it.user), FUNDS / 2);
+            lock(&world.model).yen.pay(it.wallet, zones.zone_wallet(it.user), FUNDS / 2);
         }
         world.retries.run(|| {
             let page = world.financial.client()?.bindings(RETAIL, None, None, BOUND_CUSTOMERS)?;
@@ -344,7 +343,8 @@ impl Deployment {
             let wallet = world.open_account(bank.signing_key, &mut operations);
             // Each bank pays all of it into the netting.
             let mut model = lock(&world.model);
-            model.change(wallet, -i128::from(FUNDS), 0);
+            model.yen.change(wallet, -i128::from(FUNDS), 0);
+            model.yen.hidden += i128::from(FUNDS);
             model.hidden_balances.push(FUNDS.into());
         }
         let (context, members) = (all.context(), all.members());
@@ -372,7 +372,7 @@ pub fn start_service(service: &mut Service, cluster: &Cluster) -> CliResult {
 fn open_accounts(world: &World) -> CliResult {
     let to = world.operator.wallet;
     let mut operations = vec![Operation::Issue { token: YEN, to, amount: Amount(FUNDS.into()) }];
-    lock(&world.model).issue(to, FUNDS);
+    lock(&world.model).yen.issue(to, FUNDS);
     for customer in &world.customers {
         world.open_account(customer.key.public(), &mut operations);
     }

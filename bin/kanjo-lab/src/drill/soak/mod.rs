@@ -20,20 +20,20 @@ mod faults;
 mod model;
 mod monitor;
 mod report;
-mod submitter;
 mod workloads;
 
 use super::common::{check_interrupt, finish, ms};
 use clap::Args;
 use deployment::Deployment;
+use kanjo_chaos::workload::lock;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{duration, note, parse_duration};
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use report::Report;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The help text below the options.
@@ -106,11 +106,6 @@ impl Run {
     }
 }
 
-/// Locks a mutex. A panic of another thread ends the drill when that thread is joined.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn failure(what: impl std::fmt::Display) -> CliError {
     CliError::new("soak", what)
 }
@@ -171,7 +166,7 @@ fn soak(args: &SoakArgs, dir: &Path) -> CliResult<Report> {
         activity,
         faults,
         repairs: deployment.injector.repairs,
-        retries: lock(&world.retries.0).clone(),
+        retries: world.retries.counts(),
         checks: Vec::new(),
     };
     run.log("the load has stopped");

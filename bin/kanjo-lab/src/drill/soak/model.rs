@@ -1,17 +1,12 @@
 //! The model: the state that follows from the acknowledged operations.
 
+use super::deployment::YEN;
 use super::failure;
+use kanjo_chaos::checker::Balances;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_types::{PendingId, TransactionId, WalletId};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-
-/// The yen in a wallet. Threads report their operations in any order, so the amounts are signed.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Balance {
-    pub spendable: i128,
-    pub held: i128,
-}
 
 /// A payment with an order number. Parties are numbers of customers.
 #[derive(Debug, Clone, Copy)]
@@ -32,12 +27,10 @@ pub struct Hold {
 }
 
 /// The expected state.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Model {
-    /// All yen that were issued.
-    pub supply: i128,
-    /// The yen of every wallet of the financial zone.
-    pub wallets: BTreeMap<WalletId, Balance>,
+    /// The yen of the financial zone.
+    pub yen: Balances,
     /// The banks' yen in the confidential netting.
     pub hidden_balances: Vec<i128>,
     /// The balances in the ERC-20 contract.
@@ -50,21 +43,16 @@ pub struct Model {
 }
 
 impl Model {
-    /// Changes the spendable and the held yen of a wallet.
-    pub fn change(&mut self, wallet: WalletId, spendable: i128, held: i128) {
-        let balance = self.wallets.entry(wallet).or_default();
-        balance.spendable += spendable;
-        balance.held += held;
-    }
-
-    pub fn issue(&mut self, to: WalletId, amount: u64) {
-        self.supply += i128::from(amount);
-        self.change(to, amount.into(), 0);
-    }
-
-    pub fn pay(&mut self, from: WalletId, to: WalletId, amount: u64) {
-        self.change(from, -i128::from(amount), 0);
-        self.change(to, amount.into(), 0);
+    /// Returns the state of a new ledger.
+    pub fn new() -> Self {
+        Self {
+            yen: Balances::new(YEN),
+            hidden_balances: Vec::new(),
+            points: BTreeMap::new(),
+            orders: Vec::new(),
+            holds: Vec::new(),
+            invoices: BTreeMap::new(),
+        }
     }
 
     pub fn pay_points(&mut self, from: WalletId, to: WalletId, amount: u64) {

@@ -4,12 +4,14 @@
 //! - Every wallet has ample funds, so each operation has one right result, which is asserted.
 //! - A step returns once the model contains everything that it has changed.
 
-use super::deployment::{BANKS, BOUND_CUSTOMERS, CUSTOMERS, FUNDS, MIRROR_TOKEN, World, YEN};
+use super::deployment::{
+    BANKS, BOUND_CUSTOMERS, CUSTOMERS, FUNDS, MIRROR_TOKEN, OUTCOME_TIMEOUT, World, YEN,
+};
 use super::model::{Hold, Order};
-use super::submitter::{Draft, OUTCOME_TIMEOUT, Setback};
 use super::{Run, SoakArgs, failure, lock};
 use crate::bench::sql::client::Session;
 use kanjo_api::zones::OrderStatus;
+use kanjo_chaos::workload::{Draft, Setback};
 use kanjo_cli_devnet::load::{Pace, drive, on_threads};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::now_ms;
@@ -181,7 +183,7 @@ fn pay_orders(step: &mut Step<'_>) -> CliResult<u64> {
         let id = receipt.require(ResultCode::Ok)?.id;
         let (from, to) = (world.customer(order.payer)?, world.customer(order.payee)?);
         let mut model = lock(&world.model);
-        model.pay(from.wallet, to.wallet, order.amount);
+        model.yen.pay(from.wallet, to.wallet, order.amount);
         model.orders.push((order, id));
         paid += 1;
     }
@@ -212,8 +214,8 @@ fn hold(step: &mut Step<'_>) -> CliResult<u64> {
         _ => Operation::Post { pending, amount: Some(yen(captured)), keep_rest: false },
     }]))?;
     let mut model = lock(&world.model);
-    model.change(payer.wallet, amount.into(), -i128::from(amount));
-    model.pay(payer.wallet, payee.wallet, captured);
+    model.yen.change(payer.wallet, amount.into(), -i128::from(amount));
+    model.yen.pay(payer.wallet, payee.wallet, captured);
     Ok(1)
 }
 
@@ -241,7 +243,7 @@ fn place_hold(step: &mut Step<'_>) -> CliResult<u64> {
     let id = PendingId::derive(receipt.require(ResultCode::Ok)?.id, 0, 0);
     if !expires_soon {
         let mut model = lock(&world.model);
-        model.change(from.wallet, -i128::from(amount), amount.into());
+        model.yen.change(from.wallet, -i128::from(amount), amount.into());
         model.holds.push(Hold { id, payer, payee, amount });
     }
     Ok(1)
@@ -289,7 +291,7 @@ pub fn create_tables(world: &World) -> CliResult {
 /// Returns a query whose every snapshot must give `0 0`: the yen that are missing from the wallets,
 /// and from the takings. The user tables are in `schema`.
 fn imbalance_query(world: &World, schema: &str) -> String {
-    let in_wallets = lock(&world.model).supply - i128::from(FUNDS) * BANKS.len() as i128;
+    let in_wallets = lock(&world.model).yen.supply - i128::from(FUNDS) * BANKS.len() as i128;
     format!(
         "SELECT {in_wallets} - (SELECT sum(balance + reserved) FROM kanjo.wallet_states),
             (SELECT coalesce(sum(amount), 0) FROM {schema}.invoices)
@@ -329,7 +331,7 @@ fn pay_invoice(step: &mut Step<'_>) -> CliResult<u64> {
     })?;
     {
         let mut model = lock(&world.model);
-        model.pay(from, to, amount);
+        model.yen.pay(from, to, amount);
         model.invoices.insert(id, amount);
     }
     if id.is_multiple_of(20) {
@@ -374,7 +376,7 @@ fn call_contracts(step: &mut Step<'_>) -> CliResult<u64> {
     }
     receipt.require(ResultCode::Ok)?;
     let mut model = lock(&world.model);
-    model.pay(payer.wallet, to, price);
+    model.yen.pay(payer.wallet, to, price);
     model.pay_points(payer.wallet, to, points);
     Ok(1)
 }
@@ -390,7 +392,7 @@ fn pay_in_zone(step: &mut Step<'_>) -> CliResult<u64> {
             false => (zones.recall(YEN, payer.user, Some(yen(amount))), in_zone, home),
         };
         world.financial.execute(payer.draft([operation]))?;
-        lock(&world.model).pay(from, to, amount);
+        lock(&world.model).yen.pay(from, to, amount);
         return Ok(0);
     }
     let (target, to) = match step.one_in(4) {
@@ -400,12 +402,13 @@ fn pay_in_zone(step: &mut Step<'_>) -> CliResult<u64> {
     let order = OrderRequest::new(MIRROR_TOKEN, payer.user, target, yen(amount));
     let draft = Draft { author: zones.mirror_user(payer.user), ..payer.draft([order.into()]) };
     let id = OrderId::derive(world.retail.execute(draft)?.id, 0, 0);
-    let watch = OrderWatch::new(world.retail.client()?, id);
+    let client = world.retail.client()?;
+    let watch = OrderWatch::new(&client, id);
     let progress = watch.wait(OrderStatus::Delivered, OUTCOME_TIMEOUT).map_err(failure)?;
     // An order is returned if a fault outlasts its timeout.
     let is_paid = progress.is_paid() == Some(true);
     if is_paid {
-        lock(&world.model).pay(in_zone, to, amount);
+        lock(&world.model).yen.pay(in_zone, to, amount);
     }
     Ok(is_paid.into())
 }
@@ -447,7 +450,7 @@ fn resolve_gridlock(step: &mut Step<'_>) -> CliResult<u64> {
         repeat_on(ResultCode::NothingSettles, receipt.result)?;
         Ok(receipt.require(ResultCode::Ok)?)
     })?;
-    lock(&world.model).pay(a.wallet, b.wallet, difference);
+    lock(&world.model).yen.pay(a.wallet, b.wallet, difference);
     Ok(1)
 }
 
