@@ -148,7 +148,8 @@ fn start_cluster(dir: &Path, network: &Network) -> CliResult<(Cluster, Genesis)>
     let mut plan = ClusterPlan::local(ledger, MEMBERS.len() - 1, 1, &binaries.kanjo)?;
     for (node, (name, site, host)) in plan.nodes.iter_mut().zip(MEMBERS) {
         let listen = SocketAddr::from((address(site, host), 8480));
-        let (address, api) = (format!("{}:8490", listen.ip()), format!("https://{listen}"));
+        let address = format!("{}:8490", listen.ip());
+        let api = format!("https://{listen}");
         node.name = name.to_owned();
         node.endpoints = Endpoints { address, api, listen, peer_listen: None };
     }

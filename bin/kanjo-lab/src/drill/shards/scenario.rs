@@ -117,7 +117,8 @@ impl Scenario<'_> {
 
     /// Lets the load run for the configured time.
     fn hold(&mut self) -> CliResult {
-        let (start, duration) = (Instant::now(), self.args.duration);
+        let start = Instant::now();
+        let duration = self.args.duration;
         self.wait(
             "the step ends",
             Duration::MAX,
@@ -147,7 +148,8 @@ impl Scenario<'_> {
             Ok(None)
         })?;
         let after = client.cluster()?;
-        let (height, sub_chains) = (join.height, parent.sub_blocks.len());
+        let height = join.height;
+        let sub_chains = parent.sub_blocks.len();
         self.event(&format!("Block {} joins {sub_chains} sub-chains", grouped(height)));
         self.hold()?;
         let parents =
@@ -190,7 +192,8 @@ impl Scenario<'_> {
     }
 
     fn kill(&mut self, number: u16, role: &str) -> CliResult<Stage> {
-        let (member, start) = (self.member(number)?, Instant::now());
+        let member = self.member(number)?;
+        let start = Instant::now();
         member.kill(Component::Node);
         member.kill(Component::Sentinel);
         let title = format!("Killed {}, {role}", member.name());
@@ -201,7 +204,8 @@ impl Scenario<'_> {
     /// Waits until the partitions are spread over the running nodes and payments are acknowledged.
     /// Meanwhile, reading an old block may fail temporarily, but must never find it missing.
     fn finish_stage(&mut self, title: String, start: Instant) -> CliResult<Stage> {
-        let (nodes, load) = (clients(self.cluster)?, self.load);
+        let nodes = clients(self.cluster)?;
+        let load = self.load;
         let serving = lock(&load.submitter.nodes).clone();
         let newest = serving.iter().filter_map(|node| Some(node.status().ok()?.height)).min();
         let old = 0..newest.unwrap_or(0);

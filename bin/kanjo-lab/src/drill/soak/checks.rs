@@ -189,11 +189,13 @@ fn balances(world: &World, client: &Client) -> Result<String, Setback> {
         let data = format!("0x70a08231{:0>64}", hex::encode(Address::of_wallet(*wallet).0));
         let response =
             client.ethereum("eth_call", &json!([{ "to": world.points, "data": data }]))?;
-        let (found, expected) = (response.get("result"), json!(format!("0x{expected:064x}")));
+        let found = response.get("result");
+        let expected = json!(format!("0x{expected:064x}"));
         require_equal(&format!("the points of {wallet} at {url}"), found, Some(&expected))?;
     }
-    let (wallets, holds, supply) =
-        (model.yen.wallets.len(), model.holds.len(), grouped(model.yen.supply.cast_unsigned()));
+    let wallets = model.yen.wallets.len();
+    let holds = model.holds.len();
+    let supply = grouped(model.yen.supply.cast_unsigned());
     Ok(format!("{supply} JPY; {wallets} wallets, {holds} open holds, and the ERC-20 balances"))
 }
 
@@ -239,14 +241,16 @@ fn terminals(world: &World) -> Result<String, Setback> {
 }
 
 fn zone(deployment: &Deployment, world: &World) -> Result<String, Setback> {
-    let (zones, dir) = (world.zones(), &world.dir);
+    let zones = world.zones();
+    let dir = &world.dir;
     for it in world.customers.iter().take(BOUND_CUSTOMERS) {
         let mirror = world.retail.client()?.wallet(zones.mirror_wallet(it.user))?;
         let found = Balance::of(&mirror, MIRROR_TOKEN);
         let expected = lock(&world.model).yen.wallets.get(&zones.zone_wallet(it.user)).copied();
         require_equal(&format!("the mirror wallet of {}", it.user), Some(found), expected)?;
     }
-    let (own, peer) = (path(dir, "node-1/genesis.json"), path(dir, "retail/genesis.json"));
+    let own = path(dir, "node-1/genesis.json");
+    let peer = path(dir, "retail/genesis.json");
     let args = ["zone", "check", "--genesis", &own, "--peer", &world.retail_api];
     let report =
         kanjo(&deployment.injector.cluster, &[&args[..], &["--peer-genesis", &peer]].concat())?;
@@ -261,13 +265,15 @@ fn number(output: &Value, pointer: &str) -> CliResult<u64> {
 }
 
 fn mirror_check(deployment: &Deployment, world: &World) -> CliResult<String> {
-    let (key, genesis) = (deployment.admin_key(), path(&world.dir, "node-1/genesis.json"));
+    let key = deployment.admin_key();
+    let genesis = path(&world.dir, "node-1/genesis.json");
     let common = ["--database", &world.mirror_url, "--api-key-file", &key.display().to_string()];
     let mirror = |args: &[&str]| kanjo(&deployment.injector.cluster, &[args, &common].concat());
     let status = mirror(&["mirror", "status", "--wait", "2m"])?;
     require_equal("the start of its history", number(&status, "/history_from")?, 0)?;
     let report = mirror(&["mirror", "check", "--genesis", &genesis])?;
-    let (from, to) = (number(&report, "/checked_from")?, number(&report, "/height")?);
+    let from = number(&report, "/checked_from")?;
+    let to = number(&report, "/height")?;
     Ok(format!("the state, and the unpruned blocks {} to {}", grouped(from), grouped(to)))
 }
 
@@ -275,7 +281,8 @@ fn mirror_check(deployment: &Deployment, world: &World) -> CliResult<String> {
 fn mirror_rows(world: &World) -> CliResult<String> {
     let url = &world.mirror_url;
     eventually(|| tables(world, url, "ledger_public"))?;
-    let (rows, model) = (|sql| world.retries.run(|| query(url, sql)), lock(&world.model));
+    let rows = |sql| world.retries.run(|| query(url, sql));
+    let model = lock(&world.model);
     let sums = "SELECT wallet, sum(change) FROM kanjo.journal WHERE wallet IS NOT NULL GROUP BY 1";
     let total = |(id, it): (&WalletId, &Balance)| {
         vec![id.to_string(), (it.spendable + it.held).to_string()]
@@ -286,7 +293,8 @@ fn mirror_rows(world: &World) -> CliResult<String> {
          FROM kanjo.payment_statuses WHERE external_id LIKE 'order-%' AND status <> 'failed'",
     )?;
     let expected = model.orders.iter().map(|(order, id)| {
-        let (from, to) = (world.customer(order.payer)?.wallet, world.customer(order.payee)?.wallet);
+        let from = world.customer(order.payer)?.wallet;
+        let to = world.customer(order.payee)?.wallet;
         Ok(format!("{} {id} {from} {to} {}", order_number(order), order.amount))
     });
     require_same(
@@ -381,7 +389,8 @@ fn restored_site(run: &Run, deployment: &mut Deployment, world: &World) -> CliRe
     require_none(&checker.check_payments(&client, &payments)?)?;
     site.stop(|waited| waited >= STOP_TIMEOUT).into_iter().next().map_or(Ok(()), Err)?;
     let absent = payments.iter().filter(|it| !it.is_acknowledged()).count();
-    let (recorded, absent) = (grouped((payments.len() - absent) as u64), grouped(absent as u64));
+    let recorded = grouped((payments.len() - absent) as u64);
+    let absent = grouped(absent as u64);
     Ok(format!("exact balances; {recorded} receipts; none of {absent} expired or replayed ids"))
 }
 
@@ -432,8 +441,8 @@ mod tests {
                 ..MemberSample::default()
             };
             let all: Vec<_> = (1..).zip(first_heights).map(sample).collect();
-            let (now, members) =
-                ([("a".to_owned(), all[3])].into(), [("a".to_owned(), all)].into());
+            let now = [("a".to_owned(), all[3])].into();
+            let members = [("a".to_owned(), all)].into();
             maintenance(&Samples { members, ..Samples::default() }, &now).map_err(|it| it.message)
         };
         assert!(check([0, 5, 5, 9]).is_ok());

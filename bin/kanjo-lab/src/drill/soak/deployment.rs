@@ -120,7 +120,8 @@ fn operator(home: &Home, genesis: &Genesis) -> CliResult<Account> {
     let mut book = home.book(genesis.chain_id())?;
     book.add_genesis(genesis);
     home.save_book(&book)?;
-    let (user, key) = (book.user(OPERATOR)?, home.keys().load(OPERATOR)?.unlock(None)?);
+    let user = book.user(OPERATOR)?;
+    let key = home.keys().load(OPERATOR)?.unlock(None)?;
     Ok(Account { user, wallet: WalletId::derive(genesis.chain_id(), user, 0), key })
 }
 
@@ -207,17 +208,17 @@ impl Deployment {
         // PostgreSQL may run as another user, who cannot enter `dir`.
         let postgres = Postgres::start_in(&installed, &std::env::temp_dir()).map_err(failure)?;
         std::fs::create_dir_all(dir.join("logs")).map_err(|error| CliError::file(dir, error))?;
-        let (home, sql_ports) = (Home::new(dir.join("home")), [(); 3].map(|()| free_port()));
+        let home = Home::new(dir.join("home"));
+        let sql_ports = [(); 3].map(|()| free_port());
         let mut cluster = create_cluster(args, dir, &binaries, &home, &sql_ports)?;
         let apis: Vec<String> = cluster.members().map(|it| it.api().to_owned()).collect();
         let genesis = cluster.genesis.clone();
         let injector = Injector::start(cluster, args.seed, HOLD_MAX)?;
         let retail = plan("Kanjo soak retail zone", &home)?.create(&dir.join(RETAIL))?;
-        let (retail_address, retries) = (
-            format!("127.0.0.1:{}", free_port()),
-            Arc::new(Retries::new(OUTCOME_TIMEOUT, BACKOFF)),
-        );
-        let (retail_api, chain) = (format!("http://{retail_address}"), genesis.chain_id());
+        let retail_address = format!("127.0.0.1:{}", free_port());
+        let retries = Arc::new(Retries::new(OUTCOME_TIMEOUT, BACKOFF));
+        let retail_api = format!("http://{retail_address}");
+        let chain = genesis.chain_id();
         let mut world = World {
             dir: dir.to_owned(),
             financial: submitter(&genesis, &apis, &retries)?,
@@ -274,7 +275,8 @@ impl Deployment {
 
     /// Deploys OpenZeppelin's ERC-20, and gives each customer some of it.
     fn deploy_points(&self, world: &World) -> CliResult<Address> {
-        let (file, supply) = (path(&self.dir, "points.hex"), FUNDS * CUSTOMERS as u64);
+        let file = path(&self.dir, "points.hex");
+        let supply = FUNDS * CUSTOMERS as u64;
         std::fs::write(&file, POINTS_CODE).map_err(failure)?;
         let constructor = ["constructor(string,string,uint8,uint256)", "Points", "PTS", "0"];
         let rest = [&supply.to_string(), "--from", OPERATOR];
@@ -336,7 +338,8 @@ impl Deployment {
         let timeouts =
             NettingTimeouts { gathering_ms: 10_000, proving_ms: 10_000, round_ms: 40_000 };
         let ledger = Some(LedgerConfig { chain: world.financial.chain, token: YEN, timeouts });
-        let (name, currency) = ("soak".to_owned(), "JPY".to_owned());
+        let name = "soak".to_owned();
+        let currency = "JPY".to_owned();
         let all = Arrangement { name, currency, decimals: 0, time_zone: None, ledger, banks };
         let mut operations = Vec::new();
         for bank in &all.banks {
@@ -347,7 +350,8 @@ impl Deployment {
             model.yen.hidden += i128::from(FUNDS);
             model.hidden_balances.push(FUNDS.into());
         }
-        let (context, members) = (all.context(), all.members());
+        let context = all.context();
+        let members = all.members();
         operations.push(Operation::CreateNetting { token: YEN, context, members, timeouts });
         world.financial.execute(world.operator.draft(operations))?;
         for name in BANKS {

@@ -136,7 +136,9 @@ fn soak(args: &SoakArgs, dir: &Path) -> CliResult<Report> {
     let shutdown = ShutdownSignal::listen(false)?;
     note("Starting the cluster, the business zone, PostgreSQL and the services");
     let (mut deployment, world) = Deployment::start(args, dir)?;
-    let (started_at, is_over, failures) = (Instant::now(), false.into(), Mutex::default());
+    let started_at = Instant::now();
+    let is_over = false.into();
+    let failures = Mutex::default();
     let run = Run { started_at, is_over, failures, shutdown };
     let monitor = monitor::Monitor::new(&mut deployment, args.duration);
     let (samples, activity, faults) = std::thread::scope(|scope| {

@@ -90,14 +90,16 @@ pub fn run_all(run: &Run, world: &World, args: &SoakArgs) -> Activity {
         let each = workload.interval.min(args.rate * INTERVAL_S_MAX);
         let clients = vec![Vec::new(); workload.clients];
         let done = drive(clients, Some(Pace { rate: args.rate, each }), |done, turn| {
-            let (due, number) = (turn.wait(), turn.position as u64);
+            let due = turn.wait();
+            let number = turn.position as u64;
             if run.is_over() {
                 return Ok(ControlFlow::Break(()));
             }
             let rng = SeededRng::new(seed.wrapping_add(number));
             match (workload.step)(&mut Step { world, number, rng }) {
                 Ok(operations) => {
-                    let (at, latency) = (run.started_at.elapsed(), due.elapsed());
+                    let at = run.started_at.elapsed();
+                    let latency = due.elapsed();
                     done.push(Completion { at, latency, operations });
                 }
                 Err(it) => run.fail(format!("{}: {}: {}", workload.name, it.code, it.message)),
@@ -138,7 +140,8 @@ fn yen(amount: u64) -> Amount {
 
 /// Gives the first operation of a transaction an external id.
 fn label(external_id: String) -> Operation {
-    let (target, external_id) = (LabelTarget::Operation(0), Some(external_id));
+    let target = LabelTarget::Operation(0);
+    let external_id = Some(external_id);
     Operation::Label { target, external_id, category: None, metadata: Default::default() }
 }
 
@@ -149,8 +152,11 @@ pub fn order_number(order: &Order) -> String {
 
 /// Drafts an order. Every other one also has an idempotency key.
 fn draft_order<'a>(world: &'a World, order: &Order) -> CliResult<Draft<'a>> {
-    let (payer, to) = (world.customer(order.payer)?, world.customer(order.payee)?.wallet);
-    let (from, amount, reference) = (payer.wallet, yen(order.amount), String::new());
+    let payer = world.customer(order.payer)?;
+    let to = world.customer(order.payee)?.wallet;
+    let from = payer.wallet;
+    let amount = yen(order.amount);
+    let reference = String::new();
     let transfer = Operation::Transfer { token: YEN, from, to, amount, reference };
     let idempotency_key = order.number.is_multiple_of(2).then(|| order_number(order));
     Ok(Draft { idempotency_key, ..payer.draft([transfer, label(order_number(order))]) })
@@ -158,7 +164,8 @@ fn draft_order<'a>(world: &'a World, order: &Order) -> CliResult<Draft<'a>> {
 
 /// Pays new orders, some without the funds, and signs an earlier one again, which must not pay.
 fn pay_orders(step: &mut Step<'_>) -> CliResult<u64> {
-    let (world, first) = (step.world, step.number * ORDERS_PER_REQUEST);
+    let world = step.world;
+    let first = step.number * ORDERS_PER_REQUEST;
     let order = |number| {
         let (payer, payee) = step.pair(CUSTOMERS);
         let amount = if step.one_in(50) { UNAFFORDABLE } else { step.amount() };
@@ -167,8 +174,8 @@ fn pay_orders(step: &mut Step<'_>) -> CliResult<u64> {
     let orders: Vec<Order> = (first..first + ORDERS_PER_REQUEST).map(order).collect();
     let repeat = {
         // A recent order is still in the idempotency window, and an old one has been pruned.
-        let (paid, reach) =
-            (&lock(&world.model).orders, if step.one_in(2) { 100 } else { usize::MAX });
+        let paid = &lock(&world.model).orders;
+        let reach = if step.one_in(2) { 100 } else { usize::MAX };
         paid.iter().rev().nth(step.below(paid.len().min(reach))).copied()
     };
     let all = orders.iter().chain(repeat.iter().map(|(order, _)| order));
@@ -181,7 +188,8 @@ fn pay_orders(step: &mut Step<'_>) -> CliResult<u64> {
             continue;
         }
         let id = receipt.require(ResultCode::Ok)?.id;
-        let (from, to) = (world.customer(order.payer)?, world.customer(order.payee)?);
+        let from = world.customer(order.payer)?;
+        let to = world.customer(order.payee)?;
         let mut model = lock(&world.model);
         model.yen.pay(from.wallet, to.wallet, order.amount);
         model.orders.push((order, id));
@@ -203,7 +211,8 @@ fn hold(step: &mut Step<'_>) -> CliResult<u64> {
         is_due.then(|| holds.swap_remove(step.below(holds.len())))
     };
     let Some(Hold { id: pending, payer, payee, amount }) = open else { return place_hold(step) };
-    let (payer, payee) = (world.customer(payer)?, world.customer(payee)?);
+    let payer = world.customer(payer)?;
+    let payee = world.customer(payee)?;
     let captured = match step.below(3) {
         0 => 0,
         1 => amount / 2,
@@ -221,8 +230,11 @@ fn hold(step: &mut Step<'_>) -> CliResult<u64> {
 
 /// Places a hold. One in four expires within seconds, so the ledger must give its money back.
 fn place_hold(step: &mut Step<'_>) -> CliResult<u64> {
-    let (world, (payer, payee), amount) = (step.world, step.pair(CUSTOMERS), step.amount());
-    let (from, expires_soon) = (world.customer(payer)?, step.one_in(4));
+    let world = step.world;
+    let (payer, payee) = step.pair(CUSTOMERS);
+    let amount = step.amount();
+    let from = world.customer(payer)?;
+    let expires_soon = step.one_in(4);
     let reserve = Operation::Reserve(Reserve {
         token: YEN,
         from: from.wallet,
@@ -308,8 +320,11 @@ fn require_balanced(url: &str, sql: &str) -> Result<(), Setback> {
 
 /// Inserts an invoice, updates a total and pays, in one transaction at any SQL server.
 fn pay_invoice(step: &mut Step<'_>) -> CliResult<u64> {
-    let (world, id, amount) = (step.world, step.number, step.amount());
-    let (from, to) = (world.operator.wallet, world.customer(step.below(CUSTOMERS))?.wallet);
+    let world = step.world;
+    let id = step.number;
+    let amount = step.amount();
+    let from = world.operator.wallet;
+    let to = world.customer(step.below(CUSTOMERS))?.wallet;
     let sql = format!(
         "BEGIN; INSERT INTO invoices VALUES ({id}, '{to}', {amount});
          UPDATE takings SET total = total + {amount} WHERE till = {id} % {TILLS};
@@ -343,7 +358,8 @@ fn pay_invoice(step: &mut Step<'_>) -> CliResult<u64> {
 
 /// Checks a snapshot of the mirror. It counts only if the mirror has a recent invoice.
 fn read_mirror(step: &mut Step<'_>) -> CliResult<u64> {
-    let (world, url) = (step.world, &step.world.mirror_url);
+    let world = step.world;
+    let url = &step.world.mirror_url;
     let sql = imbalance_query(world, "ledger_public");
     world.retries.run(|| require_balanced(url, &sql))?;
     let Some(recent) = lock(&world.model).invoices.keys().nth_back(10).copied() else {
@@ -356,7 +372,8 @@ fn read_mirror(step: &mut Step<'_>) -> CliResult<u64> {
 /// Returns the call `transfer(to, amount)` of an ERC-20 contract.
 pub fn erc20_transfer(contract: Address, from: WalletId, to: WalletId, amount: u64) -> Operation {
     const SELECTOR: [u8; 4] = [0xa9, 0x05, 0x9c, 0xbb];
-    let (address, amount) = (Address::of_wallet(to).0, amount.to_be_bytes());
+    let address = Address::of_wallet(to).0;
+    let amount = amount.to_be_bytes();
     let input = [&SELECTOR[..], &[0; 12], &address, &[0; 24], &amount].concat();
     ContractOperation::Call { from, to: contract, input }.into()
 }
@@ -364,9 +381,12 @@ pub fn erc20_transfer(contract: Address, from: WalletId, to: WalletId, amount: u
 /// Pays yen through their facade and points in a contract's storage, atomically. Some buyers lack
 /// the points, which must undo the yen too.
 fn call_contracts(step: &mut Step<'_>) -> CliResult<u64> {
-    let (world, (payer, payee), price) = (step.world, step.pair(CUSTOMERS), step.amount());
+    let world = step.world;
+    let (payer, payee) = step.pair(CUSTOMERS);
+    let price = step.amount();
     let points = if step.one_in(10) { UNAFFORDABLE } else { step.amount() };
-    let (payer, to) = (world.customer(payer)?, world.customer(payee)?.wallet);
+    let payer = world.customer(payer)?;
+    let to = world.customer(payee)?.wallet;
     let receipt = world.financial.submit(payer.draft([
         erc20_transfer(Address::of_token(YEN), payer.wallet, to, price),
         erc20_transfer(world.points, payer.wallet, to, points),
@@ -383,9 +403,14 @@ fn call_contracts(step: &mut Step<'_>) -> CliResult<u64> {
 
 /// Orders a payment in the business zone and follows it to its end, or charges or recalls.
 fn pay_in_zone(step: &mut Step<'_>) -> CliResult<u64> {
-    let (world, (payer, payee), amount) = (step.world, step.pair(BOUND_CUSTOMERS), step.amount());
-    let (zones, payer, payee) = (world.zones(), world.customer(payer)?, world.customer(payee)?);
-    let (home, in_zone) = (payer.wallet, zones.zone_wallet(payer.user));
+    let world = step.world;
+    let (payer, payee) = step.pair(BOUND_CUSTOMERS);
+    let amount = step.amount();
+    let zones = world.zones();
+    let payer = world.customer(payer)?;
+    let payee = world.customer(payee)?;
+    let home = payer.wallet;
+    let in_zone = zones.zone_wallet(payer.user);
     if step.one_in(5) {
         let (operation, from, to) = match step.one_in(2) {
             true => (zones.charge(YEN, payer.user, yen(amount)), home, in_zone),
@@ -416,7 +441,9 @@ fn pay_in_zone(step: &mut Step<'_>) -> CliResult<u64> {
 /// Queues a cycle of three payments that nobody can afford, and has the ledger net them.
 fn resolve_gridlock(step: &mut Step<'_>) -> CliResult<u64> {
     const DUE_AFTER: Duration = Duration::from_millis(500);
-    let (world, first, difference) = (step.world, step.below(CUSTOMERS - 2), step.amount());
+    let world = step.world;
+    let first = step.below(CUSTOMERS - 2);
+    let difference = step.amount();
     let [a, b, c] =
         [world.customer(first)?, world.customer(first + 1)?, world.customer(first + 2)?];
     let mut schedules = Vec::new();
@@ -475,10 +502,12 @@ pub fn terminal_statuses(world: &World) -> Result<Vec<LedgerStatus>, Setback> {
 
 /// Lets each bank owe the next, and opens rounds until the hidden balances show it.
 fn net_in_secret(step: &mut Step<'_>) -> CliResult<u64> {
-    let (world, reference) = (step.world, format!("step-{}", step.number));
+    let world = step.world;
+    let reference = format!("step-{}", step.number);
     let amounts = BANKS.map(|_| step.amount());
     for ((bank, to), amount) in BANKS.into_iter().zip(BANKS.iter().cycle().skip(1)).zip(amounts) {
-        let (to, reference) = ((*to).to_owned(), reference.clone());
+        let to = (*to).to_owned();
+        let reference = reference.clone();
         let owe = Request::Owe(vec![Instruction { to, amount, reference, date: None }]);
         let mut attempts = 0;
         world.retries.run(|| {
