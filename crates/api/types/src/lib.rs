@@ -18,6 +18,7 @@ pub mod events;
 pub mod feed;
 pub mod frames;
 pub mod health;
+pub mod history;
 pub mod interbank;
 pub mod journal;
 pub mod passkey;

@@ -446,8 +446,7 @@ pub(super) async fn user(
     wait_indexed(&api).await?;
     let view = blocking(move || {
         let mut block_cursor = api.reader.cursor();
-        let (current, _) =
-            history::version_at(&mut block_cursor, Table::Users, RowKey::user(id), at)?;
+        let current = history::version_at(&mut block_cursor, Table::Users, RowKey::user(id), at)?;
         let wallets = api.reader.store.index.members_of(&Group::Owner(id).id(), PAGE_MAX, None);
         let wallets = wallets.map_err(|error| index_error(&error))?;
         let wallets = wallets.into_iter().map(WalletId).collect();

@@ -19,6 +19,7 @@ use super::zones::{find_zone, readable_zone};
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
+use kanjo_api::history::{LinkedVersion, rows_at};
 use kanjo_api::zones::{Order, OrderPage, OrderStatus, OrderView};
 use kanjo_api::{RecordView, schema};
 use kanjo_http::ApiError;
@@ -26,7 +27,6 @@ use kanjo_ledger::state::table::Row as _;
 use kanjo_node_data::api_error::index_error;
 use kanjo_node_data::persist::blocks::HistoryError;
 use kanjo_node_data::persist::index_keys;
-use kanjo_node_data::query::history::{self, rows_at};
 use kanjo_node_data::query::journal::token_unit;
 use kanjo_node_data::query::payments::PaymentDraft;
 use kanjo_node_data::query::transactions::TransactionReader;
@@ -71,7 +71,10 @@ impl OrderVersion {
         let (block, _) = api.event_blocks.read(&api.reader.store.log, at.height)?;
         let row = (0..).zip(rows_at(&block, at.position)).find(|(n, row)| select(*n, &row.record));
         let found = row.and_then(|(_, row)| {
-            Some(Self { order: Order::of(&row.record)?, version: history::view(&block, row, at) })
+            Some(Self {
+                order: Order::of(&row.record)?,
+                version: LinkedVersion::in_block(&block, row, at).view,
+            })
         });
         Ok(found.ok_or(HistoryError::NoSuchVersion { height: at.height })?)
     }

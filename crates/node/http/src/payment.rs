@@ -15,6 +15,7 @@ use super::transaction::{find_location, withheld_transaction};
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
+use kanjo_api::history::VersionLink;
 use kanjo_api::journal::{PaymentPage, PaymentView, TokenUnit};
 use kanjo_api::payments::History as _;
 use kanjo_api::payments::{
@@ -213,8 +214,9 @@ async fn payments_of_operation(
     }
     read((api, caller), move |history| {
         let mut paying = vec![labelled];
-        if let Some(row) = row.zip(newest) {
-            let mut scan = VersionScan::new(history, row, cursor)?.ok_or_else(unknown_cursor)?;
+        if let Some(((table, key), at)) = row.zip(newest) {
+            let newest = VersionLink::new(table, key, at);
+            let mut scan = VersionScan::new(history, newest, cursor)?.ok_or_else(unknown_cursor)?;
             if is_schedule {
                 return Ok(history.payment_page(Source::Versions(scan), &filter, cursor, limit)?);
             }
@@ -477,7 +479,7 @@ pub(super) async fn payment_request(
     wait_final(&api, at.height).await?;
     let (view, draft) = read((&api, &caller), move |history| {
         let reader = history.reader;
-        let found = version_at(&mut reader.cursor(), table, key, at)?.0.record;
+        let found = version_at(&mut reader.cursor(), table, key, at)?.record;
         let Record::PaymentRequest(request) = found else { return Err(unknown_row(table)) };
         let unit = token_unit(&reader.ledger.read(), request.token);
         let TokenUnit { id: token, symbol, decimals, .. } =

@@ -14,12 +14,13 @@ use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
 use crossbeam_channel::TrySendError;
+use kanjo_api::history::rows_at;
 use kanjo_api::{TokenRef, schema};
 use kanjo_http::ApiError;
 use kanjo_ledger::block::{receipt_hash, rows_root};
 use kanjo_limits::FairSemaphore;
 use kanjo_node_data::persist::blocks::HistoryError;
-use kanjo_node_data::query::history::{self, BlockCursor, rows_at};
+use kanjo_node_data::query::history::{self, BlockCursor};
 use kanjo_node_data::query::proofs::{LeafWithPath, ProofAnswer, ProofQuery, ProofTarget};
 use kanjo_node_data::query::reader::Reader;
 use kanjo_node_data::query::rows::split_key;
@@ -116,7 +117,7 @@ pub(super) fn row(
     proven: LeafWithPath,
 ) -> Result<ProvenRow, ApiError> {
     let at = proven.location.ok_or_else(|| damaged(0))?;
-    let (view, _) = history::version_at(cursor, table, proven.leaf.key, at)?;
+    let view = history::version_at(cursor, table, proven.leaf.key, at)?;
     if view.hash != proven.leaf.row {
         return Err(damaged(at.height));
     }

@@ -119,7 +119,7 @@ pub(super) async fn record(
     let (table, key, at) = find(&api, &caller, &table, &key).await?;
     let view = blocking(move || {
         let mut block_cursor = api.reader.cursor();
-        Ok(history::version_at(&mut block_cursor, table, key, at)?.0)
+        Ok(history::version_at(&mut block_cursor, table, key, at)?)
     });
     Ok(Json(view.await?))
 }
@@ -295,7 +295,7 @@ pub(super) async fn newest_versions(
         for (key, at) in keys.into_iter().zip(locations).filter_map(|(key, at)| Some((key, at?))) {
             match history::version_at(&mut block_cursor, table, key, at) {
                 Err(HistoryError::Read(ReadError::Dropped { .. })) if is_retired(key) => {}
-                found => views.push(found?.0),
+                found => views.push(found?),
             }
         }
         Ok(views)

@@ -77,7 +77,7 @@ pub(super) async fn locate_row(
     };
     if denial.is_some() {
         let reader = Arc::clone(&api.reader);
-        let read = move || Ok(history::version_at(&mut reader.cursor(), table, key, at)?.0);
+        let read = move || Ok(history::version_at(&mut reader.cursor(), table, key, at)?);
         let record = blocking(read).await?.record;
         if !caller.ask(api, |viewer, rows| viewer.may_read(rows, &record)) {
             return Err(withheld(api, THIS_ROW, unknown_row(table)));

@@ -1,17 +1,16 @@
 //! Recorded transactions, and the versions of a row that they wrote.
 
 use super::{PaymentStep, PaymentStepKind};
+use crate::history::VersionLink;
 use kanjo_types::codec::DecodeError;
 use kanjo_types::journal::{
     Account, AccountPair, Item, Posting, PostingKind, Postings, all_postings,
 };
-use kanjo_types::record::RowKey;
 use kanjo_types::split::apportion;
 use kanjo_types::stored::{Entry, Location, decode_signed};
 use kanjo_types::transaction::{InterbankTransfer, PayRequest, Refund, Reserve, Split};
 use kanjo_types::{
-    Amount, Operation, Record, ResultCode, ScheduleId, Table, TokenId, TransactionBody, UserId,
-    WalletId,
+    Amount, Operation, Record, ResultCode, ScheduleId, TokenId, TransactionBody, UserId, WalletId,
 };
 use std::sync::Arc;
 
@@ -221,28 +220,24 @@ pub struct RowVersion {
     pub transaction: Arc<StoredTransaction>,
 }
 
-/// Returns the versions of a row up to the one at `at`, oldest first. The oldest are missing if
-/// their blocks are not available, or if there are too many.
+/// Returns the versions of a row up to `newest`, oldest first. The oldest are missing if their
+/// blocks are not available, or if there are too many.
 ///
 /// # Errors
 /// Fails if `history` does.
 pub fn row_versions<H: History>(
     history: &mut H,
-    row: (Table, RowKey),
-    mut at: Location,
+    newest: VersionLink,
 ) -> Result<Vec<RowVersion>, H::Error> {
     let mut versions = Vec::new();
+    let mut next = Some(newest);
     while versions.len() < VERSIONS_MAX
-        && let Some(transaction) = history.transaction(at)?
-        && let Some(found) =
-            transaction.entry.rows.iter().find(|it| it.record.table_and_key() == Some(row))
+        && let Some(link) = next
+        && let Some(transaction) = history.transaction(link.at)?
+        && let Some(row) = link.find(&transaction.entry.rows)
     {
-        at = found.previous_at;
-        versions
-            .push(RowVersion { record: found.record.clone(), transaction: transaction.clone() });
-        if found.record.version() <= 1 {
-            break;
-        }
+        next = VersionLink::before(row);
+        versions.push(RowVersion { record: row.record.clone(), transaction: transaction.clone() });
     }
     versions.reverse();
     Ok(versions)

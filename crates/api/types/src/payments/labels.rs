@@ -7,6 +7,7 @@
 //!   refund or reversal has the location of the original.
 
 use super::history::{History, row_versions};
+use crate::history::VersionLink;
 use crate::journal::OperationLabel;
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_types::journal::{Item, Posting, PostingKind};
@@ -170,14 +171,14 @@ pub fn item_label<H: History>(
 ) -> Result<PostingLabel, H::Error> {
     let Some(row) = row_of_item(item) else { return Ok(PostingLabel::default()) };
     let written = entry.rows.iter().find(|it| it.record.table_and_key() == Some(row));
-    let first = match written.filter(|it| it.record.version() > 1) {
+    let first = match written.and_then(VersionLink::before) {
         None => None,
-        Some(written) => {
-            let start = match item {
-                Item::Schedule(id) => history.oldest_version(id, written.previous_at)?,
-                _ => written.previous_at,
-            };
-            match row_versions(history, row, start)?.into_iter().next() {
+        Some(mut start) => {
+            if let Item::Schedule(id) = item {
+                let oldest = history.oldest_version(id, start.at)?;
+                start = VersionLink::new(start.table, start.key, oldest);
+            }
+            match row_versions(history, start)?.into_iter().next() {
                 Some(first) if first.record.version() <= 1 => Some(first.transaction),
                 _ => return Ok(UNAVAILABLE),
             }

@@ -8,6 +8,7 @@
 
 use super::history::{History, RowVersion, StoredTransaction, row_versions};
 use super::{PaymentStatus, PaymentStep, PaymentStepKind};
+use crate::history::VersionLink;
 use kanjo_types::journal::{Posting, PostingKind};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::ReversalKind;
@@ -175,9 +176,9 @@ impl ReturnRows {
         // Up to this location, a version of one of the rows is missing.
         let (mut versions, mut unknown_to) = (Vec::new(), None);
         let mut rows = Self { refund: None, reversal: None, ..*self };
-        for (row, at) in self.keys.into_iter().zip(self.locations()) {
+        for ((table, key), at) in self.keys.into_iter().zip(self.locations()) {
             let Some(at) = at else { continue };
-            let found = row_versions(history, row, at)?;
+            let found = row_versions(history, VersionLink::new(table, key, at))?;
             match found.first() {
                 None => return Ok((Vec::new(), false)),
                 Some(oldest) if oldest.record.version() <= 1 => {}

@@ -5,7 +5,8 @@
 //! looked up in their history afterwards.
 
 use crate::persist::blocks::HistoryError;
-use crate::query::history::{BlockCursor, version_at};
+use crate::query::history::BlockCursor;
+use kanjo_api::history::{LinkedVersion, VersionLink, walk_back};
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_types::books::BooksRecord;
@@ -129,16 +130,11 @@ impl Categories {
             Lookup::Known(category) => return Ok(category),
             Lookup::Earlier(rows) => rows,
         };
-        for (table, key, mut at) in rows {
-            let record = loop {
-                let (view, previous_at) = version_at(cursor, table, key, at)?;
-                let counts = self.counts(&view.record, at.height);
-                if counts || view.record.version() == 1 {
-                    break counts.then_some(view.record);
-                }
-                at = previous_at;
-            };
-            if let Some(category) = record.and_then(|record| self.category_in(&record)) {
+        for (table, key, at) in rows {
+            let counts = |it: &LinkedVersion| self.counts(&it.view.record, it.view.height);
+            let found =
+                walk_back(VersionLink::new(table, key, at), |it| cursor.version(it), counts)?;
+            if let Some(category) = found.and_then(|it| self.category_in(&it.view.record)) {
                 return Ok(category);
             }
         }

@@ -3,9 +3,10 @@
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys::{Group, first_seen_items};
 use crate::persist::snapshot::SnapshotError;
-use crate::query::history::{BlockCursor, version_at};
+use crate::query::history::BlockCursor;
 use crate::query::reader::Reader;
 use crate::query::trial_balance::scan;
+use kanjo_api::history::{LinkedVersion, VersionLink, walk_back};
 use kanjo_ledger::State;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_replica::history::Absence;
@@ -20,7 +21,8 @@ pub fn index_entries(
     index: &Index,
     lost: u64,
 ) -> Result<Vec<IndexEntry>, SnapshotError> {
-    let (mut entries, mut changed) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut changed = Vec::new();
     let mut join = |group: Group<'_>, member, is_first: bool, at: Location| {
         if at.height >= lost && !is_later(is_first, at, lost) {
             entries.push(IndexEntry::GroupMember { group: group.id(), member });
@@ -68,7 +70,8 @@ pub fn index_entries(
         // The entries of an order describe one version of a reused row, not the row.
         let is_order = [Table::ZonePackets, Table::ZoneReceipts].contains(&table);
         if at.height == lost
-            || (!is_order && may_have_version_in(lost, &mut cursor, table, key, at)?)
+            || (!is_order
+                && may_have_version_in(lost, &mut cursor, VersionLink::new(table, key, at))?)
         {
             for item in items {
                 entries.extend((is_order || !is_listed(index, &item)?).then_some(item));
@@ -84,23 +87,20 @@ fn is_later(is_first: bool, at: Location, lost: u64) -> bool {
     is_first && at.height > lost
 }
 
-/// Follows a row's versions back from the one at `at`.
+/// Follows a row's versions back from one that is after the lost block.
 fn may_have_version_in(
     lost: u64,
     cursor: &mut BlockCursor<'_>,
-    table: Table,
-    key: RowKey,
-    mut at: Location,
+    newest: VersionLink,
 ) -> Result<bool, HistoryError> {
-    while at.height > lost {
-        match version_at(cursor, table, key, at) {
-            Ok((view, previous)) if view.record.version() > 1 => at = previous,
-            // A later lost block gets its own entries.
-            Ok(_) | Err(HistoryError::Absent(_, Absence::Lost)) => return Ok(false),
-            Err(error) => return Err(error),
-        }
+    let previous_height = |version: &LinkedVersion| version.previous.map(|it| it.at.height);
+    let is_last = |version: &LinkedVersion| previous_height(version) <= Some(lost);
+    match walk_back(newest, |link| cursor.version(link), is_last) {
+        Ok(last) => Ok(last.as_ref().and_then(previous_height) == Some(lost)),
+        // A later lost block gets its own entries.
+        Err(HistoryError::Absent(_, Absence::Lost)) => Ok(false),
+        Err(error) => Err(error),
     }
-    Ok(at.height == lost)
 }
 
 fn is_listed(index: &Index, entry: &IndexEntry) -> Result<bool, IndexError> {

@@ -10,9 +10,10 @@
 
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys::{VERSION_STRIDE, find_version};
-use crate::query::history::version_at;
 use crate::query::reader::Reader;
 use crate::query::state_history::Cancellation;
+use kanjo_api::RecordView;
+use kanjo_api::history::{LinkedVersion, VersionLink, walk_back};
 use kanjo_ledger::State;
 use kanjo_ledger::state::past::{Archive, Version};
 use kanjo_store::index::IndexError;
@@ -88,7 +89,12 @@ impl Archive for LogArchive {
         newest: (Location, Hash),
         bound: Location,
     ) -> Option<Version> {
-        or_unwind(self.search(row, newest, bound))
+        let (table, key) = row;
+        let (at, hash) = newest;
+        let found = or_unwind(self.search(VersionLink::new(table, key, at), hash, bound))?;
+        let at = found.at();
+        let RecordView { record, hash, time_ms, .. } = found.view;
+        Some(Version { record, hash, at, time_ms })
     }
 }
 
@@ -98,48 +104,47 @@ impl LogArchive {
         if Instant::now() < self.deadline { Ok(()) } else { Err(PastError::Timeout) }
     }
 
+    /// Returns the last version before `bound` of a row whose newest version is not before it.
     fn search(
         &self,
-        row: (Table, RowKey),
-        (newest_at, newest_hash): (Location, Hash),
+        link: VersionLink,
+        newest_hash: Hash,
         bound: Location,
-    ) -> Result<Option<Version>, PastError> {
-        while self.reader.tip().height < newest_at.height {
+    ) -> Result<Option<LinkedVersion>, PastError> {
+        while self.reader.tip().height < link.at.height {
             self.check()?;
             std::thread::sleep(FINALITY_POLL);
         }
-        let (mut version, mut previous_at) = self.version(row, newest_at)?;
-        if version.hash != newest_hash {
+        let newest = self.version(link)?;
+        if newest.view.hash != newest_hash {
             return Err(PastError::Interrupted);
         }
-        if previous_at >= bound
-            && let Some(at) = self.first_indexed_from(row, version.record.version(), bound)?
+        let Some(mut start) = newest.previous else { return Ok(None) };
+        if start.at >= bound
+            && let Some(at) = self.first_indexed_from(link, newest.view.record.version(), bound)?
         {
-            (version, previous_at) = self.version(row, at)?;
+            start = VersionLink { at, ..link };
         }
-        while version.at >= bound {
-            if version.record.version() <= 1 {
-                return Ok(None);
-            }
-            (version, previous_at) = self.version(row, previous_at)?;
-        }
-        Ok(Some(version))
+        walk_back(start, |link| self.version(link), |version| version.at() < bound)
     }
 
     /// Returns the location of the first indexed version below number `newest` that is not before
     /// `bound`. It gallops back from the newest, which is nearest for most queries.
     fn first_indexed_from(
         &self,
-        row: (Table, RowKey),
+        link: VersionLink,
         newest: u64,
         bound: Location,
     ) -> Result<Option<Location>, IndexError> {
         // Stride `low` is before the bound, and `high` is not.
-        let (mut low, mut high, mut step, mut found) =
-            (0, newest.div_ceil(VERSION_STRIDE), 1, None);
+        let mut low = 0;
+        let mut high = newest.div_ceil(VERSION_STRIDE);
+        let mut step = 1;
+        let mut found = None;
+        let index = &self.reader.store.index;
         while low + 1 < high {
             let stride = high.saturating_sub(step).max(low.midpoint(high));
-            match find_version(&self.reader.store.index, row, stride * VERSION_STRIDE)? {
+            match find_version(index, (link.table, link.key), stride * VERSION_STRIDE)? {
                 Some(at) if at >= bound => (high, found) = (stride, Some(at)),
                 // The index lacks the newest versions, and those of pruned blocks.
                 None if found.is_none() => high = stride,
@@ -150,32 +155,21 @@ impl LogArchive {
         Ok(found)
     }
 
-    /// Returns the version that was written at `at`, and the location of the previous one.
-    fn version(
-        &self,
-        (table, key): (Table, RowKey),
-        at: Location,
-    ) -> Result<(Version, Location), PastError> {
+    /// Returns the version to which a link leads. It decodes only that one's transaction.
+    fn version(&self, link: VersionLink) -> Result<LinkedVersion, PastError> {
         self.check()?;
-        let (reader, height) = (&self.reader, at.height);
-        let block = match (height > 0)
-            .then(|| reader.indexed_blocks.read(&reader.store.log, height))
-        {
+        let Location { height, position } = link.at;
+        let reader = &self.reader;
+        let block = (height > 0).then(|| reader.indexed_blocks.read(&reader.store.log, height));
+        let block = match block {
             Some(Ok(block)) => block,
             Some(Err(error)) if !error.is_not_held() => return Err(error.into()),
             // The genesis has no transactions, and the snapshot stands in for pruned blocks.
-            _ => {
-                let (it, previous_at) = version_at(&mut reader.cursor(), table, key, at)?;
-                let version = Version { record: it.record, hash: it.hash, at, time_ms: it.time_ms };
-                return Ok((version, previous_at));
-            }
+            _ => return Ok(reader.cursor().version(link)?),
         };
         let entry =
-            block.entry(at.position).map_err(|source| HistoryError::Decode { height, source })?;
-        let row = entry.rows.into_iter().find(|it| it.record.table_and_key() == Some((table, key)));
-        let row = row.ok_or(HistoryError::NoSuchVersion { height })?;
-        let version =
-            Version { record: row.record, hash: row.hash, at, time_ms: block.header.time_ms };
-        Ok((version, row.previous_at))
+            block.entry(position).map_err(|source| HistoryError::Decode { height, source })?;
+        let row = link.find(&entry.rows).ok_or(HistoryError::NoSuchVersion { height })?;
+        Ok(LinkedVersion::new(row, link.at, block.header.time_ms, entry.record.id))
     }
 }

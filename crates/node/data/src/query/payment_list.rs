@@ -22,6 +22,7 @@ use crate::query::payments::PaymentDraft;
 use crate::query::reader::Reader;
 use crate::query::state_history::ScanError;
 use crate::query::transactions::TransactionReader;
+use kanjo_api::history::VersionLink;
 use kanjo_api::payments::{PaymentStatus, StoredTransaction};
 use kanjo_ledger::state::table::Row as _;
 use kanjo_store::index::{RowLocation, Subject};
@@ -247,11 +248,11 @@ impl WalletScan {
             let Some(&(at, _)) = next else { return Ok(None) };
             let transaction = history.read(at)?;
             for (_, token) in self.heads.split_off(&(at, TokenId(0))) {
-                let mut rows = transaction.entry.rows.iter();
+                let key = RowKey::wallet_state(self.wallet, token);
                 let row =
-                    rows.find(|row| row.state().is_some_and(|it| it.key() == (self.wallet, token)));
+                    VersionLink::new(Table::WalletStates, key, at).find(&transaction.entry.rows);
                 let row = row.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
-                self.heads.extend((row.record.version() > 1).then_some((row.previous_at, token)));
+                self.heads.extend(VersionLink::before(row).map(|it| (it.at, token)));
             }
             if item_at(at) < self.bounds.before {
                 return Ok(Some(transaction));
@@ -263,8 +264,7 @@ impl WalletScan {
 
 /// The transactions that wrote a row, newest first.
 pub struct VersionScan {
-    row: (Table, RowKey),
-    next: Option<Location>,
+    next: Option<VersionLink>,
 }
 
 impl VersionScan {
@@ -272,23 +272,22 @@ impl VersionScan {
     /// no version of the row.
     pub fn new(
         history: &mut TransactionReader<'_>,
-        (row, newest): ((Table, RowKey), Location),
+        newest: VersionLink,
         cursor: Option<Place>,
     ) -> Result<Option<Self>, HistoryError> {
         let Some(Place { item, posting }) = cursor else {
-            return Ok(Some(Self { row, next: Some(newest) }));
+            return Ok(Some(Self { next: Some(newest) }));
         };
         let at = Location { height: item.height, position: item.position };
-        if at > newest || at.position >= history.block(at.height)?.header.transactions {
+        if at > newest.at || at.position >= history.block(at.height)?.header.transactions {
             return Ok(None);
         }
-        let mut scan = Self { row, next: Some(at) };
+        let next = Some(VersionLink::new(newest.table, newest.key, at));
+        let mut scan = Self { next };
         match scan.next(history) {
             Err(HistoryError::NoSuchVersion { .. }) => Ok(None),
             // A transaction is read again if earlier postings of it remain.
-            read => {
-                read.map(|_| Some(if posting > 0 { Self { row, next: Some(at) } } else { scan }))
-            }
+            read => read.map(|_| Some(if posting > 0 { Self { next } } else { scan })),
         }
     }
 
@@ -297,12 +296,11 @@ impl VersionScan {
         &mut self,
         history: &mut TransactionReader<'_>,
     ) -> Result<Option<Arc<StoredTransaction>>, HistoryError> {
-        let Some(at) = self.next else { return Ok(None) };
-        let transaction = history.read(at)?;
-        let mut rows = transaction.entry.rows.iter();
-        let row = rows.find(|it| it.record.table_and_key() == Some(self.row));
-        let row = row.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
-        self.next = (row.record.version() > 1).then_some(row.previous_at);
+        let Some(link) = self.next else { return Ok(None) };
+        let transaction = history.read(link.at)?;
+        let row = link.find(&transaction.entry.rows);
+        let row = row.ok_or(HistoryError::NoSuchVersion { height: link.at.height })?;
+        self.next = VersionLink::before(row);
         Ok(Some(transaction))
     }
 }

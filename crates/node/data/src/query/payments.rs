@@ -4,10 +4,10 @@
 //! Once those are final, their versions are read from the log for the timeline.
 
 use crate::persist::blocks::HistoryError;
-use crate::query::history::version_at;
 use crate::query::journal::token_unit;
 use crate::query::rows::LedgerRows;
 use crate::query::transactions::TransactionReader;
+use kanjo_api::history::VersionLink;
 use kanjo_api::journal::{PaymentView, TokenUnit};
 use kanjo_api::payments::{
     HoldView, PaymentStatus, PaymentStep, PaymentStepKind, PostingLabel, ReturnRows, Returns,
@@ -193,8 +193,9 @@ impl TransactionReader<'_> {
         if let Some(Item::Pending(id)) =
             transaction.postings.get(view.id.posting as usize).and_then(|it| it.item)
         {
-            let mut versions =
-                row_versions(self, (Table::PendingPayments, RowKey::item(id.0)), transaction.at())?;
+            let hold =
+                VersionLink::new(Table::PendingPayments, RowKey::item(id.0), transaction.at());
+            let mut versions = row_versions(self, hold)?;
             view.is_complete &= is_whole(&versions);
             versions.retain(|it| self.may_read(&it.record));
             view.timeline = hold_steps(&versions);
@@ -216,12 +217,11 @@ impl TransactionReader<'_> {
         key: RowKey,
         at: Location,
     ) -> Result<Option<HoldDraft>, HistoryError> {
-        let versions = row_versions(self, (Table::PendingPayments, key), at)?;
+        let link = VersionLink::new(Table::PendingPayments, key, at);
+        let versions = row_versions(self, link)?;
         let newest = match versions.last() {
             Some(newest) => newest.record.clone(),
-            None => {
-                version_at(&mut self.reader.cursor(), Table::PendingPayments, key, at)?.0.record
-            }
+            None => self.reader.cursor().version(link)?.view.record,
         };
         let (true, Record::Pending(hold)) = (self.may_read(&newest), newest) else {
             return Ok(None);

@@ -4,7 +4,8 @@
 use crate::health::{Health, HealthMonitor};
 use crate::persist::blocks::{BlockReader, HistoryError};
 use crate::persist::store::BlockStore;
-use crate::query::history::{BlockCursor, rows_at};
+use crate::query::history::BlockCursor;
+use kanjo_api::history::rows_at;
 use kanjo_ledger::block::{receipt_hash, rows_root};
 use kanjo_ledger::ops::money::reversal::inclusion::needs_before;
 use kanjo_proof::merkle;

@@ -4,7 +4,7 @@ use super::keys::Range;
 use super::scope::Scope;
 use crate::error::{Result, SqlResultExt as _};
 use crate::proofs::Verifier;
-use crate::temporal::{RetiredScan, chunk_rows, rows_at};
+use crate::temporal::{RetiredScan, chunk_rows, rows_as_of};
 use kanjo_mvcc::{Snapshot, Version};
 use kanjo_sql_engine::catalog::{Cursor, Row};
 use kanjo_sql_types::Environment;
@@ -159,7 +159,7 @@ impl KeyScan {
             let rows = scan.next_versions(scope, env)?;
             scan.check_complete()?;
             let Some(height) = as_of else { return Ok(rows) };
-            let then = |rows| rows_at(&scope.storage.past, self.table, height, rows, env);
+            let then = |rows| rows_as_of(&scope.storage.past, self.table, height, rows, env);
             return rows.map(then).transpose();
         };
         let Some(height) = as_of else { return Ok(Some(rows)) };
@@ -169,6 +169,6 @@ impl KeyScan {
             env.check_interrupt()?;
             rows.extend(batch.rows);
         }
-        rows_at(&scope.storage.past, self.table, height, rows, env).map(Some)
+        rows_as_of(&scope.storage.past, self.table, height, rows, env).map(Some)
     }
 }

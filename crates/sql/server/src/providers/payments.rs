@@ -11,6 +11,7 @@ use super::scope::{Scope, SnapshotRows, scope_of};
 use super::values::{Kind, Value, check_read_only, read_columns, table_schema};
 use crate::error::{Result, SqlError, code};
 use jiff::tz::TimeZone;
+use kanjo_api::history::VersionLink;
 use kanjo_api::journal::OperationLabel;
 use kanjo_api::payments::{
     History, PaymentStatus, ReturnRows, Returns, StoredTransaction, posting_labels,
@@ -86,23 +87,22 @@ pub fn first_version<H: History>(
     history: &mut H,
     origins: fn(&mut H) -> &mut ScheduleOrigins,
     schedule: ScheduleId,
-    mut known: Location,
+    known: Location,
 ) -> Result<Location, H::Error> {
     if let Some(origin) = origins(history).get(&schedule) {
         return Ok(*origin);
     }
-    let key = Some((Table::Schedules, RowKey::item(schedule.0)));
-    while let Some(transaction) = history.transaction(known)?
-        && let Some(row) = transaction.entry.rows.iter().find(|it| it.record.table_and_key() == key)
-        && row.record.version() > 1
+    let mut oldest = VersionLink::new(Table::Schedules, RowKey::item(schedule.0), known);
+    while let Some(transaction) = history.transaction(oldest.at)?
+        && let Some(previous) = oldest.find(&transaction.entry.rows).and_then(VersionLink::before)
     {
-        known = row.previous_at;
+        oldest = previous;
     }
     let origins = origins(history);
     if origins.len() >= SCHEDULE_ORIGINS_MAX {
         origins.clear();
     }
-    Ok(*origins.entry(schedule).or_insert(known))
+    Ok(*origins.entry(schedule).or_insert(oldest.at))
 }
 
 /// Returns whether a payment of a transaction is a row. `owner` returns the owner of a wallet.

@@ -10,8 +10,8 @@ use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::proofs::Verifier;
 use crate::query::StatementContext;
 use crate::session::locks::Key;
-use crate::temporal::rows_of;
 use jiff::tz::TimeZone;
+use kanjo_api::history::rows_at;
 use kanjo_mvcc::{Content, Version};
 use kanjo_sql_engine::catalog::{
     self, Cursor, DeferredColumn, Index, KeyRange, Privilege, Row, RowLock, RowSearch, ScanRequest,
@@ -63,7 +63,7 @@ fn fetch(call: &Call<'_>) -> Result<Datum> {
     let (block, index) = logged_row(scope_of(call.env)?, at, keys::id(call.arg(4)?), call.env)?;
     let get = || {
         let (table, _) = DEFINITIONS.iter().find(|(_, schema)| i64::from(schema.oid) == oid)?;
-        let row = rows_of(&block, at.position).get(index)?;
+        let row = rows_at(&block, at.position).get(index)?;
         let (key, version) =
             (row.record.table_and_key()?.1, Version::from_record(&row.record, row.hash, at)?);
         let cell =
@@ -86,7 +86,7 @@ fn logged_row(
         Some(last) => last,
         None => (scope.storage.past.block(at.height, env)?, 0),
     };
-    let rows = rows_of(&block, at.position);
+    let rows = rows_at(&block, at.position);
     let is_it = |index: &usize| rows.get(*index).is_some_and(|row| Some(row.hash) == hash);
     let Some(index) = std::iter::once(last).chain(0..rows.len()).find(is_it) else {
         let message = format!("block {} is missing a row that it should contain", at.height);
@@ -246,7 +246,7 @@ impl StateReader {
             .then(|| logged_row(&self.scope, at, Some(version.hash), env))
             .transpose()?;
         let fetched =
-            fetched.as_ref().and_then(|(block, index)| rows_of(block, at.position).get(*index));
+            fetched.as_ref().and_then(|(block, index)| rows_at(block, at.position).get(*index));
         let stored = logged.or(fetched);
         let no_tokens = TokenCache::new();
         let cell =

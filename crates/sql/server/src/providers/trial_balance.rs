@@ -13,7 +13,7 @@ use super::rows::{TokenCache, token_of};
 use super::scope::{Scope, SnapshotRows, scope_of};
 use super::values::{Kind, Value, check_read_only, ledger_date, read_columns, table_schema};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
-use crate::temporal::rows_of;
+use kanjo_api::history::rows_at;
 use kanjo_api::journal::AccountKind;
 use kanjo_auth::policy::Rows as _;
 use kanjo_mvcc::{Content, Version};
@@ -154,7 +154,7 @@ impl TrialScan<'_> {
         let Content::Record(newest) = &version.content else { return Ok(None) };
         let stored = |at: Location| {
             let block = self.scope.storage.past.block(at.height, self.env)?;
-            let mut rows = rows_of(&block, at.position).iter();
+            let mut rows = rows_at(&block, at.position).iter();
             let found = rows.find(|it| it.record.table_and_key() == Some(row));
             let missing = || SqlError::new(code::IO, format!("block {} lacks a row", at.height));
             found.map(|it| (it.record.clone(), it.previous_at)).ok_or_else(missing)

@@ -1,8 +1,10 @@
 //! LRU caches of decoded blocks and historical catalogs, for temporal queries.
 
+use super::walk::missing_version;
 use crate::error::{Result, SqlResultExt as _};
 use crate::providers::scope::ask_node;
 use crate::query::catalog::Catalog;
+use kanjo_api::history::{LinkedVersion, VersionLink};
 use kanjo_mvcc::LogSource;
 use kanjo_sql_types::Environment;
 use kanjo_types::stored::Block;
@@ -93,6 +95,17 @@ impl CachedLog {
         let block = ask_node(env, move || log.block(height))?.sql()?;
         self.blocks.lock().put_block(&block);
         Ok(block)
+    }
+
+    /// Returns the version to which a link leads.
+    pub(crate) fn version(
+        &self,
+        link: VersionLink,
+        env: &dyn Environment,
+    ) -> Result<LinkedVersion> {
+        env.check_interrupt()?;
+        let block = self.block(link.at.height, env)?;
+        link.read(&block).ok_or_else(|| missing_version(link.at))
     }
 
     /// Returns the catalog at a height, if it is cached.

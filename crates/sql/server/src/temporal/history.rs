@@ -5,7 +5,7 @@
 
 use super::RetiredScan;
 use super::versions::{Effects, LoggedVersion, META_COLUMNS, MetaColumn, deleted_key};
-use super::walk::{ChainWalker, PendingVersion, rows_of};
+use super::walk::ChainWalker;
 use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError, SqlResultExt as _};
 use crate::pg_catalog::oid;
@@ -19,6 +19,7 @@ use crate::providers::values::{check_read_only, index, read_columns};
 use crate::query::catalog::Relation;
 use crate::session::transaction::Purpose;
 use crate::values::table_schema;
+use kanjo_api::history::rows_at;
 use kanjo_mvcc::Version;
 use kanjo_sql_engine::catalog::{
     self, ColumnDefault, Cursor, Index, Privilege, Row, ScanRequest, TableSchema,
@@ -182,9 +183,14 @@ impl catalog::Table for HistoryTable {
     }
 }
 
-/// A version in the log: its block, its transaction's position, and its index among that one's
-/// rows.
-type Logged = (Arc<Block>, u32, usize);
+/// A version in the log.
+struct Logged {
+    block: Arc<Block>,
+    /// The position of its transaction.
+    position: u32,
+    /// Its index among the transaction's rows.
+    index: usize,
+}
 
 /// Starts a walk from the newest versions of the rows in some ranges, retired ones included,
 /// unless there are too many or the node cannot tell.
@@ -194,13 +200,15 @@ fn chains(
     ranges: &[Range],
     env: &dyn Environment,
 ) -> Result<Option<ChainWalker>> {
-    let (mut walk, mut left) = (ChainWalker::new(table), KEYS_MAX);
+    let mut walk = ChainWalker::new(table, 0);
+    let mut left = KEYS_MAX;
     for (low, high) in ranges {
-        let (rows, None) = scope.snapshot.scan(table, Bound::Included(*low), *high, left).sql()?
+        let (mut rows, None) =
+            scope.snapshot.scan(table, Bound::Included(*low), *high, left).sql()?
         else {
             return Ok(None);
         };
-        let (mut rows, mut retired) = (rows, RetiredScan::new(scope, table, &[(*low, *high)], 0));
+        let mut retired = RetiredScan::new(scope, table, &[(*low, *high)], 0);
         // An item that is in the state has never been retired.
         let is_one_item =
             table.retires_items() && low.0.0.first_chunk::<16>() == high.0.0.first_chunk();
@@ -215,9 +223,7 @@ fn chains(
             return Ok(None);
         }
         left -= rows.len();
-        rows.into_iter().for_each(|(key, version)| {
-            walk.add(version.at(), PendingVersion { key, hash: version.hash, number: 0 })
-        });
+        rows.iter().for_each(|(key, version)| walk.add(0, *key, version));
     }
     Ok(Some(walk))
 }
@@ -230,14 +236,10 @@ fn step(
     env: &dyn Environment,
 ) -> Result<Option<Vec<Logged>>> {
     let Some(found) = walk.next(&scope.storage.past, env)? else { return Ok(None) };
-    let rows = rows_of(&found.block, found.at.position);
-    for (pending, row) in
-        found.versions.iter().filter_map(|(pending, at)| Some((*pending, rows.get(*at)?)))
-    {
-        walk.add_previous(pending, row);
-    }
     let versions = found.versions.iter().filter(|_| found.at.height <= newest);
-    Ok(Some(versions.map(|(_, at)| (Arc::clone(&found.block), found.at.position, *at)).collect()))
+    let position = found.at.position;
+    let logged = versions.map(|&(_, index)| Logged { block: found.block.clone(), position, index });
+    Ok(Some(logged.collect()))
 }
 
 /// Returns the versions that a block wrote within sorted ranges of a table's keys.
@@ -250,10 +252,10 @@ fn written(block: &Arc<Block>, table: Table, ranges: &[Range]) -> Vec<Logged> {
     };
     let positions = if block.header.height == 0 { 1 } else { block.header.transactions };
     let rows = (0..positions).flat_map(|position| {
-        rows_of(block, position).iter().enumerate().map(move |(at, row)| (position, at, row))
+        rows_at(block, position).iter().enumerate().map(move |(at, row)| (position, at, row))
     });
     let selected = rows.filter(|(.., row)| row.record.table_and_key().is_some_and(is_selected));
-    selected.map(|(position, at, _)| (Arc::clone(block), position, at)).collect()
+    selected.map(|(position, index, _)| Logged { block: block.clone(), position, index }).collect()
 }
 
 /// Computes the columns of versions.
@@ -274,12 +276,12 @@ enum BaseReader {
 impl Reader {
     fn row(
         &mut self,
-        (block, position, index): &Logged,
+        Logged { block, position, index }: &Logged,
         env: &dyn Environment,
     ) -> Result<Option<Row>> {
         let mismatch = || SqlError::internal("a row version does not match its history table");
         let at = Location { height: block.header.height, position: *position };
-        let row = rows_of(block, *position).get(*index).ok_or_else(mismatch)?;
+        let row = rows_at(block, *position).get(*index).ok_or_else(mismatch)?;
         let mut values = match &mut self.base {
             BaseReader::State(reader) => {
                 let version = Version::from_record(&row.record, row.hash, at);

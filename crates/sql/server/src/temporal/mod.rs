@@ -29,4 +29,4 @@ pub(crate) use height::{resolve_height, resolve_setting};
 pub(crate) use history::{HISTORY_SCHEMA, HistoryTable};
 pub(crate) use retired::RetiredScan;
 pub(crate) use tables::{catalog_at, current_relation};
-pub(crate) use walk::{chunk_rows, rows_at, rows_of};
+pub(crate) use walk::{chunk_rows, rows_as_of};

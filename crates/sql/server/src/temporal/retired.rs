@@ -5,10 +5,10 @@
 //! - A row is either in a snapshot or retired at or below its height, so none is read twice.
 //! - A deleted key that is inserted after its retirement is a new row, which starts at version 1.
 
-use super::walk::rows_of;
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::providers::keys::Range;
 use crate::providers::scope::{Scope, ask_node};
+use kanjo_api::history::rows_at;
 use kanjo_mvcc::{RetirementBatch, Version};
 use kanjo_sql_types::Environment;
 use kanjo_types::record::{RowKey, Table};
@@ -91,7 +91,7 @@ impl RetiredScan {
             let Some((RetiredRow { at, .. }, _)) = same.first() else { continue };
             env.check_interrupt()?;
             let (block, before) = (scope.storage.past.block(at.height, env)?, versions.len());
-            versions.extend(rows_of(&block, at.position).iter().filter_map(|row| {
+            versions.extend(rows_at(&block, at.position).iter().filter_map(|row| {
                 let (_, key) = row.record.table_and_key().filter(|(of, _)| *of == self.table)?;
                 same.binary_search_by_key(&key, |(row, _)| row.key).ok()?;
                 Some((key, Version::from_record(&row.record, row.hash, *at)?))

@@ -1,10 +1,10 @@
 //! The columns of history tables, and the versions of user tables' rows that they show.
 
 use super::RetiredScan;
-use super::walk::{ChainWalker, PendingVersion, rows_of};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::providers::Scope;
 use crate::providers::values::{Kind, Value};
+use kanjo_api::history::{LinkedVersion, VersionLink, walk_back};
 use kanjo_sql_types::Environment;
 use kanjo_types::record::{Record, Table};
 use kanjo_types::relation::{Definition, RelationRecord};
@@ -74,8 +74,8 @@ fn is_deleted(record: &Record) -> bool {
     matches!(record, Record::Row(row) if row.values.is_none())
 }
 
-fn record_of(row: &Row) -> Option<&RowRecord> {
-    let Record::Row(record) = &row.record else { return None };
+fn row_record(record: &Record) -> Option<&RowRecord> {
+    let Record::Row(record) = record else { return None };
     Some(record)
 }
 
@@ -87,19 +87,14 @@ pub(super) fn deleted_key(
     scope: &Scope,
     env: &dyn Environment,
 ) -> Result<Vec<row::Value>> {
-    let Location { height, position } = row.previous_at;
-    let block = scope.storage.past.block(height, env)?;
-    let previous =
-        rows_of(&block, position).iter().find(|before| before.hash == row.record.previous());
-    let values = previous
-        .and_then(record_of)
-        .and_then(|previous| previous.values.as_ref())
-        .ok_or_else(|| {
-            SqlError::new(
-                code::IO,
-                format!("block {height} is missing the version that precedes a deletion"),
-            )
-        })?;
+    let previous = VersionLink::before(row).map(|link| scope.storage.past.version(link, env));
+    let previous = previous.transpose()?;
+    let values = previous.as_ref().and_then(|it| row_record(&it.view.record)?.values.as_ref());
+    let values = values.ok_or_else(|| {
+        let height = row.previous_at.height;
+        let message = format!("block {height} is missing the version that precedes a deletion");
+        SqlError::new(code::IO, message)
+    })?;
     let value = |at| {
         if table.key.contains(&at) { table.value(values, at).clone() } else { row::Value::Null }
     };
@@ -124,7 +119,8 @@ impl Effects {
         scope: &Scope,
         env: &dyn Environment,
     ) -> Result<Option<&'r RowRecord>> {
-        let Some(record) = record_of(row).filter(|record| !record.is_unpublished(table)) else {
+        let Some(record) = row_record(&row.record).filter(|record| !record.is_unpublished(table))
+        else {
             return Ok(None);
         };
         let is_effective = match record.origin {
@@ -146,29 +142,22 @@ fn is_undone(
     scope: &Scope,
     env: &dyn Environment,
 ) -> Result<bool> {
-    let (key, mut walk) = (staged.key, ChainWalker::new(Table::Rows));
+    let key = staged.key;
     // The row's versions end at its next retirement.
-    let (mut scan, mut retired) =
-        (RetiredScan::new(scope, Table::Rows, &[(key, key)], at.height), None);
+    let mut scan = RetiredScan::new(scope, Table::Rows, &[(key, key)], at.height);
+    let mut retired = None;
     while retired.is_none()
         && let Some(versions) = scan.next_versions(scope, env)?
     {
         retired = versions.into_iter().next().map(|(_, version)| version);
     }
     let newest = retired.or(scope.snapshot.get(Table::Rows, &key).sql()?);
-    if let Some(newest) = newest.filter(|newest| newest.number > staged.links.version) {
-        walk.add(newest.at(), PendingVersion { key, hash: newest.hash, number: 0 });
-    }
-    while let Some(found) = walk.next(&scope.storage.past, env)? {
-        let rows = rows_of(&found.block, found.at.position);
-        for (pending, row) in
-            found.versions.iter().filter_map(|(pending, at)| Some((*pending, rows.get(*at)?)))
-        {
-            if row.record.version() == staged.links.version + 1 {
-                return Ok(record_of(row).is_some_and(|next| next.origin == RowOrigin::Restored));
-            }
-            walk.add_previous(pending, row);
-        }
-    }
-    Ok(false)
+    let Some(newest) = newest.filter(|it| it.number > staged.links.version) else {
+        return Ok(false);
+    };
+    let start = VersionLink { table: Table::Rows, key, at: newest.at(), hash: Some(newest.hash) };
+    let is_next = |it: &LinkedVersion| it.view.record.version() == staged.links.version + 1;
+    let next = walk_back(start, |link| scope.storage.past.version(link, env), is_next)?;
+    let next = next.as_ref().and_then(|it| row_record(&it.view.record));
+    Ok(next.is_some_and(|it| it.origin == RowOrigin::Restored))
 }

@@ -7,11 +7,12 @@
 
 use super::CachedLog;
 use crate::error::{SqlError, code};
+use kanjo_api::history::{VersionLink, rows_at};
 use kanjo_mvcc::Version;
 use kanjo_sql_types::Environment;
 use kanjo_types::Hash;
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::stored::{Block, Location, Row};
+use kanjo_types::stored::{Block, Location};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -32,120 +33,95 @@ pub(crate) fn chunk_rows(table: Table) -> usize {
     }
 }
 
-/// A version that still has to be read from the log.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct PendingVersion {
-    pub key: RowKey,
-    /// The hash of its record, as given by the next version.
-    pub hash: Hash,
-    /// The index of the row in the input.
-    pub number: usize,
+/// Returns the error for a link that leads to no version.
+pub(super) fn missing_version(at: Location) -> SqlError {
+    let message = format!("block {} is missing a row version that it should contain", at.height);
+    SqlError::new(code::IO, message)
 }
 
 /// The requested versions that one transaction wrote.
-pub(crate) struct ResolvedVersions {
+pub(super) struct ResolvedVersions {
     pub at: Location,
     pub block: Arc<Block>,
-    /// Each version, with its index among the transaction's rows.
-    pub versions: Vec<(PendingVersion, usize)>,
+    /// For each version, the number of its row, and its index among the transaction's rows.
+    pub versions: Vec<(usize, usize)>,
 }
 
 /// A backward traversal of the version chains of a table's rows.
-pub(crate) struct ChainWalker {
+pub(super) struct ChainWalker {
     table: Table,
-    pending: BTreeMap<Location, Vec<PendingVersion>>,
-}
-
-/// Returns the rows written by the transaction at a position, or all genesis rows for block 0.
-pub(crate) fn rows_of(block: &Block, position: u32) -> &[Row] {
-    if block.header.height == 0 {
-        return &block.genesis_rows;
-    }
-    block.entries.get(position as usize).map_or(&[], |entry| &entry.rows)
+    /// A chain ends with its newest version at or below this height.
+    floor: u64,
+    /// The versions that still have to be read, each with the number of its row.
+    pending: BTreeMap<Location, Vec<(usize, VersionLink)>>,
 }
 
 impl ChainWalker {
-    pub(crate) fn new(table: Table) -> Self {
-        Self { table, pending: BTreeMap::new() }
+    pub(super) fn new(table: Table, floor: u64) -> Self {
+        Self { table, floor, pending: BTreeMap::new() }
     }
 
-    pub(crate) fn add(&mut self, at: Location, pending: PendingVersion) {
-        self.pending.entry(at).or_default().push(pending);
+    /// Adds the chain that starts with `version`. The caller chooses the row's `number`.
+    pub(super) fn add(&mut self, number: usize, key: RowKey, version: &Version) {
+        let hash = Some(version.hash);
+        self.queue(number, VersionLink { table: self.table, key, at: version.at(), hash });
     }
 
-    /// Reads the versions at the newest pending location.
-    pub(crate) fn next(
+    fn queue(&mut self, number: usize, link: VersionLink) {
+        self.pending.entry(link.at).or_default().push((number, link));
+    }
+
+    /// Reads the versions at the newest pending location, and queues those before them.
+    pub(super) fn next(
         &mut self,
         past: &CachedLog,
         env: &dyn Environment,
     ) -> Result<Option<ResolvedVersions>, SqlError> {
-        let Some((at, at_location)) = self.pending.pop_last() else { return Ok(None) };
+        let Some((at, links)) = self.pending.pop_last() else { return Ok(None) };
         env.check_interrupt()?;
         let block = past.block(at.height, env)?;
-        let rows = rows_of(&block, at.position);
-        let index: BTreeMap<Hash, usize> = match at_location.len() > LINEAR_SEARCH_MAX {
-            true => rows.iter().enumerate().map(|(at, row)| (row.hash, at)).collect(),
-            false => BTreeMap::new(),
-        };
-        let place = |pending: &PendingVersion| match at_location.len() > LINEAR_SEARCH_MAX {
-            true => index.get(&pending.hash).copied(),
-            false => rows.iter().position(|row| row.hash == pending.hash),
-        };
-        let mut versions = Vec::with_capacity(at_location.len());
-        for pending in &at_location {
-            let is_it = |place: &usize| {
-                let record = rows.get(*place).map(|row| &row.record);
-                record.and_then(|record| record.table_and_key()) == Some((self.table, pending.key))
-            };
-            let found = place(pending).filter(is_it).ok_or_else(|| {
-                let message =
-                    format!("block {} is missing a row version that it should contain", at.height);
-                SqlError::new(code::IO, message)
-            })?;
-            versions.push((*pending, found));
+        let rows = rows_at(&block, at.position);
+        let by_hash: Option<BTreeMap<Hash, usize>> = (links.len() > LINEAR_SEARCH_MAX)
+            .then(|| rows.iter().enumerate().map(|(index, row)| (row.hash, index)).collect());
+        let mut versions = Vec::with_capacity(links.len());
+        for (number, link) in links {
+            let first = by_hash.as_ref().and_then(|it| it.get(&link.hash?)).copied().unwrap_or(0);
+            let found = rows.iter().enumerate().skip(first).find(|(_, row)| link.leads_to(row));
+            let (index, row) = found.ok_or_else(|| missing_version(at))?;
+            if let Some(previous) = VersionLink::before(row).filter(|_| at.height > self.floor) {
+                self.queue(number, previous);
+            }
+            versions.push((number, index));
         }
         Ok(Some(ResolvedVersions { at, block, versions }))
-    }
-
-    /// Queues the version before `row`. Returns `false` if there is none.
-    pub(crate) fn add_previous(&mut self, pending: PendingVersion, row: &Row) -> bool {
-        let has_previous = row.record.version() > 1;
-        if has_previous {
-            self.add(row.previous_at, PendingVersion { hash: row.record.previous(), ..pending });
-        }
-        has_previous
     }
 }
 
 /// Returns the given rows as of a height, in the same order. Rows that did not exist yet are
 /// omitted.
-pub(crate) fn rows_at(
+pub(crate) fn rows_as_of(
     past: &CachedLog,
     table: Table,
     height: u64,
     rows: Vec<(RowKey, Version)>,
     env: &dyn Environment,
 ) -> Result<Vec<(RowKey, Version)>, SqlError> {
-    let mut walk = ChainWalker::new(table);
-    let mut then: Vec<Option<(RowKey, Version)>> = Vec::with_capacity(rows.len());
+    let mut walk = ChainWalker::new(table, height);
+    let mut then = Vec::with_capacity(rows.len());
     for (number, (key, version)) in rows.into_iter().enumerate() {
         let is_it = version.at().height <= height;
         if !is_it {
-            walk.add(version.at(), PendingVersion { key, hash: version.hash, number });
+            walk.add(number, key, &version);
         }
-        then.push(is_it.then_some((key, version)));
+        then.push((key, is_it.then_some(version)));
     }
     while let Some(ResolvedVersions { at, block, versions }) = walk.next(past, env)? {
-        let rows = rows_of(&block, at.position);
-        for (pending, place) in versions {
-            let Some(row) = rows.get(place) else { continue };
-            if at.height > height {
-                walk.add_previous(pending, row);
-            } else if let Some(then) = then.get_mut(pending.number) {
-                *then = Version::from_record(&row.record, row.hash, at)
-                    .map(|version| (pending.key, version));
+        let rows = rows_at(&block, at.position);
+        for (number, index) in versions.into_iter().filter(|_| at.height <= height) {
+            if let Some(((_, then), row)) = then.get_mut(number).zip(rows.get(index)) {
+                *then = Version::from_record(&row.record, row.hash, at);
             }
         }
     }
-    Ok(then.into_iter().flatten().collect())
+    Ok(then.into_iter().filter_map(|(key, version)| Some((key, version?))).collect())
 }

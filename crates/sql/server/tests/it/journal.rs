@@ -6,8 +6,8 @@ mod mirrored;
 use crate::common::node::{Node, USERS, key};
 use crate::common::text::{code, lines, one};
 use kanjo_api::books::{AccrualPage, TrialBalanceQuery};
-use kanjo_api::{SubmitOutcome, TokenRef};
-use kanjo_client::{Client, TransactionBuilder, now_ms};
+use kanjo_api::{RecordView, SubmitOutcome, TokenRef};
+use kanjo_client::{Client, Page, TransactionBuilder, now_ms};
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::journal::Side;
 use kanjo_types::label::LabelTarget;
@@ -15,6 +15,7 @@ use kanjo_types::money::{
     ActionRequest, AdminAction, Leg, OnInsufficientFunds, Reason, ReversalEvidence,
 };
 use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::transaction::{
     CreateToken, PayInterest, PayRequest, Refund, RequestPayment, Reserve, Schedule, Split,
@@ -209,6 +210,27 @@ impl History {
         assert_eq!(found, served.collect::<Vec<_>>(), "{query:?}");
     }
 
+    /// Checks that SQL lists the versions of a wallet's state that the node does.
+    async fn assert_history(&self, sql: &Postgres, wallet: WalletId) {
+        let key = RowKey::wallet_state(wallet, GBP);
+        let page = self.client.record_history(Table::WalletStates, key, Page::default()).unwrap();
+        assert!(page.versions.len() > 1 && page.next_cursor.is_none());
+        let served = page.versions.iter().map(|it| {
+            let RecordView { hash, record, height, position, transaction_id, .. } = it;
+            format!("{}|{height}|{position}|{transaction_id}|{hash}", record.version())
+        });
+        let served: Vec<String> = served.collect();
+        // The first condition follows the row's links, and the second scans the log.
+        let by_key = format!("wallet = '{wallet}' AND token = 3");
+        for filter in [by_key.clone(), format!("coalesce({by_key}, false)")] {
+            let query = format!(
+                "SELECT version, height, position, transaction_id, record_hash
+                FROM kanjo_history.wallet_states WHERE {filter} ORDER BY version DESC"
+            );
+            assert_eq!(lines(sql, &query).await, served, "{filter}");
+        }
+    }
+
     pub fn swap_reverse_and_overdraw(&self) {
         let ([bank, from, to], token, reference) = (self.wallets, GBP, String::new);
         let (amount, expires_ms) = (Amount(500), now_ms() + 600_000);
@@ -302,6 +324,8 @@ async fn the_journal_reconciles_with_every_wallet_by_every_access_path() {
         assert!(!found.is_empty() && found == lines(&sql, &scanned).await, "{filter}: {found:#?}");
     }
 
+    history.assert_history(&sql, bob).await;
+    history.assert_history(&sql, carol).await;
     history.assert_trial_balance(&sql, "trial_balance", TrialBalanceQuery::default()).await;
     let overdrawn =
         "SELECT display_debit FROM trial_balance WHERE token = 3 AND label = 'merchant'";
