@@ -1,5 +1,11 @@
 //! The books in the API: the chart, the trial balance and accruals.
 
+mod categories;
+mod trial_balance;
+
+pub use categories::{Categories, Category, Lookup};
+pub use trial_balance::{Cutoff, TrialSums};
+
 use crate::journal::AccountKind;
 use crate::{TokenRef, schema};
 use kanjo_types::books::{ClosingBalances, lineage};
@@ -178,8 +184,8 @@ pub fn roll_up(
     }
     let total = |(lineage, (debit, credit)): (Vec<&str>, (Amount, Amount))| {
         let category = *lineage.last()?;
-        let (normal_side, balance) =
-            (normal_side(category), SignedAmount::between(debit.0, credit.0));
+        let normal_side = normal_side(category);
+        let balance = SignedAmount::between(debit.0, credit.0);
         let balance = if normal_side == Side::Debit { balance.negated() } else { balance };
         Some(CategoryTotal { category: category.to_owned(), normal_side, debit, credit, balance })
     };

@@ -12,8 +12,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use kanjo_api::books::{
-    Accrual, AccrualPage, AccrualQuery, BooksView, CategoryView, CloseView, TrialBalance,
-    TrialBalanceLine, TrialBalanceQuery, digest_of, roll_up,
+    Accrual, AccrualPage, AccrualQuery, BooksView, Categories, Category, CategoryView, CloseView,
+    Cutoff, Lookup, TrialBalance, TrialBalanceLine, TrialBalanceQuery, digest_of, roll_up,
 };
 use kanjo_api::journal::{Period, TokenUnit, TotalTooLarge};
 use kanjo_api::{PAGE_MAX, TokenRef, schema};
@@ -21,10 +21,9 @@ use kanjo_http::ApiError;
 use kanjo_ledger::state::table::{Row as _, Slot};
 use kanjo_limits::FairSemaphore;
 use kanjo_node_data::query::accruals::{Accruer, NewestState, next_wallets};
-use kanjo_node_data::query::categories::{Categories, Category, Lookup};
 use kanjo_node_data::query::payment_list::first_height_from;
 use kanjo_node_data::query::reader::Reader;
-use kanjo_node_data::query::trial_balance::{Cutoff, TrialScan};
+use kanjo_node_data::query::trial_balance::{TrialScan, look_up};
 use kanjo_types::books::{AccrualRecord, BooksRecord, CategoryRecord, CloseRecord, lineage};
 use kanjo_types::journal::Side;
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
@@ -111,11 +110,8 @@ fn cutoff(
         Some(height) => (height, reader.store.log.signed_header(height)?.header.time_ms),
         None => (tip.height, tip.time_ms),
     };
-    let after_date = date.map(|date| first_height_from(reader, date.end_ms(&zone))).transpose()?;
-    // If blocks that may be after the date were pruned, reading the last of them fails.
-    let after_date = after_date.map(|(first, is_exact)| if is_exact { first } else { first - 1 });
-    let first_undone = after_date.unwrap_or(u64::MAX).min(height + 1);
-    Ok((Cutoff { height, date, zone, first_undone }, time_ms))
+    let cutoff = Cutoff::new(height, date, zone, |time_ms| first_height_from(reader, time_ms))?;
+    Ok((cutoff, time_ms))
 }
 
 /// Returns the trial balance of a token: the balances of all its accounts, summed by category and
@@ -155,7 +151,7 @@ pub(super) async fn trial_balance(
     let ((height, time_ms, is_over), mut scan) = run_blocking(&STATE_SCANS, start).await?;
     let mut is_scanning = true;
     while is_scanning {
-        wait_final(&api, scan.newest_height).await?;
+        wait_final(&api, scan.sums.newest_height()).await?;
         let (reader, cancellation, held) = (api.reader.clone(), request.0.clone(), permit);
         let pass = move || {
             scan.roll_back(&reader, &cancellation)?;
@@ -172,7 +168,7 @@ pub(super) async fn trial_balance(
     };
     let (chart, closed_with) = read_final(&api, read).await?;
     let finish = move || {
-        let lines = scan.finish().map_err(too_large)?;
+        let lines = scan.sums.finish().map_err(too_large)?;
         let sides: BTreeMap<_, _> =
             chart.iter().map(|it| (&*it.category, it.normal_side)).collect();
         let total = |side: fn(&TrialBalanceLine) -> Amount| {
@@ -243,13 +239,14 @@ fn select_wallets(
                     Some(Slot { partition: partition.parse().ok()?, slot })
                 });
             let (ledger, start) = (rows.ledger, start.ok_or_else(unknown_cursor)?);
-            let keep = |wallet, owner| match categories.look_up(ledger, wallet, owner) {
-                Lookup::Known(own) => {
-                    is_within(&own, &books.default_category, category).then_some((wallet, None))
-                }
-                Lookup::Earlier(versions) => {
-                    versions.iter().for_each(|(_, _, at)| rows.track(*at));
-                    Some((wallet, Some(Lookup::Earlier(versions))))
+            let keep = |wallet, owner| {
+                let lookup = look_up(categories, ledger, wallet, owner);
+                lookup.earlier.iter().for_each(|link| rows.track(link.at));
+                match lookup.known() {
+                    Some(own) => {
+                        is_within(own, &books.default_category, category).then_some((wallet, None))
+                    }
+                    None => Some((wallet, Some(lookup))),
                 }
             };
             let (wallets, next) = next_wallets(ledger, books.token, start, keep);
@@ -291,7 +288,7 @@ pub(super) async fn accruals(
         )
     })?;
     let (side, tip) = (query.side.unwrap_or(Side::Credit), api.reader.tip());
-    let mut categories = Categories::new(token, (tip.height, Some(terms.period.last)), 0);
+    let mut categories = Categories::new(token, tip.height, Some(terms.period.last), 0);
     let read = |rows: &mut TrackedReader<'_>| {
         let books = rows.get::<BooksRecord>(RowKey::token(token)).ok_or_else(no_books)?;
         let (wallets, next_cursor) = select_wallets(rows, books, &query, &mut categories)?;
@@ -316,7 +313,8 @@ pub(super) async fn accruals(
         let (reader, height) = (&*api.reader, tip.height);
         let (mut wallets, mut cursor) = (Vec::new(), reader.cursor());
         for (lookup, wallet) in candidates {
-            let own = lookup.map(|it| categories.resolve(&mut cursor, it)).transpose()?;
+            let own = lookup.map(|it| categories.resolve(it, |link| cursor.version(link)));
+            let own = own.transpose()?;
             let wanted = own.as_ref().zip(query.category.as_deref());
             if wanted.is_none_or(|(own, it)| is_within(own, &books.default_category, it)) {
                 wallets.push(wallet);

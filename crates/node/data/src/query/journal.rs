@@ -1,7 +1,6 @@
 //! The journal entries of a transaction, as far as a client may read them.
 
 use crate::persist::blocks::HistoryError;
-use crate::query::categories::books_of;
 use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
 use crate::query::transactions::TransactionReader;
@@ -12,6 +11,7 @@ use kanjo_auth::policy::Viewer;
 use kanjo_ledger::Ledger;
 use kanjo_types::books::BooksRecord;
 use kanjo_types::journal::{JournalLine, all_postings, entry_lines};
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
 use kanjo_types::stored::Entry;
 use kanjo_types::{TokenId, TransactionBody, codec};
 use std::collections::BTreeMap;
@@ -23,7 +23,9 @@ const METADATA_BYTES_MAX: usize = 8 << 20;
 /// Returns the symbol and decimals of a token.
 pub fn token_unit(ledger: &Ledger, id: TokenId) -> Option<TokenUnit> {
     let record = &ledger.tokens().get(&id)?.record;
-    let books_zone = books_of(ledger, id).map(BooksRecord::zone);
+    let books = ledger.auxiliary(Table::Books).get(&RowKey::token(id));
+    let books_zone =
+        books.and_then(|row| BooksRecord::from_record(&row.record)).map(BooksRecord::zone);
     Some(TokenUnit { id, symbol: record.symbol.clone(), decimals: record.decimals, books_zone })
 }
 

@@ -1,7 +1,6 @@
 //! The read path: current rows, history and proofs. A query never returns data that is not final.
 
 pub mod accruals;
-pub mod categories;
 pub mod ethereum;
 pub mod events;
 pub mod facts;

@@ -1,35 +1,22 @@
-//! The trial balance: the accounts of one token as of a date and a final height, summed by
-//! category.
+//! The scan of the ledger's rows and blocks from which [`TrialSums`] derives a trial balance.
 //!
 //! Holding the ledger's lock over millions of rows would stall payments, so the scan is fuzzy: it
-//! takes the lock for one chunk at a time. An account that has changed since the chosen point is
-//! set aside, and the entries that do not count are then undone. Nothing is dated into the future,
-//! so all of those are in the blocks after that point, and no earlier block is read. If very many
-//! accounts have changed, the scan goes in several passes, each of which reads those blocks.
-//!
-//! # Invariants
-//! - Balances and categories are those of the chosen date, as known at the chosen height.
-//! - Debits equal credits.
+//! takes the lock for one chunk at a time. If very many accounts have changed since the cutoff, it
+//! goes in several passes, each of which reads the blocks since.
 
 use crate::persist::blocks::HistoryError;
-use crate::query::categories::{Categories, Category, Lookup};
 use crate::query::reader::Reader;
 use crate::query::state_history::{Cancellation, ScanError};
-use jiff::tz::TimeZone;
-use kanjo_api::books::TrialBalanceLine;
-use kanjo_api::journal::{AccountKind, TotalTooLarge};
+use kanjo_api::books::{Categories, Cutoff, Lookup, TrialSums};
 use kanjo_ledger::state::rows::WalletRow;
 use kanjo_ledger::state::table::{Row, Table as RowTable};
 use kanjo_ledger::{Ledger, State};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, Balances, JournalLine, block_lines};
+use kanjo_types::journal::{Balances, JournalLine, block_lines};
 use kanjo_types::record::RowKey;
-use kanjo_types::stored::Location;
-use kanjo_types::{
-    Amount, Date, NettingId, Record, SignedAmount, Table, TokenId, UserId, WalletId,
-};
+use kanjo_types::{Record, Table, TokenId, UserId, WalletId};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::ops::RangeInclusive;
 
 /// Number of rows that are read under one lock.
@@ -39,47 +26,30 @@ const SKIPPED_WALLETS_MAX: usize = 256;
 /// The memory of a wallet that is set aside, in bytes.
 const CHANGED_WALLET_BYTES: usize = 256;
 
-/// The entries that a trial balance counts.
-pub struct Cutoff {
-    /// The last block.
-    pub height: u64,
-    /// The last value date, in `zone`.
-    pub date: Option<Date>,
-    /// The time zone in which entries get their dates.
-    pub zone: TimeZone,
-    /// The first block that can have an entry that does not count.
-    pub first_undone: u64,
-}
-
-/// A wallet that has changed since the cutoff, or whose category has.
-struct ChangedWallet {
-    category: Lookup,
-    /// Its balance and its held funds.
-    accounts: [SignedAmount; 2],
-    /// The location of the version that the scan saw.
-    seen_at: Location,
-}
-
 /// A trial balance in progress.
 pub struct TrialScan {
     token: TokenId,
-    cutoff: Cutoff,
-    /// The greatest height of a version that the scan has seen.
-    pub newest_height: u64,
-    categories: Categories,
-    /// That of the token's books, if it has any.
-    default_category: Option<String>,
-    /// The number of accounts, and the sums of the debit and of the credit balances.
-    sums: BTreeMap<(AccountKind, Category), (u64, Amount, Amount)>,
-    is_too_large: bool,
-    changed: BTreeMap<WalletId, ChangedWallet>,
-    /// The number of those above which a pass ends.
+    /// The result, once the last pass is rolled back.
+    pub sums: TrialSums,
+    /// The number of changed wallets above which a pass ends.
     changed_max: usize,
-    /// The funds of each netting, and minus the supply (`None`), with the location of the version
-    /// that showed them.
-    pools: BTreeMap<Option<NettingId>, (SignedAmount, Location)>,
     /// The first wallet state that no pass has seen.
     next: Option<RowKey>,
+}
+
+/// Looks up the category of a wallet in the ledger's current rows.
+pub fn look_up(
+    categories: &mut Categories,
+    ledger: &Ledger,
+    wallet: WalletId,
+    owner: UserId,
+) -> Lookup {
+    let Ok(lookup) = categories.look_up(wallet, Some(owner), |table, key| {
+        let rows = Some(ledger.auxiliary(table)).filter(|rows| !rows.is_empty());
+        let row = rows.and_then(|rows| rows.get(&key));
+        Ok::<_, Infallible>(row.map(|row| (&row.record, row.location())))
+    });
+    lookup
 }
 
 /// Calls `visit` with the rows of a table from `first` on, a chunk at a time and in key order,
@@ -138,8 +108,8 @@ pub(super) fn balances_before(line: &JournalLine) -> Option<Balances> {
 }
 
 impl TrialScan {
-    /// Makes the first pass over the current rows. Wait until `newest_height` is final, and then
-    /// call [`TrialScan::roll_back`]. A pass sets aside about `memory_bytes`.
+    /// Makes the first pass over the current rows. Wait until the newest height of the sums is
+    /// final, and then call [`TrialScan::roll_back`]. A pass sets aside about `memory_bytes`.
     pub fn new(
         reader: &Reader,
         token: TokenId,
@@ -147,22 +117,9 @@ impl TrialScan {
         default_category: Option<String>,
         memory_bytes: usize,
     ) -> Self {
-        let mut it = Self {
-            token,
-            default_category,
-            newest_height: cutoff.height,
-            categories: Categories::new(token, (cutoff.height, cutoff.date), cutoff.first_undone),
-            cutoff,
-            sums: BTreeMap::new(),
-            is_too_large: false,
-            changed: BTreeMap::new(),
-            changed_max: memory_bytes / CHANGED_WALLET_BYTES,
-            pools: BTreeMap::new(),
-            next: Some(RowKey::MIN),
-        };
+        let mut sums = TrialSums::new(token, cutoff, default_category);
         if let Some(row) = reader.ledger.read().tokens().get(&token) {
-            let issuance = SignedAmount::between(row.record.issued.0, row.record.redeemed.0);
-            it.pools.insert(None, (issuance, row.location()));
+            sums.add_supply(&row.record, row.location());
         }
         scan(
             reader,
@@ -173,98 +130,32 @@ impl TrialScan {
                     if let Record::Netting(netting) = &row.record
                         && netting.token == token
                     {
-                        it.pools.insert(Some(netting.id), (netting.held.into(), row.location()));
+                        sums.add_netting(netting, row.location());
                     }
                 }
                 true
             },
         );
-        it.newest_height =
-            it.pools.values().fold(it.newest_height, |max, (_, at)| max.max(at.height));
+        let changed_max = memory_bytes / CHANGED_WALLET_BYTES;
+        let mut it = Self { token, sums, changed_max, next: Some(RowKey::MIN) };
         it.next_pass(reader);
         it
     }
 
     /// Makes the next pass, after the last was rolled back. Returns `false` if none was left.
     pub fn next_pass(&mut self, reader: &Reader) -> bool {
-        let (Some(first), token) = (self.next, self.token) else { return false };
+        let Some(first) = self.next else { return false };
         self.next = scan(reader, State::states, first, |ledger, states| {
             let mut owner_of = owners(ledger);
-            for state in states.iter().filter(|state| state.token == token) {
+            for state in states.iter().filter(|state| state.token == self.token) {
                 let owner = guaranteed(owner_of(state.wallet), "the wallet of a state exists");
-                let Balances { balance, reserved } = Balances::new(state.balance, &state.extra());
-                let category = self.categories.look_up(ledger, state.wallet, owner);
-                let (accounts, seen_at) = ([balance, reserved.into()], state.location());
-                self.visit(state.wallet, ChangedWallet { category, accounts, seen_at });
+                let category = look_up(&mut self.sums.categories, ledger, state.wallet, owner);
+                let balances = Balances::new(state.balance, &state.extra());
+                self.sums.add_wallet(state.wallet, balances, category, state.location());
             }
-            self.changed.len() <= self.changed_max
+            self.sums.changed_wallets() <= self.changed_max
         });
         true
-    }
-
-    fn visit(&mut self, id: WalletId, wallet: ChangedWallet) {
-        let mut newest = wallet.seen_at.height;
-        match &wallet.category {
-            Lookup::Known(category) if newest < self.cutoff.first_undone => {
-                return self.add_wallet(category, wallet.accounts);
-            }
-            Lookup::Known(_) => {}
-            Lookup::Earlier(rows) => {
-                newest = rows.iter().fold(newest, |max, it| max.max(it.2.height))
-            }
-        }
-        self.newest_height = self.newest_height.max(newest);
-        self.changed.insert(id, wallet);
-    }
-
-    fn add_wallet(&mut self, category: &Category, [balance, reserved]: [SignedAmount; 2]) {
-        self.add(AccountKind::Balance, category, balance);
-        self.add(AccountKind::Reserved, category, reserved);
-    }
-
-    fn add(&mut self, account: AccountKind, category: &Category, balance: SignedAmount) {
-        if balance.is_zero() {
-            return;
-        }
-        let classified = category.classified.as_ref();
-        let classified = classified.filter(|it| Some(&***it) != self.default_category.as_deref());
-        let category = Category { classified: classified.cloned(), label: category.label.clone() };
-        let (accounts, debit, credit) = self.sums.entry((account, category)).or_default();
-        *accounts += 1;
-        match debit
-            .checked_add(Amount(balance.loss()))
-            .zip(credit.checked_add(Amount(balance.gain())))
-        {
-            Some(sums) => (*debit, *credit) = sums,
-            None => self.is_too_large = true,
-        }
-    }
-
-    /// Undoes a line if it does not count and the scan has seen its effect.
-    fn undo(&mut self, line: &JournalLine) {
-        let Cutoff { height, date, ref zone, .. } = self.cutoff;
-        if line.height <= height && date.is_none_or(|date| line.value_date(zone) <= date) {
-            return;
-        }
-        let account = line.account();
-        let seen = match account {
-            Account::Clearing => None,
-            Account::Issuance | Account::Interbank { .. } => {
-                self.pools.get_mut(&None).map(|(funds, at)| (funds, *at))
-            }
-            Account::Netting(id) => self.pools.get_mut(&Some(id)).map(|(funds, at)| (funds, *at)),
-            Account::Balance(id) | Account::Reserved(id) => self.changed.get_mut(&id).map(|it| {
-                let [balance, reserved] = &mut it.accounts;
-                (if account == Account::Balance(id) { balance } else { reserved }, it.seen_at)
-            }),
-        };
-        let at = Location { height: line.height, position: line.position };
-        if let Some((funds, _)) = seen.filter(|(_, seen_at)| at <= *seen_at) {
-            match funds.checked_sub(line.change()) {
-                Some(before) => *funds = before,
-                None => self.is_too_large = true,
-            }
-        }
     }
 
     /// Undoes what does not count, as far as the scan has seen it.
@@ -273,43 +164,17 @@ impl TrialScan {
         reader: &Reader,
         cancellation: &Cancellation,
     ) -> Result<(), ScanError> {
-        for height in self.cutoff.first_undone..=self.newest_height {
+        for height in self.sums.first_undone()..=self.sums.newest_height() {
             cancellation.check()?;
             visit_lines(reader, self.token, height..=height, |line| {
-                self.undo(line);
+                self.sums.undo(line);
                 Some(())
             })?;
         }
         let mut cursor = reader.cursor();
-        for wallet in std::mem::take(&mut self.changed).into_values() {
+        self.sums.settle(|link| {
             cancellation.check()?;
-            if !wallet.accounts.iter().all(|it| it.is_zero()) {
-                let category = self.categories.resolve(&mut cursor, wallet.category)?;
-                self.add_wallet(&category, wallet.accounts);
-            }
-        }
-        for (pool, (funds, _)) in std::mem::take(&mut self.pools) {
-            let account = pool.map_or(AccountKind::Issuance, |_| AccountKind::Netting);
-            self.add(account, &Category::default(), funds);
-        }
-        Ok(())
-    }
-
-    /// Returns the lines in order, once the last pass is rolled back.
-    pub fn finish(self) -> Result<Vec<TrialBalanceLine>, TotalTooLarge> {
-        let default_category = self.default_category.as_deref();
-        let line = |((account, it), (accounts, debit, credit)): ((AccountKind, Category), _)| {
-            let is_wallet = matches!(account, AccountKind::Balance | AccountKind::Reserved);
-            let label = it.label.as_deref();
-            let (category, label) = match it.classified.as_deref().or(default_category) {
-                Some(category) if is_wallet => (Some(category), label),
-                _ => (label, None),
-            };
-            let (category, label) = (category.map(str::to_owned), label.map(str::to_owned));
-            TrialBalanceLine { account, category, label, accounts, debit, credit }
-        };
-        let mut lines: Vec<TrialBalanceLine> = self.sums.into_iter().map(line).collect();
-        lines.sort_by(|a, b| (a.account, &a.category).cmp(&(b.account, &b.category)));
-        if self.is_too_large { Err(TotalTooLarge) } else { Ok(lines) }
+            Ok(cursor.version(link)?)
+        })
     }
 }
