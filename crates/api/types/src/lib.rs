@@ -21,6 +21,7 @@ pub mod health;
 pub mod history;
 pub mod interbank;
 pub mod journal;
+pub mod keys;
 pub mod passkey;
 pub mod payee_name;
 pub mod payments;

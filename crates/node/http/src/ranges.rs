@@ -6,11 +6,12 @@ use super::proof::{blocking_file, leaf, query_state, row};
 use super::record::parse_table;
 use super::{Api, ApiResult};
 use axum::extract::State;
+use kanjo_api::keys::{next_key, previous_key};
 use kanjo_api::schema;
 use kanjo_http::ApiError;
 use kanjo_ledger::Ledger;
 use kanjo_node_data::query::proofs::{
-    KeyRange, LeafWithPath, ProofAnswer, ProofTarget, RangeLeaves, STATES_MAX, previous_key,
+    KeyRange, LeafWithPath, ProofAnswer, ProofTarget, RangeLeaves, STATES_MAX,
 };
 use kanjo_node_data::query::reader::Reader;
 use kanjo_proof::file::ProofFile;
@@ -121,19 +122,6 @@ fn by_partition(table: Table, from: RowKey, to: RowKey) -> impl Iterator<Item = 
         let to = to.min(edge(partition, 0xff)).min(highest);
         KeyRange { table, from, to }
     })
-}
-
-/// Returns the next higher key.
-fn next_key(key: RowKey) -> RowKey {
-    let mut bytes = key.0.0;
-    for byte in bytes.iter_mut().rev() {
-        let (more, carried) = byte.overflowing_add(1);
-        *byte = more;
-        if !carried {
-            break;
-        }
-    }
-    RowKey(Hash(bytes))
 }
 
 /// Returns the proven version of a row if the ledger still holds it in memory.

@@ -6,13 +6,14 @@ use super::lookup::{blocking, page_limit, unknown_cursor, wait_final, wait_index
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
+use kanjo_api::keys::split_key;
 use kanjo_api::schema;
 use kanjo_api::zones::{BindingPage, PacketPage, PacketView, ZoneList, ZoneView, order_payload};
 use kanjo_http::ApiError;
 use kanjo_ledger::Ledger;
 use kanjo_node_data::api_error::index_error;
 use kanjo_node_data::persist::index_keys::Group;
-use kanjo_node_data::query::rows::{LedgerRows, key_of_hex, split_key};
+use kanjo_node_data::query::rows::{LedgerRows, key_of_hex};
 use kanjo_node_data::query::zones::{ZoneReader, client_named, clients};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;

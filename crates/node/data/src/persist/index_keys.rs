@@ -6,6 +6,7 @@
 //!   a page afterwards would show such a row in the page's length and cursor.
 
 use borsh::BorshDeserialize as _;
+use kanjo_api::keys::split_key;
 use kanjo_api::zones::order_payload;
 use kanjo_auth::policy::{Reach, Rows, Viewer};
 use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation, Subject};
@@ -214,11 +215,11 @@ pub(crate) fn find_version(
     (table, key): (Table, RowKey),
     version: u64,
 ) -> Result<Option<Location>, IndexError> {
-    let subject = match (table, key.0.0.split_first_chunk()) {
-        (Table::WalletStates, Some((wallet, &[a, b, c, d, ..]))) => {
-            state_version((WalletId(*wallet), TokenId(u32::from_be_bytes([a, b, c, d]))), version)
-        }
-        _ => row_version(key, version),
+    let subject = if table == Table::WalletStates {
+        let (wallet, token) = split_key(key);
+        state_version((WalletId(wallet), token), version)
+    } else {
+        row_version(key, version)
     };
     let found = index.rows_of(&subject, table as u8, 1, None)?.pop();
     Ok(found.map(|(at, _)| Location { height: at.height, position: at.position }))

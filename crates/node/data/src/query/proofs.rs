@@ -2,6 +2,7 @@
 //! rows, trees and header all have the same height, and is answered once that height is final.
 
 use kanjo_api::PAGE_MAX;
+use kanjo_api::keys::previous_key;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{Leaves, PlacedLeaf, Slot};
 use kanjo_proof::light_client::SignedHeader;
@@ -110,19 +111,6 @@ pub struct ResolvedQuery {
     action: Option<PlacedLeaf>,
     lists: Vec<(KeyRange, PlacedLeaf, Vec<PlacedLeaf>)>,
     reply: oneshot::Sender<ProofAnswer>,
-}
-
-/// Returns the next lower key.
-pub fn previous_key(key: RowKey) -> RowKey {
-    let mut bytes = key.0.0;
-    for byte in bytes.iter_mut().rev() {
-        let (less, borrowed) = byte.overflowing_sub(1);
-        *byte = less;
-        if !borrowed {
-            break;
-        }
-    }
-    RowKey(kanjo_types::Hash(bytes))
 }
 
 /// Returns the leaf below a range and at most `left` of the range's rows.

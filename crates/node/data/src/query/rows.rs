@@ -1,5 +1,6 @@
 //! Row lookup by table and key, for any table.
 
+use kanjo_api::keys::split_key;
 use kanjo_auth::policy::Rows;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{Row as _, Slot};
@@ -57,14 +58,6 @@ impl Rows for WithWrittenItems<'_> {
     fn zone(&self, name: &str) -> Option<ClientId> {
         self.rows.zone(name)
     }
-}
-
-/// Splits a key into the leading id and the token number that follows it.
-pub fn split_key(key: RowKey) -> ([u8; 16], TokenId) {
-    let (id, rest) =
-        key.0.0.split_first_chunk::<16>().map_or(([0; 16], &[][..]), |(id, rest)| (*id, rest));
-    let token = rest.first_chunk::<4>().copied().unwrap_or_default();
-    (id, TokenId(u32::from_be_bytes(token)))
 }
 
 /// Returns the token number at the start of a key.

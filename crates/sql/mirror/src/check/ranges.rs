@@ -14,6 +14,7 @@ use crate::ledger::follow_chain;
 use crate::records::{self, ALL_KEYS, RowVersion, Versions, relations};
 use crate::shape::Shape;
 use crate::user_tables::without_ddl;
+use kanjo_api::keys::{next_key, previous_key};
 use kanjo_client::ClientError;
 use kanjo_proof::{Fact, Statement};
 use kanjo_sql_server::follower::FollowError;
@@ -29,20 +30,6 @@ const LOGGED_RANGE_ROWS: usize = 256;
 /// Maximum number of rows by which the ledger may be ahead.
 const CHANGED_ROWS_MAX: usize = 1 << 20;
 
-/// Returns the next higher or lower key, wrapping around.
-fn adjacent(key: RowKey, is_higher: bool) -> RowKey {
-    let mut bytes = key.0.0;
-    for byte in bytes.iter_mut().rev() {
-        let has_carried;
-        (*byte, has_carried) =
-            if is_higher { byte.overflowing_add(1) } else { byte.overflowing_sub(1) };
-        if !has_carried {
-            break;
-        }
-    }
-    RowKey(Hash(bytes))
-}
-
 /// Returns the records of a statement, if it proves exactly one range of a table.
 fn proven_records(
     statement: Statement,
@@ -55,9 +42,9 @@ fn proven_records(
     };
     // The node splits a range by partition.
     let end = ranges.iter().try_fold(from, |next, range| {
-        (range.table == table && range.from == next).then(|| adjacent(range.to, true))
+        (range.table == table && range.from == next).then(|| next_key(range.to))
     });
-    if end != Some(adjacent(to, true)) {
+    if end != Some(next_key(to)) {
         return Err(MirrorError::Untrusted("it proved other ranges".to_owned()));
     }
     Ok(ranges.into_iter().flat_map(|range| range.records).collect())
@@ -126,7 +113,8 @@ impl RangeCheck<'_> {
     /// Checks a built-in table, or the rows of one user table.
     fn table(&mut self, table: Table, relation: Option<RelationId>) -> Result<()> {
         let (low, high) = relation.map_or(ALL_KEYS, relation_bounds);
-        let (first, last) = (adjacent(low, true), adjacent(high, false));
+        let first = next_key(low);
+        let last = previous_key(high);
         let mut rows = if LOGGED_TABLES.contains(&table) { LOGGED_RANGE_ROWS } else { RANGE_ROWS };
         let (database, mut from) = (self.checker.database, first);
         while from <= last && !self.comparison.is_full() {
@@ -134,8 +122,8 @@ impl RangeCheck<'_> {
                 self.start_at(&Cursor::loaded(database)?)?;
                 let to = self.range_end(table, from, last, rows)?;
                 // The first and the last range also cover keys that no row can have.
-                let lower = (from != first)
-                    .then(|| format!("kanjo_key > '\\x{}'", adjacent(from, false).0));
+                let lower =
+                    (from != first).then(|| format!("kanjo_key > '\\x{}'", previous_key(from).0));
                 let upper = (to != last).then(|| {
                     let or_null = if from == first { " OR kanjo_key IS NULL" } else { "" };
                     format!("(kanjo_key <= '\\x{}'{or_null})", to.0)
@@ -162,7 +150,7 @@ impl RangeCheck<'_> {
                         self.compare(statement, (table, relation), (from, to), &bounds)?;
                     }
                 }
-                from = adjacent(to, true);
+                from = next_key(to);
                 Ok(())
             };
             match relation {

@@ -10,14 +10,15 @@ use super::determinism;
 use crate::error::SqlError;
 use crate::providers::Resolver;
 use crate::session::settings::split_names;
+use kanjo_api::keys::next_key;
 use kanjo_proof::VerifiedRange;
 use kanjo_sql_engine::catalog::Catalog;
 use kanjo_sql_engine::execute::Execution;
 use kanjo_sql_engine::{bind, bound, plan, syntax};
 use kanjo_sql_types::{Datum, Environment as _, IntervalStyle, TimeZone, io};
+use kanjo_types::RelationId;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::row::relation_of_key;
-use kanjo_types::{Hash, RelationId};
 use pgwire::api::Type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -189,30 +190,18 @@ fn ranges_to_request(mut ranges: Vec<Range>) -> Vec<Range> {
     ranges
 }
 
-fn successor(key: RowKey) -> RowKey {
-    let mut bytes = key.0.0;
-    for byte in bytes.iter_mut().rev() {
-        let (more, carried) = byte.overflowing_add(1);
-        *byte = more;
-        if !carried {
-            break;
-        }
-    }
-    RowKey(Hash(bytes))
-}
-
 /// Returns whether the lists cover a whole range. Lists end at partition boundaries. No row has an
 /// all-zeros or all-ones key.
 fn is_covered((table, from, to): Range, lists: &[VerifiedRange]) -> bool {
-    let mut from = from.max(successor(RowKey::MIN));
+    let mut from = from.max(next_key(RowKey::MIN));
     let mut lists: Vec<&VerifiedRange> = lists.iter().filter(|list| list.table == table).collect();
     lists.sort_by_key(|list| list.from);
     for list in lists {
         if list.from <= from && list.to >= from {
-            if list.to >= to || successor(list.to) == RowKey::MAX {
+            if list.to >= to || next_key(list.to) == RowKey::MAX {
                 return true;
             }
-            from = successor(list.to);
+            from = next_key(list.to);
         }
     }
     false

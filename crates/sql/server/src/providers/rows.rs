@@ -4,6 +4,7 @@ use super::keys::{KeyEncoding, KeyPart};
 use super::values::{Kind, Value};
 use crate::error::{SqlError, code};
 use kanjo_api::journal::booked_balance;
+use kanjo_api::keys::split_key;
 use kanjo_mvcc::{Content, Version};
 use kanjo_types::journal::Balances;
 use kanjo_types::money::{FreezeTarget, Scope};
@@ -100,8 +101,7 @@ impl Cell<'_> {
 
 /// Returns the token from a key that consists of a wallet and a token.
 pub fn token_of(key: &RowKey) -> TokenId {
-    let bytes = key.0.0.get(16..20).and_then(|rest| rest.first_chunk::<4>());
-    TokenId(u32::from_be_bytes(bytes.copied().unwrap_or([0; 4])))
+    split_key(*key).1
 }
 
 fn column(name: &'static str, kind: Kind, get: fn(&Cell<'_>) -> Result<Value, SqlError>) -> Column {

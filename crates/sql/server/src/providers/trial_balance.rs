@@ -6,12 +6,13 @@ use super::cursor::{KeyScan, batched};
 use super::log_scan::{BlockScan, first_height_from};
 use super::names::LEDGER_SCHEMA;
 use super::read_rows::{books_of, token_unit};
-use super::rows::{TokenCache, token_of};
+use super::rows::TokenCache;
 use super::scope::{Scope, SnapshotRows, scope_of};
 use super::values::{Kind, Value, check_read_only, ledger_date, read_columns, table_schema};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use jiff::tz::TimeZone;
 use kanjo_api::books::{Cutoff, TrialBalanceLine, TrialSums};
+use kanjo_api::keys::split_key;
 use kanjo_auth::policy::Rows as _;
 use kanjo_mvcc::{Content, Version};
 use kanjo_sql_engine::catalog::{self, Cursor, Privilege, Row, ScanRequest, TableSchema};
@@ -101,10 +102,11 @@ impl TrialScan<'_> {
         let scope = self.scope;
         match &version.content {
             Content::State(balance, extra) => {
-                let Some(sums) = self.tokens.get_mut(&token_of(key)) else { return Ok(()) };
+                let (wallet, token) = split_key(*key);
+                let Some(sums) = self.tokens.get_mut(&token) else { return Ok(()) };
                 let extra = extra.as_deref().copied().unwrap_or_default();
                 let balances = Balances::new(Amount(u128::from_le_bytes(*balance)), &extra);
-                let wallet = WalletId(key.0.0.first_chunk().copied().unwrap_or_default());
+                let wallet = WalletId(wallet);
                 let has_labels = scope.snapshot.rows(Table::Labels) > 0;
                 let owner = has_labels.then(|| SnapshotRows(&scope.snapshot).owner(wallet));
                 let current = |table, key| current(scope, table, key);

@@ -1,6 +1,7 @@
 //! Seed corpus for proofs: valid proofs of every kind for the sample ledger.
 
 use super::Corpus;
+use kanjo_api::keys::previous_key;
 use kanjo_fuzz::sample::{Sample, sample, signed};
 use kanjo_ledger::block::{membership_proof, receipt_hash, rows_root};
 use kanjo_ledger::state::table::PlacedLeaf;
@@ -39,17 +40,6 @@ fn path_of(rows: &[Row], index: usize) -> Vec<Hash> {
     merkle::inclusion(&hashes, index).expect("within")
 }
 
-fn predecessor(key: RowKey) -> RowKey {
-    let mut bytes = key.0.0;
-    for byte in bytes.iter_mut().rev() {
-        *byte = byte.wrapping_sub(1);
-        if *byte != 0xff {
-            break;
-        }
-    }
-    RowKey(Hash(bytes))
-}
-
 fn state_proofs(sample: &Sample) -> Vec<Proof> {
     let at = sample.latest_header().expect("a header");
     let mut proofs = Vec::new();
@@ -66,7 +56,7 @@ fn state_proofs(sample: &Sample) -> Vec<Proof> {
                 at: sample.latest_header().expect("a header"),
                 wallet: row(sample, record),
                 tokens: kanjo_proof::proof::TokenRange::ALL,
-                low: floor(sample, Table::WalletStates, predecessor(from)),
+                low: floor(sample, Table::WalletStates, previous_key(from)),
                 states: listed(sample, Table::WalletStates, from, to),
             }));
         }
@@ -82,7 +72,7 @@ fn state_proofs(sample: &Sample) -> Vec<Proof> {
         let (to, at) = (RowKey(Hash(edge)), at.clone());
         for table in Table::ALL {
             let (low, rows) =
-                (floor(sample, table, predecessor(from)), listed(sample, table, from, to));
+                (floor(sample, table, previous_key(from)), listed(sample, table, from, to));
             proofs.push(Proof::Range(RangeProof { at: at.clone(), table, from, to, low, rows }));
         }
     }
