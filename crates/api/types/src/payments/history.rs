@@ -134,6 +134,13 @@ pub fn all_attempts(operations: &[Operation]) -> Postings {
     all
 }
 
+/// Returns whether the `owner` of a wallet signed a transaction. Anyone can name any wallet in one
+/// that fails.
+#[must_use]
+pub fn is_signed_for(body: &TransactionBody, owner: Option<UserId>) -> bool {
+    owner.is_some_and(|it| it == body.author || body.parties().contains(&it))
+}
+
 /// Returns the scheduled payment that a transaction could not make, and the reason.
 fn bounced(entry: &Entry, body: &TransactionBody) -> Option<(Posting, ResultCode)> {
     let [Operation::RunSchedule { .. }] = body.operations.as_slice() else { return None };
@@ -174,11 +181,10 @@ impl StoredTransaction {
     }
 
     /// Returns whether a posting from a wallet of `owner` was made, or was attempted with that
-    /// user's authority. Anyone can name any wallet in a transaction that fails.
+    /// user's authority.
     #[must_use]
     pub fn is_genuine(&self, owner: Option<UserId>) -> bool {
-        self.entry.result.is_ok()
-            || owner.is_some_and(|it| it == self.body.author || self.body.parties().contains(&it))
+        self.entry.result.is_ok() || is_signed_for(&self.body, owner)
     }
 
     /// Returns the other leg of a payment or refund between two banks. One that failed has only the

@@ -7,7 +7,9 @@ mod history;
 mod labels;
 mod returns;
 
-pub use history::{History, RowVersion, StoredTransaction, all_attempts, row_versions};
+pub use history::{
+    History, RowVersion, StoredTransaction, all_attempts, is_signed_for, row_versions,
+};
 pub use labels::{
     PostingLabel, PostingLabels, earlier_labels, item_label, labelled_item, posting_labels,
     row_of_item,

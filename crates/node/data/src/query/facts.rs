@@ -13,7 +13,7 @@ use kanjo_api::events::{
     Event, EventClose, EventFreeze, EventHold, EventHoldChange, EventId, EventMovement,
     EventPayment, EventPaymentRequest, EventSchedule, EventType, EventWallet,
 };
-use kanjo_api::payments::all_attempts;
+use kanjo_api::payments::{all_attempts, is_signed_for};
 use kanjo_api::zones::Order;
 use kanjo_ledger::Ledger;
 use kanjo_types::books::CloseRecord;
@@ -165,11 +165,6 @@ impl<'a> Source<'a> {
         let ledger = self.ledger.read();
         let owner = ledger.wallets().get(&wallet)?.owner;
         self.exists(&ledger, Table::Wallets, RowKey::wallet(wallet)).then_some(owner)
-    }
-
-    fn is_signed_for(self, wallet: WalletId) -> bool {
-        self.owner(wallet)
-            .is_some_and(|it| it == self.body.author || self.body.parties().contains(&it))
     }
 
     fn rows(self) -> impl Iterator<Item = &'a Record> {
@@ -822,6 +817,7 @@ impl<'a> FactList<'a> {
     }
 
     fn add_declined(&mut self, kind: EventType, payer: WalletId) -> Option<&mut Fact<'a>> {
-        self.source.is_signed_for(payer).then(|| self.add(kind, None).concerns([payer]))
+        let is_signed = is_signed_for(self.source.body, self.source.owner(payer));
+        is_signed.then(|| self.add(kind, None).concerns([payer]))
     }
 }

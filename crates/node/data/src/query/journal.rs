@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 /// without a limit a small transaction could make a huge response.
 const METADATA_BYTES_MAX: usize = 8 << 20;
 
-/// Returns the symbol and decimals of a token.
+/// Returns the symbol and decimals of a token, and parses the time zone of its books.
 pub fn token_unit(ledger: &Ledger, id: TokenId) -> Option<TokenUnit> {
     let record = &ledger.tokens().get(&id)?.record;
     let books = ledger.auxiliary(Table::Books).get(&RowKey::token(id));

@@ -4,19 +4,18 @@
 //! Once those are final, their versions are read from the log for the timeline.
 
 use crate::persist::blocks::HistoryError;
-use crate::query::journal::token_unit;
 use crate::query::rows::LedgerRows;
 use crate::query::transactions::TransactionReader;
 use kanjo_api::history::VersionLink;
-use kanjo_api::journal::{PaymentView, TokenUnit};
+use kanjo_api::journal::PaymentView;
 use kanjo_api::payments::{
     HoldView, PaymentStatus, PaymentStep, PaymentStepKind, PostingLabel, ReturnRows, Returns,
     RowVersion, StoredTransaction, posting_labels, row_versions,
 };
 use kanjo_ledger::state::table::Row as _;
 use kanjo_types::journal::{Item, Posting, PostingKind};
-use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
+use kanjo_types::record::{RowKey, TokenRecord};
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, PaymentId, PendingId, Record, Table};
 use std::convert::Infallible;
@@ -129,8 +128,9 @@ impl TransactionReader<'_> {
         transaction: &Arc<StoredTransaction>,
         (number, posting): (u32, &Posting),
     ) -> Option<PaymentDraft> {
-        let (record, ledger) = (&transaction.entry.record, self.reader.ledger.read());
-        let TokenUnit { id: token, symbol, decimals, .. } = token_unit(&ledger, posting.token)?;
+        let record = &transaction.entry.record;
+        let ledger = self.reader.ledger.read();
+        let token = &ledger.tokens().get(&posting.token)?.record;
         if !transaction.is_genuine(ledger.wallets().get(&posting.from.party()?).map(|it| it.owner))
         {
             return None;
@@ -151,9 +151,9 @@ impl TransactionReader<'_> {
             time_ms: record.time_ms,
             operation: posting.operation,
             kind: posting.kind,
-            token,
-            symbol,
-            decimals,
+            token: token.id,
+            symbol: token.symbol.clone(),
+            decimals: token.decimals,
             from: posting.from.party()?,
             to: posting.to.party()?,
             payer_token: posting.from.other_token(),
@@ -231,9 +231,11 @@ impl TransactionReader<'_> {
             let paid = captures(transaction, hold.id);
             drafts.extend(paid.filter_map(|it| self.payment_draft(transaction, it)));
         }
-        let unit = token_unit(&self.reader.ledger.read(), hold.token);
-        let unit = unit.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
-        let mut view = hold_view(*hold, unit, &drafts);
+        let ledger = self.reader.ledger.read();
+        let token = ledger.tokens().get(&hold.token);
+        let token = token.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
+        let mut view = hold_view(*hold, &token.record, &drafts);
+        drop(ledger);
         view.timeline = hold_steps(&versions);
         if let Some(first) =
             versions.first().filter(|_| is_whole(&versions)).map(|it| &it.transaction)
@@ -263,7 +265,7 @@ impl TransactionReader<'_> {
 }
 
 /// Describes a hold without what only its first transaction and its versions say.
-fn hold_view(hold: PendingRecord, unit: TokenUnit, captures: &[PaymentDraft]) -> HoldView {
+fn hold_view(hold: PendingRecord, token: &TokenRecord, captures: &[PaymentDraft]) -> HoldView {
     let total = |part: fn(&PaymentView) -> Amount| sum(captures.iter().map(|it| part(&it.view)));
     let returns = Returns { refunded: total(|it| it.refunded), reversed: total(|it| it.reversed) };
     let captured = hold.captured;
@@ -277,9 +279,9 @@ fn hold_view(hold: PendingRecord, unit: TokenUnit, captures: &[PaymentDraft]) ->
         id: hold.id,
         status,
         transaction_id: None,
-        token: unit.id,
-        symbol: unit.symbol,
-        decimals: unit.decimals,
+        token: token.id,
+        symbol: token.symbol.clone(),
+        decimals: token.decimals,
         from: hold.from,
         to: hold.to,
         agent: hold.agent,
