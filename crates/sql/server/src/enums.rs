@@ -25,7 +25,9 @@ use kanjo_types::relation::{
     Column, ColumnType, Constraint, Definition, RelationKind, RelationRecord, Rule, View,
 };
 use kanjo_types::row::Value;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The start of the SQL text of a type and of a column's check.
@@ -309,6 +311,18 @@ impl EnumColumns {
     }
 }
 
+/// Whether a scope's client may see each type, as far as that has taken a scan of the catalog.
+/// Otherwise every value that is parsed would repeat the scan.
+#[derive(Default)]
+pub(crate) struct RevealedTypes(Mutex<BTreeMap<RelationId, bool>>);
+
+/// A scope is cloned to change its user or its catalog, so the clone starts empty.
+impl Clone for RevealedTypes {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
 impl Scope {
     /// Returns a type, if the client may see it: it may see a relation that has the same owner, or
     /// a table that has a column of the type.
@@ -321,9 +335,10 @@ impl Scope {
             record.owner == relation.record.owner
                 || record.table().is_some_and(|table| uses_type(table, number))
         };
-        let mut seen = self.catalog.all().filter(|other| pg_catalog::may_see(self, other));
-        (pg_catalog::may_see(self, relation) || seen.any(|other| reveals(other)))
-            .then_some((relation, labels))
+        let scan = || self.catalog.all().any(|it| pg_catalog::may_see(self, it) && reveals(it));
+        let is_visible = pg_catalog::may_see(self, relation)
+            || *self.revealed_types.0.lock().entry(number).or_insert_with(scan);
+        is_visible.then_some((relation, labels))
     }
 
     /// Resolves the name of an enum, or of its array: an underscore and that name.

@@ -1,6 +1,7 @@
 //! The data that a statement reads, and the record of what it has read.
 
 use super::log_scan::LogUse;
+use crate::enums::RevealedTypes;
 use crate::error::{SqlError, code};
 use crate::proofs::Verifier;
 use crate::query::StatementContext;
@@ -78,6 +79,7 @@ pub struct Scope {
     pub(crate) dry_run: Arc<OnceLock<DryRun>>,
     /// What the statement has read of the block log.
     pub(crate) log_use: Arc<LogUse>,
+    pub(crate) revealed_types: RevealedTypes,
 }
 
 /// Returns the scope of the statement that runs in `env`.
@@ -121,6 +123,7 @@ impl Scope {
             used: Arc::default(),
             dry_run: Arc::default(),
             log_use: Arc::default(),
+            revealed_types: RevealedTypes::default(),
         }
     }
 
