@@ -257,9 +257,10 @@ impl Prepared {
     /// Refuses every client with `error`, until the returned server is dropped.
     fn refuse(&self, error: SqlError) -> CliResult<RefusalServer> {
         let listener = self.listener.try_clone().map_err(failed)?;
-        let planner = (self.planner.try_clone().map_err(failed)?, &self.secret);
+        let planner = self.planner.try_clone().map_err(failed)?;
         let authenticator = Arc::clone(&self.authenticator);
-        RefusalServer::start(listener, planner, authenticator, &self.limits, error).map_err(failed)
+        RefusalServer::start(listener, planner, &self.secret, authenticator, &self.limits, error)
+            .map_err(failed)
     }
 
     /// Starts serving. No server of [`Self::refuse`] may be left.

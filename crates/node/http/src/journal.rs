@@ -114,7 +114,7 @@ impl Selection {
         if self.cursor.map(|(version, _)| version) > newest.map(|(version, _)| version) {
             return Err(unknown_cursor());
         }
-        let Some(newest) = newest else { return Ok((self, EntryPage::default())) };
+        let Some((newest, at)) = newest else { return Ok((self, EntryPage::default())) };
         blocking(move || {
             let (start, skipped) = match self.cursor {
                 Some((version, skipped)) => (Start::After(version - 1), skipped.min(PAGE_MAX)),
@@ -124,11 +124,12 @@ impl Selection {
                 &api.reader,
                 (self.wallet, self.unit.id),
                 newest,
+                at,
                 Some(caller.0.viewer()),
             );
             // One posting more shows whether there is a next page.
             let versions = history.page(start, self.period.to_ms, skipped + self.limit + 1)?;
-            let mut page = self.entries(versions, start, newest.0)?;
+            let mut page = self.entries(versions, start, newest)?;
             let timeline = api.reader.timelines.read().current();
             page.next_cursor = page.next_cursor.map(|place| join_cursor(place, timeline));
             Ok((self, page))
@@ -334,7 +335,7 @@ fn add_versions(
     let (start, range) =
         (proof.after.map_or(Start::Time(proof.from_ms), Start::After), proof.from_ms..proof.to_ms);
     let page =
-        StateHistory::new(reader, key, (current, at), None).page(start, proof.to_ms, PAGE_MAX)?;
+        StateHistory::new(reader, key, current, at, None).page(start, proof.to_ms, PAGE_MAX)?;
     proof.versions = page.into_iter().map(|stored| stored.version).collect();
     let base = proof.versions.first().filter(|base| range.contains(&base.journal.time_ms));
     if proof.after.is_some() && proof.after != base.map(|base| base.state.version) {

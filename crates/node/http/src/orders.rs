@@ -115,7 +115,7 @@ impl OrderVersion {
             it.kind == PostingKind::Order && it.item == item && it.to.wallet().is_some()
         });
         // If a corrupt zone has used the id twice, the newest order counts, as in the index.
-        Ok(postings.last().and_then(|payment| history.payment_draft(&transaction, payment)))
+        Ok(postings.last().and_then(|(number, it)| history.payment_draft(&transaction, number, it)))
     }
 
     fn view(self, api: &Api, payment: Option<&PaymentDraft>) -> OrderView {

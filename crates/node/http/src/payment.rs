@@ -137,7 +137,9 @@ pub(super) async fn payment(
         match found.as_slice() {
             [] if history.viewer.reads_ledger() => Err(unknown_payment()),
             [] => Err(withheld_transaction(&shared, unknown_payment())),
-            [payment] => history.payment_draft(&transaction, *payment).ok_or_else(unknown_payment),
+            [(number, it)] => {
+                history.payment_draft(&transaction, *number, it).ok_or_else(unknown_payment)
+            }
             [(first, _), ..] => {
                 let message = format!(
                     "The transaction made several payments; specify one, such as {id}-{first}."
@@ -226,12 +228,12 @@ async fn payments_of_operation(
         let mut drafts = Vec::new();
         for transaction in paying.iter().rev() {
             let postings = (0..).zip(&transaction.postings);
-            for payment @ (_, it) in
+            for (number, it) in
                 postings.filter(|(_, it)| it.kind.is_payment() || it.kind == PostingKind::Refund)
             {
                 let is_own = item.is_some() || it.operation == operation;
                 if is_own && history.may_read_posting(transaction, it) {
-                    drafts.extend(history.matching_draft(&filter, transaction, payment)?);
+                    drafts.extend(history.matching_draft(&filter, transaction, number, it)?);
                 }
             }
         }
@@ -425,9 +427,9 @@ pub(super) async fn holds(
         blocking(move || {
             let subject =
                 filter.wallet.map(index_keys::wallet).or(filter.token.map(index_keys::token));
-            let list = (subject.unwrap_or_else(index_keys::all), table as u8);
+            let subject = subject.unwrap_or_else(index_keys::all);
             let bounds = Bounds::new(&reader, &filter.time_ms, cursor)?;
-            let scan = IndexScan::new(list, bounds, complete_from(&reader)?);
+            let scan = IndexScan::new(subject, table as u8, bounds, complete_from(&reader)?);
             Ok(hold_keys(&reader, scan, &filter, limit)?)
         })
         .await?
@@ -494,7 +496,7 @@ pub(super) async fn payment_request(
             label = item_label(history, &it.entry, &it.body, Item::Request(id))?.label;
             let paid = it.payments().find(|(_, paid)| paid.item == Some(Item::Request(id)));
             let paid = paid.filter(|(_, paid)| history.may_read_posting(it, paid));
-            draft = paid.and_then(|paid| history.payment_draft(it, paid));
+            draft = paid.and_then(|(number, paid)| history.payment_draft(it, number, paid));
         }
         let is_late = request.status == PaymentRequestStatus::Open
             && reader.tip().time_ms > request.expires_ms;

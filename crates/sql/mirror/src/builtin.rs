@@ -132,7 +132,7 @@ pub(super) fn create(database: &Database) -> Result<()> {
         let name = table.name;
         database
             .run(&format!("CREATE TABLE kanjo.{name} ({columns}, kanjo_key bytea NOT NULL)"))?;
-        records::scan(database, (table.table, records::ALL_KEYS), None, |page| {
+        records::scan(database, table.table, records::ALL_KEYS, None, |page| {
             insert(database, table, page)
         })?;
         database.run(&format!(
@@ -184,7 +184,8 @@ pub(super) fn layout(table: &RowTable) -> Layout {
 /// Formats a row of a state table. Only `balances` needs the row's token among `tokens`.
 pub(super) fn line<'l>(
     table: &RowTable,
-    (key, RowVersion { row, at }): (&RowKey, &RowVersion<'_>),
+    key: &RowKey,
+    RowVersion { row, at }: &RowVersion<'_>,
     tokens: &TokenCache,
     line: &'l mut Line,
 ) -> Result<&'l str> {
@@ -201,7 +202,7 @@ pub(super) fn line<'l>(
 fn insert(database: &Database, table: &RowTable, versions: &Versions<'_>) -> Result<()> {
     let (mut buffer, tokens) = (Line::default(), TokenCache::new());
     database.copy_in(&layout(table), |sink| {
-        versions.iter().try_for_each(|it| sink(line(table, it, &tokens, &mut buffer)?))
+        versions.iter().try_for_each(|(key, it)| sink(line(table, key, it, &tokens, &mut buffer)?))
     })
 }
 

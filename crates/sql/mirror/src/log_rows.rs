@@ -103,14 +103,19 @@ impl ReturnRecords {
     }
 
     /// Returns what has gone back of a posting.
-    pub(super) fn of(&self, transaction: &StoredTransaction, posting: (u32, &Posting)) -> Returns {
+    pub(super) fn of(
+        &self,
+        transaction: &StoredTransaction,
+        number: u32,
+        posting: &Posting,
+    ) -> Returns {
         if self.0.is_empty() {
             return Returns::default();
         }
         let lookup = |table, key| {
             Ok::<_, Infallible>(self.0.get(&(table, key)).map(|it| (it, Location::default())))
         };
-        let Ok(rows) = ReturnRows::read(transaction, posting, lookup);
+        let Ok(rows) = ReturnRows::read(transaction, number, posting, lookup);
         rows.returns()
     }
 }
@@ -285,7 +290,7 @@ impl<'a> LogRows<'a> {
                 transaction,
                 number,
                 posting,
-                returns: self.returns.of(transaction, (number, posting)),
+                returns: self.returns.of(transaction, number, posting),
                 label: label.and_then(|it| it.label.as_deref()),
                 unit: self.tokens.get(&posting.token),
                 zone: self.zone(posting.token),

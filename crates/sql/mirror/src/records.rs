@@ -10,11 +10,12 @@ use super::error::{MirrorError, Result};
 use super::ledger::DecodedBlock;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::RelationRecord;
-use kanjo_types::row::RowOrigin;
+use kanjo_types::row::{RowOrigin, relation_bounds};
 use kanjo_types::stored::{Location, Row};
-use kanjo_types::{Hash, codec};
+use kanjo_types::{Hash, RelationId, codec};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 pub(super) const RECORDS: &str = "kanjo_mirror.records";
 
@@ -127,8 +128,14 @@ pub(super) fn of_table(table: Table) -> String {
 }
 
 /// Returns the condition for an inclusive range of keys.
-pub(super) fn between((from, to): (RowKey, RowKey)) -> String {
-    format!("kanjo_key BETWEEN '\\x{}' AND '\\x{}'", from.0, to.0)
+pub(super) fn between(keys: RangeInclusive<RowKey>) -> String {
+    format!("kanjo_key BETWEEN '\\x{}' AND '\\x{}'", keys.start().0, keys.end().0)
+}
+
+/// Returns the keys of a user table's rows.
+pub(super) fn keys_of(relation: RelationId) -> RangeInclusive<RowKey> {
+    let (low, high) = relation_bounds(relation);
+    low..=high
 }
 
 /// Converts keys for a parameter of type `bytea[]`.
@@ -201,7 +208,8 @@ pub(super) fn get<'k>(
 /// passes only the rows that were staged under that lease.
 pub(super) fn scan(
     database: &Database,
-    (table, (from, to)): (Table, (RowKey, RowKey)),
+    table: Table,
+    keys: RangeInclusive<RowKey>,
     lease_tag: Option<u64>,
     mut visit: impl FnMut(&Versions<'_>) -> Result<()>,
 ) -> Result<()> {
@@ -214,7 +222,7 @@ pub(super) fn scan(
         of_table(table)
     );
     // The lower bound of a table or of a relation is never a row's key.
-    let mut after = from;
+    let (mut after, to) = keys.into_inner();
     loop {
         let mut page = Versions::new();
         for row in database.query(&query, &[&after.0.0.as_slice(), &to.0.0.as_slice()])? {
@@ -230,4 +238,4 @@ pub(super) fn scan(
 }
 
 /// All keys of a table.
-pub(super) const ALL_KEYS: (RowKey, RowKey) = (RowKey::MIN, RowKey::MAX);
+pub(super) const ALL_KEYS: RangeInclusive<RowKey> = RowKey::MIN..=RowKey::MAX;

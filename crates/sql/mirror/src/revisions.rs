@@ -120,7 +120,7 @@ fn revise_statuses(database: &Database, ids: &[String], any: &StoredTransaction)
     for (transaction, postings) in all {
         (original.entry.record.id, original.postings) = (transaction, postings);
         for (number, posting) in (0..).zip(&original.postings) {
-            let returns = returns.of(&original, (number, posting));
+            let returns = returns.of(&original, number, posting);
             payments.push(PaymentId { transaction, posting: number }.to_string());
             statuses.push(returns.status(posting.kind, posting.amount).name());
             refunded.push(returns.refunded.0.to_string());

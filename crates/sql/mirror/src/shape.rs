@@ -198,7 +198,8 @@ impl<'a> Shape<'a> {
     /// Formats a row, unless it does not exist for readers.
     pub(super) fn line<'l>(
         &self,
-        (key, RowVersion { row, at }): (&RowKey, &RowVersion<'_>),
+        key: &RowKey,
+        RowVersion { row, at }: &RowVersion<'_>,
         line: &'l mut Line,
     ) -> Result<Option<&'l str>> {
         let Record::Row(stored) = &row.record else { return Ok(None) };

@@ -11,7 +11,7 @@ use super::builtin::move_grant;
 use super::copy::Line;
 use super::database::{Database, quote, unsigned};
 use super::error::{MirrorError, Result};
-use super::records::{self, Changes, RowVersion, relations};
+use super::records::{self, Changes, RowVersion, keys_of, relations};
 use super::shape::{PROOF_COLUMNS, Shape};
 use kanjo_auth::policy::has_rights;
 use kanjo_sql_server::enums;
@@ -174,7 +174,7 @@ impl UserTables<'_> {
     }
 
     fn drop_table(self, table: &str, relation: RelationId) -> Result<()> {
-        let rows = records::between(relation_bounds(relation));
+        let rows = records::between(keys_of(relation));
         self.database
             .run(&format!("DROP TABLE IF EXISTS {table}; DELETE FROM {REJECTED_ROWS} WHERE {rows}"))
     }
@@ -293,7 +293,8 @@ impl UserTables<'_> {
         let missing_indexes = self.drop_indexes(new)?;
         let (statements, mut needs_fill) = column_changes(old, new, &random_name("kanjo_")?);
         needs_fill |= has_new_labels;
-        let rejected = format!("FROM {REJECTED_ROWS} WHERE {}", records::between(keys_of(new)));
+        let rejected =
+            format!("FROM {REJECTED_ROWS} WHERE {}", records::between(keys_of(new.record.number)));
         if !statements.is_empty() {
             needs_fill |=
                 database.value::<bool>(&format!("SELECT EXISTS (SELECT {rejected})"), &[])?;
@@ -307,16 +308,20 @@ impl UserTables<'_> {
         } else if let Some(tag) =
             old.unpublished_tag().filter(|it| Some(*it) != new.unpublished_tag())
         {
-            let rows = (Table::Rows, keys_of(new));
-            records::scan(database, rows, Some(tag), |page| self.replace(new, page.iter()))?;
+            let keys = keys_of(new.record.number);
+            records::scan(database, Table::Rows, keys, Some(tag), |page| {
+                self.replace(new, page.iter())
+            })?;
         }
         self.create_indexes(new, missing_indexes).map(|()| needs_fill)
     }
 
     /// Fills an empty table from its records.
     fn fill(self, shape: &Shape<'_>) -> Result<()> {
-        let rows = (Table::Rows, keys_of(shape));
-        records::scan(self.database, rows, None, |page| self.insert(shape, page.iter()))
+        let keys = keys_of(shape.record.number);
+        records::scan(self.database, Table::Rows, keys, None, |page| {
+            self.insert(shape, page.iter())
+        })
     }
 
     fn replace<'r, 'v: 'r>(
@@ -337,7 +342,7 @@ impl UserTables<'_> {
     ) -> Result<()> {
         let (mut buffer, mut lines, mut bytes) = (Line::default(), Vec::new(), 0);
         for (key, version) in rows {
-            match shape.line((key, version), &mut buffer) {
+            match shape.line(key, version, &mut buffer) {
                 Ok(None) => {}
                 Ok(Some(line)) => {
                     bytes += line.len();
@@ -377,10 +382,6 @@ impl UserTables<'_> {
         let (relation, problem) = (i64::from(shape.record.number.0), problem.replace('\0', " "));
         self.database.execute(&insert, &[&key.0.0.as_slice(), &relation, &problem]).map(drop)
     }
-}
-
-fn keys_of(shape: &Shape<'_>) -> (RowKey, RowKey) {
-    relation_bounds(shape.record.number)
 }
 
 /// Returns the clauses of `ALTER TABLE` that turn one shape's columns into another's, and whether

@@ -179,7 +179,7 @@ impl Writer<'_> {
     fn apply_options(&mut self, options: &Options) -> Result<()> {
         let Self { database, user_tables, cursor, .. } = self;
         // One transaction for each table, because PostgreSQL limits the locks that one can hold.
-        records::scan(database, (Table::Relations, records::ALL_KEYS), None, |page| {
+        records::scan(database, Table::Relations, records::ALL_KEYS, None, |page| {
             for record in relations(page.values().map(|it| &it.row.record)) {
                 if user_tables.is_outdated(record)? {
                     cursor

@@ -63,7 +63,7 @@ pub fn sql_type(column: &Column) -> (Type, Modifier) {
 }
 
 /// Returns a nullable column of an SQL type. Fails with 0A000 if the ledger has no such type.
-pub(crate) fn new_column(name: &str, (ty, modifier): (Type, Modifier)) -> Result<Column> {
+pub(crate) fn new_column(name: &str, ty: Type, modifier: Modifier) -> Result<Column> {
     let (length, bounds, digits) = match modifier {
         Modifier::None => (None, None, None),
         Modifier::Length(length) => (Some(length), None, None),

@@ -63,7 +63,7 @@ pub struct StoredTransaction {
 
 /// Returns the payments, the refund or the hold that an operation asks for. If a split of all that
 /// is there fails, the amounts that depend on its total are unknown, and are given as zero.
-fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
+fn attempts(operation: u32, request: &Operation) -> Vec<Posting> {
     let attempt =
         |kind, token: &TokenId, (from, to): (&WalletId, &WalletId), amount, reference: &str| {
             let accounts = AccountPair::balances(*from, *to);
@@ -124,12 +124,13 @@ fn attempts((operation, request): (u32, &Operation)) -> Vec<Posting> {
 /// Returns the payments, refunds and holds that operations ask for, with their value dates.
 #[must_use]
 pub fn all_attempts(operations: &[Operation]) -> Postings {
-    let (mut all, mut value_date) = (Postings::new(), None);
-    for numbered @ (_, operation) in (0..).zip(operations) {
+    let mut all = Postings::new();
+    let mut value_date = None;
+    for (index, operation) in (0..).zip(operations) {
         if let Operation::ValueDate { date } = operation {
             value_date = Some(*date);
         }
-        all.extend(attempts(numbered).into_iter().map(|it| Posting { value_date, ..it }));
+        all.extend(attempts(index, operation).into_iter().map(|it| Posting { value_date, ..it }));
     }
     all
 }

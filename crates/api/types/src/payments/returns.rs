@@ -82,7 +82,8 @@ impl ReturnRows {
     /// Fails if `lookup` does.
     pub fn read<R: Borrow<Record>, E>(
         transaction: &StoredTransaction,
-        (number, posting): (u32, &Posting),
+        number: u32,
+        posting: &Posting,
         mut lookup: impl FnMut(Table, RowKey) -> Result<Option<(R, Location)>, E>,
     ) -> Result<Self, E> {
         let id = transaction.entry.record.id;

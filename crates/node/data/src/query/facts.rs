@@ -373,14 +373,15 @@ impl<'a> FactList<'a> {
             let debit = numbered.next_if(|_| posting.from.other_token().is_some());
             let end = debit.map_or(number, |(number, _)| number) + 1;
             let described = debit.filter(|_| !posting.kind.is_payment());
-            self.add_posting(first..end, described.unwrap_or((number, posting)));
+            let (number, posting) = described.unwrap_or((number, posting));
+            self.add_posting(first..end, number, posting);
             first = end;
         }
     }
 
     /// Adds the fact that carries `numbers` and describes `posting`, which is among them. For a
     /// payment, also adds that of its hold or schedule.
-    fn add_posting(&mut self, numbers: Range<u32>, (number, posting): (u32, &Posting)) {
+    fn add_posting(&mut self, numbers: Range<u32>, number: u32, posting: &Posting) {
         let kind = type_of(posting, self.source.body);
         let id = PaymentId { transaction: self.source.entry.record.id, posting: number };
         let (row, refunds) = match posting.item {
@@ -785,11 +786,15 @@ impl<'a> FactList<'a> {
             }
             Operation::Post { pending, amount, .. } => {
                 fact =
-                    self.add_hold_change(EventType::HoldCaptureDeclined, index, (pending, amount))?;
+                    self.add_hold_change(EventType::HoldCaptureDeclined, index, pending, amount)?;
             }
             Operation::IncreaseHold { pending, amount, .. } => {
-                let change = (pending, Some(amount));
-                fact = self.add_hold_change(EventType::HoldIncreaseDeclined, index, change)?;
+                fact = self.add_hold_change(
+                    EventType::HoldIncreaseDeclined,
+                    index,
+                    pending,
+                    Some(amount),
+                )?;
             }
             _ => return None,
         }
@@ -801,7 +806,8 @@ impl<'a> FactList<'a> {
         &mut self,
         kind: EventType,
         operation: u32,
-        (hold, amount): (PendingId, Option<Amount>),
+        hold: PendingId,
+        amount: Option<Amount>,
     ) -> Option<&mut Fact<'a>> {
         use ResultCode::{NotAgent, NotWalletOwner, UnknownPending};
         let Source { entry, body, .. } = self.source;

@@ -161,7 +161,8 @@ impl Bounds {
 
 /// A scan of one list of the index.
 pub struct IndexScan {
-    list: (Subject, u8),
+    subject: Subject,
+    table: u8,
     bounds: Bounds,
     /// The height from which the list is complete.
     complete_from: u64,
@@ -171,12 +172,12 @@ pub struct IndexScan {
 
 impl IndexScan {
     /// Begins a scan of one of a subject's lists.
-    pub fn new(list: (Subject, u8), bounds: Bounds, complete_from: u64) -> Self {
-        Self { list, bounds, complete_from, ahead: Vec::new() }
+    pub fn new(subject: Subject, table: u8, bounds: Bounds, complete_from: u64) -> Self {
+        Self { subject, table, bounds, complete_from, ahead: Vec::new() }
     }
 
     fn next(&mut self, reader: &Reader) -> Result<Option<(RowLocation, [u8; 32])>, ScanError> {
-        let ((subject, table), Bounds { before, floor }) = (self.list, self.bounds);
+        let Self { subject, table, bounds: Bounds { before, floor }, .. } = *self;
         if self.ahead.is_empty() {
             self.ahead = reader.store.index.rows_of(&subject, table, INDEX_BATCH, Some(before))?;
             self.ahead.reverse();
@@ -331,14 +332,14 @@ impl Source {
         if filter.status.is_some_and(PaymentStatus::is_returned) {
             // Money can go back long after the period.
             let bounds = Bounds::new(reader, &(filter.time_ms.start..u64::MAX), cursor)?;
-            let list = (index_keys::returns(filter.wallet), 0);
-            return Ok(Self::Returns(IndexScan::new(list, bounds, complete_from)));
+            let subject = index_keys::returns(filter.wallet);
+            return Ok(Self::Returns(IndexScan::new(subject, 0, bounds, complete_from)));
         }
         let bounds = Bounds::new(reader, &filter.time_ms, cursor)?;
         if filter.status == Some(PaymentStatus::Failed) {
             let owner = |wallet| reader.ledger.read().wallets().get(&wallet).map(|row| row.owner);
-            let list = (index_keys::failures(filter.wallet.and_then(owner).or(filter.author)), 0);
-            return Ok(Self::Failures(IndexScan::new(list, bounds, complete_from)));
+            let subject = index_keys::failures(filter.wallet.and_then(owner).or(filter.author));
+            return Ok(Self::Failures(IndexScan::new(subject, 0, bounds, complete_from)));
         }
         Ok(match filter.wallet {
             Some(wallet) => Self::Wallet(WalletScan::new(reader, wallet, states, bounds)?),
@@ -392,7 +393,8 @@ impl TransactionReader<'_> {
         &mut self,
         filter: &Filter,
         transaction: &Arc<StoredTransaction>,
-        (number, posting): (u32, &Posting),
+        number: u32,
+        posting: &Posting,
     ) -> Result<Option<PaymentDraft>, HistoryError> {
         let has_terms = |it: &Posting| {
             let wallets = [it.from.wallet(), it.to.wallet()];
@@ -417,7 +419,7 @@ impl TransactionReader<'_> {
                 return Ok(None);
             }
         }
-        let draft = self.payment_draft(transaction, (number, posting));
+        let draft = self.payment_draft(transaction, number, posting);
         Ok(draft.filter(|it| filter.status.is_none_or(|status| status == it.view.status)))
     }
 
@@ -446,14 +448,16 @@ impl TransactionReader<'_> {
                 };
                 let payments: Vec<_> = transaction.payments().filter(is_due).collect();
                 examined += payments.len().saturating_sub(1);
-                for payment in payments.into_iter().rev() {
-                    if let Some(draft) = self.matching_draft(filter, transaction, payment)? {
+                for (number, posting) in payments.into_iter().rev() {
+                    if let Some(draft) =
+                        self.matching_draft(filter, transaction, number, posting)?
+                    {
                         if drafts.len() == limit {
                             return Ok((drafts, last));
                         }
                         drafts.push(draft);
                     }
-                    last = Some(Place { item, posting: payment.0 });
+                    last = Some(Place { item, posting: number });
                 }
             }
             last = Some(Place { item, posting: 0 });

@@ -126,7 +126,8 @@ impl TransactionReader<'_> {
     pub fn payment_draft(
         &self,
         transaction: &Arc<StoredTransaction>,
-        (number, posting): (u32, &Posting),
+        number: u32,
+        posting: &Posting,
     ) -> Option<PaymentDraft> {
         let record = &transaction.entry.record;
         let ledger = self.reader.ledger.read();
@@ -135,7 +136,7 @@ impl TransactionReader<'_> {
         {
             return None;
         }
-        let Ok(rows) = ReturnRows::read(transaction, (number, posting), |table, key| {
+        let Ok(rows) = ReturnRows::read(transaction, number, posting, |table, key| {
             let row = ledger.auxiliary(table).get(&key);
             Ok::<_, Infallible>(row.map(|row| (&row.record, row.location())))
         });
@@ -229,7 +230,9 @@ impl TransactionReader<'_> {
         let mut drafts = Vec::new();
         for RowVersion { transaction, .. } in &versions {
             let paid = captures(transaction, hold.id);
-            drafts.extend(paid.filter_map(|it| self.payment_draft(transaction, it)));
+            drafts.extend(
+                paid.filter_map(|(number, it)| self.payment_draft(transaction, number, it)),
+            );
         }
         let ledger = self.reader.ledger.read();
         let token = ledger.tokens().get(&hold.token);

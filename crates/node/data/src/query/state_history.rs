@@ -102,7 +102,8 @@ pub struct StateHistory<'a> {
     reader: &'a Reader,
     key: (WalletId, TokenId),
     /// The number and location of the newest version, which must be final.
-    newest: (u64, Location),
+    newest: u64,
+    newest_at: Location,
     /// The reader of labels, if they are wanted.
     labels: Option<TransactionReader<'a>>,
     versions: VersionReader<'a>,
@@ -113,11 +114,12 @@ impl<'a> StateHistory<'a> {
     pub fn new(
         reader: &'a Reader,
         key: (WalletId, TokenId),
-        newest: (u64, Location),
+        newest: u64,
+        newest_at: Location,
         labels_for: Option<Viewer<'a>>,
     ) -> Self {
         let labels = labels_for.map(|viewer| TransactionReader::new(reader, viewer));
-        Self { reader, key, newest, labels, versions: VersionReader::new(reader) }
+        Self { reader, key, newest, newest_at, labels, versions: VersionReader::new(reader) }
     }
 
     /// Returns the base and the versions from `start` on, oldest first. The page ends with the
@@ -142,7 +144,7 @@ impl<'a> StateHistory<'a> {
                 postings += if start.is_after(&stored.version) { 0 } else { stored.size() };
                 last = stored.number();
                 page.push(stored);
-                if is_bound || postings >= postings_max || last == self.newest.0 {
+                if is_bound || postings >= postings_max || last == self.newest {
                     return Ok(page);
                 }
             }
@@ -158,7 +160,7 @@ impl<'a> StateHistory<'a> {
 
     /// Returns the first stride whose last version has at least this time, or else the last stride.
     fn first_stride_from(&self, time_ms: u64) -> Result<u64, ScanError> {
-        let (mut low, mut high) = (1, self.newest.0.div_ceil(VERSION_STRIDE));
+        let (mut low, mut high) = (1, self.newest.div_ceil(VERSION_STRIDE));
         while low < high {
             let middle = low.midpoint(high);
             let found =
@@ -180,7 +182,8 @@ impl<'a> StateHistory<'a> {
         stride: u64,
         is_first: &dyn Fn(&StatementVersion) -> bool,
     ) -> Result<VecDeque<StoredVersion>, ScanError> {
-        let (mut number, mut at) = self.newest;
+        let mut number = self.newest;
+        let mut at = self.newest_at;
         if let top = stride.saturating_mul(VERSION_STRIDE)
             && top < number
         {

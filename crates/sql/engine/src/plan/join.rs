@@ -69,6 +69,18 @@ pub(super) struct Split {
     pub rest: Vec<Predicate>,
 }
 
+/// The relations that are already joined.
+struct Earlier<'a> {
+    /// Their estimated size.
+    rows: f64,
+    /// Their needed columns.
+    saved: &'a [ColumnId],
+    /// The outer columns on which they depend.
+    outer: &'a ColumnSet,
+    /// Whether they can be run twice.
+    is_repeatable: bool,
+}
+
 impl Group {
     /// Returns whether a predicate can be applied as soon as a relation is joined.
     fn is_ready(&self, predicate: &Predicate, relation: &Relation) -> bool {
@@ -287,9 +299,11 @@ impl Planner<'_> {
                 .chain(&relation.usage.free);
             outer.extend(read.filter(|id| !columns.contains(id)));
         }
-        let (mut joined, mut saved, mut rows): (Option<Planned>, Vec<_>, f64) =
-            (None, Vec::new(), 1.0);
-        let (mut request, mut is_repeatable) = (Some(request), true);
+        let mut joined = None;
+        let mut saved = Vec::new();
+        let mut rows = 1.0;
+        let mut request = Some(request);
+        let mut is_repeatable = true;
         for step in steps {
             let mut predicates = step.conditions.iter().chain(&step.filters);
             is_repeatable &=
@@ -297,7 +311,8 @@ impl Planner<'_> {
             let (own, fanout) = (self.needed_of(&step.relation.usage.defined), step.fanout);
             joined = Some(match (joined, request.take()) {
                 (Some(left), _) => {
-                    self.join_step(left, (rows, &saved, &outer, is_repeatable), step)?
+                    let earlier = Earlier { rows, saved: &saved, outer: &outer, is_repeatable };
+                    self.join_step(left, earlier, step)?
                 }
                 (None, request) => {
                     let Request { order, limit, .. } = request.unwrap_or_default();
@@ -313,15 +328,9 @@ impl Planner<'_> {
         joined.ok_or_else(|| SqlError::internal("a join has no relations"))
     }
 
-    /// Joins a relation to the earlier ones, which are described by their estimated size, their
-    /// needed columns, the outer columns on which they depend, and whether they can be run twice.
-    fn join_step(
-        &mut self,
-        left: Planned,
-        earlier: (f64, &[ColumnId], &ColumnSet, bool),
-        step: Step,
-    ) -> Result<Planned> {
-        let (left_rows, left_saved, outer, is_repeatable) = earlier;
+    /// Joins a relation to the earlier ones.
+    fn join_step(&mut self, left: Planned, earlier: Earlier<'_>, step: Step) -> Result<Planned> {
+        let Earlier { rows: left_rows, saved: left_saved, outer, is_repeatable } = earlier;
         let Step { relation, mut conditions, filters, .. } = step;
         let saved = self.needed_of(&relation.usage.defined);
         let padded = relation.on.is_some().then(|| saved.clone());

@@ -77,7 +77,8 @@ impl Comparison {
 
     pub(super) fn report(
         &mut self,
-        (table, key): (&str, &str),
+        table: &str,
+        key: &str,
         kind: DifferenceKind,
         columns: Vec<String>,
         row: &str,
@@ -119,7 +120,7 @@ impl Comparison {
         database.copy_out(layout, condition, |line| {
             let (key, preview) = split(layout, line);
             let Some(Expected { fields, .. }) = lines.remove(&key) else {
-                return self.report((table, &key), DifferenceKind::Extra, Vec::new(), &preview);
+                return self.report(table, &key, DifferenceKind::Extra, Vec::new(), &preview);
             };
             let pairs = layout.columns.iter().zip(line.split('\t').zip(fields));
             let changed = pairs.filter(|(_, (found, hash))| {
@@ -127,11 +128,11 @@ impl Comparison {
             });
             let columns: Vec<String> = changed.map(|(name, _)| name.clone()).collect();
             if !columns.is_empty() {
-                self.report((table, &key), DifferenceKind::Changed, columns, &preview);
+                self.report(table, &key, DifferenceKind::Changed, columns, &preview);
             }
         })?;
         for (key, Expected { preview, .. }) in lines {
-            self.report((table, &key), DifferenceKind::Missing, Vec::new(), &preview);
+            self.report(table, &key, DifferenceKind::Missing, Vec::new(), &preview);
         }
         Ok(())
     }

@@ -87,8 +87,8 @@ impl Locations {
             }
             if !written.contains(&claim) {
                 let text = format!("block {} does not have this version", claim.1);
-                let place = (row.try_get("source")?, claim.0.as_str());
-                comparison.report(place, DifferenceKind::Extra, Vec::new(), &text);
+                let table = row.try_get("source")?;
+                comparison.report(table, &claim.0, DifferenceKind::Extra, Vec::new(), &text);
             }
             self.0.pop_front();
         }
@@ -141,7 +141,7 @@ pub(super) fn check(
         let text = format!(
             "the history from block {from} until {to}; wait for the backfill, or use --history-from {to}"
         );
-        comparison.report(("kanjo.blocks", ""), DifferenceKind::Missing, Vec::new(), &text);
+        comparison.report("kanjo.blocks", "", DifferenceKind::Missing, Vec::new(), &text);
     }
     Ok(reader.end)
 }

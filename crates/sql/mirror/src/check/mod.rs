@@ -158,7 +158,9 @@ impl Checker<'_> {
         for shown in builtin::state_tables().filter(|it| it.table == table).chain(view) {
             comparison.compare(self.database, &builtin::layout(shown), condition, |sink| {
                 let mut rows = versions.iter();
-                rows.try_for_each(|it| sink(builtin::line(shown, it, &tokens, &mut line)?))
+                rows.try_for_each(|(key, it)| {
+                    sink(builtin::line(shown, key, it, &tokens, &mut line)?)
+                })
             })?;
         }
         if records::KEPT.contains(&table) {

@@ -11,7 +11,7 @@ use crate::cursor::Cursor;
 use crate::database::{Database, quote};
 use crate::error::{MirrorError, Result};
 use crate::ledger::follow_chain;
-use crate::records::{self, ALL_KEYS, RowVersion, Versions, relations};
+use crate::records::{self, ALL_KEYS, RowVersion, Versions, keys_of, relations};
 use crate::shape::Shape;
 use crate::user_tables::without_ddl;
 use kanjo_api::keys::{next_key, previous_key};
@@ -19,7 +19,6 @@ use kanjo_client::ClientError;
 use kanjo_proof::{Fact, Statement};
 use kanjo_sql_server::follower::FollowError;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::row::relation_bounds;
 use kanjo_types::{Hash, RelationId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,7 +91,7 @@ pub(super) fn check(
 /// Returns the ledger's user tables, and reports any other table in their schemas.
 fn user_tables(database: &Database, comparison: &mut Comparison) -> Result<Vec<RelationId>> {
     let mut tables = BTreeMap::new();
-    records::scan(database, (Table::Relations, ALL_KEYS), None, |page| {
+    records::scan(database, Table::Relations, ALL_KEYS, None, |page| {
         let records = relations(page.values().map(|it| &it.row.record));
         tables.extend(records.filter_map(Shape::of).map(|it| (it.table(), it.record.number)));
         Ok(())
@@ -103,7 +102,7 @@ fn user_tables(database: &Database, comparison: &mut Comparison) -> Result<Vec<R
         let table =
             format!("{}.{}", quote(row.try_get("nspname")?), quote(row.try_get("relname")?));
         if !tables.contains_key(&table) {
-            comparison.report((&table, ""), DifferenceKind::Extra, Vec::new(), "the whole table");
+            comparison.report(&table, "", DifferenceKind::Extra, Vec::new(), "the whole table");
         }
     }
     Ok(tables.into_values().collect())
@@ -112,7 +111,7 @@ fn user_tables(database: &Database, comparison: &mut Comparison) -> Result<Vec<R
 impl RangeCheck<'_> {
     /// Checks a built-in table, or the rows of one user table.
     fn table(&mut self, table: Table, relation: Option<RelationId>) -> Result<()> {
-        let (low, high) = relation.map_or(ALL_KEYS, relation_bounds);
+        let (low, high) = relation.map_or(ALL_KEYS, keys_of).into_inner();
         let first = next_key(low);
         let last = previous_key(high);
         let mut rows = if LOGGED_TABLES.contains(&table) { LOGGED_RANGE_ROWS } else { RANGE_ROWS };
@@ -139,7 +138,8 @@ impl RangeCheck<'_> {
                         let (name, key) = (self.name_of(table, relation)?, from.0.to_string());
                         let text = "thousands of rows from this key on";
                         self.comparison.report(
-                            (&name, &key),
+                            &name,
+                            &key,
                             DifferenceKind::Missing,
                             Vec::new(),
                             text,
@@ -147,7 +147,7 @@ impl RangeCheck<'_> {
                     }
                     proof => {
                         let statement = (self.checker.verify)(proof?)?;
-                        self.compare(statement, (table, relation), (from, to), &bounds)?;
+                        self.compare(statement, table, relation, from, to, &bounds)?;
                     }
                 }
                 from = next_key(to);
@@ -208,7 +208,7 @@ impl RangeCheck<'_> {
             "SELECT kanjo_key, height, position FROM {} AND {} AND length(kanjo_key) = 32
              ORDER BY kanjo_key OFFSET {} LIMIT 1",
             source_of(table),
-            records::between((from, last)),
+            records::between(from..=last),
             rows - 1
         );
         let stored =
@@ -220,8 +220,10 @@ impl RangeCheck<'_> {
     fn compare(
         &mut self,
         statement: Statement,
-        (table, relation): (Table, Option<RelationId>),
-        (from, to): (RowKey, RowKey),
+        table: Table,
+        relation: Option<RelationId>,
+        from: RowKey,
+        to: RowKey,
         bounds: &str,
     ) -> Result<()> {
         let (checker, at) = (self.checker, (statement.at.height, statement.at.header));
@@ -233,7 +235,7 @@ impl RangeCheck<'_> {
         self.skipped_rows += changed.clone().count() as u64;
         let condition = format!("{bounds} AND ({}) IS NOT TRUE", among(changed));
         // A proof has no locations. Those of the mirror were checked against the blocks.
-        let locations = checker.locations(table, &records::between((from, to)))?;
+        let locations = checker.locations(table, &records::between(from..=to))?;
         let version = |record: Record| {
             let (_, key) = record.table_and_key().filter(|it| !self.later.keys.contains(it))?;
             Some((key, RowVersion::new(record, locations.get(&key).copied().unwrap_or_default())))
@@ -243,7 +245,7 @@ impl RangeCheck<'_> {
         let Some(relation) = relation else {
             return checker.compare_state(table, &versions, &condition, self.comparison);
         };
-        let own = format!("{condition} AND {}", records::between(relation_bounds(relation)));
+        let own = format!("{condition} AND {}", records::between(keys_of(relation)));
         checker.compare_state(table, &versions, &own, self.comparison)?;
         let record =
             records::get(checker.database, Table::Relations, &[RowKey::relation(relation)])?;
@@ -263,7 +265,8 @@ impl RangeCheck<'_> {
         let (database, table) = (self.checker.database, shape.table());
         if database.value("SELECT to_regclass($1) IS NULL", &[&table])? {
             self.comparison.report(
-                (&table, ""),
+                &table,
+                "",
                 DifferenceKind::Missing,
                 Vec::new(),
                 "the whole table",
@@ -273,7 +276,7 @@ impl RangeCheck<'_> {
         let (mut line, mut rejected) = (Line::default(), Vec::new());
         self.comparison.compare(database, &shape.layout(), condition, |sink| {
             for (key, version) in versions {
-                match shape.line((key, version), &mut line) {
+                match shape.line(key, version, &mut line) {
                     Ok(line) => line.map_or(Ok(()), &mut *sink)?,
                     Err(error) => rejected.push((key.0.to_string(), error.to_string())),
                 }
@@ -281,7 +284,7 @@ impl RangeCheck<'_> {
             Ok(())
         })?;
         for (key, problem) in rejected {
-            self.comparison.report((&table, &key), DifferenceKind::Missing, Vec::new(), &problem);
+            self.comparison.report(&table, &key, DifferenceKind::Missing, Vec::new(), &problem);
         }
         Ok(())
     }

@@ -110,7 +110,7 @@ impl Editor {
         let (record, number) = (&relation.record, relation.record.number);
         match action {
             Action::Rename(name) => {
-                self.check_free((&record.schema, name))?;
+                self.check_free(&record.schema, name)?;
                 self.change(number, |record| record.name.clone_from(name)).map(drop)
             }
             Action::SetSchema(schema) => self.set_schema(relation, schema),
@@ -162,7 +162,7 @@ impl Editor {
 
     /// Renames an index together with its constraint.
     fn rename_index(&mut self, mut draft: Draft, from: &str, to: &str) -> Result<()> {
-        self.check_free((&draft.relation.record.schema, to))?;
+        self.check_free(&draft.relation.record.schema, to)?;
         if draft.definition.unique_keys().any(|(constraint, _)| constraint.name == from) {
             draft.check_constraint_free(to)?;
         }
@@ -236,7 +236,7 @@ impl Editor {
             let indexes = moved.record.table().into_iter().flat_map(names::index_names);
             indexes
                 .chain([moved.record.name.as_str()])
-                .try_for_each(|name| self.check_free((schema, name)))?;
+                .try_for_each(|name| self.check_free(schema, name))?;
             self.change(moved.record.number, |record| schema.clone_into(&mut record.schema))?;
         }
         Ok(())

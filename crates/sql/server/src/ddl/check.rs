@@ -315,7 +315,7 @@ impl<'a> Compiler<'a> {
         let (start, keeps) =
             (self.steps.len(), if is_greatest { Step::GreaterEqual } else { Step::LessEqual });
         for next in args {
-            check_comparable((family(next.ty), family(next.ty)), (next.ty, next.ty))?;
+            check_comparable(family(next.ty), family(next.ty), next.ty, next.ty)?;
             if family(next.ty) == Family::Enum {
                 return Err(refuse("GREATEST or LEAST of an enum"));
             }
@@ -333,8 +333,7 @@ impl<'a> Compiler<'a> {
     fn cast(&mut self, operand: &'a Expr, cast: &Expr, context: Context) -> Result<()> {
         let unsupported =
             || refuse(&format!("a cast from {} to {}", operand.ty, cast.ty.format(cast.modifier)));
-        let kind =
-            values::new_column("", (cast.ty, cast.modifier)).map_err(|_| unsupported())?.kind;
+        let kind = values::new_column("", cast.ty, cast.modifier).map_err(|_| unsupported())?.kind;
         let is_plain = cast.modifier == Modifier::None;
         let step = match (family(operand.ty), family(cast.ty)) {
             _ if operand.ty == cast.ty && is_plain => None,
@@ -386,8 +385,10 @@ impl<'a> Compiler<'a> {
             self.rank(left, oid)?;
             return self.rank(right, oid).and_then(|()| self.push([step]));
         }
-        let families = (self.widened(left, right.ty)?, self.widened(right, left.ty)?);
-        check_comparable(families, (left.ty, right.ty)).and_then(|()| self.push([step]))
+        let left_family = self.widened(left, right.ty)?;
+        let right_family = self.widened(right, left.ty)?;
+        check_comparable(left_family, right_family, left.ty, right.ty)
+            .and_then(|()| self.push([step]))
     }
 
     fn quantified(
@@ -402,7 +403,7 @@ impl<'a> Compiler<'a> {
             && !list.elements.is_empty()
             && operator == if is_all { "<>" } else { "=" }
         {
-            check_comparable((family(left.ty), family(element)), (left.ty, element))?;
+            check_comparable(family(left.ty), family(element), left.ty, element)?;
             let list = list.elements.iter().map(|element| values::scalar_value(element, false));
             return self.unary(
                 left,
@@ -520,9 +521,9 @@ fn not(is_negated: bool) -> Option<Step> {
     is_negated.then_some(Step::Not)
 }
 
-fn check_comparable((left, right): (Family, Family), types: (Type, Type)) -> Result<()> {
+fn check_comparable(left: Family, right: Family, left_type: Type, right_type: Type) -> Result<()> {
     match left == right && !matches!(left, Family::Json | Family::Array | Family::Other) {
         true => Ok(()),
-        false => Err(refuse(&format!("a comparison of {} with {}", types.0, types.1))),
+        false => Err(refuse(&format!("a comparison of {left_type} with {right_type}"))),
     }
 }

@@ -86,10 +86,10 @@ impl Editor {
             let error = column_error(state::DUPLICATE_COLUMN, &draft, &new.name, "already exists");
             return self.fail_unless(if_not_exists, error).map(|()| false);
         }
-        let ty = self.data_type(&new.ty)?;
-        draft.definition.columns.push(bare_column(new, ty)?);
+        let (ty, modifier) = self.data_type(&new.ty)?;
+        draft.definition.columns.push(bare_column(new, ty, modifier)?);
         let position = draft.position(&new.name)?;
-        enums::declare(&mut draft.definition, position, ty.0, &self.catalog)?;
+        enums::declare(&mut draft.definition, position, ty, &self.catalog)?;
         if let Some(source) = &new.source {
             draft.column_mut(position)?.default = self.value_source(&draft, position, source)?;
         }
@@ -100,7 +100,7 @@ impl Editor {
                 catalog::ColumnDefault::Expression(text)
                 | catalog::ColumnDefault::AlwaysIdentity(text)
                 | catalog::ColumnDefault::Generated(text),
-            ) => Some(self.bind_text(text, &schema, Some(ty))?),
+            ) => Some(self.bind_text(text, &schema, Some((ty, modifier)))?),
         };
         let is_generated = matches!(new.source, Some(ValueSource::Generated(_)));
         match value {
@@ -212,9 +212,12 @@ impl Editor {
         changes: &[TypeChange<'_>],
     ) -> Result<()> {
         let mut draft = self.draft(table)?;
-        let (old, mut changed, mut computed) = (self.schema_of(&draft), Vec::new(), Vec::new());
+        let old = self.schema_of(&draft);
+        let mut changed = Vec::new();
+        let mut computed = Vec::new();
         for &(name, ty, using) in changes {
-            let (position, ty) = (draft.position(name)?, self.data_type(ty)?);
+            let position = draft.position(name)?;
+            let (ty, modifier) = self.data_type(ty)?;
             if changed.contains(&position) {
                 return Err(SqlError::not_supported(format!(
                     "cannot alter type of column \"{name}\" twice"
@@ -222,7 +225,8 @@ impl Editor {
             }
             changed.push(position);
             computed.extend(
-                self.set_type(&mut draft, &old, position, ty, using)?.map(|expr| (position, expr)),
+                self.set_type(&mut draft, &old, position, ty, modifier, using)?
+                    .map(|expr| (position, expr)),
             );
         }
         self.recompile(&mut draft)?;
@@ -238,28 +242,30 @@ impl Editor {
         draft: &mut Draft,
         old: &TableSchema,
         position: u16,
-        ty: (Type, Modifier),
+        ty: Type,
+        modifier: Modifier,
         using: Option<&ast::Expr>,
     ) -> Result<Option<Expr>> {
         let before = draft.column(position)?.clone();
-        let Column { kind, is_array, .. } = values::new_column(&before.name, ty)?;
+        let Column { kind, is_array, .. } = values::new_column(&before.name, ty, modifier)?;
         let has_enum =
-            [self.column_type(draft, position)?.0, ty.0].iter().any(|it| it.enum_oid().is_some());
+            [self.column_type(draft, position)?.0, ty].iter().any(|it| it.enum_oid().is_some());
         *draft.column_mut(position)? = Column { kind, is_array, ..before.clone() };
-        enums::declare(&mut draft.definition, position, ty.0, &self.catalog)?;
+        enums::declare(&mut draft.definition, position, ty, &self.catalog)?;
         let uncastable = |what: &str, error: SqlError| match &*error.code {
             code::TYPE_MISMATCH => SqlError::new(
                 code::TYPE_MISMATCH,
-                format!("{what} \"{}\" cannot be cast automatically to type {}", before.name, ty.0),
+                format!("{what} \"{}\" cannot be cast automatically to type {ty}", before.name),
             ),
             _ => error,
         };
+        let target = Some((ty, modifier));
         let conversion = match using {
             Some(syntax) => self
-                .bind(syntax, Some(old), Some(ty))
+                .bind(syntax, Some(old), target)
                 .map_err(|error| uncastable("result of USING clause for column", error))?,
             None => self
-                .bind_text(&quote_identifier(&before.name), old, Some(ty))
+                .bind_text(&quote_identifier(&before.name), old, target)
                 .map_err(|error| uncastable("column", error))?,
         };
         if self
@@ -282,9 +288,9 @@ impl Editor {
                     "USING is not supported for a generated column",
                 ));
             }
-            ColumnDefault::Generated(text) => drop(self.bind_text(text, old, Some(ty))?),
+            ColumnDefault::Generated(text) => drop(self.bind_text(text, old, target)?),
             ColumnDefault::Identity { .. } => {
-                let options = SequenceOptions { ty: Some(ty.0), ..SequenceOptions::default() };
+                let options = SequenceOptions { ty: Some(ty), ..SequenceOptions::default() };
                 let sequence = self.catalog.sequence_of(&draft.relation.record, position).cloned();
                 sequence.iter().try_for_each(|sequence| self.alter_sequence(sequence, &options))?;
             }

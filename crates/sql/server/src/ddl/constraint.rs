@@ -185,7 +185,7 @@ impl Editor {
             (draft.relation.record.schema.as_str(), matches!(label, "pkey" | "key"));
         let Some(name) = given else {
             let is_taken = |name: &str| {
-                self.has_constraint(schema, name) || (has_index && self.is_taken((schema, name)))
+                self.has_constraint(schema, name) || (has_index && self.is_taken(schema, name))
             };
             return Ok(names::generate(
                 draft.name(),
@@ -195,7 +195,7 @@ impl Editor {
             ));
         };
         if has_index {
-            self.check_free((schema, name))?;
+            self.check_free(schema, name)?;
         }
         draft.check_constraint_free(name).map(|()| name.clone())
     }

@@ -1,7 +1,7 @@
 //! The state of a DDL statement, and the only functions through which it changes relations.
 
-use super::state;
 use super::temporary::check_references;
+use super::{Place, state};
 use crate::dml::Store;
 use crate::error::{Result, SqlError, code};
 use crate::query::StatementContext;
@@ -145,11 +145,11 @@ impl Editor {
     /// Creates a relation, whose name must be free.
     pub(super) fn create(
         &mut self,
-        (schema, name): (&str, &str),
+        Place { schema, name }: Place<'_>,
         kind: &RelationKind,
     ) -> Result<Arc<Relation>> {
         if *kind != RelationKind::Schema {
-            self.check_free((schema, name))?;
+            self.check_free(schema, name)?;
         }
         check_limits(kind)?;
         check_references(kind, schema == TEMPORARY)?;
@@ -159,7 +159,7 @@ impl Editor {
                 self.context.session.lock_name(schema, name)?;
                 self.lock_types(kind)?;
                 self.context.with_writes(|writes| {
-                    writes.create(&self.catalog, self.user, (schema, name), kind)
+                    writes.create(&self.catalog, self.user, schema, name, kind)
                 })?
             }
         };

@@ -8,7 +8,7 @@
 
 use super::drop::{Dependence, Object};
 use super::statement::{Action, LabelChange};
-use super::{Editor, names, state};
+use super::{Editor, Place, names, state};
 use crate::enums::{self, EnumColumns};
 use crate::error::{Result, SqlError, code};
 use crate::pg_catalog::oid;
@@ -86,15 +86,15 @@ impl Editor {
     }
 
     /// Checks that the name of a type is free. In PostgreSQL, each table and view is also a type.
-    fn check_type_free(&self, (schema, name): (&str, &str)) -> Result<()> {
+    fn check_type_free(&self, schema: &str, name: &str) -> Result<()> {
         match self.catalog.named(schema, name) {
             Some(relation) if relation.sequence().is_err() => Err(type_exists(name)),
-            _ => self.check_free((schema, name)),
+            _ => self.check_free(schema, name),
         }
     }
 
-    pub(super) fn create_type(&mut self, place: (&str, &str), labels: &[String]) -> Result<()> {
-        self.check_type_free(place)?;
+    pub(super) fn create_type(&mut self, place: Place<'_>, labels: &[String]) -> Result<()> {
+        self.check_type_free(place.schema, place.name)?;
         let ranks = (1..).map(|number: i64| number.saturating_mul(RANK_STEP));
         let labels = Labels::new(labels.iter().cloned().zip(ranks).collect())?;
         self.create(place, &enums::type_definition(&labels)?).map(drop)
@@ -129,12 +129,12 @@ impl Editor {
         match actions {
             [Action::Label(change)] => self.change_labels(number, change),
             [Action::Rename(name)] => {
-                self.check_type_free((&record.schema, name))?;
+                self.check_type_free(&record.schema, name)?;
                 self.change(number, |record| record.name.clone_from(name)).map(drop)
             }
             [Action::SetSchema(schema)] => {
                 if *schema != record.schema {
-                    self.check_type_free((schema, &record.name))?;
+                    self.check_type_free(schema, &record.name)?;
                 }
                 self.set_schema(&relation, schema)
             }

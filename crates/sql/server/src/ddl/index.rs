@@ -105,7 +105,7 @@ impl Editor {
         };
         parts.extend(new.included.iter().map(String::as_str));
         let name = match &new.name {
-            Some(name) if self.is_taken((&table.schema, name)) => {
+            Some(name) if self.is_taken(&table.schema, name) => {
                 return self.fail_unless(new.if_not_exists, names::already_exists(name));
             }
             Some(name) => name.clone(),
@@ -127,7 +127,7 @@ impl Editor {
         };
         let joined = parts.iter().enumerate().map(number).collect::<Vec<_>>().join("_");
         names::generate(draft.name(), &[&joined], "idx", |name| {
-            self.is_taken((&draft.relation.record.schema, name))
+            self.is_taken(&draft.relation.record.schema, name)
         })
     }
 
@@ -178,7 +178,7 @@ impl Editor {
                 key.columns.push(position);
             } else if let Some(text) = &part.expression {
                 let expr = self.bind_text(text, &table, None)?;
-                check_keyable(&values::new_column(text, (expr.ty, expr.modifier))?)?;
+                check_keyable(&values::new_column(text, expr.ty, expr.modifier)?)?;
                 key.computed.push(check::compile(&expr, env)?);
             }
         }

@@ -46,6 +46,13 @@ use kanjo_sql_types::enums::with_type_names;
 use statement::{Command, NewRelation, NewSchema, ObjectKind};
 use std::sync::Arc;
 
+/// The schema and the name of a new relation.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    schema: &'a str,
+    name: &'a str,
+}
+
 /// The SQLSTATE codes that are specific to DDL.
 mod state {
     pub(super) const DEPENDENT_OBJECTS: &str = "2BP01";
@@ -124,10 +131,10 @@ impl Editor {
             return self.create_view(name, view).map(|()| None);
         }
         let schema = self.creation_schema(name)?;
-        let place = (schema.as_str(), name.name.as_str());
+        let place = Place { schema: &schema, name: &name.name };
         match relation {
-            _ if if_not_exists && self.is_taken(place) => {
-                self.skip(&names::already_exists(place.1))
+            _ if if_not_exists && self.is_taken(&schema, place.name) => {
+                self.skip(&names::already_exists(place.name))
             }
             NewRelation::Table(elements, on_commit) => {
                 self.create_table(place, elements)?;

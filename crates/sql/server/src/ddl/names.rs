@@ -115,15 +115,15 @@ impl Editor {
     }
 
     /// Returns whether a relation or index has this name.
-    pub(super) fn is_taken(&self, (schema, name): (&str, &str)) -> bool {
+    pub(super) fn is_taken(&self, schema: &str, name: &str) -> bool {
         self.catalog.named(schema, name).is_some() || self.index_in(schema, name).is_some()
     }
 
-    pub(super) fn check_free(&self, place: (&str, &str)) -> Result<()> {
-        if self.catalog.named_type(place.0, place.1).is_some() {
-            return Err(super::enums::type_exists(place.1));
+    pub(super) fn check_free(&self, schema: &str, name: &str) -> Result<()> {
+        if self.catalog.named_type(schema, name).is_some() {
+            return Err(super::enums::type_exists(name));
         }
-        if self.is_taken(place) { Err(already_exists(place.1)) } else { Ok(()) }
+        if self.is_taken(schema, name) { Err(already_exists(name)) } else { Ok(()) }
     }
 
     /// Returns whether any table of a schema has a constraint of this name.

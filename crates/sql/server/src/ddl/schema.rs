@@ -6,7 +6,7 @@
 
 use super::drop::Object;
 use super::statement::{Action, NewSchema, ObjectKind};
-use super::{Editor, names, state};
+use super::{Editor, Place, names, state};
 use crate::error::{Result, SqlError, code};
 use crate::query::catalog::{PUBLIC, Relation};
 use kanjo_types::relation::RelationKind;
@@ -48,7 +48,7 @@ impl Editor {
             return self.fail_unless(*if_not_exists, schema_exists(name));
         }
         let owner = owner.as_ref().map_or(Ok(self.user), |role| self.role(role))?;
-        let declaration = self.create((name, ""), &RelationKind::Schema)?;
+        let declaration = self.create(Place { schema: name, name: "" }, &RelationKind::Schema)?;
         self.set_owner(&declaration, owner)
     }
 

@@ -2,7 +2,7 @@
 
 use super::editor::Draft;
 use super::statement::SequenceOptions;
-use super::{Editor, names, state};
+use super::{Editor, Place, names, state};
 use crate::dml;
 use crate::error::{Result, SqlError, code};
 use crate::query::catalog::Relation;
@@ -93,11 +93,11 @@ fn configure(old: Option<&Sequence>, options: &SequenceOptions) -> Result<Sequen
 impl Editor {
     pub(super) fn create_sequence(
         &mut self,
-        place: (&str, &str),
+        place: Place<'_>,
         options: &SequenceOptions,
     ) -> Result<()> {
         let sequence = Sequence {
-            owned_by: self.owning_column(place.0, options, None)?,
+            owned_by: self.owning_column(place.schema, options, None)?,
             ..configure(None, options)?
         };
         self.add_sequence(place, sequence, options).map(drop)
@@ -105,7 +105,7 @@ impl Editor {
 
     fn add_sequence(
         &mut self,
-        place: (&str, &str),
+        place: Place<'_>,
         sequence: Sequence,
         options: &SequenceOptions,
     ) -> Result<RelationId> {
@@ -136,13 +136,13 @@ impl Editor {
             }
             Some(name) => name.name.clone(),
             None => names::generate(draft.name(), &[&column.name], "seq", |name| {
-                self.is_taken((schema, name))
+                self.is_taken(schema, name)
             }),
         };
         let typed = SequenceOptions { ty: Some(values::sql_type(column).0), ..options.clone() };
         let owned_by = Some(SequenceOwner { relation: draft.number(), column: position });
         self.add_sequence(
-            (schema, &name),
+            Place { schema, name: &name },
             Sequence { owned_by, ..configure(like, &typed)? },
             options,
         )

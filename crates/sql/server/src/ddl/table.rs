@@ -3,7 +3,7 @@
 use super::constraint::is_declared;
 use super::editor::{Draft, check_column_count};
 use super::statement::{self, Element, NewColumn, NewConstraint, SequenceOptions, ValueSource};
-use super::{Editor, state};
+use super::{Editor, Place, state};
 use crate::dml::{self, BulkInsert};
 use crate::error::{Result, SqlError, code};
 use crate::query::catalog::{Relation, check_privilege};
@@ -56,12 +56,12 @@ pub(super) fn result_columns(
 }
 
 /// Returns a column without its default. A generated one is marked, so that no other can read it.
-pub(super) fn bare_column(new: &NewColumn, ty: (Type, Modifier)) -> Result<Column> {
+pub(super) fn bare_column(new: &NewColumn, ty: Type, modifier: Modifier) -> Result<Column> {
     let default = match new.source {
         Some(ValueSource::Generated(_)) => ColumnDefault::Generated(String::new()),
         _ => ColumnDefault::None,
     };
-    Ok(Column { not_null: new.not_null, default, ..values::new_column(&new.name, ty)? })
+    Ok(Column { not_null: new.not_null, default, ..values::new_column(&new.name, ty, modifier)? })
 }
 
 /// Orders constraints as PostgreSQL creates them, and merges keys that are the same.
@@ -99,7 +99,7 @@ impl Editor {
     /// Creates a table whose row key is the given primary key, or else a hidden row id.
     fn create_bare(
         &mut self,
-        place: (&str, &str),
+        place: Place<'_>,
         columns: Vec<(Column, Type)>,
         primary: &[String],
     ) -> Result<RelationId> {
@@ -129,15 +129,15 @@ impl Editor {
         Ok(self.create(place, &RelationKind::Table(definition))?.record.number)
     }
 
-    pub(super) fn create_table(&mut self, place: (&str, &str), elements: &[Element]) -> Result<()> {
+    pub(super) fn create_table(&mut self, place: Place<'_>, elements: &[Element]) -> Result<()> {
         let (mut columns, mut declared, mut constraints, mut models) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for element in elements {
             check_column_count(columns.len())?;
             match element {
                 Element::Column(column) => {
-                    let ty = self.data_type(&column.ty)?;
-                    columns.push((bare_column(column, ty)?, ty.0));
+                    let (ty, modifier) = self.data_type(&column.ty)?;
+                    columns.push((bare_column(column, ty, modifier)?, ty));
                     declared.push(column);
                     constraints.extend(&column.constraints);
                 }
@@ -244,7 +244,7 @@ impl Editor {
     /// Executes `CREATE TABLE AS`, and returns its command tag.
     pub(super) fn create_table_as(
         &mut self,
-        place: (&str, &str),
+        place: Place<'_>,
         names: &[String],
         query: &ast::Statement,
         with_data: bool,
@@ -253,12 +253,13 @@ impl Editor {
         let query = bind::statement(query, &[], &context.names(), context.as_ref())?;
         let columns = result_columns(&query, names)?.into_iter();
         let columns =
-            columns.map(|it| Ok((values::new_column(&it.name, (it.ty, it.modifier))?, it.ty)));
+            columns.map(|it| Ok((values::new_column(&it.name, it.ty, it.modifier)?, it.ty)));
         self.create_bare(place, columns.collect::<Result<_>>()?, &[])?;
         if !with_data {
             return Ok("CREATE TABLE AS".to_owned());
         }
-        let name = QualifiedName { schema: Some(place.0.to_owned()), name: place.1.to_owned() };
+        let name =
+            QualifiedName { schema: Some(place.schema.to_owned()), name: place.name.to_owned() };
         let mut insert = BulkInsert::new(&name, &[], &self.context)?;
         let mut rows =
             Execution::start(Arc::new(plan::plan(query, context.as_ref())?), Vec::new(), context)?;

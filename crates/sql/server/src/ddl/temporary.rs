@@ -4,7 +4,7 @@
 //! No permanent relation depends on a temporary one, which other sessions cannot see.
 
 use super::drop::Object;
-use super::{Editor, state};
+use super::{Editor, Place, state};
 use crate::error::{Result, SqlError};
 use crate::pg_catalog::oid;
 use crate::query::StatementContext;
@@ -101,13 +101,10 @@ impl Editor {
     }
 
     /// Applies the `ON COMMIT` clause of a table that was just created.
-    pub(super) fn set_on_commit(
-        &self,
-        place: (&str, &str),
-        action: Option<OnCommit>,
-    ) -> Result<()> {
+    pub(super) fn set_on_commit(&self, place: Place<'_>, action: Option<OnCommit>) -> Result<()> {
         let Some(action) = action else { return Ok(()) };
-        let table = self.catalog.named(place.0, place.1).filter(|table| table.is_temporary());
+        let table =
+            self.catalog.named(place.schema, place.name).filter(|table| table.is_temporary());
         let table =
             table.ok_or_else(|| invalid("ON COMMIT can only be used on temporary tables"))?;
         self.context.session.change_temporary(|it| it.set_on_commit(table.record.number, action))

@@ -9,7 +9,7 @@
 
 use super::statement::{NewView, ObjectKind};
 use super::table::result_columns;
-use super::{Editor, names, state};
+use super::{Editor, Place, names, state};
 use crate::dml;
 use crate::error::{Result, SqlError, code};
 use crate::pg_catalog::oid;
@@ -130,7 +130,7 @@ impl Editor {
             .collect();
         self.bind_view(&view)?;
         let Some(old) = self.catalog.named(schema, name).filter(|_| new.or_replace).cloned() else {
-            return self.create((schema, name), &RelationKind::View(view)).map(drop);
+            return self.create(Place { schema, name }, &RelationKind::View(view)).map(drop);
         };
         self.check_owner(&old)?;
         let RelationKind::View(replaced) = &old.record.kind else {

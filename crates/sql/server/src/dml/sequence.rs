@@ -160,7 +160,7 @@ impl Counter<'_> {
         Ok((drawn.map_or(counter, |(drawn, _)| drawn), before))
     }
 
-    fn write_local(self, (counter, before): Stored) -> Result<()> {
+    fn write_local(self, counter: SequenceCounter, before: Hash) -> Result<()> {
         if self.relation.is_temporary() {
             let session = &self.store.context.session;
             return session.change_temporary(|it| it.restart(self.number(), counter));
@@ -229,7 +229,7 @@ impl Counter<'_> {
             let (engine, role) = (Arc::clone(&context.engine), context.role().to_owned());
             attempts += 1;
             match context.session.wait_for(move || {
-                commit::submit(&engine, &role, (vec![write], None), &scope.snapshot)
+                commit::submit(&engine, &role, vec![write], None, &scope.snapshot)
             })? {
                 Ok(_) => return Ok(block.insert(planned).served),
                 Err(failure) if attempts < ATTEMPTS_MAX && failure.is_retryable(true) => {}
@@ -290,7 +290,7 @@ impl Counter<'_> {
             let (counter, before) = self.read_local()?;
             let (counter, _) = advance(self.relation, counter)?;
             self.store.context.session.sequences.lock().held.insert(self.number());
-            self.write_local((counter, before)).map(|()| counter)?
+            self.write_local(counter, before).map(|()| counter)?
         } else {
             self.with_block(|block| self.next_shared(block))?
         };
@@ -311,7 +311,7 @@ impl Counter<'_> {
             *counter
         } else if self.is_local() {
             let (counter, before) = self.read_local()?;
-            self.write_local((set(counter), before)).map(|()| set(counter))?
+            self.write_local(set(counter), before).map(|()| set(counter))?
         } else {
             let block = |served| Block {
                 reserved: served,
@@ -341,7 +341,8 @@ pub(super) fn restore_counters(context: &StatementContext) -> Result<()> {
         let stored = read(store.scope, &context.writes(), relation)?;
         let served = counter.read_local()?;
         if served != stored {
-            counter.write_local(served)?;
+            let (value, before) = served;
+            counter.write_local(value, before)?;
         }
     }
     Ok(())
@@ -383,5 +384,5 @@ pub(crate) fn reset_sequence(
     let (last_value, is_called) =
         restart.map_or((old.last_value, old.is_called), |value| (value, false));
     let new = SequenceCounter { last_value, is_called, epoch: old.epoch.wrapping_add(1) };
-    counter.write_local((new, before)).map(|()| new)
+    counter.write_local(new, before).map(|()| new)
 }

@@ -79,7 +79,7 @@ impl Writer {
         } else if key.is_plain() && !values.iter().any(Value::is_null) {
             let bytes = sort_key(&values);
             store.scope.record(Purpose::Search, number, 1, |reads| {
-                reads.values(number, &key.columns, (&bytes, &bytes));
+                reads.values(number, &key.columns, &bytes, &bytes);
             });
         }
         Ok(())

@@ -7,6 +7,7 @@
 
 use super::Verifier;
 use super::determinism;
+use super::verifier::VerifiedSettings;
 use crate::error::SqlError;
 use crate::providers::Resolver;
 use crate::session::settings::split_names;
@@ -130,9 +131,13 @@ impl Recheck {
         let mut path = split_names(&self.search_path)
             .ok_or_else(|| unprovable("the search path is malformed"))?;
         let has_own_schema = path.extract_if(.., |schema| schema == "$user").count() > 0;
-        let time_zone = TimeZone::from_setting(&self.time_zone)?;
-        let style = IntervalStyle::from_setting(&self.interval_style)?;
-        let settings = (time_zone, self.extra_float_digits, style, path, self.includes_retired);
+        let settings = VerifiedSettings {
+            time_zone: TimeZone::from_setting(&self.time_zone)?,
+            extra_float_digits: self.extra_float_digits,
+            interval_style: IntervalStyle::from_setting(&self.interval_style)?,
+            search_path: path.into(),
+            includes_retired: self.includes_retired,
+        };
         let verifier = Verifier::new(height, lists, settings)?;
         match has_own_schema && verifier.scope.catalog.has_schema(&self.role) {
             true => Err(unprovable(

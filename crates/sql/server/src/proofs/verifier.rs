@@ -24,13 +24,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
+/// The settings on which a result may depend.
+pub(super) struct VerifiedSettings {
+    pub time_zone: TimeZone,
+    pub extra_float_digits: i32,
+    pub interval_style: IntervalStyle,
+    pub search_path: Arc<[String]>,
+    pub includes_retired: bool,
+}
+
 /// The context of a query over proven rows. It notes everything else on which a result depends.
 pub(crate) struct Verifier {
     /// It reads as of the proven height, so that all scans go by row key, as proofs do.
     pub scope: Arc<Scope>,
-    time_zone: TimeZone,
-    extra_float_digits: i32,
-    interval_style: IntervalStyle,
+    settings: VerifiedSettings,
     ranges: Mutex<BTreeSet<Range>>,
     has_read_clock: AtomicBool,
     limits: Limits,
@@ -39,12 +46,11 @@ pub(crate) struct Verifier {
 }
 
 impl Verifier {
-    /// Loads the rows that were proven at a height. The settings are the time zone,
-    /// `extra_float_digits`, `IntervalStyle`, the search path and `kanjo.include_retired`.
+    /// Loads the rows that were proven at a height.
     pub(super) fn new(
         height: u64,
         lists: &[VerifiedRange],
-        settings: (TimeZone, i32, IntervalStyle, Vec<String>, bool),
+        settings: VerifiedSettings,
     ) -> Result<Self> {
         let store = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
         let (at, mut rows) = (Location::default(), Vec::new());
@@ -68,25 +74,20 @@ impl Verifier {
         let storage =
             Storage::new(Arc::new(ProvenLog(height, synthetic_block(rows))), Arc::default(), None);
         let catalog = Arc::new(Catalog::read(&snapshot)?);
-        let (time_zone, extra_float_digits, interval_style, search_path, includes_retired) =
-            settings;
         let scope = Scope {
             as_of: Some(height),
-            includes_retired,
-            search_path: search_path.into(),
+            includes_retired: settings.includes_retired,
+            search_path: Arc::clone(&settings.search_path),
             ..Scope::new(storage, snapshot, catalog)
         };
-        let (ranges, has_read_clock, limits, memory_bytes) = Default::default();
         Ok(Self {
             scope: Arc::new(scope),
-            time_zone,
-            extra_float_digits,
-            interval_style,
-            ranges,
-            has_read_clock,
-            limits,
+            settings,
+            ranges: Mutex::default(),
+            has_read_clock: AtomicBool::default(),
+            limits: Limits::default(),
             started: Instant::now(),
-            memory_bytes,
+            memory_bytes: AtomicUsize::default(),
         })
     }
 
@@ -154,7 +155,7 @@ impl Verifier {
 
 impl Environment for Verifier {
     fn time_zone(&self) -> TimeZone {
-        self.time_zone.clone()
+        self.settings.time_zone.clone()
     }
 
     fn transaction_time(&self) -> Timestamp {
@@ -163,11 +164,11 @@ impl Environment for Verifier {
     }
 
     fn interval_style(&self) -> IntervalStyle {
-        self.interval_style
+        self.settings.interval_style
     }
 
     fn extra_float_digits(&self) -> i32 {
-        self.extra_float_digits
+        self.settings.extra_float_digits
     }
 
     fn check_interrupt(&self) -> Result<()> {

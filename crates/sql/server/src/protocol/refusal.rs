@@ -29,7 +29,8 @@ impl RefusalServer {
     /// Returns [`ServeError`] if the server cannot start.
     pub fn start(
         listener: TcpListener,
-        (planner, secret): (TcpListener, &ApiKey),
+        planner: TcpListener,
+        secret: &ApiKey,
         authenticator: Arc<Authenticator>,
         limits: &Limits,
         error: SqlError,

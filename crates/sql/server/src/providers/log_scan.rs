@@ -328,15 +328,16 @@ impl LogScan {
             let is_on = |key| move |scan: &IndexScan| Key::of(table, scan) == Some(key);
             match condition.as_slice() {
                 [scan] if is_on(Key::Time)(scan) => {
-                    it.restrict(heights_of_times(&scan.ranges, scope, env)?)
+                    let (from, end) = heights_of_times(&scan.ranges, scope, env)?;
+                    it.restrict(from, end);
                 }
                 [scan] if is_on(Key::Wallet)(scan) => {
-                    it.restrict((first_height_of_wallets(scan, scope)?, u64::MAX))
+                    it.restrict(first_height_of_wallets(scan, scope)?, u64::MAX)
                 }
                 // The genesis, which can be very large, has no terms but the wallets of the
                 // journal.
                 all if terms.is_some() && !all.iter().any(is_on(Key::Wallet)) => {
-                    it.restrict((1, u64::MAX))
+                    it.restrict(1, u64::MAX)
                 }
                 _ => {}
             }
@@ -348,7 +349,7 @@ impl LogScan {
     }
 
     /// Keeps the heights from `from` up to before `end`.
-    fn restrict(&mut self, (from, end): (u64, u64)) {
+    fn restrict(&mut self, from: u64, end: u64) {
         self.heights.retain_mut(|(low, high)| {
             (*low, *high) = (from.max(*low), end.saturating_sub(1).min(*high));
             *low <= *high && *low < end

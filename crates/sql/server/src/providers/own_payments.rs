@@ -126,7 +126,7 @@ fn record_fees(scope: &Scope, done: &DryRun) {
             (Some(&Operation::Transfer { token, from, amount, .. }), true) => {
                 reads.add_free_payment(from, token, amount);
             }
-            _ => reads.add((Table::Tokens, "tokens"), &[(token, token)]),
+            _ => reads.add(Table::Tokens, "tokens", &[(token, token)]),
         }
     }
 }

@@ -223,7 +223,7 @@ impl RowReader {
         env: &dyn Environment,
     ) -> Result<Option<(Arc<Record>, Location)>> {
         if let (Some(reads), None) = (&self.scope.reads, self.as_of) {
-            reads.lock().ledger.add((table, &SCHEMA.name), &[(key, key)]);
+            reads.lock().ledger.add(table, &SCHEMA.name, &[(key, key)]);
         }
         let mut scan = KeyScan::new(table, vec![(key, key)], false, env);
         let found = scan.next_rows(&self.scope, self.as_of, env)?.and_then(|mut rows| rows.pop());
@@ -245,7 +245,7 @@ impl RowReader {
             return Ok(None);
         }
         let lookup = |table, key| self.record(table, key, env);
-        let returns = ReturnRows::read(transaction, (number, posting), lookup)?.returns();
+        let returns = ReturnRows::read(transaction, number, posting, lookup)?.returns();
         let needs_label = self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read);
         let (wanted, mut history) =
             (needs_label.then_some(number), LogHistory::new(&self.scope, env, &mut self.origins));

@@ -13,7 +13,6 @@ use kanjo_sql_engine::catalog::{Cursor, Privilege, Row, ScanRequest, Table, Tabl
 use kanjo_sql_types::Environment;
 use kanjo_types::SignedTransaction;
 use kanjo_types::stored::{Block, Entry, decode_signed};
-use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
 static DEFINITIONS: LazyLock<Vec<(LogTable, TableSchema)>> =
@@ -39,9 +38,6 @@ impl LoggedTable {
         DEFINITIONS.iter().map(move |(definition, schema)| Self { definition, schema, as_of })
     }
 }
-
-/// A block, and the positions of those of its transactions that are read.
-type Selection = (Arc<Block>, Range<usize>);
 
 impl Table for LoggedTable {
     fn schema(&self) -> &TableSchema {
@@ -71,8 +67,7 @@ impl Table for LoggedTable {
         }
         let fill = move |env: &dyn Environment| {
             let Some(block) = blocks.next(&scope, env)? else { return Ok(None) };
-            let all = 0..block.entries.len();
-            Ok(Some(blocks.in_order(rows(table, &is_read, &scope, (block, all))?)))
+            Ok(Some(blocks.in_order(rows(table, &is_read, &scope, &block)?)))
         };
         Ok(batched(fill, |row, _| Ok(Some(row))))
     }
@@ -84,15 +79,10 @@ pub(super) fn decode(entry: &Entry) -> Result<SignedTransaction> {
     Ok(decode_signed(&entry.raw).map_err(undecodable)?.0)
 }
 
-fn rows(
-    table: &LogTable,
-    is_read: &[bool],
-    scope: &Scope,
-    (block, positions): Selection,
-) -> Result<Vec<Row>> {
+fn rows(table: &LogTable, is_read: &[bool], scope: &Scope, block: &Block) -> Result<Vec<Row>> {
     let row = |entry, signed: Option<&_>, part| {
         read_columns(&table.columns, is_read, |column| {
-            (column.get)(&LogCell { scope: Some(scope), block: &block, entry, signed, part })
+            (column.get)(&LogCell { scope: Some(scope), block, entry, signed, part })
         })
     };
     match table.granularity {
@@ -106,7 +96,7 @@ fn rows(
         | Granularity::EvmLog => {}
     }
     let mut rows = Vec::new();
-    for entry in block.entries.get(positions).unwrap_or_default() {
+    for entry in &block.entries {
         if table.granularity == Granularity::Order {
             let orders = entry.rows.iter().enumerate();
             for (part, _) in orders.filter(|(_, row)| Order::of(&row.record).is_some()) {

@@ -315,13 +315,13 @@ impl IndexScan {
         };
         let mut rows: Vec<Entry> = found.into_iter().filter_map(is_current).collect();
         if let Some(purpose) = source.purpose {
-            let covered: (&[u8], &[u8]) = match &reached {
+            let (from, to): (&[u8], &[u8]) = match &reached {
                 Some(reached) if self.is_reversed => (values_of(reached), &last),
                 Some(reached) => (&first, values_of(reached)),
                 None => (&first, &last),
             };
             source.scope.record(purpose, source.number(), 1 + rows.len(), |reads| {
-                reads.values(source.number(), &self.columns, covered);
+                reads.values(source.number(), &self.columns, from, to);
                 rows.iter().for_each(|(_, key, _)| reads.range(source.number(), *key, *key));
             });
         }

@@ -171,10 +171,10 @@ impl catalog::Table for TrackedTable {
             Dependence::NewTokens => {
                 own_payments::check_no_new_tokens(scope)?;
                 let future = future_tokens(scope)?;
-                reads.lock().ledger.add((Table::Tokens, name), &[future]);
+                reads.lock().ledger.add(Table::Tokens, name, &[future]);
             }
             Dependence::Rows(table, ranges) => {
-                reads.lock().ledger.add((table, name), &ranges);
+                reads.lock().ledger.add(table, name, &ranges);
                 let balances =
                     self.state.filter(|_| table == Table::WalletStates && !self.is_history);
                 if let Some(balances) = balances.filter(|_| scope.writes.payments() > 0) {

@@ -65,7 +65,8 @@ pub(crate) fn sign(
     engine: &Engine,
     name: &str,
     role: &Role,
-    (operations, idempotency_key): (Vec<Operation>, Option<&str>),
+    operations: Vec<Operation>,
+    idempotency_key: Option<&str>,
     snapshot: &Snapshot,
 ) -> Result<(SignedTransaction, Charge), SqlError> {
     let key = role.key.as_ref().ok_or_else(|| {

@@ -265,7 +265,8 @@ const TABLES: [(&str, &str, &[&str]); 6] = [
 /// number.
 async fn assert_same_as_scan(
     sql: &Postgres,
-    (table, key): (&str, &str),
+    table: &str,
+    key: &str,
     filter: &str,
     variant: u32,
 ) -> usize {
@@ -328,7 +329,7 @@ async fn indexed_answers_are_those_of_a_scan() {
             assert_eq!(plan, [format!("Index Scan using {table}_{column}_idx on {table}")]);
             for value in &values {
                 let filter = format!("{column} = {value}");
-                rows += assert_same_as_scan(sql, (table, key), &filter, 0).await;
+                rows += assert_same_as_scan(sql, table, key, &filter, 0).await;
                 filters.push(filter);
             }
             filters.push(format!("{column} IN ({}, NULL)", values.join(", ")));
@@ -357,16 +358,13 @@ async fn indexed_answers_are_those_of_a_scan() {
                 .indexed_from
                 .store([0, 0, 25, 1_000][random.next_u32() as usize % 4], Relaxed);
             let filter = &filter[random.next_u32() as usize % 4];
-            rows +=
-                assert_same_as_scan(&observer.sql, (table, key), filter, random.next_u32()).await;
+            rows += assert_same_as_scan(&observer.sql, table, key, filter, random.next_u32()).await;
         }
     }
     assert!(rows > 1_000, "{rows}");
-    let past = ("transfers FOR SYSTEM_TIME AS OF 20", "position, operation");
-    assert!(
-        assert_same_as_scan(sql, past, &format!("to_wallet = '{}'", history.wallets[BOB]), 2).await
-            > 0
-    );
+    let past = "transfers FOR SYSTEM_TIME AS OF 20";
+    let filter = format!("to_wallet = '{}'", history.wallets[BOB]);
+    assert!(assert_same_as_scan(sql, past, "position, operation", &filter, 2).await > 0);
 }
 
 /// Starts a ledger on which alice pays bob in each of 60 blocks, and also pays a new wallet of

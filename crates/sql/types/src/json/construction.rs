@@ -75,7 +75,9 @@ fn build_object(call: &Call<'_>) -> Result<Datum> {
     }
     let members = call.typed_args().step_by(2).zip(call.typed_args().skip(1).step_by(2));
     result(call, |writer| {
-        writer.list(["{", ", ", "}"], members, |writer, (key, value)| writer.member(key, value))
+        writer.list(["{", ", ", "}"], members, |writer, ((key, key_type), (value, ty))| {
+            writer.member(key, key_type, value, ty)
+        })
     })
 }
 
@@ -97,7 +99,7 @@ fn object_of_texts(call: &Call<'_>) -> Result<Datum> {
     }
     result(call, |writer| {
         writer.list(["{", ", ", "}"], members, |writer, (key, value)| {
-            writer.member((key, Type::TEXT), (value, Type::TEXT))
+            writer.member(key, Type::TEXT, value, Type::TEXT)
         })
     })
 }
@@ -108,8 +110,8 @@ struct Members(String);
 
 impl Accumulator for Members {
     fn add(&mut self, call: &Call<'_>) -> Result<()> {
-        let first = (call.arg(0)?, call.ty(0)?);
-        let separator = match first.0 {
+        let first = call.arg(0)?;
+        let separator = match first {
             _ if self.0.is_empty() => "",
             Datum::Array(_) | Datum::Record(_) => ", \n ",
             _ => ", ",
@@ -117,8 +119,8 @@ impl Accumulator for Members {
         let mut writer = Writer::new(&mut self.0, call.env);
         writer.raw(separator)?;
         match call.args.get(1) {
-            Some(value) => writer.member(first, (value, call.ty(1)?)),
-            None => writer.value(first.0, first.1),
+            Some(value) => writer.member(first, call.ty(0)?, value, call.ty(1)?),
+            None => writer.value(first, call.ty(0)?),
         }
     }
 

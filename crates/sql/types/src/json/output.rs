@@ -173,8 +173,10 @@ impl<'a> Writer<'a> {
     /// Writes a member of an object whose key is an SQL value.
     pub(super) fn member(
         &mut self,
-        (key, key_type): (&Datum, Type),
-        (value, ty): (&Datum, Type),
+        key: &Datum,
+        key_type: Type,
+        value: &Datum,
+        ty: Type,
     ) -> Result<()> {
         if key.is_null() {
             return Err(invalid("field name must not be null"));

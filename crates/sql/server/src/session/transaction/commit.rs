@@ -128,7 +128,7 @@ pub(crate) fn commit(
         Some(operations) if operations.is_empty() => return Ok(None),
         Some(operations) => {
             let key = writes.idempotency_key.as_deref();
-            Some(submit(engine, role, (operations, key), &snapshot))
+            Some(submit(engine, role, operations, key, &snapshot))
         }
         None => None,
     };
@@ -222,11 +222,12 @@ fn role_of<'a>(engine: &'a Engine, name: &str) -> Result<&'a Role> {
 pub(crate) fn submit(
     engine: &Engine,
     role: &str,
-    content: (Vec<Operation>, Option<&str>),
+    operations: Vec<Operation>,
+    idempotency_key: Option<&str>,
     snapshot: &Snapshot,
 ) -> Result<Committed, CommitFailure> {
     let (transaction, charge) =
-        custody::sign(engine, role, role_of(engine, role)?, content, snapshot)?;
+        custody::sign(engine, role, role_of(engine, role)?, operations, idempotency_key, snapshot)?;
     let done = send(engine, &transaction);
     if done.as_ref().is_err_and(|failure| failure.error.code != code::OUTCOME_UNKNOWN) {
         engine.authenticator.custodian.release(charge);

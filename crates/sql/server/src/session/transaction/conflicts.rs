@@ -34,7 +34,8 @@ pub(in crate::session) fn is_redefined(old: &RelationRecord, new: &RelationRecor
 pub(super) fn is_selected(
     selections: &[RowSelection],
     definition: &Definition,
-    (key, values): (RowKey, Option<&[Value]>),
+    key: RowKey,
+    values: Option<&[Value]>,
 ) -> bool {
     selections.iter().any(|selection| match selection.columns.as_slice() {
         [] => selection.contains(&key.0.0),
@@ -46,7 +47,8 @@ pub(super) fn is_selected(
 
 /// One relation in two snapshots.
 pub(super) struct RelationDiff<'a> {
-    snapshots: (&'a Snapshot, &'a Snapshot),
+    old_snapshot: &'a Snapshot,
+    new_snapshot: &'a Snapshot,
     old: &'a RelationRecord,
     new: &'a RelationRecord,
     has_new_record: bool,
@@ -67,15 +69,16 @@ pub(super) struct RowDiff<'a> {
 /// Inspects a relation, unless the old snapshot lacks it: it is then the transaction's own.
 pub(super) fn compare(
     relation: RelationId,
-    snapshots: (&Snapshot, &Snapshot),
+    old_snapshot: &Snapshot,
+    new_snapshot: &Snapshot,
     inspect: impl FnOnce(&RelationDiff<'_>) -> Result<Conflict>,
 ) -> Result<Conflict> {
     let get =
         |snapshot: &Snapshot| snapshot.get(Table::Relations, &RowKey::relation(relation)).sql();
-    let Some((old, new)) = get(snapshots.0)?.zip(get(snapshots.1)?) else { return Ok(None) };
+    let Some((old, new)) = get(old_snapshot)?.zip(get(new_snapshot)?) else { return Ok(None) };
     let has_new_record = old.hash != new.hash;
     let Some((old, new)) = old.relation().zip(new.relation()) else { return Ok(None) };
-    inspect(&RelationDiff { snapshots, old, new, has_new_record })
+    inspect(&RelationDiff { old_snapshot, new_snapshot, old, new, has_new_record })
 }
 
 fn visible<'a>(version: Option<&'a Version>, table: &RelationRecord) -> Option<&'a [Value]> {
@@ -110,7 +113,8 @@ impl RelationDiff<'_> {
         may_matter: impl Fn(RowKey) -> bool,
         inspect: impl Fn(&RowDiff<'_>) -> Conflict,
     ) -> Result<Conflict> {
-        let ((old, new), mut after) = (self.snapshots, None);
+        let Self { old_snapshot: old, new_snapshot: new, .. } = *self;
+        let mut after = None;
         let Some(definition) = self.new.kind.rows() else { return Ok(None) };
         loop {
             let batch = old.later_changes(self.old.number, after, BATCH_ROWS).sql()?;
@@ -234,7 +238,7 @@ impl Session {
         let claims = Claims { writes, locks, step };
         for table in locks.tables(step).chain(writes.tables()).collect::<BTreeSet<_>>() {
             self.interrupt.check()?;
-            if let Some(conflict) = compare(table, (old, new), |it| claims.relation_conflict(it))? {
+            if let Some(conflict) = compare(table, old, new, |it| claims.relation_conflict(it))? {
                 return Ok(Some(conflict));
             }
         }

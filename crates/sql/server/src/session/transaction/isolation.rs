@@ -162,7 +162,7 @@ impl Transaction {
     /// cannot state them in the new columns.
     fn forget_redefined(&self, old: &Snapshot, new: &Snapshot) {
         self.table_reads.lock().queries.retain(|relation| {
-            let conflict = compare(relation, (old, new), |diff| {
+            let conflict = compare(relation, old, new, |diff| {
                 Ok(diff.is_redefined_for_queries().then_some(ResultCode::DefinitionChanged))
             });
             !matches!(conflict, Ok(Some(_)))
@@ -179,6 +179,12 @@ impl Transaction {
     }
 }
 
+/// A copy of everything that a transaction has read.
+pub(in crate::session) struct SavedReads {
+    reads: ReadSet,
+    tables: TableReads,
+}
+
 impl Session {
     /// Notes that the transaction has asked for a lock.
     pub(in crate::session) fn rely_on_locks(&self) {
@@ -186,16 +192,17 @@ impl Session {
     }
 
     /// Returns a copy of everything that the transaction has read.
-    pub(in crate::session) fn save_reads(&self) -> (ReadSet, TableReads) {
+    pub(in crate::session) fn save_reads(&self) -> SavedReads {
         let transaction = self.transaction.lock();
-        (transaction.reads.lock().clone(), transaction.table_reads.lock().clone())
+        let reads = transaction.reads.lock().clone();
+        SavedReads { reads, tables: transaction.table_reads.lock().clone() }
     }
 
     /// Forgets the reads since a copy was made, of which the client must have seen nothing.
-    pub(in crate::session) fn restore_reads(&self, (reads, tables): (ReadSet, TableReads)) {
+    pub(in crate::session) fn restore_reads(&self, saved: SavedReads) {
         let transaction = self.transaction.lock();
-        *transaction.reads.lock() = reads;
-        *transaction.table_reads.lock() = tables;
+        *transaction.reads.lock() = saved.reads;
+        *transaction.table_reads.lock() = saved.tables;
     }
 
     /// Returns whether the store has blocks that the transaction's snapshot lacks.

@@ -9,7 +9,7 @@ use crate::error::{Result, SqlError, SqlResultExt as _};
 use crate::providers::keys::{self, Range};
 use kanjo_mvcc::Snapshot;
 use kanjo_types::money::{Condition, UNCHANGED_ROWS_MAX};
-use kanjo_types::record::Table;
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Amount, TokenId, WalletId};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -46,7 +46,12 @@ fn refusal(name: &str, why: &str) -> SqlError {
 
 /// Returns the height of the last change in a key range, or `None` if the range has more rows than
 /// a condition can cover.
-fn newest_height(snapshot: &Snapshot, table: Table, (from, to): Range) -> Result<Option<u64>> {
+fn newest_height(
+    snapshot: &Snapshot,
+    table: Table,
+    from: RowKey,
+    to: RowKey,
+) -> Result<Option<u64>> {
     let limit = UNCHANGED_ROWS_MAX + 1;
     let (rows, rest) = snapshot.scan(table, Bound::Included(from), to, limit).sql()?;
     let newest = rows.iter().map(|(_, version)| version.at().height).max().unwrap_or(0);
@@ -55,7 +60,7 @@ fn newest_height(snapshot: &Snapshot, table: Table, (from, to): Range) -> Result
 
 impl LedgerReads {
     /// Records that rows of `table`, which SQL calls `name`, were searched in these key ranges.
-    pub(crate) fn add(&mut self, (table, name): (Table, &str), ranges: &[Range]) {
+    pub(crate) fn add(&mut self, table: Table, name: &str, ranges: &[Range]) {
         let (_, known) =
             self.ranges.entry(table).or_insert_with(|| (name.to_owned(), imbl::OrdSet::new()));
         for range in ranges {
@@ -97,8 +102,8 @@ impl LedgerReads {
     /// large to compare counts as changed.
     pub(super) fn holds_in(&self, old: &Snapshot, new: &Snapshot) -> Result<bool> {
         for (&table, (_, ranges)) in &self.ranges {
-            for range in keys::merged(ranges.iter().copied()) {
-                let newest = newest_height(new, table, range)?;
+            for (from, to) in keys::merged(ranges.iter().copied()) {
+                let newest = newest_height(new, table, from, to)?;
                 if newest.is_none_or(|height| height > old.height()) {
                     return Ok(false);
                 }
@@ -128,7 +133,7 @@ impl LedgerReads {
         let (mut conditions, height) = (Vec::new(), snapshot.height());
         for (&table, (name, ranges)) in &self.ranges {
             for (from, to) in keys::merged(ranges.iter().copied()) {
-                if newest_height(snapshot, table, (from, to))?.is_none() {
+                if newest_height(snapshot, table, from, to)?.is_none() {
                     let why = format!("it scans more than {UNCHANGED_ROWS_MAX} rows");
                     return Err(refusal(name, &why));
                 }

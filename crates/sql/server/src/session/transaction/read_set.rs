@@ -61,12 +61,7 @@ impl ReadSet {
     /// Records a search for the rows whose [`kanjo_types::row::sort_key`] in `columns` is from
     /// `from` to `to`, or begins with `to`. That detects rows that enter the range. To detect those
     /// that leave it, each row found must be recorded with [`ReadSet::range`].
-    pub(crate) fn values(
-        &mut self,
-        relation: RelationId,
-        columns: &[u16],
-        (from, to): (&[u8], &[u8]),
-    ) {
+    pub(crate) fn values(&mut self, relation: RelationId, columns: &[u16], from: &[u8], to: &[u8]) {
         let from = from.iter().copied().take(RANGE_BYTES_MAX).collect();
         let to = to.iter().copied().chain([0xff]).take(RANGE_BYTES_MAX).collect();
         self.add(relation, columns, from, to);
@@ -150,7 +145,7 @@ impl ReadSet {
             return Ok(false);
         }
         for (relation, lists) in &self.relations {
-            let conflict = compare(*relation, (old, new), |diff| {
+            let conflict = compare(*relation, old, new, |diff| {
                 if diff.is_redefined_for_queries() || !lists.is_empty() && diff.has_ended_lease() {
                     return Ok(tolerated.is_none().then_some(ResultCode::DefinitionChanged));
                 } else if lists.is_empty() {
@@ -160,7 +155,7 @@ impl ReadSet {
                 diff.find(
                     |_| true,
                     |row| {
-                        let is_changed = is_selected(&read, row.definition, (row.key, row.new))
+                        let is_changed = is_selected(&read, row.definition, row.key, row.new)
                             && !tolerated.is_some_and(|commits| commits.have_written(row));
                         is_changed.then_some(ResultCode::RowChanged)
                     },
@@ -218,7 +213,7 @@ mod tests {
             for mut texts in searches {
                 texts.sort();
                 let [from, row, to] = texts.map(Value::Text);
-                reads.values(TABLE, &[1, 2], (&sort_key([&from]), &sort_key([&to])));
+                reads.values(TABLE, &[1, 2], &sort_key([&from]), &sort_key([&to]));
                 rows.extend([from, row, to].map(|first| sort_key([&first, &Value::Null])));
             }
             let selection = selection(&reads);
@@ -231,7 +226,7 @@ mod tests {
     fn many_searches_stay_covered_within_the_size_limit() {
         let key = |number: i64| sort_key([&Value::Integer(number * 7_919 % 100_003)]);
         let mut reads = ReadSet::default();
-        (0..40_000).for_each(|number| reads.values(TABLE, &[1], (&key(number), &key(number))));
+        (0..40_000).for_each(|number| reads.values(TABLE, &[1], &key(number), &key(number)));
         let selection = selection(&reads);
         assert!(selection.is_valid() && codec::length(&selection) < RANGES_BYTES_MAX + 512);
         assert!((0..40_000).all(|number| selection.contains(&key(number))));

@@ -38,7 +38,7 @@ fn stage(step: StagingStep) -> Operation {
 }
 
 fn submit_now(engine: &Engine, role: &str, operations: Vec<Operation>) -> StepResult<Committed> {
-    submit(engine, role, (operations, None), &engine.store.snapshot().sql()?)
+    submit(engine, role, operations, None, &engine.store.snapshot().sql()?)
 }
 
 /// Commits the changes under a lease.
@@ -56,7 +56,7 @@ pub(super) fn commit(engine: &Engine, role: &str, changes: &Changes<'_>) -> Step
         let publish = stage(StagingStep::Publish { lease, relation });
         let operations = changes.final_transaction(publish, &staging.relations);
         let key = changes.writes.idempotency_key.as_deref();
-        submit(engine, role, (operations, key), &engine.store.snapshot().sql()?)
+        submit(engine, role, operations, key, &engine.store.snapshot().sql()?)
     });
     let ended = match &done {
         Ok(published) => Some(*published),

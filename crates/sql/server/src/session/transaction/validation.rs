@@ -114,8 +114,8 @@ fn changes_rows(writes: &WriteSet, selections: &Selections, catalog: &Catalog) -
     selections.iter().filter(|(_, it)| !it.is_empty()).any(|(table, selections)| {
         let definition = catalog.get(*table).and_then(|it| it.record.kind.rows());
         writes.rows_of(*table).any(|(key, row)| {
-            let row = (*key, row.values.as_ref().map(|values| values.as_slice()));
-            definition.is_some_and(|definition| is_selected(selections, definition, row))
+            let values = row.values.as_ref().map(|values| values.as_slice());
+            definition.is_some_and(|definition| is_selected(selections, definition, *key, values))
         })
     })
 }

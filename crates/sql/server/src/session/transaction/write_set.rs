@@ -262,10 +262,11 @@ impl WriteSet {
         &mut self,
         catalog: &Catalog,
         author: UserId,
-        name: (&str, &str),
+        schema: &str,
+        name: &str,
         kind: &RelationKind,
     ) -> Result<Arc<Relation>> {
-        let record = RelationRecord::new(self.next_number(catalog), author, name, kind);
+        let record = RelationRecord::new(self.next_number(catalog), author, (schema, name), kind);
         self.define(Relation { record, hash: Hash::ZERO })
     }
 
