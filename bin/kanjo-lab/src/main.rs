@@ -13,7 +13,7 @@ mod cli;
 mod drill;
 mod manual;
 mod netting;
-mod svg;
+mod report;
 mod zone;
 
 use cli::{BridgeCommand, Cli, Command, NettingCommand};

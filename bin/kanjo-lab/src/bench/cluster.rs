@@ -16,7 +16,7 @@ use super::energy::EnergyReading;
 use super::members::{CpuUsage, TestCluster};
 use super::paced::PaymentQueue;
 use super::prepare::{self, PreparedPayments};
-use super::{EmoneyArgs, bar};
+use super::{EmoneyArgs, bar, finish};
 use kanjo_cli_devnet::load::{self, LoadOptions, Pace, Source};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -128,7 +128,7 @@ pub fn run(
         received,
         tables,
     };
-    figures.show(ctx, shape)
+    finish(ctx, &figures.to_json(shape), &figures.summary(shape))
 }
 
 impl ClusterRun<'_> {

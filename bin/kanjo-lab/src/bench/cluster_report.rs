@@ -2,13 +2,12 @@
 
 use super::accounts::WorkloadConfig;
 use super::members::CpuUsage;
+use super::report::{with_checks, workload_section};
+use crate::report::{Section, Table};
 use kanjo_api::cluster::TableRoots;
 use kanjo_cli_devnet::load::Outcome;
-use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
-use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red};
-use kanjo_cli_kit::output::{format, print_json};
-use kanjo_cli_kit::say;
+use kanjo_cli_kit::output::format;
+use kanjo_cli_kit::output::text::grouped;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -106,34 +105,17 @@ impl PhaseResults {
 }
 
 impl ClusterResults {
-    /// Prints the results. Fails if a payment failed or a total is wrong.
-    pub fn show(&self, ctx: &Context, shape: &WorkloadConfig) -> CliResult {
-        let sum_ok = self.received.iter().all(|received| *received == shape.sum());
-        let payments: u64 = self.phases.iter().map(|phase| phase.phase.payments).sum();
-        if ctx.json {
-            print_json(&self.to_json(shape, sum_ok));
-        } else {
-            self.print(shape, sum_ok);
-        }
-        if sum_ok && payments == shape.total_payments() {
-            return Ok(());
-        }
-        let failures = self.phases.iter().find_map(|phase| phase.phase.first_failure.clone());
-        let message = format!(
-            "only {} of {} payments succeeded; {}",
-            grouped(payments),
-            grouped(shape.total_payments()),
-            failures.unwrap_or_default()
-        );
-        Err(CliError::new(if ctx.json { ALREADY_REPORTED } else { "bench" }, message))
+    fn load(&self) -> &'static str {
+        if self.all_to_one { "all to one node" } else { "spread over all nodes" }
     }
 
-    fn to_json(&self, shape: &WorkloadConfig, sum_ok: bool) -> Value {
+    /// Returns the results as JSON.
+    pub fn to_json(&self, shape: &WorkloadConfig) -> Value {
         let received: Vec<String> = self.received.iter().map(ToString::to_string).collect();
         json!({
             "nodes": self.nodes,
             "witnesses": self.witnesses,
-            "load": if self.all_to_one { "all to one node" } else { "spread over all nodes" },
+            "load": self.load(),
             "leader": self.leader,
             "accounts": shape.accounts,
             "times": shape.times,
@@ -142,7 +124,7 @@ impl ClusterResults {
             "phases": self.phases.iter().map(|p| p.to_json(&self.names)).collect::<Vec<_>>(),
             "received": received,
             "expected": shape.sum().to_string(),
-            "sum_ok": sum_ok,
+            "sum_ok": self.received.iter().all(|received| *received == shape.sum()),
             "tables_identical": true,
             "height": self.tables.height,
             "state_root": self.tables.state_root,
@@ -154,96 +136,53 @@ impl ClusterResults {
         })
     }
 
-    fn print(&self, shape: &WorkloadConfig, sum_ok: bool) {
-        let witnesses = match self.witnesses {
-            0 => String::new(),
-            count => format!(", {count} witnesses"),
-        };
-        let load = if self.all_to_one { "all to one node" } else { "spread over all nodes" };
-        say!();
-        say!("  {}", bold(&format!("{} nodes{witnesses}, {load}", self.nodes)));
-        if let Some(legs) = shape.batch_size {
-            let legs = grouped(legs);
-            say!("  batches of {legs}, one signature each, all accounts owned by the operator");
-        }
-        say!();
-        say!(
-            "  {}",
-            dim("sent          payments/s   p50 ms   p99 ms   CPU µs   certif.  sentinels")
-        );
-        for one in &self.phases {
-            let rate = grouped(format::per_second(one.phase.payments, one.phase.elapsed));
-            say!(
-                "  {:<13} {:>10} {:>8} {:>8} {:>8} {:>9} {:>10}",
-                one.title,
-                rate,
-                one.ms(0.50),
-                one.ms(0.99),
-                one.total_us(),
-                one.us(|used| used.certificate),
-                one.us(|used| used.sentinel)
+    /// Returns the measurements and the checks.
+    pub fn summary(&self, shape: &WorkloadConfig) -> Section {
+        let title = format!("{} nodes, {} witnesses, {}", self.nodes, self.witnesses, self.load());
+        let setup = format::seconds(self.setup);
+        let phases = Table::new(&self.phases)
+            .text("sent", |it| &it.title)
+            .count("payments/s", |it| format::per_second(it.phase.payments, it.phase.elapsed))
+            .number("p50 ms", |it| it.ms(0.50))
+            .number("p99 ms", |it| it.ms(0.99))
+            .number("CPU µs", PhaseResults::total_us)
+            .number("certificates", |it| it.us(|used| used.certificate))
+            .number("sentinels", |it| it.us(|used| used.sentinel));
+        let mut summary = workload_section(title, shape)
+            .fact("setup", format!("{setup} s to create accounts and sign payments"))
+            .table(phases)
+            .paragraph(
+                "latency: scheduled send time to finality; CPU: per payment, all nodes and\n\
+                 sentinels, with the shares of votes and certificates, and of sentinels",
             );
-        }
-        say!();
-        say!(
-            "  {}",
-            dim("latency: scheduled send time to finality; CPU: per payment, all nodes and \
-                    sentinels,")
-        );
-        say!(
-            "  {}",
-            dim("with the shares of votes and certificates, and of sentinels (proof of integrity)")
-        );
-        say!();
         if let Some(last) = self.phases.last() {
-            self.print_members(last);
+            summary = self.with_costs(summary, last);
         }
-        let sum = format!(
-            "{} received according to every node, {}",
-            grouped(self.received.first().copied().unwrap_or_default()),
-            shape.sum_equation()
-        );
-        print_field("sum", &format!("{} {sum}", if sum_ok { green("✓") } else { red("✗") }));
-        let (height, root) = (grouped(self.tables.height), self.tables.state_root);
-        print_field("tables", &format!("{} identical at height {height}: {root}", green("✓")));
-        print_field(
-            "setup",
-            &format!("{} s to create accounts and sign payments", format::seconds(self.setup)),
-        );
-        say!();
+        let outcomes: Vec<&Outcome> = self.phases.iter().map(|it| &it.phase).collect();
+        let TableRoots { height, state_root, .. } = self.tables;
+        // If the nodes' tables differ, the benchmark fails before it has a result.
+        with_checks(summary, shape, &outcomes, &self.received)
+            .check(true, format!("tables identical at height {}: {state_root}", grouped(height)))
     }
 
-    fn print_members(&self, last: &PhaseResults) {
+    /// Adds the CPU time of each process, and the energy, in the `last` phase.
+    fn with_costs(&self, mut section: Section, last: &PhaseResults) -> Section {
         let payments = last.phase.payments;
         let us = |seconds| format::us_per_item(seconds, payments);
         for (name, used) in self.names.iter().zip(&last.cpu) {
             let leads = if *name == self.leader { " (leader)" } else { "" };
-            let text = format!(
-                "{} µs per payment at maximum load, sentinel {}{leads}",
-                us(used.node),
-                us(used.sentinel)
-            );
-            print_field(name, &text);
+            let node = us(used.node);
+            let sentinel = us(used.sentinel);
+            let cost = format!("{node} µs per payment at maximum load, sentinel {sentinel}{leads}");
+            section = section.fact(name, cost);
         }
-        print_field("load", &format!("{} µs per payment, on the same cores", us(last.load_cpu)));
-        print_field(
-            "energy",
-            &match last.microjoules {
-                Some(energy) => format!(
-                    "{} CPU seconds, {} J per million payments (whole machine, including \
-                        the load generator)",
-                    last.total_us(),
-                    format::ratio_of(energy, payments)
-                ),
-                None => format!(
-                    "{} CPU seconds per million payments; energy counters are not readable",
-                    last.total_us()
-                ),
-            },
-        );
+        let energy = match last.microjoules.map(|energy| format::ratio_of(energy, payments)) {
+            Some(joules) => format!("{joules} J (whole machine, including the load generator)"),
+            None => "energy counters are not readable".to_owned(),
+        };
+        let cpu = last.total_us();
+        section
+            .fact("load", format!("{} µs per payment, on the same cores", us(last.load_cpu)))
+            .fact("energy", format!("per million payments: {cpu} CPU seconds; {energy}"))
     }
-}
-
-fn print_field(title: &str, text: &str) {
-    say!("  {} {text}", dim(&format!("{title:<10}")));
 }

@@ -6,7 +6,8 @@
 //! makes short, as they would on a ledger that took longer than a day to collect them.
 
 use super::accounts::{self, TOKEN};
-use super::{bar, prepare, to};
+use super::{bar, finish, prepare, to};
+use crate::report::{Section, Table};
 use clap::Args;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_api::frames;
@@ -15,12 +16,11 @@ use kanjo_cli_devnet::load::on_all_cores;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::grouped;
-use kanjo_cli_kit::output::{format, print_json};
-use kanjo_cli_kit::say;
 use kanjo_cli_operate::cluster::init::ClusterPlan;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::signature::SecretKey;
 use kanjo_types::{Amount, ChainId, Operation, UserId, WalletId, codec};
+use serde::Serialize;
 use serde_json::json;
 use std::ops::Range;
 use std::path::Path;
@@ -51,6 +51,15 @@ pub struct JoinArgs {
     /// Minimum number of transactions between two snapshots.
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = to(u64::MAX))]
     snapshot_interval: u64,
+}
+
+/// The result of one join.
+#[derive(Serialize)]
+struct JoinResult {
+    /// The number of payments in the ledger.
+    payments: u64,
+    seconds: f64,
+    from_snapshot: bool,
 }
 
 /// Signs and submits the operator's transactions.
@@ -197,30 +206,27 @@ pub fn run(ctx: &Context, args: &JoinArgs) -> CliResult {
         paid = payments;
         cluster.members.iter().for_each(|member| wait_for_compaction(&member.dir));
         let height = operator.client.cluster()?.heights.certified;
-        let (took, is_from_snapshot) =
+        let (took, from_snapshot) =
             join(cluster.members.get_mut(joiner).ok_or_else(too_small)?, height)?;
-        results.push((payments, took, is_from_snapshot));
+        results.push(JoinResult { payments, seconds: took.as_secs_f64(), from_snapshot });
     }
     cluster.stop(|waited| waited >= JOIN_TIMEOUT).into_iter().next().map_or(Ok(()), Err)?;
-    show(ctx, args, &results);
-    Ok(())
+    show(ctx, args.accounts, &results)
 }
 
-fn show(ctx: &Context, args: &JoinArgs, results: &[(u64, Duration, bool)]) {
-    let ends = results.first().zip(results.last());
-    let ratio = ends.map(|(first, last)| last.1.div_duration_f64(first.1));
-    if ctx.json {
-        let join = |(payments, took, is_from_snapshot): &(u64, Duration, bool)| {
-            let seconds = took.as_secs_f64();
-            json!({ "payments": payments, "seconds": seconds, "from_snapshot": is_from_snapshot })
-        };
-        let joins: Vec<_> = results.iter().map(join).collect();
-        return print_json(&json!({ "accounts": args.accounts, "joins": joins, "ratio": ratio }));
-    }
-    say!("Time for a wiped member to join, with {} accounts", grouped(args.accounts));
-    for (payments, took, is_from_snapshot) in results {
-        let how = if *is_from_snapshot { "from a snapshot" } else { "by executing all blocks" };
-        say!("  after {:>13} payments  {:>8} s  {how}", grouped(*payments), format::seconds(*took));
-    }
-    say!("  last / first: {:.2}", ratio.unwrap_or(1.0));
+fn show(ctx: &Context, accounts: u64, joins: &[JoinResult]) -> CliResult {
+    #[allow(clippy::float_arithmetic, reason = "a statistic, not money")]
+    let ratio = joins.first().zip(joins.last()).map(|(first, last)| last.seconds / first.seconds);
+    let table = Table::new(joins)
+        .count("after payments", |it| it.payments)
+        .number("seconds", |it| format!("{:.2}", it.seconds))
+        .text(
+            "",
+            |it| if it.from_snapshot { "from a snapshot" } else { "by executing all blocks" },
+        );
+    let title = format!("Time for a wiped member to join, with {} accounts", grouped(accounts));
+    let summary = Section::new(title)
+        .table(table)
+        .fact("last / first", format!("{:.2}", ratio.unwrap_or(1.0)));
+    finish(ctx, &json!({ "accounts": accounts, "joins": joins, "ratio": ratio }), &summary)
 }

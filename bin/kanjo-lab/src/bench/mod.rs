@@ -27,6 +27,7 @@ mod rotation;
 pub mod sql;
 mod zones;
 
+use crate::report::{Section, conclude};
 use accounts::WorkloadConfig;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -38,6 +39,7 @@ use kanjo_client::{Client, Limits};
 use metrics::MetricsSample;
 use prepare::PreparedPayments;
 use report::NodeResults;
+use serde::Serialize;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -197,7 +199,13 @@ fn emoney(ctx: &Context, args: &EmoneyArgs) -> CliResult {
         return cluster::run(ctx, args, &shape, &data, nodes);
     }
     let figures = measure(ctx, args, &shape, &data)?;
-    figures.show(ctx, &shape, args.connections, args.data.as_deref())
+    let summary = figures.summary(&shape, args.connections, args.data.as_deref());
+    finish(ctx, &figures.to_json(&shape, args.connections), &summary)
+}
+
+/// Prints the result of a benchmark. Fails unless all its checks passed.
+fn finish(ctx: &Context, json: &impl Serialize, summary: &Section) -> CliResult {
+    conclude(ctx, json, summary, CliError::new("bench", "a check failed: see above"))
 }
 
 fn measure(

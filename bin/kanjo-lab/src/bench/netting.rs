@@ -8,15 +8,15 @@
 //! ```
 
 use super::bar;
+use crate::report::{Section, Table};
 use clap::Args;
 use kanjo_cli_devnet::demo::netting::Banks;
 use kanjo_cli_devnet::load::on_all_cores;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::output::format::{bytes, per_second, seconds, us_to_ms};
+use kanjo_cli_kit::output::format::{per_second, seconds};
 use kanjo_cli_kit::output::print_json;
-use kanjo_cli_kit::output::text::{Align, Table, bold, grouped};
-use kanjo_cli_kit::say;
+use kanjo_cli_kit::output::text::grouped;
 use kanjo_netting::gridlock::{Limits, QueuedPayment, resolve};
 use kanjo_netting::obligation::{Saving, positions};
 use kanjo_netting::round::{Message, MessageError, Phase, Round, Timeouts};
@@ -89,7 +89,7 @@ pub fn run(ctx: &Context, args: &NettingArgs) -> CliResult {
     for (banks, obligations) in args.banks.iter().zip(&args.obligations) {
         let measured = measure(ctx, args, *banks, *obligations)?;
         if !ctx.json {
-            measured.print();
+            measured.summary().print();
         }
         all.push(measured);
     }
@@ -246,42 +246,27 @@ fn measure_dropout(network: &Banks, lost: u16) -> CliResult<Duration> {
 }
 
 impl NettingResults {
-    fn print(&self) {
-        let efficiency = self.saving.efficiency().unwrap_or(0);
-        say!(
-            "{}",
-            bold(&format!(
-                "{} banks, {} obligations",
-                grouped(self.banks),
-                grouped(self.obligations)
-            ))
-        );
-        say!(
-            "  netting efficiency {}.{} %: {} net instead of {} gross",
-            efficiency / 10,
-            efficiency % 10,
+    fn summary(&self) -> Section {
+        let permille = self.saving.efficiency().unwrap_or(0);
+        let efficiency = format!(
+            "{}.{} %: {} net instead of {} gross",
+            permille / 10,
+            permille % 10,
             grouped(self.saving.net),
             grouped(self.saving.gross)
         );
-        say!("  {} obligations per second signed by both banks", grouped(self.signed_per_second));
-        let mut table = Table::new(&[
-            ("protocol", Align::Left),
-            ("steps", Align::Right),
-            ("sent per bank", Align::Right),
-            ("ms", Align::Right),
-        ])
-        .indented(2);
-        for protocol in &self.protocols {
-            let sent = if protocol.bytes_per_bank < 1 << 20 {
-                format!("{} B", grouped(protocol.bytes_per_bank))
-            } else {
-                bytes(protocol.bytes_per_bank)
-            };
-            let time = us_to_ms(u64::try_from(protocol.time.as_micros()).unwrap_or(u64::MAX));
-            table.row([protocol.name.to_owned(), grouped(protocol.steps), sent, time.to_string()]);
-        }
-        table.print();
-        say!("  after the dropout, the remaining banks settled in {} s\n", seconds(self.recovery));
+        let signed = grouped(self.signed_per_second);
+        let recovery = seconds(self.recovery);
+        let protocols = Table::new(&self.protocols)
+            .text("protocol", |it| it.name)
+            .count("steps", |it| it.steps)
+            .count("bytes sent per bank", |it| it.bytes_per_bank)
+            .number("µs", |it| grouped(it.time.as_micros()));
+        Section::new(format!("{} banks, {} obligations", self.banks, grouped(self.obligations)))
+            .fact("netting efficiency", efficiency)
+            .fact("signed by both banks", format!("{signed} obligations per second"))
+            .fact("after the dropout", format!("the remaining banks settled in {recovery} s"))
+            .table(protocols)
     }
 
     fn to_json(&self) -> Value {

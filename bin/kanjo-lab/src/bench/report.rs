@@ -2,12 +2,10 @@
 
 use super::accounts::WorkloadConfig;
 use super::metrics::MetricsSample;
+use crate::report::Section;
 use kanjo_cli_devnet::load::Outcome;
-use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
-use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red};
-use kanjo_cli_kit::output::{format, print_json};
-use kanjo_cli_kit::say;
+use kanjo_cli_kit::output::format;
+use kanjo_cli_kit::output::text::grouped;
 use serde_json::{Map, Value, json};
 use std::path::Path;
 use std::time::Duration;
@@ -51,36 +49,8 @@ impl NodeResults {
         format::ratio(bytes, self.outcome.payments)
     }
 
-    /// Prints the results. Fails if a payment failed or the total is wrong.
-    pub fn show(
-        &self,
-        ctx: &Context,
-        shape: &WorkloadConfig,
-        connections: usize,
-        data: Option<&Path>,
-    ) -> CliResult {
-        let sum_ok = self.received == shape.sum();
-        let all_paid = self.outcome.failed == 0 && self.outcome.payments == shape.total_payments();
-        if ctx.json {
-            print_json(&self.to_json(shape, connections, sum_ok));
-        } else {
-            self.print(shape, connections, sum_ok, data);
-        }
-        if sum_ok && all_paid {
-            return Ok(());
-        }
-        let why = self.outcome.first_failure.clone().unwrap_or_default();
-        let message = format!(
-            "{} of {} payments succeeded; received {}, expected {}; {why}",
-            grouped(self.outcome.payments),
-            grouped(shape.total_payments()),
-            grouped(self.received),
-            grouped(shape.sum())
-        );
-        Err(CliError::new(if ctx.json { ALREADY_REPORTED } else { "bench" }, message))
-    }
-
-    fn to_json(&self, shape: &WorkloadConfig, connections: usize, sum_ok: bool) -> Value {
+    /// Returns the results as JSON.
+    pub fn to_json(&self, shape: &WorkloadConfig, connections: usize) -> Value {
         let outcome = &self.outcome;
         let cpu: Map<String, Value> =
             self.cpu_us().into_iter().map(|(stage, us)| (stage, json!(us))).collect();
@@ -109,7 +79,7 @@ impl NodeResults {
             "rss_bytes": self.after.rss_bytes,
             "received": self.received.to_string(),
             "expected": shape.sum().to_string(),
-            "sum_ok": sum_ok,
+            "sum_ok": self.received == shape.sum(),
             "setup": {
                 "seconds": format::seconds(self.setup),
                 "accounts_per_second": format::per_second(shape.accounts, self.setup),
@@ -120,58 +90,76 @@ impl NodeResults {
         })
     }
 
-    fn print(&self, shape: &WorkloadConfig, connections: usize, sum_ok: bool, data: Option<&Path>) {
+    /// Returns the measurements and the checks. `data` is the node's directory, if it is kept.
+    pub fn summary(
+        &self,
+        shape: &WorkloadConfig,
+        connections: usize,
+        data: Option<&Path>,
+    ) -> Section {
         let outcome = &self.outcome;
         let rate = grouped(format::per_second(outcome.payments, outcome.elapsed));
-        say!();
-        say!("  {}", bold(&format!("{rate} payments per second")));
-        say!();
-        let signed = match shape.batch_size {
-            None => "each signed by its own account".to_owned(),
-            Some(legs) => format!(
-                "in batches of {}, one signature each, all accounts owned by the operator",
-                grouped(legs)
-            ),
-        };
-        print_field("payments", &format!("{}, {signed}", grouped(outcome.payments)));
-        let times = match shape.times {
-            1 => String::new(),
-            times => format!(", {times} times over"),
-        };
-        print_field("accounts", &format!("{} with balances 1 … N{times}", grouped(shape.accounts)));
         let load = format!(
             "{connections} connections, about {} payments per request, {} s",
             grouped(shape.payments_per_request.max(shape.batch_size.unwrap_or(0))),
             format::seconds(outcome.elapsed)
         );
-        print_field("load", &load);
-        let ms = |quantile| format::us_to_ms(outcome.latency_at(quantile));
-        print_field(
-            "latency",
-            &format!("p50 {} ms, p99 {} ms, from send to finality", ms(0.50), ms(0.99)),
-        );
+        let p50 = format::us_to_ms(outcome.latency_at(0.50));
+        let p99 = format::us_to_ms(outcome.latency_at(0.99));
         let cpu: Vec<String> =
             self.cpu_us().iter().map(|(stage, us)| format!("{stage} {us}")).collect();
-        print_field("node CPU", &format!("µs per payment: {}", cpu.join(", ")));
         let load_cpu = format::us_per_item(self.load_cpu, outcome.payments);
-        print_field("load CPU", &format!("{load_cpu} µs per payment, on the same cores"));
-        print_field("log", &format!("{} bytes per payment", grouped(self.bytes_per_payment())));
-        print_field("memory", &format!("{} resident", format::bytes(self.after.rss_bytes)));
+        let setup = format::seconds(self.setup);
         let signing = if self.reused { "load payments from the file" } else { "sign payments" };
-        let setup = format!(
-            "{} s to create accounts and {signing} (not timed)",
-            format::seconds(self.setup)
-        );
-        print_field("setup", &setup);
-        let sum = format!("{} received, {}", grouped(self.received), shape.sum_equation());
-        print_field("sum", &format!("{} {sum}", if sum_ok { green("✓") } else { red("✗") }));
+        let mut summary = workload_section(format!("{rate} payments per second"), shape)
+            .fact("load", load)
+            .fact("latency", format!("p50 {p50} ms, p99 {p99} ms, from send to finality"))
+            .fact("node CPU", format!("µs per payment: {}", cpu.join(", ")))
+            .fact("load CPU", format!("{load_cpu} µs per payment, on the same cores"))
+            .fact("log", format!("{} bytes per payment", grouped(self.bytes_per_payment())))
+            .fact("memory", format!("{} resident", format::bytes(self.after.rss_bytes)))
+            .fact("setup", format!("{setup} s to create accounts and {signing} (not timed)"));
         if let Some(data) = data {
-            print_field("data", &format!("{} (check it with: kanjo verify)", data.display()));
+            let data = format!("{} (check it with: kanjo verify)", data.display());
+            summary = summary.fact("data", data);
         }
-        say!();
+        with_checks(summary, shape, &[outcome], &[self.received])
     }
 }
 
-fn print_field(title: &str, text: &str) {
-    say!("  {} {text}", dim(&format!("{title:<10}")));
+/// Starts a section with the facts of the e-money workload.
+pub fn workload_section(title: String, shape: &WorkloadConfig) -> Section {
+    let signed = match shape.batch_size {
+        None => "each signed by its own account".to_owned(),
+        Some(legs) => format!(
+            "in batches of {}, one signature each, all accounts owned by the operator",
+            grouped(legs)
+        ),
+    };
+    let times = match shape.times {
+        1 => String::new(),
+        times => format!(", {times} times over"),
+    };
+    Section::new(title)
+        .fact("payments", format!("{}, {signed}", grouped(shape.total_payments())))
+        .fact("accounts", format!("{} with balances 1 … N{times}", grouped(shape.accounts)))
+}
+
+/// Adds the checks that all payments of `outcomes` succeeded, and that the total that each node
+/// reports as `received` is exact.
+pub fn with_checks(
+    section: Section,
+    shape: &WorkloadConfig,
+    outcomes: &[&Outcome],
+    received: &[u128],
+) -> Section {
+    let paid: u64 = outcomes.iter().map(|it| it.payments).sum();
+    let total = shape.total_payments();
+    let all_paid = paid == total && outcomes.iter().all(|it| it.failed == 0);
+    let totals: Vec<String> = received.iter().copied().map(grouped).collect();
+    let sum = format!("received {}; expected {}", totals.join(" and "), shape.sum_equation());
+    section
+        .check(all_paid, format!("{} of {} payments succeeded", grouped(paid), grouped(total)))
+        .list(outcomes.iter().find_map(|it| it.first_failure.clone()))
+        .check(received.iter().all(|it| *it == shape.sum()), sum)
 }

@@ -2,14 +2,14 @@
 
 use super::apps::deployment::{Deployment, Topology};
 use super::apps::manager::{self, TestManager, payment_requests};
-use super::count;
+use super::{count, finish};
+use crate::report::Section;
 use clap::Args;
 use kanjo_cli_devnet::load::histogram;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::format::{per_second, seconds};
 use kanjo_cli_kit::output::text::grouped;
-use kanjo_cli_kit::say;
 use serde_json::json;
 use std::time::Instant;
 
@@ -65,9 +65,10 @@ pub fn run(ctx: &Context, args: &RotationArgs) -> CliResult {
         "customers": customers, "compromised": args.compromised, "seconds": seconds,
         "per_second": rate, "payments": payments, "payment_p99_us": p99_us,
     });
-    ctx.output(&json, || {
-        let (customers, rate) = (grouped(customers as u64), grouped(rate));
-        say!("\n  Rotated {customers} customers in {seconds:.1} s, {rate} per second");
-        say!("  ✓ {} payments succeeded meanwhile; p99 {} ms", grouped(payments), p99_us / 1_000);
-    })
+    let customers = grouped(customers as u64);
+    let rate = grouped(rate);
+    let payments = grouped(payments);
+    let title = format!("Rotated {customers} customers in {seconds:.1} s, {rate} per second");
+    let claim = format!("{payments} payments succeeded meanwhile; p99 {} ms", p99_us / 1_000);
+    finish(ctx, &json, &Section::new(title).check(true, claim))
 }

@@ -2,7 +2,8 @@
 //! plain payments in the financial zone of the same run.
 
 use super::apps::{batches, pairs, send_batches};
-use super::count;
+use super::{count, finish};
+use crate::report::Section;
 use clap::Args;
 use kanjo_api::zones::OrderStatus;
 use kanjo_cli_devnet::launch::Binaries;
@@ -10,9 +11,8 @@ use kanjo_cli_devnet::load::{self, LoadOptions, Pace, PreparedRequest, on_all_co
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
-use kanjo_cli_kit::output::format::per_second;
+use kanjo_cli_kit::output::format::{per_second, us_to_ms};
 use kanjo_cli_kit::output::text::grouped;
-use kanjo_cli_kit::say;
 use kanjo_client::Client;
 use kanjo_client::zones::OrderWatch;
 use kanjo_lab::zone_network::{Customer, DEPOSIT_TOKEN, ZoneNetwork, ZonePlan};
@@ -74,6 +74,23 @@ struct Results {
     delivered_p99_us: u64,
     /// Orders of both measurements, all of which were delivered.
     delivered: usize,
+}
+
+impl Results {
+    fn summary(&self) -> Section {
+        let Self { nodes, rate, percent_of_plain: percent, .. } = self;
+        let accounts = grouped(self.accounts as u64);
+        let payments = grouped(self.payments_per_second);
+        let orders = grouped(self.orders_per_second);
+        let p50 = us_to_ms(self.delivered_p50_us);
+        let p99 = us_to_ms(self.delivered_p99_us);
+        let latency = format!("p50 {p50:.1} ms, p99 {p99:.1} ms, at {rate} orders per second");
+        Section::new(format!("{accounts} accounts, two zones of {nodes} node(s), one relayer"))
+            .fact("plain payments", format!("{payments} per second"))
+            .fact("orders", format!("{orders} per second, delivered; {percent} % of plain"))
+            .fact("to delivered", latency)
+            .check(true, "every order was delivered, and the mirrors are proven to agree")
+    }
 }
 
 fn failed(message: impl std::fmt::Display) -> CliError {
@@ -247,15 +264,5 @@ pub fn run(ctx: &Context, args: &ZonesArgs) -> CliResult {
         ..ZonePlan::new(temporary.path(), &Binaries::find(None, sentinel)?)
     };
     let results = measure(args, &ZoneNetwork::start(&plan)?)?;
-    ctx.output(&results, || {
-        let ms = |us: u64| format!("{}.{} ms", us / 1_000, us % 1_000 / 100);
-        let (accounts, nodes) = (grouped(args.accounts as u64), args.nodes);
-        say!("\n  {accounts} accounts, two zones of {nodes} node(s), one relayer\n");
-        say!("  plain payments   {} per second", grouped(results.payments_per_second));
-        let (orders, percent) = (grouped(results.orders_per_second), results.percent_of_plain);
-        say!("  orders           {orders} per second, delivered; {percent} % of plain");
-        let (p50, p99) = (ms(results.delivered_p50_us), ms(results.delivered_p99_us));
-        say!("  to delivered     p50 {p50}, p99 {p99}, at {} orders per second", args.rate);
-        say!("\n  ✓ every order was delivered, and the mirrors are proven to agree");
-    })
+    finish(ctx, &results, &results.summary())
 }

@@ -2,7 +2,6 @@
 
 mod attack;
 mod common;
-mod plot;
 mod recorder;
 mod regions;
 mod report;

@@ -1,24 +1,47 @@
-//! The report of `kanjo drill sakura`, as terminal output, JSON and Markdown.
+//! The report of `kanjo drill sakura`.
 
-use super::common::DrillReport;
-use super::plot;
+use super::common::{DrillReport, setup_section, timeline};
 use super::recorder::{Event, SecondStats};
 use super::sakura::Outage;
 use super::schedule::Schedule;
+use crate::report::chart::Panel;
+use crate::report::{Section, Table, optional};
 use kanjo_api::BlockSummary;
 use kanjo_api::cluster::TableRoots;
 use kanjo_cli_devnet::load::Outcome;
-use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::format::{bytes, per_second, seconds, us_to_ms};
-use kanjo_cli_kit::output::text::{bold, green, grouped, red, utc};
-use kanjo_cli_kit::say;
+use kanjo_cli_kit::output::text::{grouped, utc};
 use serde_json::{Value, json};
-use std::fmt::Write as _;
-use std::path::Path;
 use std::time::Duration;
 
-fn format_rate(rate: Option<u64>) -> String {
-    rate.map_or_else(|| "–".to_owned(), grouped)
+/// A row of the comparison: its title, the result of the original experiment, and that of a pass.
+type Measure = (&'static str, &'static str, fn(&PassResult) -> String);
+
+const MEASURES: [Measure; 16] = [
+    ("payments", "10,800,000", |it| grouped(it.outcome.payments)),
+    ("duration (s)", "", |it| seconds(it.outcome.elapsed).to_string()),
+    ("payments per second, average", "3,085.77", |it| grouped(it.average())),
+    ("– at the peak", "4,142", |it| grouped(it.max_rate())),
+    ("– in the slowest second", "", |it| grouped(it.min_rate())),
+    ("– before the outage", "", |it| optional(it.rates()[0].map(grouped))),
+    ("– with one node left", "no drop", |it| optional(it.rates()[1].map(grouped))),
+    ("– after the outage", "", |it| optional(it.rates()[2].map(grouped))),
+    ("time to finality, p50 (ms)", "15 s blocks", |it| grouped(it.outcome.latency_at(0.5) / 1_000)),
+    ("– p99", "", |it| grouped(it.outcome.latency_at(0.99) / 1_000)),
+    ("two nodes offline for (s)", "360", |it| seconds(it.outage_duration()).to_string()),
+    ("resynchronised after (s)", "about 180", |it| seconds(it.outage.recovery_time).to_string()),
+    ("– of which under load", "", |it| seconds(it.recovery_under_load()).to_string()),
+    ("payments failed", "0", |it| grouped(it.outcome.failed)),
+    ("received", "58,320,005,400,000", |it| optional(it.received.first().copied().map(grouped))),
+    ("disk usage of all members", "", |it| bytes(it.disk_bytes)),
+];
+
+/// Compares `passes` with the original experiment.
+fn comparison(passes: &[PassResult]) -> Table<'static, Measure> {
+    let table = Table::new(&MEASURES)
+        .text("", |(title, _, _)| title)
+        .number("original (2016)", |(_, original, _)| original);
+    passes.iter().fold(table, |table, pass| table.number(pass.title(), |(_, _, of)| of(pass)))
 }
 
 /// The result of one pass, in which every account pays once.
@@ -60,16 +83,6 @@ impl PassResult {
         }
     }
 
-    fn is_exact(&self) -> bool {
-        self.received.iter().all(|sum| *sum == self.expected)
-    }
-
-    fn passed(&self) -> bool {
-        let [_, degraded, _] = self.rates();
-        let is_complete = self.outcome.failed == 0 && self.is_exact();
-        is_complete && degraded != Some(0) && self.verified == Some(true)
-    }
-
     /// Returns a warning if the payments finished before the outage began.
     fn warning(&self) -> Option<&'static str> {
         let [_, degraded, _] = self.rates();
@@ -82,9 +95,14 @@ impl PassResult {
         self.outage.to.saturating_sub(self.outage.from)
     }
 
+    fn recovery_under_load(&self) -> Duration {
+        self.outcome.elapsed.saturating_sub(self.outage.to).min(self.outage.recovery_time)
+    }
+
     /// Returns the average payments per second between two points in time.
     fn rate(&self, from: Duration, to: Duration) -> u64 {
-        let (from, to) = (from.as_secs(), to.as_secs());
+        let from = from.as_secs();
+        let to = to.as_secs();
         let within = (0..).zip(&self.seconds).filter(|(at, _)| (from..to).contains(at));
         let payments = within.map(|(_, second)| second.payments).sum();
         per_second(payments, Duration::from_secs(to.saturating_sub(from)))
@@ -115,37 +133,52 @@ impl PassResult {
         per_second(self.outcome.payments, self.outcome.elapsed)
     }
 
-    /// Prints the result to the terminal.
-    pub fn print(&self) {
-        let [before, degraded, after] = self.rates();
-        let mark = if self.passed() { green("✓") } else { red("✗") };
-        let received = grouped(self.received.first().copied().unwrap_or_default());
-        say!("{mark} {}", bold(self.title()));
-        say!(
-            "  payments    {} in {} s",
-            grouped(self.outcome.payments),
-            seconds(self.outcome.elapsed)
-        );
-        say!(
-            "  per second  {} on average, at least {}",
-            grouped(self.average()),
-            grouped(self.min_rate())
-        );
-        let [before, degraded, after] = [before, degraded, after].map(format_rate);
-        say!(
-            "              {before} before the outage, {degraded} with one node, {after} after it"
-        );
-        let p99 = us_to_ms(self.outcome.latency_at(0.99));
-        say!("  finality    p50 {} ms, p99 {p99} ms", us_to_ms(self.outcome.latency_at(0.5)));
-        say!("  recovery    {} s", seconds(self.outage.recovery_time));
-        say!("  received    {received} on every node; {} failed", grouped(self.outcome.failed));
-        if let Some(first) = &self.outcome.first_failure {
-            say!("  {}", red(first));
+    /// Returns the measurements and the checks of this pass alone.
+    pub fn summary(&self) -> Section {
+        let measurements = comparison(std::slice::from_ref(self));
+        self.with_checks(Section::new(self.title()).table(measurements))
+    }
+
+    fn with_checks(&self, mut section: Section) -> Section {
+        if let [_, Some(degraded), _] = self.rates() {
+            section = section.check(degraded > 0, "Payments continued with one node");
         }
-        if let Some(warning) = self.warning() {
-            say!("  {}", red(warning));
-        }
-        say!("");
+        let is_exact = self.received.iter().all(|sum| *sum == self.expected);
+        let unfinished = if self.verified.is_none() { " (not finished)" } else { "" };
+        section
+            .check(self.outcome.failed == 0, "No payment failed")
+            .check(is_exact, "Every node reports that 1 + 2 + … + N was received")
+            // If the nodes' tables differ, the drill fails before it has a result.
+            .check(true, "All nodes have identical tables")
+            .check(self.verified == Some(true), format!("`kanjo verify` passes{unfinished}"))
+            .list(self.outcome.first_failure.iter().cloned().chain(self.warning().map(Into::into)))
+    }
+
+    /// Returns the checks, the chart and the blocks of the pass with this `number`.
+    fn details(&self, number: usize) -> Section {
+        let setup = format!(
+            "Setup (not timed) took {} s. One node created the accounts, and the others\n\
+             started from hard links to its files, so they shared disk space and page cache for\n\
+             what was unchanged. Payments were signed as they were sent. `kanjo verify --follow`\n\
+             ran beside them at the lowest priority, and all checks ended {} s after the run.",
+            self.setup.as_secs(),
+            self.checks.as_secs()
+        );
+        let seconds = || self.seconds.iter();
+        let panels = [
+            Panel::new("payments per second", seconds().map(|it| it.payments)),
+            Panel::new("time to finality, p99, ms", seconds().map(|it| it.p99_us / 1_000)),
+        ];
+        let blocks = Table::new(&self.blocks)
+            .count("height", |it| it.height)
+            .text("time", |it| utc(it.time_ms))
+            .text("producer", |it| &it.producer_name)
+            .number("transactions", |it| grouped(it.transactions))
+            .number("fees", |it| it.fees.iter().map(|fee| fee.amount.0).sum::<u128>());
+        self.with_checks(Section::new(self.title()).paragraph(setup)).sections([
+            timeline(number, &panels, &self.events),
+            Section::new("The last blocks before the outage").table(blocks),
+        ])
     }
 
     fn to_json(&self) -> Value {
@@ -194,10 +227,6 @@ pub struct Report {
 }
 
 impl DrillReport for Report {
-    fn passed(&self) -> bool {
-        self.passes.iter().all(PassResult::passed)
-    }
-
     fn to_json(&self) -> Value {
         json!({
             "accounts": self.schedule.accounts,
@@ -209,36 +238,28 @@ impl DrillReport for Report {
         })
     }
 
-    fn print(&self) {
-        let mark = if self.passed() { green("✓") } else { red("✗") };
-        let all = "totals exact, tables identical on all nodes, the whole ledger verified";
-        say!("{mark} {}", bold(if self.passed() { all } else { "the drill failed" }));
+    fn summary(&self) -> Section {
+        let mut summary = Section::new("The e-money experiment, repeated");
+        for pass in &self.passes {
+            let claim =
+                format!("Totals exact, tables identical, ledger verified: {}", pass.title());
+            summary = summary.check(pass.summary().passed(), claim);
+        }
+        summary
     }
 
-    fn write(&self, path: &Path) -> CliResult {
-        let fail = |path: &Path| {
-            let path = path.to_path_buf();
-            move |error: std::io::Error| CliError::file(&path, error)
-        };
-        let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        let mut pictures = Vec::new();
-        for (number, pass) in (1..).zip(&self.passes) {
-            let name = format!("{stem}-{number}.svg");
-            let picture = path.with_file_name(&name);
-            let drawn = plot::svg(pass.title(), &pass.seconds, &pass.events);
-            std::fs::write(&picture, drawn).map_err(fail(&picture))?;
-            pictures.push(name);
-        }
-        std::fs::write(path, self.markdown(&pictures)).map_err(fail(path))
+    fn details(&self) -> Vec<Section> {
+        let comparison = Section::new("Comparison").table(comparison(&self.passes));
+        let passes = (1..).zip(&self.passes).map(|(number, pass)| pass.details(number));
+        [self.setup(), comparison].into_iter().chain(passes).collect()
     }
 }
 
-// Write errors are ignored below, because writing to a `String` cannot fail.
 impl Report {
-    fn markdown(&self, pictures: &[String]) -> String {
-        let (accounts, options) = (grouped(self.schedule.accounts), self.schedule.options());
+    fn setup(&self) -> Section {
+        let accounts = grouped(self.schedule.accounts);
+        let options = self.schedule.options();
         let only = self.only.map_or_else(String::new, |only| format!(" --only {only}"));
-        let (connections, cores) = (self.connections, kanjo_cli_devnet::load::cores());
         let pace = match self.schedule.rate {
             Some(rate) => format!(
                 "The offered load was {} payments per second, so the averages show whether the\n\
@@ -248,95 +269,13 @@ impl Report {
             ),
             None => "Payments were sent in a closed loop, at maximum speed.".to_owned(),
         };
-        let mut out = format!(
-            "# The e-money experiment, repeated\n\n\
-             Generated by `kanjo drill sakura {options} --connections {connections}{only}`.\n\n\
-             The nodes, their sentinels, the load generator and the audit shared one machine\n\
-             with {cores} cores; the three nodes of the original had 24. In each pass, on a new\n\
-             ledger, {accounts} accounts with balances of 1 … {accounts} base units paid their\n\
-             whole balance, each signing with its own key. Midway, two of the three nodes went\n\
-             offline.\n\n{pace}\n\n"
-        );
-        self.comparison_table(&mut out);
-        for (pass, picture) in self.passes.iter().zip(pictures) {
-            pass.section(picture, &mut out);
-        }
-        out
-    }
-
-    fn comparison_table(&self, out: &mut String) {
-        let mut row = |title: &str, original: &str, cell: &dyn Fn(&PassResult) -> String| {
-            let cells = self.passes.iter().map(cell).collect::<Vec<_>>().join(" | ");
-            let _ = writeln!(out, "| {title} | {original} | {cells} |");
-        };
-        let rate = |index: usize| {
-            move |pass: &PassResult| format_rate(pass.rates().get(index).copied().flatten())
-        };
-        let ms =
-            |quantile| move |pass: &PassResult| grouped(pass.outcome.latency_at(quantile) / 1_000);
-        let word = |ok: bool, word: &str| if ok { word } else { "**wrong**" }.to_owned();
-        row("", "original (2016)", &|pass| pass.title().to_owned());
-        row("---", "---", &|_| "---".to_owned());
-        row("payments per second, average", "3,085.77", &|pass| grouped(pass.average()));
-        row("– at the peak", "4,142", &|pass| grouped(pass.max_rate()));
-        row("– in the slowest second", "", &|pass| grouped(pass.min_rate()));
-        row("– before the outage", "", &rate(0));
-        row("– with one node left", "no drop", &rate(1));
-        row("– after the outage", "", &rate(2));
-        row("time to finality, p50 (ms)", "15 s blocks", &ms(0.5));
-        row("– p99", "", &ms(0.99));
-        row("two nodes offline for (s)", "360", &|pass| {
-            seconds(pass.outage_duration()).to_string()
-        });
-        row("resynchronised after (s)", "about 180", &|pass| {
-            seconds(pass.outage.recovery_time).to_string()
-        });
-        row("– of which under load", "", &|pass| {
-            let went_on = pass.outcome.elapsed.saturating_sub(pass.outage.to);
-            seconds(went_on.min(pass.outage.recovery_time)).to_string()
-        });
-        row("payments failed", "0", &|pass| grouped(pass.outcome.failed));
-        row("received", "58,320,005,400,000", &|pass| {
-            grouped(pass.received.first().copied().unwrap_or_default())
-        });
-        row("– 1 + 2 + … + N on every node", "exact", &|pass| word(pass.is_exact(), "exact"));
-        // If the nodes' tables differ, the drill fails before it writes a report.
-        row("tables of all nodes", "identical", &|_| "identical".to_owned());
-        row("`kanjo verify` of the whole ledger", "", &|pass| {
-            pass.verified.map_or_else(|| "**not finished**".to_owned(), |ok| word(ok, "passed"))
-        });
-        row("disk usage of all members", "", &|pass| bytes(pass.disk_bytes));
-    }
-}
-
-impl PassResult {
-    /// Appends the pass's section: its chart, its events and the table of blocks.
-    fn section(&self, picture: &str, out: &mut String) {
-        let (title, setup) = (self.title(), self.setup.as_secs());
-        let checks = self.checks.as_secs();
-        let _ = write!(
-            out,
-            "\n## {title}\n\n\
-             Setup (not timed) took {setup} s. One node created the accounts, and the others\n\
-             started from hard links to its files, so they shared disk space and page cache for\n\
-             what was unchanged. Payments were signed as they were sent. `kanjo verify --follow`\n\
-             ran beside them at the lowest priority, and all checks ended {checks} s after the\n\
-             run.\n\n\
-             ![payments per second and latency]({picture})\n\n"
-        );
-        for (number, event) in (1..).zip(&self.events) {
-            let _ = writeln!(out, "{number}. {} s: {}", event.at.as_secs(), event.description);
-        }
-        if let Some(warning) = self.warning() {
-            let _ = writeln!(out, "\n**{warning}**");
-        }
-        out.push_str("\nThe last blocks before the outage:\n\n");
-        out.push_str("| height | time | producer | transactions | fees |\n|---|---|---|---|---|\n");
-        for block in &self.blocks {
-            let fees: u128 = block.fees.iter().map(|fee| fee.amount.0).sum();
-            let (height, transactions) = (grouped(block.height), grouped(block.transactions));
-            let (time, producer) = (utc(block.time_ms), &block.producer_name);
-            let _ = writeln!(out, "| {height} | {time} | {producer} | {transactions} | {fees} |");
-        }
+        setup_section(&format!("sakura {options} --connections {}{only}", self.connections))
+            .paragraph(format!(
+                "The three nodes of the original had 24 cores. In each pass, on a new ledger,\n\
+                 {accounts} accounts with balances of 1 … {accounts} base units paid their whole\n\
+                 balance, each signing with its own key. Midway, two of the three nodes went\n\
+                 offline."
+            ))
+            .paragraph(pace)
     }
 }

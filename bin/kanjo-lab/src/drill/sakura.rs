@@ -130,7 +130,7 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> CliResult {
             pass.verified = Some(audit.passed(pass.tables.height));
             pass.checks += since.elapsed();
             if !ctx.json {
-                pass.print();
+                pass.summary().print();
             }
         }
         // Free the disk space for the next pass. The last one is removed after the report is

@@ -9,7 +9,7 @@ pub mod payments;
 mod report;
 pub mod usage;
 
-use super::count;
+use super::{count, finish};
 use clap::{Args, ValueEnum as _};
 use deployment::{Deployment, Topology};
 use kanjo_cli_kit::context::Context;
@@ -75,5 +75,6 @@ pub fn run(ctx: &Context, args: &AppsArgs) -> CliResult {
     payments.check(ledger.leader()?)?;
     let addresses = ledger.clients.iter().map(|it| it.address).collect::<BTreeSet<_>>().len();
     let projection = report::compare(&mut loads, cores);
-    Report { accounts, clients, addresses, nodes, gateways, loads, projection }.show(ctx)
+    let report = Report { accounts, clients, addresses, nodes, gateways, loads, projection };
+    finish(ctx, &report, &report.summary())
 }

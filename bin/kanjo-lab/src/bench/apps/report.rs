@@ -3,11 +3,9 @@
 
 use super::loads::{Load, Measurement};
 use super::usage::{ProcessCost, Role};
-use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::error::CliResult;
+use crate::report::{Section, Table, optional};
 use kanjo_cli_kit::output::format::us_to_ms;
-use kanjo_cli_kit::output::text::{Align, Table, grouped};
-use kanjo_cli_kit::say;
+use kanjo_cli_kit::output::text::grouped;
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -82,25 +80,14 @@ impl Projection {
         Some(Self { cores, rates: PROJECTED_GATEWAYS.into_iter().filter_map(rate).collect() })
     }
 
-    fn print(&self) {
-        say!(
-            "\n  Projection, not measured: http1 with a machine of {} cores for each server\n",
-            self.cores
-        );
-        let columns =
-            [("gateways", Align::Right), ("per second", Align::Right), ("limited by", Align::Left)];
-        let mut table = Table::new(&columns).indented(2);
-        for ProjectedRate { gateways, per_second, limited_by } in &self.rates {
-            table.row([gateways.to_string(), grouped(*per_second), (*limited_by).to_owned()]);
-        }
-        table.print();
+    fn summary(&self) -> Section {
+        let rates = Table::new(&self.rates)
+            .number("gateways", |it| it.gateways)
+            .count("per second", |it| it.per_second)
+            .text("limited by", |it| it.limited_by);
+        let machines = format!("a machine of {} cores for each server", self.cores);
+        Section::new(format!("Projection, not measured: http1 with {machines}")).table(rates)
     }
-}
-
-/// Returns a table whose first column is text, and whose others are numbers.
-fn table(first: &'static str, others: impl IntoIterator<Item = &'static str>) -> Table {
-    let others = others.into_iter().map(|title| (title, Align::Right));
-    Table::new(&[(first, Align::Left)].into_iter().chain(others).collect::<Vec<_>>()).indented(2)
 }
 
 fn label(ProcessCost { name, role, .. }: &ProcessCost) -> String {
@@ -114,49 +101,41 @@ fn label(ProcessCost { name, role, .. }: &ProcessCost) -> String {
 }
 
 impl Report {
-    /// Prints the report as text or JSON.
-    pub fn show(&self, ctx: &Context) -> CliResult {
-        ctx.output(self, || {
-            let Self { accounts, clients, addresses, nodes, gateways, .. } = *self;
-            say!(
-                "\n  Nodes: {nodes}, gateways: {gateways}, TLS clients: {clients}, \
-                 addresses: {addresses}, accounts: {}\n",
-                grouped(accounts as u64)
-            );
-            self.rates().print();
-            say!();
-            self.costs().print();
-            match &self.projection {
-                Some(projection) => projection.print(),
-                None => say!("\n  A projection needs a gateway, the load http1, and no failover."),
+    /// Returns the rates, the CPU times and the projection.
+    pub fn summary(&self) -> Section {
+        let Self { accounts, clients, addresses, nodes, gateways, .. } = *self;
+        let title = format!(
+            "Nodes: {nodes}, gateways: {gateways}, TLS clients: {clients}, \
+             addresses: {addresses}, accounts: {}",
+            grouped(accounts as u64)
+        );
+        let rates = Table::new(&self.loads)
+            .text("load", |it| it.load.name())
+            .count("per second", |it| it.per_second)
+            .number("p50", |it| format!("{:.2} ms", us_to_ms(it.p50_us)))
+            .number("p99", |it| format!("{:.2} ms", us_to_ms(it.p99_us)))
+            .number("leader's CPU to batch", |it| {
+                optional(it.leader_to_batched.map(|ratio| format!("{ratio:.1} ×")))
+            });
+        let processes = self.loads.iter().flat_map(|it| &it.processes);
+        let processes: BTreeSet<_> = processes.map(|it| (it.role, label(it))).collect();
+        let processes: Vec<String> = processes.into_iter().map(|(_, label)| label).collect();
+        let mut costs = Table::new(&processes).text("CPU per payment, µs", |process| process);
+        for measurement in &self.loads {
+            costs = costs.number(measurement.load.name(), |process| {
+                let cost = measurement.processes.iter().find(|it| label(it) == *process);
+                optional(cost.map(|it| format!("{:.1}", it.cpu_us)))
+            });
+        }
+        let summary = Section::new(title).table(rates).table(costs);
+        let summary = match &self.projection {
+            Some(projection) => summary.sections([projection.summary()]),
+            None => {
+                summary.paragraph("A projection needs a gateway, the load http1, and no failover.")
             }
-            say!("\n  ✓ every payment succeeded, and the balances are right");
-        })
-    }
-
-    fn rates(&self) -> Table {
-        let mut table = table("load", ["per second", "p50", "p99", "leader's CPU to batch"]);
-        let ms = |us| format!("{:.2} ms", us_to_ms(us));
-        for it in &self.loads {
-            let ratio = it.leader_to_batched.map_or("-".to_owned(), |it| format!("{it:.1} ×"));
-            let name = it.load.name().to_owned();
-            table.row([name, grouped(it.per_second), ms(it.p50_us), ms(it.p99_us), ratio]);
-        }
-        table
-    }
-
-    fn costs(&self) -> Table {
-        let mut table = table("CPU per payment, µs", self.loads.iter().map(|it| it.load.name()));
-        let all = self.loads.iter().flat_map(|it| &it.processes);
-        let rows: BTreeSet<_> = all.map(|it| (it.role, label(it))).collect();
-        for (_, row) in rows {
-            let cell = |load: &Measurement| {
-                let cost = load.processes.iter().find(|it| label(it) == row);
-                cost.map_or("-".to_owned(), |it| format!("{:.1}", it.cpu_us))
-            };
-            table.row([row.clone()].into_iter().chain(self.loads.iter().map(cell)));
-        }
-        table
+        };
+        // Otherwise the benchmark fails before it has a result.
+        summary.check(true, "every payment succeeded, and the balances are right")
     }
 }
 

@@ -98,7 +98,7 @@ pub fn run(ctx: &Context, args: &GrowthArgs) -> CliResult {
     for accounts in &args.accounts {
         let step = ledger.step(*accounts)?;
         if !ctx.json {
-            step.print();
+            step.summary().print();
         }
         steps.push(step);
         // After every step, so that an interrupted run leaves a chart.

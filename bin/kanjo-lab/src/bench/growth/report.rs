@@ -1,9 +1,9 @@
 //! The report of `kanjo bench growth`, as text, JSON and a chart.
 
-use crate::svg;
+use crate::report::chart::{self, Panel};
+use crate::report::{Section, optional};
 use kanjo_cli_kit::output::format::{self, bytes};
-use kanjo_cli_kit::output::text::{bold, grouped};
-use kanjo_cli_kit::say;
+use kanjo_cli_kit::output::text::grouped;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -47,55 +47,57 @@ pub fn average(total: u64, count: u64) -> f64 {
 }
 
 impl LoadResult {
-    fn print(&self, name: &str) {
+    fn text(&self) -> String {
         let reads = self.store_reads.map(|reads| format!(", {reads} store reads"));
-        say!(
-            "    {name:<9}{}/s, p99 {} ms; each {} µs of CPU{}, {} bytes of log",
+        format!(
+            "{}/s, p99 {} ms; each {} µs of CPU{}, {} bytes of log",
             grouped(self.per_second),
             grouped(self.p99_us / 1_000),
             self.cpu_us,
             reads.unwrap_or_default(),
             grouped(self.log_bytes)
-        );
+        )
     }
 }
 
 impl Step {
-    /// Prints the results as text.
-    pub fn print(&self) {
-        let [accounts, payments] = [self.accounts, self.payments_total].map(grouped);
-        say!();
-        say!("  {} accounts, {} payments so far", bold(&accounts), bold(&payments));
-        self.plain.print("payments");
-        self.orders.iter().for_each(|orders| orders.print("orders"));
-        say!(
-            "    memory   {}, at most {}, {} after a restart",
-            bytes(self.memory_bytes),
-            bytes(self.peak_memory_bytes),
-            bytes(self.memory_after_start_bytes)
-        );
+    /// Returns the measurements at this size.
+    pub fn summary(&self) -> Section {
+        let accounts = grouped(self.accounts);
+        let payments = grouped(self.payments_total);
+        let stop = grouped(self.stop_ms);
+        let start = grouped(self.start_ms);
+        let memory = bytes(self.memory_bytes);
+        let peak = bytes(self.peak_memory_bytes);
+        let restarted = bytes(self.memory_after_start_bytes);
         let store = self.state_store_bytes.map(|it| format!(", of which {} state", bytes(it)));
-        say!("    disk     {}{}", bytes(self.disk_bytes), store.unwrap_or_default());
-        say!("    restart  stop {} ms, start {} ms", grouped(self.stop_ms), grouped(self.start_ms));
+        Section::new(format!("{accounts} accounts, {payments} payments so far"))
+            .fact("payments", self.plain.text())
+            .fact("orders", optional(self.orders.as_ref().map(LoadResult::text)))
+            .fact("memory", format!("{memory}, at most {peak}, {restarted} after a restart"))
+            .fact("disk", bytes(self.disk_bytes) + &store.unwrap_or_default())
+            .fact("restart", format!("stop {stop} ms, start {start} ms"))
     }
 }
 
 /// Renders the rates, the memory and the start time against the size of the ledger.
 pub fn chart(steps: &[Step]) -> String {
-    let of = |value: fn(&Step) -> Option<u64>| steps.iter().filter_map(value).collect::<Vec<_>>();
-    let mut series = vec![
-        ("plain payments per second", of(|it| Some(it.plain.per_second))),
-        (
-            "payments with an external id and an idempotency key, per second",
-            of(|it| Some(it.orders.as_ref()?.per_second)),
-        ),
-        ("peak memory, MiB", of(|it| Some(it.peak_memory_bytes >> 20))),
-        ("start time, ms", of(|it| Some(it.start_ms))),
+    let panel = |title: &str, value: fn(&Step) -> Option<u64>| {
+        let values: Vec<u64> = steps.iter().map(value).collect::<Option<_>>()?;
+        Some(Panel::new(title, values))
+    };
+    let panels = [
+        panel("plain payments per second", |it| Some(it.plain.per_second)),
+        panel("payments with an external id and an idempotency key, per second", |it| {
+            Some(it.orders.as_ref()?.per_second)
+        }),
+        panel("peak memory, MiB", |it| Some(it.peak_memory_bytes >> 20)),
+        panel("start time, ms", |it| Some(it.start_ms)),
     ];
-    series.retain(|(_, values)| !values.is_empty());
+    let panels: Vec<Panel> = panels.into_iter().flatten().collect();
     let label = |step: &Step| {
         [(step.accounts, "accounts"), (step.payments_total, "payments")]
             .map(|(count, noun)| format!("{} {noun}", grouped(count)))
     };
-    svg::steps("a growing ledger", &steps.iter().map(label).collect::<Vec<_>>(), &series)
+    chart::over_steps("a growing ledger", &panels, &steps.iter().map(label).collect::<Vec<_>>())
 }

@@ -15,14 +15,13 @@ mod workload;
 
 use super::accounts::{self, Workload, WorkloadConfig};
 use super::node;
-use super::{bar, prepare, to};
+use super::{bar, finish, prepare, to};
 use clap::Args;
 use client::{Session, to_cli_error};
 use futures_util::SinkExt as _;
 use indicatif::{ProgressBar, ProgressStyle};
 use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
-use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::process::Process;
 use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_client::keys::{KeyFile, KeyStore, Protection};
@@ -131,16 +130,7 @@ pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
     };
     drop(session);
     node.stop(node::TIMEOUT)?;
-    if ctx.json {
-        print_json(&report.to_json())
-    } else {
-        report.print()
-    }
-    if report.sum_ok {
-        return Ok(());
-    }
-    let code = if ctx.json { ALREADY_REPORTED } else { "bench" };
-    Err(CliError::new(code, "the total balance of all wallets does not equal the amount issued"))
+    finish(ctx, &report.to_json(), &report.summary())
 }
 
 /// Starts a node whose SQL server holds the operator's key as a custodial key.

@@ -2,9 +2,9 @@
 
 use super::rounds::{Rounds, Summary};
 use super::workload::{Case, WorkKind};
+use crate::report::{Section, Table};
 use kanjo_cli_kit::output::format;
-use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, grouped, red};
-use kanjo_cli_kit::say;
+use kanjo_cli_kit::output::text::grouped;
 use kanjo_testing::postgres::PACKAGE;
 use serde_json::{Value, json};
 
@@ -61,15 +61,23 @@ fn summary_json(rounds: &Rounds) -> Value {
     })
 }
 
-/// Formats the table cells: p50, p99, and rate with its range.
-fn cells(figure: Option<Summary>, missing: &str) -> [String; 3] {
-    let Some(figure) = figure else {
-        return [missing.to_owned(), String::new(), String::new()];
+/// Adds the columns of one server: p50 under `title`, p99, and the rate with its range. The text
+/// from `missing` stands for a case that has no result.
+fn with_server<'a>(
+    table: Table<'a, CaseResult>,
+    title: &'static str,
+    rounds: fn(&CaseResult) -> &Rounds,
+    missing: fn(&CaseResult) -> &'static str,
+) -> Table<'a, CaseResult> {
+    let ms = |us| format::us_to_ms(us).to_string();
+    let rate = |it: Summary| {
+        format!("{} ({} – {})", grouped(it.per_second), grouped(it.min_rate), grouped(it.max_rate))
     };
-    let ms = |us| format!("{}", format::us_to_ms(us));
-    let Summary { per_second, min_rate: least, max_rate: most, .. } = figure;
-    let rate = format!("{} ({} – {})", grouped(per_second), grouped(least), grouped(most));
-    [ms(figure.p50_us), ms(figure.p99_us), rate]
+    let summary = |case| rounds(case).summary();
+    table
+        .number(title, |case| summary(case).map_or(missing(case).to_owned(), |it| ms(it.p50_us)))
+        .number("p99", |case| summary(case).map(|it| ms(it.p99_us)).unwrap_or_default())
+        .text("per second", |case| summary(case).map(rate).unwrap_or_default())
 }
 
 impl Report {
@@ -97,56 +105,34 @@ impl Report {
         })
     }
 
-    /// Prints the report as a table.
-    pub fn print(&self) {
-        let postgresql = self.postgresql.as_deref();
-        say!();
-        say!("  {}", bold(&format!("Kanjo compared with {}", postgresql.unwrap_or("nothing"))));
-        say!();
-        let columns = [
-            ("", Align::Left),
-            ("clients", Align::Right),
-            ("Kanjo p50 ms", Align::Right),
-            ("p99", Align::Right),
-            ("per second", Align::Left),
-            ("PostgreSQL p50 ms", Align::Right),
-            ("p99", Align::Right),
-            ("per second", Align::Left),
-        ];
-        let shown = if postgresql.is_some() { columns.len() } else { 5 };
-        let mut table = Table::new(columns.get(..shown).unwrap_or(&columns)).indented(2);
-        for measured in &self.cases {
-            let Case { work, clients } = measured.case;
-            let mark = if work.commits() { " *" } else { "" };
-            let title = format!("{}{mark}", work.title(&grouped(self.wallets)));
-            let kanjo = cells(measured.kanjo.summary(), measured.missing());
-            let other = cells(measured.postgresql.summary(), "unsupported");
-            let cells = [title, clients.to_string()].into_iter().chain(kanjo).chain(other);
-            table.row(cells.take(shown));
+    /// Returns the measurements and the check.
+    pub fn summary(&self) -> Section {
+        let wallets = grouped(self.wallets);
+        let table = Table::new(&self.cases)
+            .text("", |it| {
+                it.case.work.title(&wallets) + if it.case.work.commits() { " *" } else { "" }
+            })
+            .number("clients", |it| it.case.clients);
+        let mut table = with_server(table, "Kanjo p50 ms", |it| &it.kanjo, CaseResult::missing);
+        let mut other = format!("not measured; to install it: apt install {PACKAGE}");
+        if self.postgresql.is_some() {
+            table = with_server(table, "PostgreSQL p50 ms", |it| &it.postgresql, |_| "unsupported");
+            other = POSTGRESQL_COMMITS.to_owned();
         }
-        table.print();
-        say!();
-        say!("  {}", dim("* includes a commit, which is"));
-        say!("    Kanjo       {KANJO_COMMITS}");
-        if postgresql.is_some() {
-            say!("    PostgreSQL  {POSTGRESQL_COMMITS}");
-        } else {
-            say!("  No PostgreSQL server is installed to compare with. To install one:");
-            say!("    apt install {PACKAGE}");
-        }
-        say!(
-            "  {}",
-            dim(&format!(
-                "Medians of {} interleaved rounds of {} s, with the lowest and highest \
-                    rate in brackets; {} and {} transactions were retried after a conflict.",
+        let postgresql = self.postgresql.as_deref().unwrap_or("nothing");
+        Section::new(format!("Kanjo compared with {postgresql}"))
+            .table(table)
+            .paragraph(format!(
+                "Medians of {} interleaved rounds of {} s, with the lowest and highest rate in\n\
+                 brackets; {} and {} transactions were retried after a conflict.\n\
+                 * includes a commit, which is:",
                 self.rounds, self.seconds, self.retries.0, self.retries.1
             ))
-        );
-        let (mark, verdict) = match self.sum_ok {
-            true => (green("✓"), "equals the amount issued"),
-            false => (red("✗"), "does not equal the amount issued"),
-        };
-        say!("  {mark} the total balance of {} wallets {verdict}", grouped(self.wallets));
-        say!();
+            .fact("Kanjo", KANJO_COMMITS)
+            .fact("PostgreSQL", other)
+            .check(
+                self.sum_ok,
+                format!("the balances of {wallets} wallets sum to the amount issued"),
+            )
     }
 }

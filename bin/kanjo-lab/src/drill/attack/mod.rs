@@ -147,7 +147,7 @@ fn run_all(
         let mut trial = trial(args, scene, &traffic, members, attack)?;
         servers::check(members, gateway, &mut trial.tally)?;
         if !ctx.json {
-            trial.print(&baseline);
+            trial.summary(&baseline).print();
         }
         trials.push(trial);
     }

@@ -1,17 +1,13 @@
-//! The report of `kanjo drill attack`, as terminal output, JSON and Markdown.
+//! The report of `kanjo drill attack`.
 
 use super::catalogue::Attack;
 use super::tally::Tally;
 use super::traffic::TrafficStats;
-use crate::drill::common::DrillReport;
-use kanjo_cli_kit::error::{CliError, CliResult};
+use crate::drill::common::{DrillReport, setup_section};
+use crate::report::{Section, Table, optional};
 use kanjo_cli_kit::output::format::us_to_ms;
-use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red, utc};
-use kanjo_cli_kit::say;
-use kanjo_client::now_ms;
+use kanjo_cli_kit::output::text::grouped;
 use serde_json::{Value, json};
-use std::fmt::Write as _;
-use std::path::Path;
 
 /// The report's list of attacks that are out of scope.
 const NOT_TESTED: &str = "\
@@ -25,7 +21,7 @@ attacks on chips.\n\
 - **SQL statements and client libraries**, and stolen payer keys, whose payments every node\n  \
 accepts as valid.\n\
 - **Multiple machines**: attackers, payers and nodes shared one machine. CPU-intensive attacks\n  \
-therefore slowed nodes and payers alike, and there was no network latency.\n";
+therefore slowed nodes and payers alike, and there was no network latency.";
 
 /// The result of one attack.
 pub struct AttackResult {
@@ -42,38 +38,46 @@ pub struct AttackResult {
 impl AttackResult {
     /// Returns whether the attack gained nothing and every honest payment succeeded.
     pub fn passed(&self) -> bool {
-        self.changes.is_empty() && self.tally.breaches.is_empty() && self.honest.all_succeeded()
+        self.is_ledger_untouched() && self.honest.all_succeeded()
     }
 
-    /// Prints the result to the terminal.
-    pub fn print(&self, baseline: &TrafficStats) {
-        let mark = if self.passed() { green("✓") } else { red("✗") };
-        say!("{mark} {}  {}", bold(self.attack.title), dim(self.attack.name));
-        for ((sent, met), count) in &self.tally.responses {
-            say!("    {:>9}  {sent}: {met}", grouped(*count));
-        }
+    fn is_ledger_untouched(&self) -> bool {
+        self.changes.is_empty() && self.tally.breaches.is_empty()
+    }
+
+    fn most_common_response(&self) -> Option<&str> {
+        let ((_, response), _) = self.tally.responses.iter().max_by_key(|(_, count)| **count)?;
+        Some(response)
+    }
+
+    /// Returns the responses to the attack, and its effects.
+    pub fn summary(&self, baseline: &TrafficStats) -> Section {
+        let responses = Vec::from_iter(&self.tally.responses);
+        let responses = Table::new(&responses)
+            .text("sent", |((sent, _), _)| sent)
+            .text("response", |((_, response), _)| response)
+            .count("count", |(_, count)| **count);
         let ratio = self.honest.p99_ratio(baseline);
-        say!("    meanwhile  {} ({ratio} × the baseline)", format_stats(&self.honest));
-        if let Some(harm) = self.honest.impact(baseline) {
-            say!("    {}", red(&harm));
-        }
-        self.tally.notes.iter().for_each(|note| say!("    {}", dim(note)));
-        let wrong = self.tally.breaches.iter().chain(&self.changes);
-        wrong.for_each(|wrong| say!("    {}", red(wrong)));
+        Section::new(format!("{} ({})", self.attack.title, self.attack.name))
+            .table(responses)
+            .fact("volume", format!("{} kB", grouped(self.tally.bytes / 1_000)))
+            .fact("meanwhile", format!("{} ({ratio} × the baseline)", format_stats(&self.honest)))
+            .fact("impact", self.honest.impact(baseline).unwrap_or("negligible".to_owned()))
+            .list(self.tally.notes.clone())
+            .check(self.passed(), "The attack gained nothing, and every honest payment succeeded")
+            .failures(self.tally.breaches.iter().chain(&self.changes))
     }
 
     fn to_json(&self, baseline: &TrafficStats) -> Value {
-        let responses = &self.tally.responses;
-        let responses = responses
-            .iter()
-            .map(|((sent, response), count)| {
- json!({ "sent": sent, "response": response, "count": count })
- });
+        let mut responses = Vec::new();
+        for ((sent, response), count) in &self.tally.responses {
+            responses.push(json!({ "sent": sent, "response": response, "count": count }));
+        }
         json!({
             "name": self.attack.name,
             "sent": self.tally.sent(),
             "bytes": self.tally.bytes,
-            "responses": responses.collect::<Vec<_>>(),
+            "responses": responses,
             "breaches": self.tally.breaches,
             "ledger_changes": self.changes,
             "notes": self.tally.notes,
@@ -87,12 +91,14 @@ impl AttackResult {
 
 /// Prints the baseline to the terminal.
 pub fn print_baseline(baseline: &TrafficStats) {
-    say!("  baseline    {}", format_stats(baseline));
+    Section::new("Baseline").paragraph(format_stats(baseline)).print();
 }
 
 fn format_stats(honest: &TrafficStats) -> String {
-    let [p50, p99] = [honest.p50_us, honest.p99_us].map(us_to_ms);
-    let (paid, rate) = (grouped(honest.paid), grouped(honest.rate()));
+    let p50 = us_to_ms(honest.p50_us);
+    let p99 = us_to_ms(honest.p99_us);
+    let paid = grouped(honest.paid);
+    let rate = grouped(honest.rate());
     format!("{paid} honest payments, {rate}/s, p50 {p50} ms, p99 {p99} ms")
 }
 
@@ -122,12 +128,6 @@ pub struct Report {
 }
 
 impl DrillReport for Report {
-    fn passed(&self) -> bool {
-        self.verified
-            && self.baseline.all_succeeded()
-            && self.results.iter().all(AttackResult::passed)
-    }
-
     fn to_json(&self) -> Value {
         let results = self.results.iter().map(|trial| trial.to_json(&self.baseline));
         json!({
@@ -140,131 +140,74 @@ impl DrillReport for Report {
         })
     }
 
-    fn print(&self) {
-        let mark = if self.passed() { green("✓") } else { red("✗") };
+    fn summary(&self) -> Section {
+        let mut summary = Section::new("Attacks on a running cluster");
         if let Some(worst) = self.results.iter().max_by_key(|trial| trial.honest.p99_us) {
-            let (ratio, name) = (worst.honest.p99_ratio(&self.baseline), worst.attack.name);
-            say!("  worst p99   {ratio} × the baseline, under {name}; the aim is at most 3");
+            let ratio = worst.honest.p99_ratio(&self.baseline);
+            let worst = format!("{ratio} × the baseline, under {}", worst.attack.name);
+            summary = summary.fact("worst p99", worst + "; the aim is at most 3");
         }
-        let all = "no attack succeeded, no honest payment was lost, and the ledger verified";
-        say!("{mark} {}", bold(if self.passed() { all } else { "the drill failed" }));
+        let impacts = self.results.iter().filter_map(|trial| {
+            Some(format!("{}: {}", trial.attack.title, trial.honest.impact(&self.baseline)?))
+        });
+        let impacts: Vec<String> = impacts.collect();
+        let failed = self.results.iter().filter(|trial| !trial.passed());
+        let failed: String = failed.map(|it| format!("; {} FAILED", it.attack.name)).collect();
+        let claim = format!("No attack succeeded, and no honest payment was lost{failed}");
+        summary
+            .paragraph(if impacts.is_empty() {
+                "No attack slowed honest payments noticeably."
+            } else {
+                "These attacks slowed honest payments while they lasted:"
+            })
+            .list(impacts)
+            .check(self.baseline.all_succeeded(), "Every payment of the baseline succeeded")
+            .check(failed.is_empty(), claim)
+            .check(self.verified, "`kanjo verify` passes")
     }
 
-    fn write(&self, path: &Path) -> CliResult {
-        let fail = |error: std::io::Error| CliError::file(path, error);
-        std::fs::write(path, self.markdown()).map_err(fail)
+    fn details(&self) -> Vec<Section> {
+        let attacks = self.results.iter().map(|it| {
+            it.summary(&self.baseline).paragraph(format!("**Defence:** {}", it.attack.defence))
+        });
+        vec![
+            self.setup(),
+            self.overview(),
+            Section::new("Requests, responses and defences").sections(attacks),
+            Section::new("Not tested").paragraph(NOT_TESTED),
+        ]
     }
 }
 
 impl Report {
-    fn markdown(&self) -> String {
-        let mut out = self.head();
-        self.table(&mut out);
-        // Writing to a `String` cannot fail.
-        let _ = write!(out, "\n## Requests, responses and defences\n");
-        self.results.iter().for_each(|trial| section(trial, &self.baseline, &mut out));
-        let verified = if self.verified { "no errors" } else { "**errors**" };
-        let _ = write!(
-            out,
-            "\n## Final checks\n\n\
-             After each attack, the table roots of all nodes were compared, and the balances of\n\
-             the victim, the attacker and the honest receivers were checked against their\n\
-             expected values. At the end, `kanjo verify` re-executed the whole ledger from the\n\
-             files of a stopped node and found {verified}.\n\n\
-             ## Not tested\n\n{NOT_TESTED}"
-        );
-        out
-    }
-
-    fn head(&self) -> String {
-        let date = utc(now_ms());
-        let date = date.split('T').next().unwrap_or_default();
+    fn setup(&self) -> Section {
+        let Self { rate, seconds, .. } = self;
         let only = if self.results.len() == super::catalogue::ALL.len() {
             String::new()
         } else {
             self.results.iter().map(|trial| format!(" --only {}", trial.attack.name)).collect()
         };
-        let result = if self.passed() {
-            "**No attack moved money without authorisation, and no honest payment was lost.**"
-        } else {
-            "**The drill failed: see the attacks marked below.**"
-        };
-        let mut out = format!(
-            "# Attacks on a running cluster\n\n\
-             Generated by `kanjo drill attack --rate {} --seconds {}{only}` on {date}.\n\
-             Three nodes with their sentinels, the honest payers and the attacker shared one\n\
-             machine with {} cores. Honest payers sent {} payments per second throughout, via\n\
-             all nodes. Each attack ran alongside them for at least {} seconds, on the same\n\
-             ports that clients and nodes use.\n\n{result}\n",
-            self.rate,
-            self.seconds,
-            kanjo_cli_devnet::load::cores(),
-            grouped(self.rate),
-            self.seconds,
-        );
-        let hurt = self.results.iter().filter_map(|trial| {
-            let harm = trial.honest.impact(&self.baseline)?;
-            Some(format!("- **{}**: {harm}\n", trial.attack.title))
-        });
-        let hurt: Vec<String> = hurt.collect();
-        out.push_str(if hurt.is_empty() {
-            "No attack slowed honest payments noticeably.\n"
-        } else {
-            "\nThese attacks slowed honest payments while they lasted:\n\n"
-        });
-        out.extend(hurt);
-        out
+        setup_section(&format!("attack --rate {rate} --seconds {seconds}{only}")).paragraph(format!(
+            "Honest payers sent {rate} payments per second throughout, via all three nodes. Each\n\
+             attack ran alongside them for at least {seconds} seconds, on the same ports that\n\
+             clients and nodes use. After each attack, the table roots of all nodes were\n\
+             compared, and the balances of the victim, the attacker and the honest receivers\n\
+             were checked against their expected values. At the end, `kanjo verify` re-executed\n\
+             the whole ledger from the files of a stopped node."
+        ))
     }
 
-    fn table(&self, out: &mut String) {
-        out.push_str(
-            "\n| attack | sent | most common response | ledger | payments/s | p50, ms | p99, ms | p99 ratio |\n\
-             |---|---|---|---|---|---|---|---|\n",
-        );
-        let format_stats = |honest: &TrafficStats| {
-            let [p50, p99] = [honest.p50_us, honest.p99_us].map(us_to_ms);
-            let ratio = honest.p99_ratio(&self.baseline);
-            format!("{} | {p50} | {p99} | {ratio}", grouped(honest.rate()))
-        };
-        let _ = writeln!(out, "| none (baseline) | – | – | – | {} |", format_stats(&self.baseline));
-        for trial in &self.results {
-            let is_untouched = trial.changes.is_empty() && trial.tally.breaches.is_empty();
-            let most = trial.tally.responses.iter().max_by_key(|(_, count)| **count);
-            let most = most.map_or("–", |((_, met), _)| met.as_str());
-            let _ = writeln!(
-                out,
-                "| {} | {} | {most} | {} | {} |",
-                trial.attack.title,
-                grouped(trial.tally.sent()),
-                if is_untouched { "unchanged" } else { "**changed**" },
-                format_stats(&trial.honest)
-            );
-        }
-    }
-}
-
-/// Appends the detailed section for one attack.
-fn section(trial: &AttackResult, baseline: &TrafficStats, out: &mut String) {
-    let AttackResult { attack, tally, honest, changes } = trial;
-    // Writing to a `String` cannot fail.
-    let _ = write!(out, "\n### {}\n\n| sent | response | count |\n|---|---|---|\n", attack.title);
-    for ((sent, met), count) in &tally.responses {
-        let _ = writeln!(out, "| {sent} | {met} | {} |", grouped(*count));
-    }
-    let harm = honest.impact(baseline);
-    let harm = harm.map_or("negligible".to_owned(), |harm| format!("**{harm}**"));
-    let _ = write!(
-        out,
-        "\n**Defence:** {}\n\nImpact on honest payments: {harm}. The attacker sent {} kB.\n",
-        attack.defence,
-        grouped(tally.bytes / 1_000)
-    );
-    if !tally.notes.is_empty() {
-        out.push('\n');
-    }
-    tally.notes.iter().for_each(|note| out.push_str(&format!("- {note}\n")));
-    for wrong in tally.breaches.iter().chain(changes) {
-        let _ = write!(out, "\n**Failure: {wrong}**\n");
+    fn overview(&self) -> Section {
+        let table = Table::new(&self.results)
+            .text("attack", |it| it.attack.title)
+            .count("sent", |it| it.tally.sent())
+            .text("most common response", |it| optional(it.most_common_response()))
+            .text("ledger", |it| if it.is_ledger_untouched() { "unchanged" } else { "**changed**" })
+            .count("payments/s", |it| it.honest.rate())
+            .number("p50, ms", |it| us_to_ms(it.honest.p50_us))
+            .number("p99, ms", |it| us_to_ms(it.honest.p99_us))
+            .number("p99 ratio", |it| it.honest.p99_ratio(&self.baseline));
+        Section::new("Overview").fact("baseline", format_stats(&self.baseline)).table(table)
     }
 }
 
@@ -272,7 +215,12 @@ fn section(trial: &AttackResult, baseline: &TrafficStats, out: &mut String) {
 mod tests {
     use super::super::catalogue::ALL;
     use super::*;
+    use crate::report::markdown::Markdown;
     use std::time::Duration;
+
+    fn markdown(report: &Report) -> String {
+        Markdown::render(&report.summary().sections(report.details()), "attack").text
+    }
 
     fn honest(p99_us: u64) -> TrafficStats {
         let elapsed = Duration::from_secs(1);
@@ -298,7 +246,7 @@ mod tests {
     fn impact_is_reported_before_the_table() {
         let report = report(|_| {});
         assert!(report.passed());
-        let text = report.markdown();
+        let text = markdown(&report);
         let harm =
             text.find("the slowest 1% of payments took at least 10 times as long").expect("said");
         assert!(harm < text.find("| attack |").expect("a table"), "{text}");
@@ -311,7 +259,7 @@ mod tests {
     fn a_ledger_change_or_a_lost_payment_fails_the_drill() {
         let stolen = report(|trial| trial.changes.push("the victim holds less".to_owned()));
         assert!(!stolen.passed());
-        assert!(stolen.markdown().contains("**Failure: the victim holds less**"));
+        assert!(markdown(&stolen).contains("**Failure: the victim holds less**"));
         assert!(!report(|trial| trial.honest.paid = 99).passed());
         assert!(!report(|trial| trial.tally.breaches.push("done".to_owned())).passed());
     }

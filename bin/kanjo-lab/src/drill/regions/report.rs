@@ -1,13 +1,11 @@
-//! The result of the regions drill, as text, JSON and Markdown.
+//! The report of `kanjo drill regions`.
 
 use crate::drill::common::{DrillReport, ms};
+use crate::report::{Section, Table};
 use kanjo_chaos::checker::Findings;
 use kanjo_chaos::workload::Payment;
-use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::say;
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::path::Path;
 use std::time::Duration;
 
 /// The time from sending a payment to its acknowledgement. The times are absent without payments.
@@ -85,53 +83,17 @@ impl Report {
         self.alone.in_delays(self.delay).zip(loaded.in_delays(self.delay))
     }
 
-    fn lines(&self) -> Vec<String> {
-        let (delay, leader) = (ms(self.delay), self.leader);
-        let mut lines =
-            vec![format!("{delay} ms between sites, one way; the leader is in {leader}")];
-        for (region, latency) in &self.finality {
-            lines.push(format!("Finality in {region}: {}", latency.text()));
-        }
-        lines.extend(self.one_way_delays().map(|(alone, loaded)| {
-            format!("One-way delays per payment in {leader}: {alone} alone, {loaded} under load")
-        }));
-        for cut in &self.cuts {
-            let Cut { site, recovery_ms, rejoin_ms, acknowledged_in_isolation, .. } = cut;
-            let leader = if cut.had_leader { ", with the leader" } else { "" };
-            lines.push(format!(
-                "Cut off {site}{leader}: recovered in {recovery_ms} ms, then {}; rejoined in \
-                {rejoin_ms} ms; {acknowledged_in_isolation} acknowledged in isolation",
-                cut.finality.text()
-            ));
-        }
-        let Findings { lost, duplicated, refused_but_recorded } = &self.findings;
-        lines.push(format!(
-            "{} payments acknowledged: {} lost, {} duplicated; {} refused but recorded",
-            self.acknowledged,
-            lost.len(),
-            duplicated.len(),
-            refused_but_recorded.len()
-        ));
-        let word = |is_true| if is_true { "yes" } else { "NO" };
-        let (identical, verified) = (word(self.identical), word(self.verified));
-        lines
-            .push(format!("Same transactions on all executors: {identical}; verified: {verified}"));
-        lines
+    fn cuts(&self) -> Table<'_, Cut> {
+        Table::new(&self.cuts)
+            .text("cut off", |it| it.site)
+            .text("had the leader", |it| if it.had_leader { "yes" } else { "no" })
+            .count("recovery, ms", |it| it.recovery_ms)
+            .text("finality afterwards", |it| it.finality.text())
+            .count("rejoin, ms", |it| it.rejoin_ms)
     }
 }
 
 impl DrillReport for Report {
-    fn passed(&self) -> bool {
-        let Findings { lost, duplicated, refused_but_recorded } = &self.findings;
-        [lost, duplicated, refused_but_recorded].iter().all(|ids| ids.is_empty())
-            && self
-                .cuts
-                .iter()
-                .all(|it| it.acknowledged_in_isolation == 0 && it.packets_dropped > 0)
-            && self.identical
-            && self.verified
-    }
-
     fn to_json(&self) -> Value {
         let finality = self.finality.iter().map(|(name, it)| ((*name).to_owned(), json!(it)));
         let delays = self.one_way_delays();
@@ -147,13 +109,32 @@ impl DrillReport for Report {
         })
     }
 
-    fn print(&self) {
-        self.lines().iter().for_each(|line| say!("  {line}"));
-    }
-
-    fn write(&self, path: &Path) -> CliResult {
-        let result = if self.passed() { "passed" } else { "FAILED" };
-        let text = format!("# Regions drill: {result}\n\n- {}\n", self.lines().join("\n- "));
-        std::fs::write(path, text).map_err(|error| CliError::file(path, error))
+    fn summary(&self) -> Section {
+        let mut summary = Section::new("Regions drill")
+            .fact("delay", format!("{} ms between sites, one way", ms(self.delay)))
+            .fact("leader", format!("in {}", self.leader));
+        for (region, latency) in &self.finality {
+            summary = summary.fact(format!("finality in {region}"), latency.text());
+        }
+        if let Some((alone, loaded)) = self.one_way_delays() {
+            let delays = format!("{alone} alone, {loaded} under load, in {}", self.leader);
+            summary = summary.fact("one-way delays per payment", delays);
+        }
+        let lost = self.findings.lost.len();
+        let duplicated = self.findings.duplicated.len();
+        let recorded = self.findings.refused_but_recorded.len();
+        let payments = format!(
+            "{} payments acknowledged: {lost} lost, {duplicated} duplicated; {recorded} refused \
+             but recorded",
+            self.acknowledged
+        );
+        let isolated: usize = self.cuts.iter().map(|it| it.acknowledged_in_isolation).sum();
+        summary
+            .table(self.cuts())
+            .check(self.cuts.iter().all(|it| it.packets_dropped > 0), "Every cut dropped packets")
+            .check(isolated == 0, format!("{isolated} payments acknowledged in isolation"))
+            .check(lost + duplicated + recorded == 0, payments)
+            .check(self.identical, "All executors have the same transactions")
+            .check(self.verified, "`kanjo verify` passes")
     }
 }

@@ -1,21 +1,23 @@
-//! The result of the sharding drill, as text, JSON and Markdown with pictures.
+//! The report of `kanjo drill shards`.
 
 use super::ShardsArgs;
 use super::audit::SurvivorAudit;
 use super::load::REQUESTS_PER_SECOND;
-use crate::drill::common::{DrillReport, ms};
-use crate::drill::plot;
+use crate::drill::common::{DrillReport, ms, setup_section, timeline};
 use crate::drill::recorder::{Event, SecondStats};
+use crate::report::chart::{self, LEFT, Panel};
+use crate::report::{Section, Table};
 use kanjo_api::cluster::ShardsView;
 use kanjo_chaos::checker::Findings;
-use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::format::seconds;
-use kanjo_cli_kit::output::text::{green, grouped, red};
-use kanjo_cli_kit::say;
+use kanjo_cli_kit::output::text::grouped;
+use kanjo_types::record::PARTITIONS;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::path::Path;
+
+/// What the audit of every survivor must show.
+type Requirement = fn(&SurvivorAudit) -> bool;
 
 /// The block in which the sub-chains joined after the load fell.
 #[derive(Serialize)]
@@ -40,13 +42,6 @@ pub struct Stage {
     pub placement: ShardsView,
 }
 
-impl Stage {
-    fn text(&self) -> String {
-        let (placed, pause) = (grouped(self.placed_ms), grouped(self.pause_ms));
-        format!("Partitions in place after {placed} ms; longest pause in payments {pause} ms")
-    }
-}
-
 /// The result of the drill.
 pub struct Report<'a> {
     pub args: &'a ShardsArgs,
@@ -64,45 +59,12 @@ pub struct Report<'a> {
 }
 
 impl Report<'_> {
-    /// Returns each requirement, and whether it was met.
-    fn checks(&self) -> Vec<(bool, String)> {
-        let Join { height, sub_chains, names_parents, caused_by_load } = self.join;
-        let (lost, duplicated) = (self.findings.lost.len(), self.findings.duplicated.len());
-        let [height, paid, accounts] =
-            [height, self.acknowledged, self.args.accounts as u64].map(grouped);
-        let mut checks = vec![
-            (caused_by_load, "The chain split and joined because of its load alone".to_owned()),
-            (
-                names_parents,
-                format!("Block {height} names the {sub_chains} sub-blocks that it joins"),
-            ),
-            (
-                lost + duplicated == 0,
-                format!("{paid} payments acknowledged: {lost} lost, {duplicated} duplicated"),
-            ),
-        ];
-        let mut on_survivors = |what: &str, test: fn(&SurvivorAudit) -> bool| {
-            let failed = self.survivors.iter().filter(|it| !test(it));
-            let failed: String = failed.map(|it| format!("; {} FAILED", it.name)).collect();
-            checks.push((failed.is_empty(), format!("Every survivor {what}{failed}")));
-        };
-        on_survivors(&format!("reports {accounts} exact balances"), |it| it.wrong_balances == 0);
-        on_survivors("reports the exact supply and trial balance", |it| it.supply_exact);
-        on_survivors("proves payments of all ages from the genesis", |it| it.wrong_proofs == 0);
-        on_survivors("passes `kanjo verify`", |it| it.verified);
-        checks
-    }
-
     fn payments_by_second(&self) -> Vec<u64> {
         self.seconds.iter().map(|second| second.payments).collect()
     }
 }
 
 impl DrillReport for Report<'_> {
-    fn passed(&self) -> bool {
-        self.checks().iter().all(|(is_met, _)| *is_met)
-    }
-
     fn to_json(&self) -> Value {
         let events = self.events.iter().map(|event| json!([seconds(event.at), event.description]));
         json!({
@@ -116,51 +78,88 @@ impl DrillReport for Report<'_> {
         })
     }
 
-    fn print(&self) {
-        say!();
-        self.stages.iter().for_each(|stage| say!("  {}\n    {}", stage.title, stage.text()));
-        for (is_met, text) in self.checks() {
-            say!("{} {text}", if is_met { green("✓") } else { red("✗") });
+    fn summary(&self) -> Section {
+        let Join { height, sub_chains, names_parents, caused_by_load } = self.join;
+        let lost = self.findings.lost.len();
+        let duplicated = self.findings.duplicated.len();
+        let height = grouped(height);
+        let paid = grouped(self.acknowledged);
+        let accounts = grouped(self.args.accounts as u64);
+        let stages = Table::new(&self.stages)
+            .text("stage", |it| &it.title)
+            .count("partitions in place after, ms", |it| it.placed_ms)
+            .count("longest pause in payments, ms", |it| it.pause_ms);
+        let join = format!("Block {height} names the {sub_chains} sub-blocks that it joins");
+        let payments =
+            format!("{paid} payments acknowledged: {lost} lost, {duplicated} duplicated");
+        let mut summary = Section::new("Shards drill")
+            .table(stages)
+            .check(caused_by_load, "The chain split and joined because of its load alone")
+            .check(names_parents, join)
+            .check(lost + duplicated == 0, payments);
+        let audits: [(&str, Requirement); 4] = [
+            (&format!("reports {accounts} exact balances"), |it| it.wrong_balances == 0),
+            ("reports the exact supply and trial balance", |it| it.supply_exact),
+            ("proves payments of all ages from the genesis", |it| it.wrong_proofs == 0),
+            ("passes `kanjo verify`", |it| it.verified),
+        ];
+        for (what, passed) in audits {
+            let failed = self.survivors.iter().filter(|it| !passed(it));
+            let failed: String = failed.map(|it| format!("; {} FAILED", it.name)).collect();
+            summary = summary.check(failed.is_empty(), format!("Every survivor {what}{failed}"));
         }
+        summary
     }
 
-    fn write(&self, path: &Path) -> CliResult {
-        let write = |path: &Path, text: String| {
-            std::fs::write(path, text).map_err(|error| CliError::file(path, error))
-        };
-        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-        let picture = |number: usize, title: &str, svg: String| {
-            let name = format!("{stem}-{number}.svg");
-            write(&path.with_file_name(&name), svg).map(|()| format!("![{title}]({name})"))
-        };
+    fn details(&self) -> Vec<Section> {
         let ShardsArgs { copies, accounts, rate, duration, .. } = *self.args;
-        let mut lines = vec![format!(
-            "# Shards drill: {}\n\n\
-            Generated by `kanjo drill shards --copies {copies} --accounts {accounts} \
-            --rate {rate} --duration {}ms`.\n\n\
-            All nodes and the load generator shared {} cores. The load was paced,\n\
-            so the chart does not show the maximum throughput. A request was sent every {} ms, so\n\
-            a pause of about that length is no interruption.\n",
-            if self.passed() { "passed" } else { "FAILED" },
-            ms(duration),
-            kanjo_cli_devnet::load::cores(),
+        let arguments = format!(
+            "shards --copies {copies} --accounts {accounts} --rate {rate} --duration {}ms",
+            ms(duration)
+        );
+        let setup = setup_section(&arguments).paragraph(format!(
+            "The load was paced, so the chart does not show the maximum throughput. A request was\n\
+             sent every {} ms, so a pause of about that length is no interruption.",
             1_000 / REQUESTS_PER_SECOND
-        )];
-        let check = |(is_met, text)| format!("- {} {text}", if is_met { "✓" } else { "✗" });
-        lines.extend(self.checks().into_iter().map(check));
-        let (title, payments) = ("payments per second and sub-chains", self.payments_by_second());
-        let panels = [("payments per second", &*payments), ("sub-chains", &*self.sub_chains)];
-        let chart = picture(1, title, plot::chart(title, panels, &self.events))?;
-        lines.push(format!("\n## Timeline\n\n{chart}\n"));
-        for (number, event) in (1..).zip(&self.events) {
-            lines.push(format!("{number}. {} s: {}", event.at.as_secs(), event.description));
-        }
+        ));
+        let panels = [
+            Panel::new("payments per second", self.payments_by_second()),
+            Panel::new("sub-chains", self.sub_chains.clone()),
+        ];
+        let mut details = vec![setup, timeline(1, &panels, &self.events)];
         let mut previous = None;
         for (number, stage) in (2..).zip(&self.stages) {
-            let svg = plot::placement(&stage.placement, previous.replace(&stage.placement));
-            let map = picture(number, "the partitions of each node", svg)?;
-            lines.push(format!("\n## {}\n\n{}.\n\n{map}", stage.title, stage.text()));
+            let map = placement_map(&stage.placement, previous.replace(&stage.placement));
+            details.push(Section::new(&stage.title).picture(number, map));
         }
-        write(path, lines.join("\n") + "\n")
+        details
     }
+}
+
+/// Renders one row of partitions per node, and highlights those that it lacked in `previous`.
+fn placement_map(view: &ShardsView, previous: Option<&ShardsView>) -> String {
+    const CELL_WIDTH: u64 = 13;
+    const ROW_HEIGHT: u64 = 22;
+    let x = |partition: u16| LEFT + CELL_WIDTH * u64::from(partition);
+    let mut out = String::new();
+    for partition in (0..PARTITIONS as u16).step_by(8) {
+        out += &chart::text(x(partition), 16, "start", &partition.to_string());
+    }
+    for (y, holder) in (1..).map(|row| row * ROW_HEIGHT).zip(&view.holders) {
+        out += &chart::heading(20, y + 14, &holder.name);
+        let before = previous.unwrap_or(view).holders.iter().find(|it| it.node == holder.node);
+        for partition in 0..PARTITIONS as u16 {
+            let was_held = before.is_some_and(|it| it.held.contains(&partition));
+            let colour = match (holder.held.contains(&partition), was_held) {
+                (true, true) => "#2266aa",
+                (true, false) => "#ee9922",
+                (false, _) => "#eee",
+            };
+            out += &chart::rectangle(x(partition), y, CELL_WIDTH - 1, ROW_HEIGHT - 3, colour);
+        }
+    }
+    let bottom = ROW_HEIGHT * (view.holders.len() as u64 + 1);
+    let legend = if previous.is_some() { "blue: kept; orange: gained" } else { "blue: held" };
+    out += &chart::text(LEFT, bottom + 14, "start", legend);
+    chart::canvas("the partitions of each node", bottom + ROW_HEIGHT, &out)
 }

@@ -13,12 +13,12 @@
 //! ```
 
 mod data;
+mod details;
 mod fields;
 mod forger;
 mod history;
 mod image;
 mod layout;
-mod markdown;
 mod operator;
 mod outcome;
 mod parts;

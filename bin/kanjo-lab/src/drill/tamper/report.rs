@@ -1,18 +1,16 @@
-//! The report of `kanjo drill tamper`, as terminal output, JSON and Markdown.
+//! The report of `kanjo drill tamper`.
 
 use super::data::FieldResult;
+use super::details;
 use super::forger::ForgeryResults;
-use super::markdown;
 use super::outcome::{Outcome, Tally};
 use super::proofs::{ProofResults, Verdict};
 use super::rollback::RollbackResult;
 use crate::drill::common::DrillReport;
-use kanjo_cli_kit::error::{CliError, CliResult};
+use crate::report::{Section, Table};
 use kanjo_cli_kit::output::format::seconds;
-use kanjo_cli_kit::output::text::{Align, Table, bold, green, grouped, red};
-use kanjo_cli_kit::say;
+use kanjo_cli_kit::output::text::grouped;
 use serde_json::{Map, Value, json};
-use std::path::Path;
 use std::time::Duration;
 
 /// The results of all tamper tests.
@@ -36,10 +34,6 @@ pub struct Report {
 }
 
 impl DrillReport for Report {
-    fn passed(&self) -> bool {
-        self.missed().is_empty()
-    }
-
     fn to_json(&self) -> Value {
         let missed = self.missed();
         json!({
@@ -62,40 +56,30 @@ impl DrillReport for Report {
         })
     }
 
-    fn print(&self) {
-        let mut columns = vec![("file", Align::Left), ("changes", Align::Right)];
-        columns.extend(Outcome::ALL.map(|outcome| (outcome.title(), Align::Right)));
-        let mut table = Table::new(&columns).indented(2);
-        for (file, tally) in self.by_file() {
-            let counts = Outcome::ALL.map(|outcome| grouped(tally.count_at(outcome as usize)));
-            table.row([file.to_owned(), grouped(tally.total())].into_iter().chain(counts));
-        }
-        table.print();
-        say!();
+    fn summary(&self) -> Section {
+        let files = self.by_file();
+        let table = Table::new(&files).text("file", |(file, _)| file);
         let missed = self.missed();
-        for line in &missed {
-            say!("  {} {line}", red("missed"));
-        }
-        let tried = grouped(self.tried());
-        if missed.is_empty() {
-            let noticed = format!("{tried} changes to files, blocks and proofs, none missed");
-            say!("{} {}", green("✓"), bold(&noticed));
-        } else {
-            let lost = grouped(missed.len() as u64);
-            say!("{} {}", red("✗"), bold(&format!("{lost} of {tried} changes went undetected")));
-        }
-        say!("  took     {} s", seconds(self.elapsed));
+        let verdict = format!(
+            "{} changes to files, blocks and proofs were tried. {} went undetected.",
+            grouped(self.tried()),
+            if missed.is_empty() { "None".to_owned() } else { grouped(missed.len() as u64) }
+        );
+        Section::new("Tamper detection")
+            .table(details::with_outcomes(table, |(_, tally)| tally))
+            .check(missed.is_empty(), verdict)
+            .failures(missed)
+            .fact("took", format!("{} s", seconds(self.elapsed)))
     }
 
-    fn write(&self, path: &Path) -> CliResult {
-        let text = markdown::render(self, kanjo_client::now_ms());
-        std::fs::write(path, text).map_err(|error| CliError::file(path, error))
+    fn details(&self) -> Vec<Section> {
+        details::sections(self)
     }
 }
 
 impl Report {
     /// Returns one line for each undetected change.
-    pub fn missed(&self) -> Vec<String> {
+    fn missed(&self) -> Vec<String> {
         let mut missed = Vec::new();
         for field in &self.data {
             missed.extend(field.missed.iter().cloned());
@@ -123,7 +107,7 @@ impl Report {
     }
 
     /// Returns the total number of changes tried.
-    pub fn tried(&self) -> u64 {
+    fn tried(&self) -> u64 {
         let data: u64 = self.data.iter().map(|field| field.tally.total()).sum();
         let forged: usize = self.forged.changes.iter().map(|forged| forged.detections.len()).sum();
         let parts: u64 = self.forged.parts.iter().map(|part| part.flips).sum();
@@ -133,7 +117,7 @@ impl Report {
     }
 
     /// Returns the outcome counts per kind of file, in file order.
-    pub fn by_file(&self) -> Vec<(&str, Tally)> {
+    fn by_file(&self) -> Vec<(&str, Tally)> {
         let mut files: Vec<(&str, Tally)> = Vec::new();
         for field in &self.data {
             if let Some((_, tally)) = files.iter_mut().find(|(file, _)| *file == field.file) {
