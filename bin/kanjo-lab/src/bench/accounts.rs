@@ -57,6 +57,18 @@ pub struct WorkloadConfig {
 }
 
 impl WorkloadConfig {
+    /// Returns the workload in which each of `accounts` accounts signs one payment to one receiver.
+    pub fn new(accounts: u64) -> Self {
+        Self {
+            accounts,
+            payments: accounts,
+            times: 1,
+            batch_size: None,
+            payments_per_request: 1_000,
+            receivers: 1,
+        }
+    }
+
     /// Returns the number of accounts that are created, and whose payments are signed, as one unit:
     /// as many as one transaction can create or, with batching, as many whole batches as fit in
     /// `OPERATIONS_MAX`.
@@ -393,14 +405,12 @@ mod tests {
     #[test]
     fn every_account_pays_its_whole_balance_in_equal_parts() {
         for (legs, times) in [(None, 1), (None, 3), (Some(7), 1), (Some(7), 2), (Some(8_190), 1)] {
-            let (accounts, payments) = (5_000, 4_500);
             let config = WorkloadConfig {
-                accounts,
-                payments,
+                payments: 4_500,
                 times,
                 batch_size: legs,
-                payments_per_request: 1_000,
                 receivers: 9,
+                ..WorkloadConfig::new(5_000)
             };
             let bench = bench(&config);
             let mut sum = 0u128;
@@ -433,15 +443,7 @@ mod tests {
 
     #[test]
     fn the_ledger_is_the_same_on_every_run() {
-        let (accounts, payments, times) = (1, 1, 1);
-        let config = WorkloadConfig {
-            accounts,
-            payments,
-            times,
-            batch_size: None,
-            payments_per_request: 1,
-            receivers: 1,
-        };
+        let config = WorkloadConfig::new(1);
         assert_eq!(bench(&config).chain, bench(&config).chain);
     }
 }

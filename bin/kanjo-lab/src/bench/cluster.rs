@@ -16,13 +16,12 @@ use super::energy::EnergyReading;
 use super::members::{CpuUsage, TestCluster};
 use super::paced::PaymentQueue;
 use super::prepare::{self, PreparedPayments};
-use super::{EmoneyArgs, bar, finish};
+use super::{EmoneyArgs, finish, node};
 use kanjo_cli_devnet::load::{self, LoadOptions, Pace, Source};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_client::{Client, Limits};
+use kanjo_client::Client;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 /// Number of payments sent one at a time to measure unloaded latency.
 const IDLE_PAYMENTS: u64 = 200;
@@ -74,7 +73,7 @@ pub fn run(
     let rates = rates(args, shape)?;
     let operator = accounts::operator()?;
     let plan = accounts::plan(&operator)?;
-    let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
+    let limits = node::load_limits();
     let sentinel = args.sentinel.as_ref();
     let (members, genesis) =
         TestCluster::start(plan, dir, nodes, args.witnesses, sentinel, limits)?;
@@ -82,13 +81,7 @@ pub fn run(
     let all = members.executors();
     let first =
         all.first().cloned().ok_or_else(|| CliError::usage("a cluster needs at least one node"))?;
-
-    let start = Instant::now();
-    let bar = bar(ctx, "Accounts", shape.accounts);
-    let prepared = prepare::run(&bench, &first, None, &bar);
-    bar.finish_and_clear();
-    let PreparedPayments { requests, .. } = prepared?;
-    let setup = start.elapsed();
+    let PreparedPayments { requests, setup, .. } = prepare::run(ctx, &bench, &first, None)?;
 
     let clients = if args.all_to_one { vec![first] } else { all.clone() };
     let mut trial = ClusterRun { members: &members, clients, phases: Vec::new() };

@@ -6,7 +6,7 @@
 //! makes short, as they would on a ledger that took longer than a day to collect them.
 
 use super::accounts::{self, TOKEN};
-use super::{bar, finish, prepare, to};
+use super::{bar, finish, prepare, scratch_dir, to};
 use crate::report::{Section, Table};
 use clap::Args;
 use kanjo_api::cluster::ClusterStatus;
@@ -170,8 +170,7 @@ pub fn run(ctx: &Context, args: &JoinArgs) -> CliResult {
     if !args.payments.is_sorted_by(|a, b| a < b) || args.accounts < 2 {
         return Err(CliError::usage("--payments must ascend, and --accounts must be at least 2"));
     }
-    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    let temporary = scratch_dir()?;
     let (key, window) = (accounts::operator()?, Duration::from_secs(args.window));
     let mut ledger = accounts::plan(&key)?;
     (ledger.replay_window, ledger.idempotency_window) = (window, Duration::from_secs(1));

@@ -35,13 +35,13 @@ use kanjo_cli_devnet::load::{self, LoadOptions};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_operate::init::GenesisPlan;
-use kanjo_client::{Client, Limits};
 use metrics::MetricsSample;
 use prepare::PreparedPayments;
 use report::NodeResults;
 use serde::Serialize;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
+use tempfile::TempDir;
 
 /// Benchmark payments and SQL on this machine.
 #[derive(Debug, Subcommand)]
@@ -192,8 +192,7 @@ fn emoney(ctx: &Context, args: &EmoneyArgs) -> CliResult {
             shape.payments, shape.accounts
         )));
     }
-    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    let temporary = scratch_dir()?;
     let data = args.data.clone().unwrap_or_else(|| temporary.path().join("node"));
     if let Some(nodes) = args.nodes {
         return cluster::run(ctx, args, &shape, &data, nodes);
@@ -201,6 +200,13 @@ fn emoney(ctx: &Context, args: &EmoneyArgs) -> CliResult {
     let figures = measure(ctx, args, &shape, &data)?;
     let summary = figures.summary(&shape, args.connections, args.data.as_deref());
     finish(ctx, &figures.to_json(&shape, args.connections), &summary)
+}
+
+/// Creates a temporary directory, which an interrupt removes too.
+pub fn scratch_dir() -> CliResult<TempDir> {
+    let dir = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
+    kanjo_cli_kit::interrupt::remove_on_interrupt(dir.path().to_path_buf());
+    Ok(dir)
 }
 
 /// Prints the result of a benchmark. Fails unless all its checks passed.
@@ -218,21 +224,14 @@ fn measure(
     let plan = accounts::plan(&operator)?;
     let genesis = GenesisPlan::create(&plan, data)?;
     let mut node = node::start(data, &[])?;
-    // Requests may queue behind many others, and responses to batches are large.
-    let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
-    let client = Client::with_limits(node.api()?, limits)?;
+    let client = node::client(&node)?;
     let bench = accounts::Workload::new(&genesis, operator, shape)?;
-
-    let start = Instant::now();
-    let bar = bar(ctx, "Accounts", shape.accounts);
-    let prepared = prepare::run(&bench, &client, args.file.as_deref(), &bar);
-    bar.finish_and_clear();
-    let PreparedPayments { requests, reused } = prepared?;
-    let setup = start.elapsed();
+    let PreparedPayments { requests, reused, setup } =
+        prepare::run(ctx, &bench, &client, args.file.as_deref())?;
 
     let before = MetricsSample::fetch_from_child(&client, &node)?;
     let load_before = metrics::own_cpu();
-    let bar = self::bar(ctx, "Payments", shape.total_payments());
+    let bar = bar(ctx, "Payments", shape.total_payments());
     let connections = args.connections;
     let sending = LoadOptions { clients: std::slice::from_ref(&client), connections, pace: None };
     let outcome = load::run(&sending, &*requests, &|answered| bar.set_position(answered.total));

@@ -1,9 +1,10 @@
 //! The single node under test, run as a child process.
 
-use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::process::{Process, node_command};
-use std::path::Path;
+use kanjo_client::{Client, Limits};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -22,4 +23,20 @@ pub fn start_binary(kanjo: &Path, data: &Path, extra_args: &[&str]) -> CliResult
     let mut node = Process::spawn("the node", command, None)?;
     node.wait_ready(TIMEOUT)?;
     Ok(node)
+}
+
+/// Returns the path of `binary`, in `dir` or else next to this program.
+pub fn find_binary(binary: Binary, dir: Option<&Path>) -> CliResult<PathBuf> {
+    let Some(path) = dir.map(|dir| dir.join(binary.name())) else { return binary.path() };
+    path.canonicalize().map_err(|error| CliError::file(&path, error))
+}
+
+/// Returns the limits of a load generator, whose requests may queue behind many others.
+pub fn load_limits() -> Limits {
+    Limits { submit: Duration::from_secs(600), ..Limits::default() }
+}
+
+/// Returns a client of `node` with [`load_limits`].
+pub fn client(node: &Process) -> CliResult<Client> {
+    Ok(Client::with_limits(node.api()?, load_limits())?)
 }

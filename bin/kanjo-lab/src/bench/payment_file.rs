@@ -212,14 +212,10 @@ mod tests {
 
     #[test]
     fn payments_round_trip_through_the_file() {
-        let (accounts, payments, times) = (3_000, 3_000, 1);
         let shape = WorkloadConfig {
-            accounts,
-            payments,
-            times,
-            batch_size: None,
             payments_per_request: 500,
             receivers: 2,
+            ..WorkloadConfig::new(3_000)
         };
         let operator = accounts::operator().expect("key");
         let genesis = accounts::plan(&operator).expect("plan").genesis().expect("genesis");

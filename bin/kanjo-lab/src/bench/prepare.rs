@@ -6,9 +6,11 @@ use super::payment_file::{self, PaymentFile, Writer};
 use indicatif::ProgressBar;
 use kanjo_api::SubmitOutcome;
 use kanjo_cli_devnet::load::{PreparedRequest, Source, cores, on_all_cores, on_threads};
+use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::Client;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// In-flight requests per core during account creation. A cluster's latency is many times its
 /// processing time.
@@ -20,6 +22,8 @@ pub struct PreparedPayments {
     pub requests: Box<dyn Source>,
     /// Whether the payments were signed in an earlier run.
     pub reused: bool,
+    /// Time taken to create the accounts and sign the payments.
+    pub setup: Duration,
 }
 
 /// Signed requests held in memory.
@@ -33,11 +37,12 @@ impl Source for MemorySource {
 
 /// Creates all accounts and signs all payments, on all cores.
 pub fn run(
+    ctx: &Context,
     bench: &Workload,
     client: &Client,
     file: Option<&Path>,
-    bar: &ProgressBar,
 ) -> CliResult<PreparedPayments> {
+    let start = Instant::now();
     submit(client, &bench.receivers())?;
     let cached = file.map(|path| PaymentFile::open(path, bench)).transpose()?.flatten();
     let writer = match (file, &cached) {
@@ -47,6 +52,7 @@ pub fn run(
     let sign = cached.is_none();
     let count =
         usize::try_from(bench.config.chunk_count()).map_err(|e| CliError::new("bench", e))?;
+    let bar = super::bar(ctx, "Accounts", bench.config.accounts);
     let results = on_threads(IN_FLIGHT_PER_CORE * cores(), count, |position| {
         let Chunk { setup, payments, accounts } = bench.chunk(position as u64, sign)?;
         submit(client, &setup)?;
@@ -55,18 +61,18 @@ pub fn run(
             Some(writer) => writer.append(&payments).map(|()| Vec::new()),
             None => Ok(payments),
         }
-    })?;
+    });
+    bar.finish_and_clear();
+    let results = results?;
     let requests: Box<dyn Source> = match (cached, writer, file) {
-        (Some(cached), _, _) => {
-            return Ok(PreparedPayments { requests: Box::new(cached), reused: true });
-        }
+        (Some(cached), _, _) => Box::new(cached),
         (None, Some(writer), Some(path)) => {
             writer.finish()?;
             Box::new(PaymentFile::open(path, bench)?.ok_or_else(|| payment_file::damaged(path))?)
         }
         _ => Box::new(MemorySource(results.into_iter().flatten().collect())),
     };
-    Ok(PreparedPayments { requests, reused: false })
+    Ok(PreparedPayments { requests, reused: !sign, setup: start.elapsed() })
 }
 
 /// Creates all accounts without signing any payments.

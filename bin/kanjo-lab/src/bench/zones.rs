@@ -2,7 +2,7 @@
 //! plain payments in the financial zone of the same run.
 
 use super::apps::{batches, pairs, send_batches};
-use super::{count, finish};
+use super::{count, finish, scratch_dir};
 use crate::report::Section;
 use clap::Args;
 use kanjo_api::zones::OrderStatus;
@@ -247,8 +247,7 @@ fn measure(args: &ZonesArgs, network: &ZoneNetwork) -> CliResult<Results> {
 
 /// Runs `kanjo bench zones`.
 pub fn run(ctx: &Context, args: &ZonesArgs) -> CliResult {
-    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    let temporary = scratch_dir()?;
     // Single nodes need no sentinel.
     let sentinel = (args.nodes == 1).then(|| Binary::Kanjo.path()).transpose()?;
     let plan = ZonePlan {

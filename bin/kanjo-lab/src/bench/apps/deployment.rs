@@ -4,7 +4,7 @@
 use super::http::{HttpClients, Identity, Protocol};
 use super::usage::{ProcessUsage, Role};
 use crate::bench::metrics::MetricsSample;
-use crate::bench::{accounts, node};
+use crate::bench::{accounts, node, scratch_dir};
 use kanjo_auth::pki::{Authority, CERTIFICATE_DAYS};
 use kanjo_auth::{AuthDir, Credential, Scope, Scopes};
 use kanjo_cli_devnet::launch::{Binaries, Cluster};
@@ -64,12 +64,8 @@ pub struct Deployment {
 impl Deployment {
     /// Starts the servers, from the directory `binaries` or else from that of this program.
     pub fn start(topology: Topology, binaries: Option<&Path>) -> CliResult<Self> {
-        let dir = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-        kanjo_cli_kit::interrupt::remove_on_interrupt(dir.path().to_path_buf());
-        let find = |binary: Binary| match binaries.map(|dir| dir.join(binary.name())) {
-            Some(path) => path.canonicalize().map_err(|error| CliError::file(&path, error)),
-            None => binary.path(),
-        };
+        let dir = scratch_dir()?;
+        let find = |binary| node::find_binary(binary, binaries);
         let (root, kanjo) = (ledger_dir(&dir), find(Binary::Kanjo)?);
         let (clients, staff) = (clients(topology.clients)?, identity("staff", None)?);
         let register_all = |dirs: &[PathBuf]| {

@@ -75,14 +75,7 @@ pub fn pairs(rng: &mut ChaCha8Rng, accounts: usize, count: usize) -> Vec<(usize,
 impl RandomPayments {
     /// Creates and funds `count` accounts.
     pub fn create(genesis: &Genesis, client: &Client, count: usize) -> CliResult<Self> {
-        let config = WorkloadConfig {
-            accounts: count as u64,
-            payments: 0,
-            times: BALANCE_UNIT,
-            batch_size: None,
-            payments_per_request: 1,
-            receivers: 1,
-        };
+        let config = WorkloadConfig { times: BALANCE_UNIT, ..WorkloadConfig::new(count as u64) };
         let workload = Workload::new(genesis, accounts::operator()?, &config)?;
         prepare::accounts(&workload, client, &ProgressBar::hidden())?;
         let accounts = on_all_cores(count, |index| {

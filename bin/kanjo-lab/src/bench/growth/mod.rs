@@ -13,7 +13,7 @@ use super::accounts::{self, Workload, WorkloadConfig};
 use super::apps::payments::BALANCE_UNIT;
 use super::apps::usage::wait_until_idle;
 use super::metrics::{MetricsSample, anonymous_memory};
-use super::{bar, count, node, prepare};
+use super::{bar, count, node, prepare, scratch_dir};
 use clap::{Args, value_parser};
 use kanjo_cli_devnet::load::{self, LoadOptions};
 use kanjo_cli_kit::context::Context;
@@ -22,7 +22,7 @@ use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::output::{format, print_json};
 use kanjo_cli_kit::process::Process;
 use kanjo_cli_operate::init::GenesisPlan;
-use kanjo_client::{Client, Limits};
+use kanjo_client::Client;
 use payments::{Generator, Kind};
 use report::{LoadResult, Step};
 use serde_json::json;
@@ -76,10 +76,7 @@ pub struct GrowthArgs {
 
 impl GrowthArgs {
     fn start_node(&self, data: &Path) -> CliResult<Process> {
-        let kanjo = match self.binaries.as_ref().map(|dir| dir.join(Binary::Kanjo.name())) {
-            Some(path) => path.canonicalize().map_err(|error| CliError::file(&path, error))?,
-            None => Binary::Kanjo.path()?,
-        };
+        let kanjo = node::find_binary(Binary::Kanjo, self.binaries.as_deref())?;
         let option = ["--cache-mib", &self.cache_mib.to_string()];
         node::start_binary(&kanjo, data, if self.cache_mib == 0 { &[] } else { &option })
     }
@@ -90,8 +87,7 @@ pub fn run(ctx: &Context, args: &GrowthArgs) -> CliResult {
     if !args.accounts.is_sorted() {
         return Err(CliError::usage("--accounts must be in ascending order"));
     }
-    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    let temporary = scratch_dir()?;
     let data = args.data.clone().unwrap_or_else(|| temporary.path().join("node"));
     let mut ledger = Ledger::start(ctx, args, &data)?;
     let mut steps = Vec::new();
@@ -131,20 +127,13 @@ impl<'a> Ledger<'a> {
         let operator = accounts::operator()?;
         let genesis = GenesisPlan::create(&accounts::plan(&operator)?, data)?;
         let config = WorkloadConfig {
-            accounts: 0,
-            payments: 0,
             times: BALANCE_UNIT,
             batch_size: args.batch,
             payments_per_request: payments::PER_REQUEST,
-            receivers: 1,
+            ..WorkloadConfig::new(0)
         };
         let generator = Generator::new(Workload::new(&genesis, operator, &config)?);
         Ok(Self { ctx, args, data, node: args.start_node(data)?, generator, history: 0 })
-    }
-
-    fn client(&self) -> CliResult<Client> {
-        let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
-        Ok(Client::with_limits(self.node.api()?, limits)?)
     }
 
     /// Grows the ledger to `accounts`, measures both loads, and restarts the node.
@@ -158,7 +147,7 @@ impl<'a> Ledger<'a> {
             Ok((plain, orders.transpose()?))
         })?;
         let memory_bytes = anonymous_memory(self.node.id())?;
-        let rss_bytes = MetricsSample::fetch(&self.client()?)?.rss_bytes;
+        let rss_bytes = MetricsSample::fetch(&node::client(&self.node)?)?.rss_bytes;
 
         let from = Instant::now();
         self.node.stop(node::TIMEOUT)?;
@@ -168,7 +157,7 @@ impl<'a> Ledger<'a> {
         self.node = self.args.start_node(self.data)?;
         let start = from.elapsed();
         let memory_after_start_bytes = anonymous_memory(self.node.id())?;
-        let client = self.client()?;
+        let client = node::client(&self.node)?;
         self.generator.check(&client)?;
         Ok(Step {
             accounts,
@@ -187,7 +176,7 @@ impl<'a> Ledger<'a> {
     }
 
     fn grow(&mut self, accounts: u64) -> CliResult {
-        let client = self.client()?;
+        let client = node::client(&self.node)?;
         let workload = &mut self.generator.workload;
         let existing = std::mem::replace(&mut workload.config.accounts, accounts);
         let bar = bar(self.ctx, "Accounts", accounts - existing);
@@ -210,7 +199,7 @@ impl<'a> Ledger<'a> {
     }
 
     fn measure(&mut self, title: &'static str, kind: Kind, count: u64) -> CliResult<LoadResult> {
-        let client = self.client()?;
+        let client = node::client(&self.node)?;
         let (clients, connections) = (std::slice::from_ref(&client), self.args.connections);
         let before = self.idle_sample(&client)?;
         let bar = bar(self.ctx, title, count);

@@ -15,7 +15,7 @@ mod workload;
 
 use super::accounts::{self, Workload, WorkloadConfig};
 use super::node;
-use super::{bar, finish, prepare, to};
+use super::{bar, finish, prepare, scratch_dir, to};
 use clap::Args;
 use client::{Session, to_cli_error};
 use futures_util::SinkExt as _;
@@ -25,7 +25,6 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::process::Process;
 use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_client::keys::{KeyFile, KeyStore, Protection};
-use kanjo_client::{Client, Limits};
 use kanjo_testing::postgres::{self, Postgres};
 use kanjo_types::invariant::narrow;
 use kanjo_types::signature::KeyKind;
@@ -66,21 +65,12 @@ pub struct SqlArgs {
 
 /// Runs `kanjo bench sql`.
 pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
-    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
+    let temporary = scratch_dir()?;
     let dir = temporary.path();
-    kanjo_cli_kit::interrupt::remove_on_interrupt(dir.to_path_buf());
     // PostgreSQL may run as another user, who must be able to traverse to its directory.
     std::fs::set_permissions(dir, Permissions::from_mode(0o711))
         .map_err(|error| CliError::file(dir, error))?;
-    let (accounts, times, legs) = (args.rows, 1, Some(BATCH_SIZE));
-    let shape = WorkloadConfig {
-        accounts,
-        payments: accounts,
-        times,
-        batch_size: legs,
-        payments_per_request: 1_000,
-        receivers: 1,
-    };
+    let shape = WorkloadConfig { batch_size: Some(BATCH_SIZE), ..WorkloadConfig::new(args.rows) };
     let operator = accounts::operator()?;
     let plan = accounts::plan(&operator)?;
     let genesis = GenesisPlan::create(&plan, &dir.join("node"))?;
@@ -88,8 +78,7 @@ pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
     let mut node = start_node(dir)?;
 
     let start = bar(ctx, "Accounts", args.rows);
-    let limits = Limits { submit: Duration::from_secs(600), ..Limits::default() };
-    let created = prepare::accounts(&bench, &Client::with_limits(node.api()?, limits)?, &start);
+    let created = prepare::accounts(&bench, &node::client(&node)?, &start);
     start.finish_and_clear();
     created?;
 
