@@ -98,7 +98,8 @@ impl WorkloadConfig {
 
     /// Formats [`WorkloadConfig::sum`] as an equation for the report.
     pub fn sum_equation(&self) -> String {
-        let (last, sum) = (grouped(self.payments), grouped(self.sum()));
+        let last = grouped(self.payments);
+        let sum = grouped(self.sum());
         match self.times {
             1 => format!("1 + 2 + … + {last} = {sum}"),
             times => format!("{times} × (1 + 2 + … + {last}) = {sum}"),
@@ -264,7 +265,8 @@ impl Workload {
     fn creation(&self, number: u64, key: PublicKey) -> [Operation; 3] {
         let access = Access::Single(key);
         let owner = UserId::derive(self.chain, &access, 0);
-        let (to, amount) = (WalletId::derive(self.chain, owner, 0), self.balance(number));
+        let to = WalletId::derive(self.chain, owner, 0);
+        let amount = self.balance(number);
         [
             Operation::CreateUser { access, number: 0 },
             Operation::CreateWallet { owner, number: 0 },
@@ -340,7 +342,8 @@ impl Workload {
         for number in first..=last {
             let wallet_number = FIRST_ACCOUNT_NUMBER + number;
             let wallet = self.account(number);
-            let (owner, amount) = (self.operator_id, self.balance(number));
+            let owner = self.operator_id;
+            let amount = self.balance(number);
             operations.push(Operation::CreateWallet { owner, number: wallet_number });
             operations.push(Operation::Issue { token: TOKEN, to: wallet, amount });
             let pays = with_payments && number <= self.config.payments;

@@ -108,7 +108,8 @@ pub fn run(
     for client in &all {
         received.push(prepare::received(&bench, client)?);
     }
-    let (names, leader) = (members.names(), members.leader()?);
+    let names = members.names();
+    let leader = members.leader()?;
     members.stop()?;
     let figures = ClusterResults {
         nodes,
@@ -133,7 +134,8 @@ impl ClusterRun<'_> {
         pace: Option<Pace>,
     ) -> CliResult {
         let rate = pace.as_ref().map(|pace| pace.rate);
-        let (before, energy) = (self.members.cpu_usage()?, EnergyReading::read());
+        let before = self.members.cpu_usage()?;
+        let energy = EnergyReading::read();
         let load = super::metrics::own_cpu();
         let sending = LoadOptions { clients: &self.clients, connections, pace };
         let phase = load::run(&sending, requests, &|_| {})?;

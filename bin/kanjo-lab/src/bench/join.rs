@@ -86,7 +86,8 @@ impl Operator {
     ) -> CliResult {
         let requests = (numbers.end - numbers.start).div_ceil(REQUEST_LEN) as usize;
         let sent = on_all_cores(requests, |request| {
-            let (first, mut bytes) = (numbers.start + request as u64 * REQUEST_LEN, Vec::new());
+            let first = numbers.start + request as u64 * REQUEST_LEN;
+            let mut bytes = Vec::new();
             let end = numbers.end.min(first + REQUEST_LEN);
             for number in first..end {
                 let draft = TransactionBuilder::new(self.chain, self.id).valid_for(self.valid_for);
@@ -100,7 +101,8 @@ impl Operator {
 
     fn open_accounts(&self) -> CliResult {
         let open = |number| {
-            let (to, amount) = (self.wallet(number), Amount(1_000_000_000));
+            let to = self.wallet(number);
+            let amount = Amount(1_000_000_000);
             let create = Operation::CreateWallet { owner: self.id, number };
             vec![create, Operation::Issue { token: TOKEN, to, amount }]
         };
@@ -109,8 +111,10 @@ impl Operator {
 
     fn pay(&self, numbers: Range<u64>, progress: impl Fn(u64) + Sync) -> CliResult {
         let pay = |number| {
-            let (from, to) = (self.wallet(number), self.wallet(number + 1));
-            let (amount, reference) = (Amount(1), String::new());
+            let from = self.wallet(number);
+            let to = self.wallet(number + 1);
+            let amount = Amount(1);
+            let reference = String::new();
             vec![Operation::Transfer { token: TOKEN, from, to, amount, reference }]
         };
         self.submit(numbers, pay, progress)
@@ -144,7 +148,8 @@ fn wipe(member: &mut Member) -> CliResult {
 /// Starts a wiped member. Returns the time until it has reached `height`, and whether it started
 /// from a snapshot.
 fn join(member: &mut Member, height: u64) -> CliResult<(Duration, bool)> {
-    let (client, start) = (Client::new(member.api())?, Instant::now());
+    let client = Client::new(member.api())?;
+    let start = Instant::now();
     member.start(Component::Node)?;
     member.wait_ready()?;
     while !client.cluster().is_ok_and(|status| status.heights.certified >= height) {
@@ -171,7 +176,8 @@ pub fn run(ctx: &Context, args: &JoinArgs) -> CliResult {
         return Err(CliError::usage("--payments must ascend, and --accounts must be at least 2"));
     }
     let temporary = scratch_dir()?;
-    let (key, window) = (accounts::operator()?, Duration::from_secs(args.window));
+    let key = accounts::operator()?;
+    let window = Duration::from_secs(args.window);
     let mut ledger = accounts::plan(&key)?;
     (ledger.replay_window, ledger.idempotency_window) = (window, Duration::from_secs(1));
     let binaries = Binaries::find(None, None)?;
@@ -191,7 +197,8 @@ pub fn run(ctx: &Context, args: &JoinArgs) -> CliResult {
         accounts: args.accounts,
     };
     operator.open_accounts()?;
-    let (mut paid, mut results) = (0, Vec::new());
+    let mut paid = 0;
+    let mut results = Vec::new();
     for &payments in &args.payments {
         // The first member takes the payments, and a failover is not what is measured.
         let joiner = if operator.client.cluster()?.leader == Some(2) { 1 } else { 2 };

@@ -212,7 +212,8 @@ fn measure_hidden_round(network: &Banks) -> CliResult<ProtocolResult> {
     let banks = network.count();
     let start = Instant::now();
     let mut round = Round::open(network.books.clone(), 1, TIMES, 0);
-    let (mut sent, mut steps) = (0, 0);
+    let mut sent = 0;
+    let mut steps = 0;
     while round.phase() <= Phase::Proving {
         step(network, &mut round, banks, &mut sent)?;
         steps += 1;
@@ -232,7 +233,8 @@ fn measure_hidden_round(network: &Banks) -> CliResult<ProtocolResult> {
 /// Runs a round in which the last `lost` banks drop out before sending proofs, and returns the
 /// recovery time.
 fn measure_dropout(network: &Banks, lost: u16) -> CliResult<Duration> {
-    let (banks, mut sent) = (network.count(), 0);
+    let banks = network.count();
+    let mut sent = 0;
     let rest = banks.saturating_sub(lost).max(2);
     let mut round = Round::open(network.books.clone(), 1, TIMES, 0);
     step(network, &mut round, banks, &mut sent)?;

@@ -179,7 +179,8 @@ fn read_locations(
         if payments == END {
             return Ok(Some(locations));
         }
-        let (transactions, length) = (next(reader)? as usize, next(reader)?);
+        let transactions = next(reader)? as usize;
+        let length = next(reader)?;
         offset += 12;
         let payments = u64::from(payments);
         locations.push(RequestLocation { offset, length: length as usize, transactions, payments });

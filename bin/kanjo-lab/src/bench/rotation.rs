@@ -36,7 +36,8 @@ pub struct RotationArgs {
 /// Runs `kanjo bench rotation`.
 pub fn run(ctx: &Context, args: &RotationArgs) -> CliResult {
     let ledger = Deployment::start(Topology { nodes: 1, gateways: 0, clients: CLIENTS }, None)?;
-    let (customers, payers) = (args.customers, args.customers.min(PAYERS));
+    let customers = args.customers;
+    let payers = args.customers.min(PAYERS);
     let mut manager = TestManager::start(&ledger)?;
     let bar = super::bar(ctx, "Customers", customers as u64);
     for first in (0..customers).step_by(CREATED_AT_ONCE) {
@@ -47,7 +48,8 @@ pub fn run(ctx: &Context, args: &RotationArgs) -> CliResult {
     manager.top_up(payers, BALANCE)?;
     let flag = if args.compromised { " --compromised" } else { "" };
     let rotate = manager::command(&ledger, &format!("rotate-key --new-key successor{flag}"));
-    let (start, mut latency_us) = (Instant::now(), histogram()?);
+    let start = Instant::now();
+    let mut latency_us = histogram()?;
     let (report, elapsed) = std::thread::scope(|scope| {
         let rotation = scope.spawn(move || manager::output(rotate).map(|it| (it, start.elapsed())));
         for first in (0..).step_by(PAYMENTS_AT_ONCE).take_while(|_| !rotation.is_finished()) {
@@ -59,8 +61,10 @@ pub fn run(ctx: &Context, args: &RotationArgs) -> CliResult {
     if report.get("customers") != Some(&json!(customers)) {
         return Err(CliError::new("bench", format!("not all customers were rotated: {report}")));
     }
-    let (rate, payments) = (per_second(customers as u64, elapsed), latency_us.len());
-    let (seconds, p99_us) = (seconds(elapsed), latency_us.value_at_quantile(0.99));
+    let rate = per_second(customers as u64, elapsed);
+    let payments = latency_us.len();
+    let seconds = seconds(elapsed);
+    let p99_us = latency_us.value_at_quantile(0.99);
     let json = json!({
         "customers": customers, "compromised": args.compromised, "seconds": seconds,
         "per_second": rate, "payments": payments, "payment_p99_us": p99_us,

@@ -112,8 +112,11 @@ impl Bench {
     fn sign_payments(&mut self, count: usize) -> CliResult<Vec<SignedTransaction>> {
         let pairs = pairs(&mut self.rng, self.customers.len(), count);
         on_all_cores(count, |index| {
-            let (payer, payee) = (&self.customers[pairs[index].0], &self.customers[pairs[index].1]);
-            let (from, to, reference) = (payer.wallet, payee.wallet, String::new());
+            let payer = &self.customers[pairs[index].0];
+            let payee = &self.customers[pairs[index].1];
+            let from = payer.wallet;
+            let to = payee.wallet;
+            let reference = String::new();
             payer.sign(vec![Operation::Transfer {
                 token: DEPOSIT_TOKEN,
                 from,
@@ -131,7 +134,8 @@ impl Bench {
             self.balances[*payee] += 1;
         }
         on_all_cores(count, |index| {
-            let (payer, payee) = (&self.customers[pairs[index].0], &self.customers[pairs[index].1]);
+            let payer = &self.customers[pairs[index].0];
+            let payee = &self.customers[pairs[index].1];
             payer.order(Payee::User(payee.user), Amount(1), Amount::ZERO)
         })
     }
@@ -139,7 +143,8 @@ impl Bench {
 
 /// Waits until a ledger has no syncs due and at most `in_flight_max` packets in flight.
 fn drain(ledger: &Client, client: ClientId, in_flight_max: u32) -> CliResult {
-    let (start, mut after) = (Instant::now(), None);
+    let start = Instant::now();
+    let mut after = None;
     while start.elapsed() < TIMEOUT {
         let backlog = ledger.backlog(client, after)?;
         if backlog.client.in_flight <= in_flight_max && backlog.syncs.is_empty() {
@@ -154,11 +159,13 @@ impl Bench {
     /// Returns the median and the 99th percentile of the time from an order's scheduled submission
     /// until its client knows that it is delivered, in microseconds.
     fn latency(&self, orders: &[SignedTransaction], rate: usize) -> CliResult<(u64, u64)> {
-        let (mut latency_us, pace) = (load::histogram()?, Pace { rate: rate as u64, each: 1 });
+        let mut latency_us = load::histogram()?;
+        let pace = Pace { rate: rate as u64, each: 1 };
         let clients = vec![latency_us.clone(); WAITING_CLIENTS];
         let parts = load::drive(clients, Some(pace), |latency_us, turn| {
             let Some(order) = orders.get(turn.position) else { return Ok(ControlFlow::Break(())) };
-            let (due, id) = (turn.wait(), OrderId::derive(order.body.id(), 0, 0));
+            let due = turn.wait();
+            let id = OrderId::derive(order.body.id(), 0, 0);
             self.business.submit(order)?;
             let progress =
                 OrderWatch::new(&self.business, id).wait(OrderStatus::Delivered, TIMEOUT);
@@ -177,8 +184,8 @@ impl Bench {
     fn throughput(&self, orders: &[SignedTransaction]) -> CliResult<u64> {
         let requests: Vec<_> = orders.chunks(BATCH_SIZE).map(PreparedRequest::of).collect();
         let clients = std::slice::from_ref(&self.business);
-        let (options, start) =
-            (LoadOptions { clients, connections: 2, pace: None }, Instant::now());
+        let options = LoadOptions { clients, connections: 2, pace: None };
+        let start = Instant::now();
         // An error here recurs below.
         let backpressure = |_| drop(drain(&self.business, self.client, IN_FLIGHT_MAX));
         let outcome = load::run(&options, requests.as_slice(), &backpressure)?;
@@ -207,7 +214,8 @@ impl Bench {
 fn measure(args: &ZonesArgs, network: &ZoneNetwork) -> CliResult<Results> {
     let ZonesArgs { accounts, nodes, rate, .. } = *args;
     let zone = network.business.first().ok_or_else(|| failed("there is no business zone"))?;
-    let (financial, pair) = (network.financial.client()?, network.pair(zone));
+    let financial = network.financial.client()?;
+    let pair = network.pair(zone);
     let mut bench = Bench {
         business: zone.client()?,
         client: pair.financial_client(),
@@ -221,7 +229,8 @@ fn measure(args: &ZonesArgs, network: &ZoneNetwork) -> CliResult<Results> {
     if let Some(failure) = plain.first_failure {
         return Err(failed(format!("a payment failed: {failure}")));
     }
-    let (paced, batch) = (bench.sign_orders(rate * args.seconds)?, args.orders);
+    let paced = bench.sign_orders(rate * args.seconds)?;
+    let batch = args.orders;
     let (delivered_p50_us, delivered_p99_us) = bench.latency(&paced, rate)?;
     let orders = bench.sign_orders(batch)?;
     let orders_per_second = bench.throughput(&orders)?;

@@ -66,8 +66,10 @@ impl Deployment {
     pub fn start(topology: Topology, binaries: Option<&Path>) -> CliResult<Self> {
         let dir = scratch_dir()?;
         let find = |binary| node::find_binary(binary, binaries);
-        let (root, kanjo) = (ledger_dir(&dir), find(Binary::Kanjo)?);
-        let (clients, staff) = (clients(topology.clients)?, identity("staff", None)?);
+        let root = ledger_dir(&dir);
+        let kanjo = find(Binary::Kanjo)?;
+        let clients = clients(topology.clients)?;
+        let staff = identity("staff", None)?;
         let register_all = |dirs: &[PathBuf]| {
             let scopes = [Scope::Submit, Scope::ReadAll, Scope::Monitor];
             register(dirs, std::slice::from_ref(&staff), &scopes)?;
@@ -94,7 +96,8 @@ impl Deployment {
                 members.filter_map(|it| Some((it.name().to_owned(), it.node?, it.sentinel)));
             (genesis, running.collect())
         };
-        let (mut nodes, mut urls) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut urls = Vec::new();
         for (name, process, sentinel) in processes {
             let url = process.api()?.to_owned();
             nodes.push(Node { name, process, sentinel, staff: client(&root, &url, &staff)? });
@@ -133,8 +136,8 @@ impl Deployment {
 
     /// Returns a Rust client for each of the ledger's URLs.
     pub fn rust_clients(&self) -> CliResult<Vec<Client>> {
-        let (root, pairs) =
-            (ledger_dir(&self.dir), self.urls.iter().zip(self.clients.iter().cycle()));
+        let root = ledger_dir(&self.dir);
+        let pairs = self.urls.iter().zip(self.clients.iter().cycle());
         pairs.map(|(url, identity)| client(&root, url, identity)).collect()
     }
 
@@ -222,7 +225,8 @@ fn issue_certificate(root: &Path, data: &Path) -> CliResult {
 }
 
 fn client(root: &Path, url: &str, identity: &Identity) -> CliResult<Client> {
-    let (api_key, ca) = (Some(identity.key.clone()), Some(AuthDir::of(root).ca()));
+    let api_key = Some(identity.key.clone());
+    let ca = Some(AuthDir::of(root).ca());
     let auth = ClientAuth { api_key, ca, ..ClientAuth::default() };
     Ok(Client::with_auth(url, Limits::default(), &auth)?)
 }

@@ -64,7 +64,8 @@ pub fn run(ctx: &Context, args: &AppsArgs) -> CliResult {
     let mut chosen = Load::value_variants().to_vec();
     chosen.retain(|load| args.loads.is_empty() || args.loads.contains(load));
     let total: usize = chosen.iter().map(|load| load.share_of(args.payments)).sum();
-    let (bar, mut loads) = (super::bar(ctx, "Payments", total as u64), Vec::new());
+    let bar = super::bar(ctx, "Payments", total as u64);
+    let mut loads = Vec::new();
     for load in chosen {
         let count = load.share_of(args.payments);
         bar.set_message(load.name());

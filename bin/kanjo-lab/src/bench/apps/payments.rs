@@ -115,8 +115,8 @@ impl RandomPayments {
                 self.accounts[*payee].balance += 1;
             }
             on_all_cores(count, |index| {
-                let (payer, payee) =
-                    (&self.accounts[pairs[index].0], &self.accounts[pairs[index].1]);
+                let payer = &self.accounts[pairs[index].0];
+                let payee = &self.accounts[pairs[index].1];
                 let transfer = accounts::transfer(payer.wallet, payee.wallet, Amount(1));
                 let mut builder =
                     TransactionBuilder::new(self.chain, payer.user).operation(transfer);

@@ -148,8 +148,12 @@ mod tests {
             let stages_us = [(SEQUENCER_STAGE.to_owned(), 8.0)].into();
             ProcessCost { name: String::new(), role, cpu_us, stages_us }
         };
-        let (processes, leader_to_batched) = (costs.iter().map(cost).collect(), None);
-        let (payments, per_second, p50_us, p99_us) = (1, 1, 1, 1);
+        let processes = costs.iter().map(cost).collect();
+        let leader_to_batched = None;
+        let payments = 1;
+        let per_second = 1;
+        let p50_us = 1;
+        let p99_us = 1;
         Measurement { load, payments, per_second, p50_us, p99_us, processes, leader_to_batched }
     }
 

@@ -138,7 +138,8 @@ impl<'a> Ledger<'a> {
 
     /// Grows the ledger to `accounts`, measures both loads, and restarts the node.
     fn step(&mut self, accounts: u64) -> CliResult<Step> {
-        let (plain, orders) = (self.args.payments, self.args.orders.unwrap_or(self.args.payments));
+        let plain = self.args.payments;
+        let orders = self.args.orders.unwrap_or(self.args.payments);
         let ((plain, orders), peak) = with_peak_memory(self.node.id(), || {
             self.grow(accounts)?;
             self.measure("Warm-up", Kind::Plain, plain.div_ceil(WARM_UP_DIVISOR))?;
@@ -200,10 +201,13 @@ impl<'a> Ledger<'a> {
 
     fn measure(&mut self, title: &'static str, kind: Kind, count: u64) -> CliResult<LoadResult> {
         let client = node::client(&self.node)?;
-        let (clients, connections) = (std::slice::from_ref(&client), self.args.connections);
+        let clients = std::slice::from_ref(&client);
+        let connections = self.args.connections;
         let before = self.idle_sample(&client)?;
         let bar = bar(self.ctx, title, count);
-        let (mut paid, mut elapsed, mut latency_us) = (0, Duration::ZERO, load::histogram()?);
+        let mut paid = 0;
+        let mut elapsed = Duration::ZERO;
+        let mut latency_us = load::histogram()?;
         while paid < count {
             bar.set_message("signing");
             let requests = self.generator.sign(kind, ROUND_MAX.min(count - paid))?;

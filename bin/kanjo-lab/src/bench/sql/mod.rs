@@ -175,7 +175,8 @@ fn measure(
     let progress = progress(ctx, args.rounds * CASES.len() as u64);
     let mut cases = Vec::new();
     for case in CASES {
-        let (mut ours, mut theirs) = (Rounds::default(), Rounds::default());
+        let mut ours = Rounds::default();
+        let mut theirs = Rounds::default();
         for _ in 0..args.rounds {
             progress.set_message(case.work.title("all"));
             if case.work != WorkKind::SelectAsOf || kanjo.as_of_height.is_some() {
