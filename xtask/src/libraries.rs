@@ -33,7 +33,7 @@ impl fmt::Display for DownloadError {
     }
 }
 
-/// Runs each SDK's generator on `spec/types.json`.
+/// Runs each SDK's generator on `spec/types.json` and `sdk/builders.json`.
 pub fn generate_sdks() -> Result<()> {
     tools::require(&[&NODE, &PYTHON])?;
     run(Command::new("node").arg("sdk/typescript/scripts/generate.js"))?;

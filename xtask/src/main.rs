@@ -94,7 +94,7 @@ enum Task {
     },
     /// Regenerate the test vectors in spec/vectors, run `types`, and write the OpenAPI documents.
     Vectors,
-    /// Regenerate spec/types.json, and from it the types and codecs of the SDKs.
+    /// Regenerate spec/types.json, and the types, codecs and plain builders of the SDKs.
     Types,
     /// Install the test tools, build the SDKs, and print the variables that tests need.
     #[command(after_help = "Example:\n  eval \"$(cargo xtask tools | grep ^export)\"")]
@@ -208,10 +208,11 @@ fn execute(task: Task) -> Result<()> {
         }
         Task::Tools => install_tools(),
         Task::Types => {
-            let description = types::describe(&process::workspace_root())?;
-            // The servers embed this file, so writing it compiles them again.
-            if !std::fs::read_to_string(types::FILE).is_ok_and(|old| old == description) {
-                std::fs::write(types::FILE, description)?;
+            for types::File { path, text } in types::describe(&process::workspace_root())? {
+                // The servers embed the types, so writing them compiles the servers again.
+                if !std::fs::read_to_string(path).is_ok_and(|old| old == text) {
+                    std::fs::write(path, text)?;
+                }
             }
             libraries::generate_sdks()
         }

@@ -1,6 +1,7 @@
 //! Generates `spec/types.json`, the description of the ledger's types, from the Rust source.
 //!
-//! `spec/README.md` defines the format. The SDKs generate their types and codecs from the file.
+//! `spec/README.md` defines the format. The SDKs generate their types and codecs from the file, and
+//! their plain builders from `sdk/builders.json`, which [`builders`] describes.
 //!
 //! # Invariants
 //! - The file holds every type that the roots below use, directly or not.
@@ -8,7 +9,9 @@
 //!   therefore never describes a type differently from how Rust encodes it.
 
 mod attributes;
+mod builders;
 mod model;
+mod operations;
 mod source;
 mod tables;
 mod translator;
@@ -18,8 +21,12 @@ use source::Source;
 use std::path::Path;
 use translator::Translator;
 
-/// The generated file, relative to the workspace root.
-pub const FILE: &str = "spec/types.json";
+/// A generated file.
+pub struct File {
+    /// Its path, relative to the workspace root.
+    pub path: &'static str,
+    pub text: String,
+}
 
 const LEDGER_CRATES: [&str; 2] = ["crates/core/types/src", "crates/core/proof/src"];
 const API_CRATE: &str = "crates/api/types/src";
@@ -85,8 +92,8 @@ const API_ROOTS: &[&str] = &[
     "SqlRows",
 ];
 
-/// Returns the contents of [`FILE`] for the workspace at `root`.
-pub fn describe(root: &Path) -> Result<String> {
+/// Returns the generated files for the workspace at `root`.
+pub fn describe(root: &Path) -> Result<[File; 2]> {
     let mut source = Source::default();
     LEDGER_CRATES.iter().try_for_each(|dir| source.add_crate(&root.join(dir)))?;
     let mut translator = Translator::default();
@@ -95,8 +102,13 @@ pub fn describe(root: &Path) -> Result<String> {
     let mut api = translator.translate(&source, API_ROOTS)?;
     api.iter_mut().for_each(|(_, definition)| definition.json_only = true);
     let tables = tables::render(&source.tables, &types)?;
-    let (types, api) = (model::render(&types)?, model::render(&api)?);
-    Ok(format!("{{\"types\":{{\n{types}\n}},\"api\":{{\n{api}\n}},\"tables\":{{\n{tables}\n}}}}\n"))
+    let builders = builders::describe(&types, &source.operations)?;
+    let types = model::render(&types)?;
+    let api = model::render(&api)?;
+    let text = format!(
+        "{{\"types\":{{\n{types}\n}},\"api\":{{\n{api}\n}},\"tables\":{{\n{tables}\n}}}}\n"
+    );
+    Ok([File { path: "spec/types.json", text }, File { path: "sdk/builders.json", text: builders }])
 }
 
 #[cfg(test)]
@@ -111,10 +123,31 @@ mod tests {
     }
 
     #[test]
-    fn the_committed_description_is_current() {
-        let committed = std::fs::read_to_string(workspace_root().join(FILE)).unwrap();
-        let is_current = committed == describe(&workspace_root()).unwrap();
-        assert!(is_current, "{FILE} is out of date: run `cargo xtask types`");
+    fn the_committed_descriptions_are_current() {
+        for File { path, text } in describe(&workspace_root()).unwrap() {
+            let is_current = text == std::fs::read_to_string(workspace_root().join(path)).unwrap();
+            assert!(is_current, "{path} is out of date: run `cargo xtask types`");
+        }
+    }
+
+    #[test]
+    fn a_new_operation_gets_a_builder_unless_only_the_ledger_creates_it() {
+        let code = r#"struct Amount(u128);
+            #[derive(Serialize)] #[serde(tag = "type", rename_all = "snake_case")]
+            enum Operation { Tip { token: u32, amount: Amount }, Burn { amount: Amount }, Sweep {} }
+            operations! {
+                Self::Tip { .. } | Self::Burn { .. } => { checks: [], can_be_labelled: true, }
+                Self::Sweep {} => { checks: [SYSTEM_ONLY], can_be_labelled: false, }
+            }"#;
+        let mut source = Source::default();
+        source.add_file(Path::new("src"), Path::new("src/lib.rs"), code).unwrap();
+        let types = Translator::default().translate(&source, &["Operation"]).unwrap();
+        let builders = builders::describe(&types, &source.operations).unwrap();
+        let builders: serde_json::Value = serde_json::from_str(&builders).unwrap();
+        assert_eq!(builders["tip"]["can_be_labelled"], true);
+        assert_eq!(builders["tip"]["parameters"][1]["form"], "amount");
+        assert_eq!(builders["burn"]["parameters"][0]["name"], "amount_units");
+        assert_eq!(builders.get("sweep"), None);
     }
 
     #[test]

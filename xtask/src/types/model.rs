@@ -76,9 +76,14 @@ pub struct Field {
     pub doc: String,
 }
 
+/// Returns the definition of a name.
+pub fn find<'a>(types: &'a [(String, Definition)], name: &str) -> Option<&'a Definition> {
+    types.iter().find(|(other, _)| other == name).map(|(_, definition)| definition)
+}
+
 /// Renders definitions as the members of an object, with a line per field and per variant, so that
 /// a change to a type is a small diff.
-pub fn render(definitions: &[(String, Definition)]) -> Result<String> {
+pub fn render(definitions: &[(String, impl Serialize)]) -> Result<String> {
     let mut members = Vec::new();
     for (name, definition) in definitions {
         // Inside a JSON string the quotes are escaped, so these patterns match only structure.

@@ -1,6 +1,7 @@
 //! An index of the top-level items of some crates, by name.
 
 use super::attributes::last_name;
+use super::operations::{self, Aspects};
 use super::tables::{self, Table};
 use crate::lint::rust_files;
 use anyhow::{Context, Result, bail};
@@ -38,6 +39,8 @@ pub struct Source {
     entries: BTreeMap<String, Vec<Entry>>,
     /// The ledger's tables, in order.
     pub tables: Vec<Table>,
+    /// The aspects of the ledger's operations, by name.
+    pub operations: BTreeMap<String, Aspects>,
 }
 
 impl Source {
@@ -71,6 +74,10 @@ impl Source {
                         for item in enums {
                             add(item.ident.clone(), Declaration::Item(item.into()));
                         }
+                        continue;
+                    }
+                    name if name == "operations" => {
+                        self.operations = call.mac.parse_body_with(operations::parse)?;
                         continue;
                     }
                     name if name == "codes" => call.mac.parse_body_with(parse_codes)?,

@@ -1,6 +1,6 @@
 //! Reads the `tables!` declaration of `kanjo-types`: its two enums, and the key of each table.
 
-use super::model::{Definition, Type};
+use super::model::{Definition, Type, find};
 use anyhow::{Context, Result, bail};
 use heck::ToSnakeCase;
 use serde::Serialize;
@@ -110,10 +110,6 @@ pub fn render(tables: &[Table], types: &[(String, Definition)]) -> Result<String
         members.push(format!("\"{name}\":{description}"));
     }
     Ok(members.join(",\n"))
-}
-
-fn find<'a>(types: &'a [(String, Definition)], name: &str) -> Option<&'a Definition> {
-    types.iter().find(|(other, _)| other == name).map(|(_, definition)| definition)
 }
 
 /// Returns the name of a type, or of the type that it is an alias of.
