@@ -40,7 +40,7 @@
 
   <build>
     <plugins>
-      <!-- Generates the package org.kanjo.types from the specification, so it cannot be out of date. -->
+      <!-- Generates the types and the plain builders, so they cannot be out of date. -->
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>exec-maven-plugin</artifactId>
@@ -59,6 +59,7 @@
                 <classpath/>
                 <argument>src/build/TypeGenerator.java</argument>
                 <argument>../../../spec/types.json</argument>
+                <argument>../../builders.json</argument>
                 <argument>${project.build.directory}/generated-sources/types</argument>
               </arguments>
               <sourceRoot>${project.build.directory}/generated-sources/types</sourceRoot>

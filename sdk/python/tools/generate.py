@@ -1,15 +1,17 @@
-"""Generates `kanjo/types.py` and `kanjo/schema.json` from `spec/types.json`.
+"""Generates the SDK's types, schema and plain builders from `spec/types.json` and `builders.json`.
 
 `cargo xtask types` runs this. It needs only the standard library.
 """
 
 import json
 import keyword
+import re
 from pathlib import Path
 from typing import Any
 
 PACKAGE = Path(__file__).resolve().parents[1] / "src" / "kanjo"
 DESCRIPTION = PACKAGE.parents[3] / "spec" / "types.json"
+BUILDERS = PACKAGE.parents[2] / "builders.json"
 
 HEAD = '''"""The values of the ledger and of the HTTP API. `kanjo.codec` encodes them.
 
@@ -27,6 +29,34 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 '''
+BUILDERS_HEAD = '''"""The methods that only put their arguments into an operation.
+
+Generated from sdk/builders.json by `cargo xtask types`; do not edit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping  # noqa: F401, RUF100
+from collections.abc import Sequence as List
+from datetime import datetime
+
+from typing_extensions import Unpack
+
+from . import types as t
+from .operations import Amount, Day, LabelOptions, Operations, Options, R, TokenRef, milliseconds
+
+
+class PlainOperations(Operations[R]):
+    """All operations of an `Account` or a `TransactionBuilder`."""
+'''
+#: The type that callers pass for each form of parameter, and its conversion to the field.
+FORMS = {
+    "token": ("TokenRef", "self.kanjo.token({}).id"),
+    "amount": ("Amount", "self.kanjo.token(token).to_units({})"),
+    "time": ("datetime", "milliseconds({})"),
+    "day": ("Day", "str({})"),
+    "time_zone": ("str", "self.kanjo.time_zone_rule({})"),
+}
 DECORATOR = "@dataclass(frozen=True, kw_only=True, slots=True)"
 AMOUNTS = ("Amount", "SignedAmount")
 
@@ -101,6 +131,63 @@ def enum_lines(name: str, definition: Any, names: set[str]) -> list[str]:
     return [*lines, "", f"{name}: TypeAlias = {' | '.join(members)}  # {definition['doc']}"]
 
 
+def parameter_parts(parameter: Any) -> tuple[str, str]:
+    """Returns the declaration of a builder's parameter, and the expression of its field."""
+    name = attribute(parameter["name"])
+    plain = annotation(parameter["type"]).removesuffix(" | None")
+    plain = re.sub(r"\b(?!List\b|Mapping\b)[A-Z]", r"t.\g<0>", plain)
+    conversion = "tuple({})" if plain.startswith("List[") else "{}"
+    kind, conversion = FORMS.get(parameter["form"], (plain, conversion))
+    value = conversion.format(name)
+    match parameter:
+        case {"own": own}:
+            fallback = f"self.{own}"
+        case {"default": None}:
+            fallback = "None"
+        case {"default": dict()}:
+            fallback = "{}" if plain.startswith("Mapping[") else f"{plain}()"
+        case {"default": units, "form": "amount"}:
+            return f"{name}: {kind} = {units!r}", value
+        case {"default": _}:
+            return f"{name}: {kind} = {default(parameter)}", value
+        case _:
+            return f"{name}: {kind}", value
+    if (fallback, value) != ("None", name):
+        value = f"{fallback} if {name} is None else {value}"
+    return f"{name}: {kind} | None = None", value
+
+
+def builder_lines(name: str, builder: Any, definitions: Any) -> list[str]:
+    """Returns the method of a plain builder. `enum_lines` must have named the classes."""
+
+    def construct(enum: str, variant: str, arguments: str) -> str:
+        found = next(it for it in definitions[enum]["variants"] if it["name"] == variant)
+        return f"t.{found['class']}({arguments})" if "class" in found else repr(variant)
+
+    declarations, docs, arguments = [], [], "\n"
+    for parameter in builder["parameters"]:
+        declaration, value = parameter_parts(parameter)
+        own = f" Default: the author's {parameter['own']}." if "own" in parameter else ""
+        declarations.append(declaration)
+        docs.append(f"            {attribute(parameter['name'])}: {parameter['doc']}{own}")
+        arguments += f"            {attribute(parameter['field'])}={value},\n"
+    operation = construct(builder["enum"], builder["variant"], arguments + " " * 8)
+    if "wrapper" in builder:
+        operation = construct("Operation", builder["wrapper"], f"operation={operation}")
+    options = f"**options: Unpack[{'LabelOptions' if builder['can_be_labelled'] else 'Options'}]"
+    signature = ["self", "*", *declarations, options] if declarations else ["self", options]
+    return [
+        f"\n    def {attribute(name)}(",
+        *(f"        {it}," for it in signature),
+        "    ) -> R:",
+        f'        """{builder["doc"]}\n\n        Args:',
+        *docs,
+        '        """',
+        f"        operation = {operation}",
+        "        return self.add(operation, **options)",
+    ]
+
+
 def without_docs(value: Any) -> Any:
     if isinstance(value, dict):
         return {name: without_docs(member) for name, member in value.items() if name != "doc"}
@@ -132,8 +219,12 @@ def generate() -> dict[Path, str]:
         f'"{name}":{json.dumps(without_docs(definition), separators=(",", ":"))}'
         for name, definition in definitions.items()
     )
+    methods = BUILDERS_HEAD.splitlines()
+    for name, builder in json.loads(BUILDERS.read_text(encoding="utf-8")).items():
+        methods += builder_lines(name, builder, definitions)
     return {
         PACKAGE / "types.py": "\n".join(lines) + "\n",
+        PACKAGE / "_plain_operations.py": "\n".join(methods) + "\n",
         PACKAGE / "schema.json": f"{{\n{schema}\n}}\n",
     }
 

@@ -2,6 +2,7 @@
 
 import { bytesToHex, randomBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import type * as args from "./arguments.js";
+import type { Submit } from "./arguments.js";
 import { dueAccruals } from "./books.js";
 import { parseAccess, TransactionBuilder } from "./builder.js";
 import type { Kanjo } from "./client.js";
@@ -11,6 +12,7 @@ import { digest, userId, walletId } from "./ids.js";
 import type { Signer } from "./key.js";
 import { type Access, type ChainId, type PendingId, PublicKey, type ScheduleId, UserId, WalletId } from "./ledger.js";
 import { AccrualPage, type PaymentRequestId, type PublishedName } from "./ledger.js";
+import { PlainShortcuts } from "./plain-operations.js";
 import type { Receipt } from "./transaction.js";
 
 export interface AccountOptions {
@@ -22,8 +24,6 @@ export interface AccountOptions {
   wallet?: WalletId;
 }
 
-type Submit<Arguments> = Arguments & args.SubmitOptions;
-
 const PAYEE_NAME = "payee_name";
 /** The names that a node accepts. Committing to another would withdraw the user's present name. */
 const VALID_NAME =
@@ -34,7 +34,7 @@ const VALID_NAME =
  * is final. {@link TransactionBuilder} describes the operations, and {@link Kanjo.submit} the
  * errors.
  */
-export class Account {
+export class Account extends PlainShortcuts {
   readonly user: UserId;
   readonly wallet: WalletId;
   /**
@@ -52,6 +52,7 @@ export class Account {
 
   /** @internal */
   constructor(kanjo: Kanjo, signers: readonly Signer[], { user, access: given, wallet, ...rest }: AccountOptions) {
+    super();
     refuseUnknown(rest);
     const own = signers.map((signer) => parseField("signer.publicKey", PublicKey, signer?.publicKey));
     if (!given && own.length !== 1) throw new InvalidArgumentError("access", "needed unless there is one signer");
@@ -93,25 +94,6 @@ export class Account {
     return { ...receipt, walletId: receipt.created[0]!.id };
   }
 
-  /** Closes an empty wallet for good. */
-  closeWallet({ idempotencyKey, signal, ...wallet }: Submit<{ wallet?: WalletId }> = {}): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).closeWallet(wallet).submit();
-  }
-
-  createToken({ idempotencyKey, signal, ...token }: Submit<args.CreateToken>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).createToken(token).submit();
-  }
-
-  /** Creates money, as the token's issuer: a top-up. */
-  issue({ idempotencyKey, signal, ...issue }: Submit<args.Issue>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).issue(issue).submit();
-  }
-
-  /** Destroys money in the issuer's own wallet. */
-  redeem({ idempotencyKey, signal, ...redemption }: Submit<args.Redeem>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).redeem(redemption).submit();
-  }
-
   /** Pays. The receipt's `id` identifies the payment for a refund. */
   pay({ idempotencyKey, signal, ...payment }: Submit<args.Transfer>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).pay(payment).submit();
@@ -123,23 +105,16 @@ export class Account {
   }
 
   /** Asks for a payment. Whoever knows the `requestId` can pay it, once. */
-  async requestPayment({
-    idempotencyKey,
-    signal,
-    ...request
-  }: Submit<args.RequestPayment>): Promise<Receipt & { requestId: PaymentRequestId }> {
-    const receipt = await this.transaction({ idempotencyKey, signal }).requestPayment(request).submit();
+  override async requestPayment(
+    request: Submit<args.RequestPayment>,
+  ): Promise<Receipt & { requestId: PaymentRequestId }> {
+    const receipt = await super.requestPayment(request);
     return { ...receipt, requestId: receipt.created[0]!.id };
   }
 
   /** Pays a payment request. */
   payRequest({ idempotencyKey, signal, ...payment }: Submit<args.PayRequest>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).payRequest(payment).submit();
-  }
-
-  /** Cancels a payment request that this user made. */
-  async cancelRequest({ request, ...options }: Submit<{ request: PaymentRequestId }>): Promise<Receipt> {
-    return this.transaction(options).cancelRequest(request).submit();
   }
 
   /**
@@ -177,8 +152,8 @@ export class Account {
   }
 
   /** Reserves funds, which the receiver can capture or release until they expire. */
-  async hold({ idempotencyKey, signal, ...hold }: Submit<args.Hold>): Promise<Receipt & { holdId: PendingId }> {
-    const receipt = await this.transaction({ idempotencyKey, signal }).hold(hold).submit();
+  override async hold(hold: Submit<args.Hold>): Promise<Receipt & { holdId: PendingId }> {
+    const receipt = await super.hold(hold);
     return { ...receipt, holdId: receipt.created[0]!.id };
   }
 
@@ -192,19 +167,9 @@ export class Account {
     return this.transaction({ idempotencyKey, signal }).decreaseHold(change).submit();
   }
 
-  /** Postpones the expiry of a hold, as its payer. */
-  extendHold({ idempotencyKey, signal, ...change }: Submit<args.ExtendHold>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).extendHold(change).submit();
-  }
-
   /** Pays all or part of a hold. */
   capture({ idempotencyKey, signal, ...capture }: Submit<args.Capture>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).capture(capture).submit();
-  }
-
-  /** Returns the funds of a hold to its payer. */
-  release({ idempotencyKey, signal, ...hold }: Submit<{ hold: PendingId }>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).release(hold).submit();
   }
 
   /** Returns all or part of a payment that this user received. */
@@ -220,25 +185,6 @@ export class Account {
   }: Submit<args.Schedule>): Promise<Receipt & { scheduleId: ScheduleId }> {
     const receipt = await this.transaction({ idempotencyKey, signal }).schedule(schedule).submit();
     return { ...receipt, scheduleId: receipt.created[0]!.id };
-  }
-
-  cancelSchedule({ idempotencyKey, signal, ...schedule }: Submit<{ schedule: ScheduleId }>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).cancelSchedule(schedule).submit();
-  }
-
-  /** Opens the books of a token. */
-  openBooks({ idempotencyKey, signal, ...rest }: Submit<args.OpenBooks>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).openBooks(rest).submit();
-  }
-
-  /** Adds a category to a token's chart. */
-  defineCategory({ idempotencyKey, signal, ...rest }: Submit<args.DefineCategory>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).defineCategory(rest).submit();
-  }
-
-  /** Puts a wallet into a category. */
-  classify({ idempotencyKey, signal, ...rest }: Submit<args.Classify>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).classify(rest).submit();
   }
 
   /** Books a wallet's entries from another ledger. */
@@ -263,31 +209,6 @@ export class Account {
   /** Sets a bank's terms for payments to and from another. */
   setInterbankTerms({ idempotencyKey, signal, ...rest }: Submit<args.SetInterbankTerms>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).setInterbankTerms(rest).submit();
-  }
-
-  /** Runs a netting round with the other banks. */
-  netInterbank({ idempotencyKey, signal, ...rest }: Submit<args.NetInterbank>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).netInterbank(rest).submit();
-  }
-
-  /** Confirms that another bank has settled elsewhere. */
-  confirmSettlement({ idempotencyKey, signal, ...rest }: Submit<args.ConfirmSettlement>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).confirmSettlement(rest).submit();
-  }
-
-  /** Deploys a contract. Its address is `created` in the receipt's `calls`. */
-  deployContract({ idempotencyKey, signal, ...contract }: Submit<args.DeployContract>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).deployContract(contract).submit();
-  }
-
-  /** Calls a contract. Its output and logs are in the receipt's `calls`. */
-  callContract({ idempotencyKey, signal, ...call }: Submit<args.CallContract>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).callContract(call).submit();
-  }
-
-  /** Sends money to a foreign chain. Its `sequence` is in the receipt's `transfers`. */
-  bridgeSend({ idempotencyKey, signal, ...transfer }: Submit<args.BridgeSend>): Promise<Receipt> {
-    return this.transaction({ idempotencyKey, signal }).bridgeSend(transfer).submit();
   }
 }
 

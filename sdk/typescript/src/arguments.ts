@@ -6,9 +6,11 @@
  */
 
 import type { BytesInput } from "./contract.js";
-import type { AccrualPage, Address, BridgeId, PaymentRequestId, SettlementMode, Side, TrialBalance } from "./ledger.js";
-import type { Access, Condition, Grant, OnInsufficientFunds, PendingId, Policy, UserId, WalletId } from "./ledger.js";
+import type { AccrualPage, Address, PaymentRequestId, SettlementMode, Side, TrialBalance } from "./ledger.js";
+import type { Access, Condition, OnInsufficientFunds, PendingId, UserId, WalletId } from "./ledger.js";
 import type { AmountInput, TokenInput } from "./money.js";
+
+export type * from "./plain-arguments.js";
 
 /** A date, or milliseconds since 1970. */
 export type Time = Date | number;
@@ -26,6 +28,9 @@ export interface SubmitOptions extends Cancellable {
    */
   idempotencyKey?: string;
 }
+
+/** The arguments of an operation that is submitted as a transaction of its own. */
+export type Submit<Arguments> = Arguments & SubmitOptions;
 
 /** Your own data about a user, wallet or payment. */
 export interface Label {
@@ -52,29 +57,6 @@ export interface CreateWallet extends Label {
   owner?: UserId;
 }
 
-export interface CreateToken {
-  symbol: string;
-  name: string;
-  decimals: number;
-  /** Default: the author. */
-  issuer?: UserId;
-  policy?: Policy;
-  grants?: Grant[];
-}
-
-export interface Issue extends Label {
-  to: WalletId;
-  amount: AmountInput;
-  token: TokenInput;
-}
-
-export interface Redeem extends Label {
-  /** Default: the account's wallet. */
-  from?: WalletId;
-  amount: AmountInput;
-  token: TokenInput;
-}
-
 export interface Leg {
   /** Default: the account's wallet. */
   from?: WalletId;
@@ -97,17 +79,6 @@ export interface CapFee extends Pick<Leg, "from" | "amount" | "token"> {
   maxFee: AmountInput;
 }
 
-export interface Hold extends Pay {
-  /** The funds return to the payer after this time. */
-  expiresAt: Time;
-  /** The user who captures or releases the hold. Default: the owner of `to`. */
-  agent?: UserId;
-  /** Whether it is captured or released together with the previous hold of the transaction. */
-  linked?: boolean;
-  /** How much the agent may capture beyond the hold, such as a tip. It is not set aside. */
-  tolerance?: AmountInput;
-}
-
 export interface Capture extends Label {
   hold: PendingId;
   /** Default: all that is on hold. */
@@ -122,11 +93,6 @@ export interface ChangeHold {
   amount: AmountInput;
 }
 
-export interface ExtendHold {
-  hold: PendingId;
-  expiresAt: Time;
-}
-
 /** A payee of a split, who receives an amount, a fraction of the total, or what the others leave. */
 export type SplitPart = { to: WalletId } & (
   { amount: AmountInput } | { share: readonly [numerator: number, denominator: number] } | { remainder: true }
@@ -137,12 +103,6 @@ export interface Split extends Omit<Pay, "to"> {
   amount: AmountInput;
   /** At most 64, of which one can be the remainder. */
   parts: readonly SplitPart[];
-}
-
-export interface RequestPayment extends Omit<Pay, "from" | "to"> {
-  /** Default: the account's wallet. */
-  to?: WalletId;
-  expiresAt: Time;
 }
 
 /** State `to`, `amount` and `token` as the payer saw them, or none of them to pay whatever it asks for. */
@@ -192,27 +152,6 @@ export interface PayInterest {
   counterparty?: WalletId;
 }
 
-export interface OpenBooks {
-  token: TokenInput;
-  /** The IANA time zone that decides when a day ends. It is permanent. */
-  timeZone: string;
-  /** The category of the wallets that are not classified, such as `liabilities:customers`. It is permanent. */
-  defaultCategory: string;
-}
-
-export interface DefineCategory {
-  token: TokenInput;
-  /** Names joined by `:`, such as `assets:loans`. Its parent must exist. */
-  category: string;
-  normalSide: Side;
-}
-
-export interface Classify extends Pick<DefineCategory, "token" | "category"> {
-  wallet: WalletId;
-  /** Default: today. */
-  since?: Day;
-}
-
 export interface ImportEntries extends Label {
   token: TokenInput;
   wallet: WalletId;
@@ -244,13 +183,6 @@ export interface SetInterbankTerms {
   enabled?: boolean;
 }
 
-export type NetInterbank = Pick<SetInterbankTerms, "token" | "settlementToken">;
-
-export interface ConfirmSettlement extends Pick<SetInterbankTerms, "token" | "other"> {
-  /** The settled part of all that this bank has ever received from the other: a running total. */
-  settled: AmountInput;
-}
-
 export interface SetGuardians {
   guardians: readonly UserId[];
   /** How many of them must agree. */
@@ -259,28 +191,10 @@ export interface SetGuardians {
   delayMs: number;
 }
 
-export interface DeployContract {
-  /** The wallet whose address is `msg.sender`. Default: the account's wallet. */
-  from?: WalletId;
-  /** The creation code, followed by the ABI-encoded arguments. */
-  code: BytesInput;
-}
-
-export interface CallContract extends Pick<DeployContract, "from"> {
+export interface ReadContract extends Cancellable {
   to: Address;
   /** The selector and the ABI-encoded arguments. */
   input: BytesInput;
-}
-
-export interface ReadContract extends Omit<CallContract, "from">, Cancellable {
   /** `msg.sender`. Default: the zero address. */
   sender?: Address;
-}
-
-export interface BridgeSend extends Pick<Leg, "from" | "amount" | "token"> {
-  bridge: BridgeId;
-  /** The receiver on the foreign chain. */
-  to: Address;
-  /** The transfer is refunded unless it arrives within this many seconds. Default: 6 hours. */
-  timeoutS?: number;
 }

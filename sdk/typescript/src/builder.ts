@@ -1,25 +1,20 @@
-/** The transaction builder. */
+/** The transaction builder, and those of its methods that do more than convert their arguments. */
 
 import { bytesToHex, hexToBytes, randomBytes } from "@noble/hashes/utils.js";
 import type { Account } from "./account.js";
 import type * as args from "./arguments.js";
 import { closingAction, dueAccruals } from "./books.js";
 import type { Kanjo } from "./client.js";
-import { encode, parseField, publicKey, u64 } from "./codec.js";
-import { digitsOf } from "./contract.js";
+import { encode, parseField, publicKey } from "./codec.js";
 import { ApiError, FailedError, InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
 import { idBytes, userId, walletId } from "./ids.js";
 import { Access, AccrualPage, KeySignature, type Operation, PendingId, TransactionBody } from "./ledger.js";
 import { UserId, WalletId } from "./ledger.js";
-import type { BundleId, Condition, LabelTarget, PaymentRequestId, PaymentView, Recurrence } from "./ledger.js";
-import type { ScheduleId, SplitPart } from "./ledger.js";
-import type { AmountInput, Token, TokenInput } from "./money.js";
+import type { Condition, PaymentRequestId, PaymentView, Recurrence, SplitPart } from "./ledger.js";
+import type { AmountInput, Token } from "./money.js";
+import { PlainBuilder } from "./plain-operations.js";
+import { labelOf, milliseconds } from "./steps.js";
 import { type Receipt, SignedTransaction, transactionId } from "./transaction.js";
-
-/**
- * Returns operations, given the index that the first of them will have. It may have to ask a node.
- */
-type Step = (index: number) => Operation[] | Promise<Operation[]>;
 
 const APPROVAL_MS = 7 * 86_400_000;
 
@@ -42,15 +37,6 @@ export function accessOf(keys: readonly string[]): Access {
 }
 
 const byId = (a: UserId, b: UserId) => (idBytes(a) < idBytes(b) ? -1 : 1);
-const milliseconds = (name: string, time: args.Time) =>
-  parseField(name, u64, time instanceof Date ? time.getTime() : time);
-
-/** Returns a `label` operation, unless the label is empty. */
-function labelOf(target: LabelTarget, { externalId, category, metadata, ...rest }: args.Label): Operation[] {
-  refuseUnknown(rest);
-  const isEmpty = externalId === undefined && category === undefined && metadata === undefined;
-  return isEmpty ? [] : [{ type: "label", target, external_id: externalId, category, metadata }];
-}
 
 function partOf(token: Token, { to, ...portion }: args.SplitPart): SplitPart {
   if (Object.keys(portion).length === 1) {
@@ -67,51 +53,25 @@ function partOf(token: Token, { to, ...portion }: args.SplitPart): SplitPart {
  * {@link TransactionBuilder.sign} and {@link TransactionBuilder.submit}, before anything is
  * submitted.
  */
-export class TransactionBuilder {
-  readonly #kanjo: Kanjo;
-  readonly #author: Account;
+export class TransactionBuilder extends PlainBuilder {
   readonly #parties = new Map<UserId, Account>();
-  readonly #steps: Step[] = [];
   readonly #idempotencyKey: string | undefined;
-  readonly #signal: AbortSignal | undefined;
 
   /** @internal */
   constructor(kanjo: Kanjo, author: Account, { idempotencyKey, signal, ...rest }: args.SubmitOptions) {
+    super(kanjo, author, signal);
     refuseUnknown(rest);
-    [this.#kanjo, this.#author, this.#idempotencyKey, this.#signal] = [kanjo, author, idempotencyKey, signal];
+    this.#idempotencyKey = idempotencyKey;
   }
 
-  #step(step: Step): this {
-    this.#steps.push(step);
-    return this;
-  }
-
-  /** Adds an operation that moves money, and its label. `label` holds the remaining arguments. */
-  #labelled(label: args.Label, build: () => Promise<Operation> | Operation): this {
-    return this.#step(async (operation) => {
-      const labels = labelOf({ operation }, label);
-      return [await build(), ...labels];
-    });
-  }
-
-  /** Returns the token's number and the amount in smallest units. */
-  async #money(input: args.Leg["token"], amount: args.Leg["amount"]) {
-    const token = await this.#kanjo.prover.token(input, this.#signal);
-    return { token: token.id, amount: token.amount(amount).units };
-  }
-
-  async #number(token: TokenInput): Promise<number> {
-    return (await this.#kanjo.prover.token(token, this.#signal)).id;
-  }
-
-  /** Like `#money`, in the token of a hold. */
+  /** Like `money`, in the token of a hold. */
   async #moneyOfHold(hold: PendingId, amount: AmountInput) {
-    return this.#money(await this.#kanjo.prover.tokenOfHold(parseField("hold", PendingId, hold), this.#signal), amount);
+    return this.money(await this.kanjo.prover.tokenOfHold(parseField("hold", PendingId, hold), this.signal), amount);
   }
 
   /** Adds any operation of the ledger, with token numbers and amounts in smallest units. */
   add(operation: Operation): this {
-    return this.#step(() => [operation]);
+    return this.step(() => [operation]);
   }
 
   /**
@@ -123,24 +83,24 @@ export class TransactionBuilder {
   }
 
   /** Makes the transaction fail with `fee_too_high` if the fee for a payment or hold exceeds `maxFee`. */
-  capFee({ from: wallet = this.#author.wallet, amount, token, maxFee, ...rest }: args.CapFee): this {
-    return this.#step(async () => {
+  capFee({ from: wallet = this.author.wallet, amount, token, maxFee, ...rest }: args.CapFee): this {
+    return this.step(async () => {
       refuseUnknown(rest);
-      const [payment, fee] = [await this.#money(token, amount), await this.#money(token, maxFee)];
+      const [payment, fee] = [await this.money(token, amount), await this.money(token, maxFee)];
       return [{ type: "require", condition: { if: "fee_at_most", wallet, ...payment, max_fee: fee.amount } }];
     });
   }
 
   /** Adds signers, whose wallets the transaction may then spend from. */
   signedBy(...accounts: Account[]): this {
-    for (const account of accounts) if (account.user !== this.#author.user) this.#parties.set(account.user, account);
+    for (const account of accounts) if (account.user !== this.author.user) this.#parties.set(account.user, account);
     return this;
   }
 
   /** Registers a user with its wallet number 0, and gives both the label. */
   createUser({ access: json, number = 0, ...label }: args.CreateUser): this {
-    return this.#step(() => {
-      const [access, { chain }] = [parseAccess(json), this.#kanjo];
+    return this.step(() => {
+      const [access, { chain }] = [parseAccess(json), this.kanjo];
       const user = userId(chain, access, number);
       return [
         { type: "create_user", access, number: BigInt(number) },
@@ -151,51 +111,32 @@ export class TransactionBuilder {
     });
   }
 
-  createWallet({ owner = this.#author.user, number, ...label }: args.CreateWallet): this {
-    return this.#step(() => {
-      const labels = labelOf({ wallet: walletId(this.#kanjo.chain, owner, number ?? null) }, label);
+  createWallet({ owner = this.author.user, number, ...label }: args.CreateWallet): this {
+    return this.step(() => {
+      const labels = labelOf({ wallet: walletId(this.kanjo.chain, owner, number ?? null) }, label);
       return [{ type: "create_wallet", owner, number: BigInt(number) }, ...labels];
     });
   }
 
   /** Replaces the category and the metadata of a user or wallet, and can give it an external id. */
   label(target: { user: UserId } | { wallet: WalletId }, { externalId, metadata = {}, ...rest }: args.Label): this {
-    return this.#step(() => labelOf(target, { externalId, metadata, ...rest }));
+    return this.step(() => labelOf(target, { externalId, metadata, ...rest }));
   }
 
   /** Appoints the users of whom `threshold` can replace the author's keys, unless it vetoes in time. */
   setGuardians({ guardians, threshold, delayMs, ...rest }: args.SetGuardians): this {
-    return this.#step(() => {
+    return this.step(() => {
       refuseUnknown(rest);
       const holders = guardians.map((user) => parseField("guardians", UserId, user)).sort(byId);
       return [{ type: "set_guardians", grant: { role: "guardian", holders, threshold }, delay_ms: delayMs }];
     });
   }
 
-  /** Closes an empty wallet for good. */
-  closeWallet({ wallet = this.#author.wallet, ...rest }: { wallet?: WalletId } = {}): this {
-    return this.#strict(rest, { type: "close_wallet", wallet });
-  }
-
-  createToken({ issuer = this.#author.user, ...token }: args.CreateToken): this {
-    return this.add({ ...token, type: "create_token", issuer });
-  }
-
-  /** Creates money, as the token's issuer. */
-  issue({ to, amount, token, ...label }: args.Issue): this {
-    return this.#labelled(label, async () => ({ type: "issue", to, ...(await this.#money(token, amount)) }));
-  }
-
-  /** Destroys money in the issuer's own wallet. */
-  redeem({ from = this.#author.wallet, amount, token, ...label }: args.Redeem): this {
-    return this.#labelled(label, async () => ({ type: "redeem", from, ...(await this.#money(token, amount)) }));
-  }
-
   /** Pays. With a `payeeToken`, it pays a customer of another bank. */
-  pay({ from = this.#author.wallet, to, amount, token, payeeToken, reference, ...label }: args.Transfer): this {
-    return this.#labelled(label, async () => {
-      const payment = { from, to, reference, ...(await this.#money(token, amount)) };
-      const payee_token = payeeToken === undefined ? payment.token : await this.#number(payeeToken);
+  pay({ from = this.author.wallet, to, amount, token, payeeToken, reference, ...label }: args.Transfer): this {
+    return this.labelled(label, async () => {
+      const payment = { from, to, reference, ...(await this.money(token, amount)) };
+      const payee_token = payeeToken === undefined ? payment.token : await this.tokenNumber(payeeToken);
       return payee_token === payment.token
         ? { type: "transfer", ...payment }
         : { type: "interbank_transfer", payee_token, ...payment };
@@ -203,10 +144,10 @@ export class TransactionBuilder {
   }
 
   /** Pays several wallets at once. Each part is a payment with its own id and fee, and all share the label. */
-  split({ from = this.#author.wallet, amount, token, parts, reference, ...label }: args.Split): this {
-    return this.#labelled(label, async () => {
+  split({ from = this.author.wallet, amount, token, parts, reference, ...label }: args.Split): this {
+    return this.labelled(label, async () => {
       if (!Array.isArray(parts)) throw new InvalidArgumentError("parts", "expected an array");
-      const unit = await this.#kanjo.prover.token(token, this.#signal);
+      const unit = await this.kanjo.prover.token(token, this.signal);
       const total = amount === "all" ? null : unit.amount(amount).units;
       return {
         type: "split",
@@ -219,61 +160,26 @@ export class TransactionBuilder {
     });
   }
 
-  /** Asks for a payment, as its payee. Whoever knows the request's id can pay it, once. */
-  requestPayment({
-    to = this.#author.wallet,
-    amount,
-    token,
-    reference,
-    expiresAt,
-    ...label
-  }: args.RequestPayment): this {
-    return this.#labelled(label, async () => {
-      const expires_ms = milliseconds("expiresAt", expiresAt);
-      return { type: "request_payment", to, reference, expires_ms, ...(await this.#money(token, amount)) };
-    });
-  }
-
   /** Pays a request. The ledger checks its terms, whether they are stated or come from the node. */
-  payRequest({ request, from = this.#author.wallet, to, amount, token, ...label }: args.PayRequest): this {
-    return this.#labelled(label, async () => {
+  payRequest({ request, from = this.author.wallet, to, amount, token, ...label }: args.PayRequest): this {
+    return this.labelled(label, async () => {
       if (to !== undefined && amount !== undefined && token !== undefined)
-        return { type: "pay_request", request, from, to, ...(await this.#money(token, amount)) };
+        return { type: "pay_request", request, from, to, ...(await this.money(token, amount)) };
       if ([to, amount, token].some((it) => it !== undefined))
         throw new InvalidArgumentError("request", "state all of to, amount and token, or none");
-      const terms = await this.#kanjo.paymentRequest(request, { signal: this.#signal });
+      const terms = await this.kanjo.paymentRequest(request, { signal: this.signal });
       return { type: "pay_request", request, from, to: terms.to, token: terms.token, amount: terms.amount };
     });
   }
 
   /** Cancels an open request, as its payee. */
-  cancelRequest(request: PaymentRequestId): this {
-    return this.add({ type: "cancel_request", request });
-  }
-
-  /** Reserves funds for a later {@link TransactionBuilder.capture}. */
-  hold({
-    from = this.#author.wallet,
-    to,
-    amount,
-    token,
-    reference,
-    expiresAt,
-    agent,
-    linked,
-    tolerance = "0",
-    ...label
-  }: args.Hold): this {
-    return this.#labelled(label, async () => {
-      const terms = { expires_ms: milliseconds("expiresAt", expiresAt), agent, linked };
-      const [money, excess] = [await this.#money(token, amount), await this.#money(token, tolerance)];
-      return { type: "reserve", from, to, reference, ...terms, ...money, tolerance: excess.amount };
-    });
+  override cancelRequest(request: PaymentRequestId | args.CancelRequest): this {
+    return super.cancelRequest(typeof request === "object" && request !== null ? request : { request });
   }
 
   /** Sets more money aside for a hold, as its payer. */
   increaseHold({ hold, amount, ...rest }: args.ChangeHold): this {
-    return this.#step(async () => {
+    return this.step(async () => {
       refuseUnknown(rest);
       return [{ type: "increase_hold", pending: hold, ...(await this.#moneyOfHold(hold, amount)) }];
     });
@@ -281,31 +187,18 @@ export class TransactionBuilder {
 
   /** Returns a part of a hold to its payer, as its agent. */
   decreaseHold({ hold, amount, ...rest }: args.ChangeHold): this {
-    return this.#step(async () => {
+    return this.step(async () => {
       refuseUnknown(rest);
       return [{ type: "decrease_hold", pending: hold, amount: (await this.#moneyOfHold(hold, amount)).amount }];
     });
   }
 
-  /** Postpones the expiry of a hold, as its payer. */
-  extendHold({ hold, expiresAt, ...rest }: args.ExtendHold): this {
-    return this.#step(() => {
-      refuseUnknown(rest);
-      return [{ type: "extend_hold", pending: hold, expires_ms: milliseconds("expiresAt", expiresAt) }];
-    });
-  }
-
   /** Pays all or part of a hold, or more within its tolerance, as its agent. */
   capture({ hold, amount, keepRest: keep_rest, ...label }: args.Capture): this {
-    return this.#labelled(label, async () => {
+    return this.labelled(label, async () => {
       const money = amount === undefined ? null : await this.#moneyOfHold(hold, amount);
       return { type: "post", pending: parseField("hold", PendingId, hold), amount: money?.amount, keep_rest };
     });
-  }
-
-  /** Returns the funds of a hold to its payer, as its agent. */
-  release({ hold, ...rest }: { hold: PendingId }): this {
-    return this.#strict(rest, { type: "void", pending: hold });
   }
 
   /**
@@ -313,18 +206,18 @@ export class TransactionBuilder {
    * it.
    */
   refund({ payment: id, amount, reference, ...label }: args.Refund): this {
-    return this.#labelled(label, async () => {
-      let payment = await this.#kanjo.payment(id, { signal: this.#signal });
+    return this.labelled(label, async () => {
+      let payment = await this.kanjo.payment(id, { signal: this.signal });
       if (payment.failure !== null) throw new InvalidArgumentError("payment", "failed, so it cannot be refunded");
       // Between banks, the payee refunds its own leg, which directly precedes the payer's.
       if (payment.payee_token !== null) {
         const previous = payment.id.replace(/\d+$/, (posting) => `${Number(posting) - 1}`);
-        payment = await this.#kanjo.payment(previous, { signal: this.#signal });
+        payment = await this.kanjo.payment(previous, { signal: this.signal });
       }
       const { token, evidence, from: to, to: from } = payment;
       if (evidence === null) throw new ApiError("forbidden", "This API key may not read the receiver's wallet.", 403);
       const money =
-        amount === undefined ? { token, amount: await this.#restOf(payment) } : await this.#money(token, amount);
+        amount === undefined ? { token, amount: await this.#restOf(payment) } : await this.money(token, amount);
       return { type: "refund", payment: payment.id, from, to, reference, evidence, ...money };
     });
   }
@@ -334,14 +227,14 @@ export class TransactionBuilder {
    * attempt, which has changed what is left.
    */
   async #restOf({ id, amount, refundable }: PaymentView): Promise<bigint> {
-    const [key, options] = [this.#idempotencyKey, { signal: this.#signal }];
+    const [key, options] = [this.#idempotencyKey, { signal: this.signal }];
     const first =
       key &&
-      (await this.#kanjo.outcomeOfKey(this.#author.user, key, options).catch((error: unknown) => {
+      (await this.kanjo.outcomeOfKey(this.author.user, key, options).catch((error: unknown) => {
         if (error instanceof FailedError) return error.receipt;
         throw error;
       }));
-    const earlier = first ? (await this.#kanjo.transaction(first.id, options)).transaction.body.operations : [];
+    const earlier = first ? (await this.kanjo.transaction(first.id, options)).transaction.body.operations : [];
     const repeated = earlier.filter((it) => it.type === "refund").findLast((it) => it.payment === id);
     // If nothing is left, the ledger's failure says why.
     return repeated?.amount ?? (refundable || amount);
@@ -349,9 +242,9 @@ export class TransactionBuilder {
 
   /** Has the ledger make a payment later, once or repeatedly. */
   schedule(schedule: args.Schedule): this {
-    const { from = this.#author.wallet, to, amount, token, reference, ...rest } = schedule;
+    const { from = this.author.wallet, to, amount, token, reference, ...rest } = schedule;
     const { firstAt, every, times, onInsufficientFunds: on_insufficient_funds = "skip", ...label } = rest;
-    return this.#labelled(label, async () => {
+    return this.labelled(label, async () => {
       const dates = {
         first_ms: milliseconds("firstAt", firstAt),
         every: every && (await this.#recurrence(every)),
@@ -364,7 +257,7 @@ export class TransactionBuilder {
         reference,
         on_insufficient_funds,
         ...dates,
-        ...(await this.#money(token, amount)),
+        ...(await this.money(token, amount)),
       };
     });
   }
@@ -376,57 +269,23 @@ export class TransactionBuilder {
     if ((unit !== "days" && unit !== "months") || other)
       throw new InvalidArgumentError("every", "expected days or months");
     return {
-      local: { unit, count: count!, time_zone: await this.#kanjo.timeZoneRule(timeZone, { signal: this.#signal }) },
+      local: { unit, count: count!, time_zone: await this.kanjo.timeZoneRule(timeZone, { signal: this.signal }) },
     };
-  }
-
-  cancelSchedule({ schedule, ...rest }: { schedule: ScheduleId }): this {
-    return this.#strict(rest, { type: "cancel_schedule", schedule });
   }
 
   /** Proposes an exchange on the ledger. The last party to agree pays all legs at once. */
   proposeBundle({ parties, legs, conditions, expiresAt, ...label }: args.ProposeBundle): this {
-    const resolve = async ({ from = this.#author.wallet, token, amount, ...leg }: args.Leg) => ({
+    const resolve = async ({ from = this.author.wallet, token, amount, ...leg }: args.Leg) => ({
       ...leg,
       from,
-      ...(await this.#money(token, amount)),
+      ...(await this.money(token, amount)),
     });
-    return this.#labelled(label, async () => {
+    return this.labelled(label, async () => {
       const others = parties
         .map((user) => parseField("parties", UserId, user))
-        .filter((user) => user !== this.#author.user);
+        .filter((user) => user !== this.author.user);
       const terms = { parties: others.sort(byId), conditions, expires_ms: milliseconds("expiresAt", expiresAt) };
       return { type: "propose_bundle", ...terms, legs: await Promise.all(legs.map(resolve)) };
-    });
-  }
-
-  agreeBundle({ bundle, ...label }: { bundle: BundleId } & args.Label): this {
-    return this.#labelled(label, () => ({ type: "agree_bundle", bundle }));
-  }
-
-  declineBundle({ bundle, ...rest }: { bundle: BundleId }): this {
-    return this.#strict(rest, { type: "decline_bundle", bundle });
-  }
-
-  /** Opens the books of a token, as its accountant. */
-  openBooks({ token, timeZone, defaultCategory: default_category, ...rest }: args.OpenBooks): this {
-    return this.#strict(rest, async () => {
-      const time_zone = await this.#kanjo.timeZoneRule(timeZone, { signal: this.#signal });
-      return { type: "open_books", token: await this.#number(token), time_zone, default_category };
-    });
-  }
-
-  /** Adds a category to the chart for good, as the accountant. */
-  defineCategory({ token, category, normalSide: normal_side, ...rest }: args.DefineCategory): this {
-    return this.#strict(rest, async () => {
-      return { type: "define_category", token: await this.#number(token), category, normal_side };
-    });
-  }
-
-  /** Puts a wallet into a category, as the accountant. If its normal side is debit, the approver must sign too. */
-  classify({ token, wallet, category, since, ...rest }: args.Classify): this {
-    return this.#strict(rest, async () => {
-      return { type: "classify", token: await this.#number(token), wallet, category, since };
     });
   }
 
@@ -440,9 +299,9 @@ export class TransactionBuilder {
 
   /** Books a wallet's entries from another ledger, as the token's issuer and accountant. */
   importEntries({ token, wallet, entries, ...label }: args.ImportEntries): this {
-    return this.#labelled(label, async () => {
+    return this.labelled(label, async () => {
       if (!Array.isArray(entries)) throw new InvalidArgumentError("entries", "expected an array");
-      const unit = await this.#kanjo.prover.token(token, this.#signal);
+      const unit = await this.kanjo.prover.token(token, this.signal);
       const converted = entries.map((it) => ({ ...it, amount: unit.amount(it.amount).units }));
       return { type: "import_entries", token: unit.id, wallet, entries: converted };
     });
@@ -453,7 +312,7 @@ export class TransactionBuilder {
    * needs further approvals, this proposes the close.
    */
   closePeriod({ trialBalance, reference, expiresAt = Date.now() + APPROVAL_MS, ...rest }: args.ClosePeriod): this {
-    return this.#strict(rest, () => {
+    return this.strict(rest, () => {
       const [action, reason] = [closingAction(trialBalance), { code: "PERIOD_END", reference }];
       return { type: "action", request: { action, reason, expires_ms: milliseconds("expiresAt", expiresAt) } };
     });
@@ -463,8 +322,8 @@ export class TransactionBuilder {
    * Pays or charges the {@link dueAccruals} of a page, as the token's issuer. The owners of the
    * wallets that pay must sign too.
    */
-  payInterest({ accruals: page, counterparty = this.#author.wallet, ...rest }: args.PayInterest): this {
-    return this.#step(() => {
+  payInterest({ accruals: page, counterparty = this.author.wallet, ...rest }: args.PayInterest): this {
+    return this.step(() => {
       refuseUnknown(rest);
       const { token, side, terms, height } = parseField("accruals", AccrualPage, page);
       const [due, common] = [dueAccruals(page), { token, side, counterparty, terms, height }];
@@ -475,59 +334,11 @@ export class TransactionBuilder {
 
   /** Sets a bank's terms for payments to and from another, as its token's issuer. */
   setInterbankTerms(terms: args.SetInterbankTerms): this {
-    const { token, other, limit, settlementToken, mode, wallet = this.#author.wallet, enabled = true, ...rest } = terms;
-    return this.#strict(rest, async () => {
-      const [own, settlement_token] = [await this.#money(token, limit), await this.#number(settlementToken)];
+    const { token, other, limit, settlementToken, mode, wallet = this.author.wallet, enabled = true, ...rest } = terms;
+    return this.strict(rest, async () => {
+      const [own, settlement_token] = [await this.money(token, limit), await this.tokenNumber(settlementToken)];
       const terms = { enabled, limit: own.amount, settlement_token, wallet, mode };
-      return { type: "set_interbank_terms", token: own.token, other: await this.#number(other), terms };
-    });
-  }
-
-  /** Runs a netting round with the other banks, as the owner of a bank's settlement wallet. */
-  netInterbank({ token, settlementToken, ...rest }: args.NetInterbank): this {
-    return this.#strict(rest, async () => {
-      const settlement_token = await this.#number(settlementToken);
-      return { type: "net_interbank", token: await this.#number(token), settlement_token };
-    });
-  }
-
-  /** Confirms that another bank has settled elsewhere, as the owner of the creditor's settlement wallet. */
-  confirmSettlement({ token, other, settled, ...rest }: args.ConfirmSettlement): this {
-    return this.#strict(rest, async () => {
-      const own = await this.#money(token, settled);
-      return { type: "confirm_settlement", token: own.token, other: await this.#number(other), settled: own.amount };
-    });
-  }
-
-  deployContract({ from = this.#author.wallet, code, ...rest }: args.DeployContract): this {
-    return this.#step(() => {
-      refuseUnknown(rest);
-      return [{ type: "contract", operation: { type: "deploy", from, code: digitsOf("code", code) } }];
-    });
-  }
-
-  /** Calls a contract. A revert fails the whole transaction. */
-  callContract({ from = this.#author.wallet, to, input, ...rest }: args.CallContract): this {
-    return this.#step(() => {
-      refuseUnknown(rest);
-      return [{ type: "contract", operation: { type: "call", from, to, input: digitsOf("input", input) } }];
-    });
-  }
-
-  /** Moves money into a bridge's escrow, and sends it to the foreign chain. */
-  bridgeSend({ bridge, from = this.#author.wallet, to, amount, token, timeoutS, ...rest }: args.BridgeSend): this {
-    return this.#step(async () => {
-      refuseUnknown(rest);
-      const terms = { timeout_s: timeoutS ?? 21_600, ...(await this.#money(token, amount)) };
-      return [{ type: "bridge", operation: { type: "send", bridge, from, to, ...terms } }];
-    });
-  }
-
-  /** Adds an operation, unless there are further arguments. */
-  #strict(rest: object, operation: Operation | (() => Promise<Operation> | Operation)): this {
-    return this.#step(async () => {
-      refuseUnknown(rest);
-      return [typeof operation === "function" ? await operation() : operation];
+      return { type: "set_interbank_terms", token: own.token, other: await this.tokenNumber(other), terms };
     });
   }
 
@@ -539,12 +350,12 @@ export class TransactionBuilder {
   async body(): Promise<TransactionBody> {
     const users = this.#sortedParties().map(({ user }) => user);
     const operations: Operation[] = users.length > 0 ? [{ type: "parties", users }] : [];
-    for (const step of this.#steps) operations.push(...(await step(operations.length)));
+    await this.appendTo(operations);
     return TransactionBody.parse({
       version: 1,
-      chain: this.#kanjo.chain,
-      author: this.#author.user,
-      valid_until_ms: Date.now() + this.#kanjo.validForMs,
+      chain: this.kanjo.chain,
+      author: this.author.user,
+      valid_until_ms: Date.now() + this.kanjo.validForMs,
       salt: BigInt(`0x${bytesToHex(randomBytes(8))}`),
       operations,
       idempotency_key: this.#idempotencyKey,
@@ -561,7 +372,7 @@ export class TransactionBuilder {
     const signatures: KeySignature[] = [];
     // Key positions run through the author's keys, and then through those of each party.
     let offset = 0;
-    for (const { signers, keyCount } of [this.#author, ...parties]) {
+    for (const { signers, keyCount } of [this.author, ...parties]) {
       for (const [position, signer] of signers) {
         const signed = await signer.sign(hexToBytes(id));
         const parts = "assertion" in signed ? signed : { signature: bytesToHex(signed) };
@@ -574,7 +385,7 @@ export class TransactionBuilder {
 
   /** Signs a new transaction and submits it. See {@link Kanjo.submit} for the errors. */
   async submit(): Promise<Receipt> {
-    return this.#kanjo.submit(await this.sign(), { signal: this.#signal });
+    return this.kanjo.submit(await this.sign(), { signal: this.signal });
   }
 }
 

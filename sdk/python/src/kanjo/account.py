@@ -13,10 +13,11 @@ from typing_extensions import Unpack
 
 from . import codec, ids
 from . import types as t
+from ._plain_operations import PlainOperations
 from .books import due_accruals
 from .errors import ApiError, InvalidArgumentError
 from .keys import Signer
-from .operations import Amount, Day, LabelOptions, Operations, Options, TokenRef, sorted_users
+from .operations import Amount, Day, LabelOptions, Options, TokenRef, sorted_users
 from .transaction import Receipt, Transaction
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ _VALID_NAME = re.compile(
 )
 
 
-class Account(Operations[Receipt]):
+class Account(PlainOperations[Receipt]):
     """A user and the signers that act for it. Get one from `Kanjo.account`.
 
     Each operation is submitted at once, and returns when it is final.
@@ -140,7 +141,7 @@ class Account(Operations[Receipt]):
         return isinstance(record, t.UserRecord) and record.sponsor == self.user
 
 
-class TransactionBuilder(Operations["TransactionBuilder"]):
+class TransactionBuilder(PlainOperations["TransactionBuilder"]):
     """Collects operations, which take effect in order and all or not at all. Not thread-safe."""
 
     def __init__(

@@ -1,7 +1,8 @@
 """The money operations, with amounts in display units and tokens by symbol.
 
 An `Account` submits each as a transaction of its own and returns the `Receipt`. A
-`TransactionBuilder` collects them into one atomic transaction.
+`TransactionBuilder` collects them into one atomic transaction. This module has those that do more
+than convert their arguments; the others are generated, in `_plain_operations.py`.
 """
 
 from __future__ import annotations
@@ -140,46 +141,6 @@ class Operations(ABC, Generic[R]):
         owner = self.user if owner is None else owner
         return self.add(t.OperationCreateWallet(owner=owner, number=number), **options)
 
-    def create_token(
-        self,
-        *,
-        symbol: str,
-        name: str,
-        decimals: int,
-        policy: t.Policy | None = None,
-        **options: Unpack[Options],
-    ) -> R:
-        """Creates a token whose issuer is the author."""
-        operation = t.OperationCreateToken(
-            symbol=symbol,
-            name=name,
-            decimals=decimals,
-            issuer=self.user,
-            policy=policy or t.Policy(),
-        )
-        return self.add(operation, **options)
-
-    def issue(
-        self, *, to: t.WalletId, amount: Amount, token: TokenRef, **options: Unpack[LabelOptions]
-    ) -> R:
-        """Creates money in a wallet: a top-up. The author must be the token's issuer."""
-        token, units = self._units(amount, token)
-        return self.add(t.OperationIssue(token=token, to=to, amount=units), **options)
-
-    def redeem(
-        self,
-        *,
-        amount: Amount,
-        token: TokenRef,
-        from_: t.WalletId | None = None,
-        **options: Unpack[LabelOptions],
-    ) -> R:
-        """Destroys money in a wallet of the issuer."""
-        token, units = self._units(amount, token)
-        return self.add(
-            t.OperationRedeem(token=token, from_=self._payer(from_), amount=units), **options
-        )
-
     def pay(
         self,
         *,
@@ -236,27 +197,6 @@ class Operations(ABC, Generic[R]):
         )
         return self.add(operation, **options)
 
-    def request_payment(
-        self,
-        *,
-        amount: Amount,
-        token: TokenRef,
-        expires_at: datetime,
-        to: t.WalletId | None = None,
-        reference: str = "",
-        **options: Unpack[LabelOptions],
-    ) -> R:
-        """Asks for a payment to the author. Whoever knows the `request_id` can pay it, once."""
-        token, units = self._units(amount, token)
-        operation = t.OperationRequestPayment(
-            token=token,
-            to=self.wallet if to is None else to,
-            amount=units,
-            expires_ms=milliseconds(expires_at),
-            reference=reference,
-        )
-        return self.add(operation, **options)
-
     def pay_request(
         self,
         *,
@@ -283,42 +223,6 @@ class Operations(ABC, Generic[R]):
         )
         return self.add(operation, **options)
 
-    def cancel_request(self, *, request: t.PaymentRequestId, **options: Unpack[Options]) -> R:
-        """Cancels an open request of which the author is the payee."""
-        return self.add(t.OperationCancelRequest(request=request), **options)
-
-    def hold(
-        self,
-        *,
-        to: t.WalletId,
-        amount: Amount,
-        token: TokenRef,
-        expires_at: datetime,
-        from_: t.WalletId | None = None,
-        agent: t.UserId | None = None,
-        linked: bool = False,
-        tolerance: Amount = "0",
-        reference: str = "",
-        **options: Unpack[LabelOptions],
-    ) -> R:
-        """Reserves money, which `agent`, by default the payee, can capture or release.
-
-        The agent may capture `tolerance` beyond the hold, such as a tip. That is not set aside.
-        """
-        token, units = self._units(amount, token)
-        operation = t.OperationReserve(
-            token=token,
-            from_=self._payer(from_),
-            to=to,
-            amount=units,
-            expires_ms=milliseconds(expires_at),
-            agent=agent,
-            linked=linked,
-            tolerance=self._units(tolerance, token)[1],
-            reference=reference,
-        )
-        return self.add(operation, **options)
-
     def increase_hold(self, *, hold: t.PendingId, amount: Amount, **options: Unpack[Options]) -> R:
         """Sets more money aside for a hold of which the author is the payer."""
         token, units = self._units_of_hold(amount, hold)
@@ -328,13 +232,6 @@ class Operations(ABC, Generic[R]):
         """Returns a part of a hold to the payer."""
         _, units = self._units_of_hold(amount, hold)
         return self.add(t.OperationDecreaseHold(pending=hold, amount=units), **options)
-
-    def extend_hold(
-        self, *, hold: t.PendingId, expires_at: datetime, **options: Unpack[Options]
-    ) -> R:
-        """Postpones the expiry of a hold of which the author is the payer."""
-        operation = t.OperationExtendHold(pending=hold, expires_ms=milliseconds(expires_at))
-        return self.add(operation, **options)
 
     def capture(
         self,
@@ -350,10 +247,6 @@ class Operations(ABC, Generic[R]):
         """
         units = None if amount is None else self._units_of_hold(amount, hold)[1]
         return self.add(t.OperationPost(pending=hold, amount=units, keep_rest=keep_rest), **options)
-
-    def release(self, *, hold: t.PendingId, **options: Unpack[Options]) -> R:
-        """Returns a hold to the payer."""
-        return self.add(t.OperationVoid(pending=hold), **options)
 
     def refund(
         self,
@@ -438,14 +331,6 @@ class Operations(ABC, Generic[R]):
         )
         return self.add(operation, **options)
 
-    def cancel_schedule(self, *, schedule: t.ScheduleId, **options: Unpack[Options]) -> R:
-        """Ends a schedule of which the author is the payer or the payee."""
-        return self.add(t.OperationCancelSchedule(schedule=schedule), **options)
-
-    def close_wallet(self, *, wallet: t.WalletId | None = None, **options: Unpack[Options]) -> R:
-        """Closes an empty wallet of the author."""
-        return self.add(t.OperationCloseWallet(wallet=self._payer(wallet)), **options)
-
     def propose_bundle(
         self,
         *,
@@ -461,58 +346,6 @@ class Operations(ABC, Generic[R]):
             conditions=tuple(conditions),
             legs=tuple(map(self._leg, legs)),
             expires_ms=milliseconds(expires_at),
-        )
-        return self.add(operation, **options)
-
-    def agree_bundle(self, *, bundle: t.BundleId, **options: Unpack[Options]) -> R:
-        """Agrees to a bundle. Read its legs with `Kanjo.prove_bundle` first."""
-        return self.add(t.OperationAgreeBundle(bundle=bundle), **options)
-
-    def decline_bundle(self, *, bundle: t.BundleId, **options: Unpack[Options]) -> R:
-        """Ends a bundle without paying it."""
-        return self.add(t.OperationDeclineBundle(bundle=bundle), **options)
-
-    def open_books(
-        self, *, token: TokenRef, time_zone: str, default_category: str, **options: Unpack[Options]
-    ) -> R:
-        """Opens the books of a token, as its accountant.
-
-        The IANA time zone and the category of the wallets that are not classified are permanent.
-        """
-        operation = t.OperationOpenBooks(
-            token=self.kanjo.token(token).id,
-            time_zone=self.kanjo.time_zone_rule(time_zone),
-            default_category=default_category,
-        )
-        return self.add(operation, **options)
-
-    def define_category(
-        self, *, token: TokenRef, category: str, normal_side: t.Side, **options: Unpack[Options]
-    ) -> R:
-        """Adds a category such as `assets:loans` to the chart for good, as the accountant."""
-        operation = t.OperationDefineCategory(
-            token=self.kanjo.token(token).id, category=category, normal_side=normal_side
-        )
-        return self.add(operation, **options)
-
-    def classify(
-        self,
-        *,
-        token: TokenRef,
-        wallet: t.WalletId,
-        category: str,
-        since: Day | None = None,
-        **options: Unpack[Options],
-    ) -> R:
-        """Puts a wallet into a category, by default from today on, as the accountant.
-
-        If its normal side is debit, the token's approver must sign too.
-        """
-        operation = t.OperationClassify(
-            token=self.kanjo.token(token).id,
-            wallet=wallet,
-            category=category,
-            since=None if since is None else str(since),
         )
         return self.add(operation, **options)
 
@@ -585,70 +418,6 @@ class Operations(ABC, Generic[R]):
             token=token, other=self.kanjo.token(other).id, terms=terms
         )
         return self.add(operation, **options)
-
-    def net_interbank(
-        self, *, token: TokenRef, settlement_token: TokenRef, **options: Unpack[Options]
-    ) -> R:
-        """Runs a netting round with the other banks, as the owner of a settlement wallet."""
-        operation = t.OperationNetInterbank(
-            token=self.kanjo.token(token).id, settlement_token=self.kanjo.token(settlement_token).id
-        )
-        return self.add(operation, **options)
-
-    def confirm_settlement(
-        self, *, token: TokenRef, other: TokenRef, settled: Amount, **options: Unpack[Options]
-    ) -> R:
-        """Confirms that another bank has settled elsewhere, as its creditor.
-
-        `settled` is a running total: the settled part of all that was ever received from it.
-        """
-        token, units = self._units(settled, token)
-        operation = t.OperationConfirmSettlement(
-            token=token, other=self.kanjo.token(other).id, settled=units
-        )
-        return self.add(operation, **options)
-
-    def deploy_contract(
-        self, *, code: bytes, from_: t.WalletId | None = None, **options: Unpack[Options]
-    ) -> R:
-        """Deploys creation code with its arguments. The address is in the receipt's `calls`."""
-        deploy = t.ContractOperationDeploy(from_=self._payer(from_), code=code)
-        return self.add(t.OperationContract(operation=deploy), **options)
-
-    def call_contract(
-        self,
-        *,
-        to: t.Address,
-        input: bytes,
-        from_: t.WalletId | None = None,
-        **options: Unpack[Options],
-    ) -> R:
-        """Calls a contract from the wallet's address. A revert fails the whole transaction."""
-        call = t.ContractOperationCall(from_=self._payer(from_), to=to, input=input)
-        return self.add(t.OperationContract(operation=call), **options)
-
-    def bridge_send(
-        self,
-        *,
-        bridge: t.BridgeId,
-        to: t.Address,
-        amount: Amount,
-        token: TokenRef,
-        timeout_s: int = 21_600,
-        from_: t.WalletId | None = None,
-        **options: Unpack[Options],
-    ) -> R:
-        """Sends money to a foreign chain. It is refunded unless it arrives within `timeout_s`."""
-        unit = self.kanjo.token(token)
-        send = t.BridgeOperationSend(
-            bridge=bridge,
-            token=unit.id,
-            from_=self._payer(from_),
-            to=to,
-            amount=unit.to_units(amount),
-            timeout_s=timeout_s,
-        )
-        return self.add(t.OperationBridge(operation=send), **options)
 
     def _payer(self, wallet: t.WalletId | None) -> t.WalletId:
         return self.wallet if wallet is None else wallet

@@ -16,8 +16,9 @@ import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
 
 /**
- * Generates the packages org.kanjo.types and org.kanjo.api from spec/types.json. The build runs it
- * as {@code java TypeGenerator.java TYPES_JSON OUTPUT_DIRECTORY}.
+ * Generates the packages org.kanjo.types and org.kanjo.api from spec/types.json, and the class
+ * org.kanjo.PlainOperations from sdk/builders.json. The build runs it as
+ * {@code java TypeGenerator.java TYPES_JSON BUILDERS_JSON OUTPUT_DIRECTORY}.
  *
  * <p>A struct becomes a record, an enum without content a Java enum, and any other enum a sealed
  * interface. Aliases are replaced by their definitions. The tables become org.kanjo.proof.RowVersion.
@@ -32,6 +33,9 @@ final class TypeGenerator {
 
   record Field(String json, String name, Type type, String doc, JsonNode fallback, boolean omit, boolean isOptional) {}
 
+  /** A parameter of a builder, and the expression of its field. Without a type, it is implied. */
+  record Parameter(String name, String type, String doc, String value) {}
+
   private static final JsonMapper JSON = new JsonMapper();
 
   private final Map<String, JsonNode> definitions = new HashMap<>();
@@ -40,14 +44,15 @@ final class TypeGenerator {
   private final Map<String, String> interfaces = new HashMap<>();
 
   private String current;
+  private String currentPackage;
   private final Set<String> imports = new HashSet<>();
   private final Set<String> nestedNames = new HashSet<>();
 
   public static void main(String[] arguments) throws IOException {
-    new TypeGenerator().generate(JSON.readTree(Path.of(arguments[0])), Path.of(arguments[1]));
+    new TypeGenerator().generate(JSON.readTree(Path.of(arguments[0])), JSON.readTree(Path.of(arguments[1])), Path.of(arguments[2]));
   }
 
-  private void generate(JsonNode description, Path output) throws IOException {
+  private void generate(JsonNode description, JsonNode builders, Path output) throws IOException {
     for (String section : List.of("types", "api")) {
       description.get(section).forEachEntry((name, definition) -> {
         definitions.put(name, definition);
@@ -66,6 +71,7 @@ final class TypeGenerator {
       }
     }
     written.add(write(output.resolve("org/kanjo/proof/RowVersion.java"), rowVersion(description.get("tables"))));
+    written.add(write(output.resolve("org/kanjo/PlainOperations.java"), plainOperations(builders)));
     try (var files = Files.walk(output)) {
       for (Path obsolete : files.filter(file -> Files.isRegularFile(file) && !written.contains(file)).toList()) {
         Files.delete(obsolete);
@@ -82,10 +88,20 @@ final class TypeGenerator {
     return file;
   }
 
-  private String source(String name) {
+  /** Starts a new file. */
+  private void begin(String packageName, String name) {
+    currentPackage = packageName;
     current = name;
     imports.clear();
     nestedNames.clear();
+  }
+
+  private String importLines() {
+    return join(imports.stream().sorted().toList(), "", it -> "import " + it + ";\n");
+  }
+
+  private String source(String name) {
+    begin(packages.get(name), name);
     JsonNode definition = definitions.get(name);
     String body = switch (definition.get("kind").asString()) {
       case "id" -> id(name, definition);
@@ -96,7 +112,7 @@ final class TypeGenerator {
       default -> null;
     };
     String header = "// Generated from spec/types.json.\npackage " + packages.get(name) + ";\n\nimport org.kanjo.codec.*;\n";
-    return body == null ? null : header + join(imports.stream().sorted().toList(), "", it -> "import " + it + ";\n") + "\n" + body;
+    return body == null ? null : header + importLines() + "\n" + body;
   }
 
   private String rowVersion(JsonNode tables) {
@@ -129,6 +145,66 @@ final class TypeGenerator {
     String type = field.get("type").asString();
     return definitions.containsKey(type) ? "%s.CODEC.encode(%s)".formatted(type, value)
         : "RowId.bigEndian(%s, %s)".formatted(value, Integer.parseInt(type.replaceAll("\\D", "")) / 8);
+  }
+
+  private String plainOperations(JsonNode builders) {
+    begin("org.kanjo", "PlainOperations");
+    String methods = join(List.copyOf(builders.propertyNames()), "", name -> builder(name, builders.get(name)));
+    return """
+        // Generated from sdk/builders.json.
+        package org.kanjo;
+
+        %s
+        /** The methods of {@link TransactionBuilder} that only put their arguments into an operation. */
+        public abstract sealed class PlainOperations permits TransactionBuilder {
+          final Kanjo kanjo;
+          /** The wallet that pays. */
+          WalletId from;
+
+          PlainOperations(Kanjo kanjo, WalletId from) { this.kanjo = kanjo; this.from = from; }
+
+          /** Adds any operation of the ledger. */
+          public abstract TransactionBuilder add(Operation operation);
+        %s}
+        """.formatted(importLines(), methods);
+  }
+
+  /** Returns a method without defaults. The builder holds the paying wallet, and a Money its token. */
+  private String builder(String name, JsonNode builder) {
+    List<JsonNode> all = builder.get("parameters").valueStream().toList();
+    String token = all.stream().filter(it -> it.get("form").asString().equals("amount") && !it.has("default")).findFirst()
+        .map(it -> fieldName(it.get("name").asString()) + ".token()").orElse("token");
+    List<Parameter> fields = all.stream().map(it -> parameter(it, token)).toList();
+    String operation = "new %s.%s(%s)".formatted(named(builder.get("enum").asString()).name, camel(builder.get("variant").asString()),
+        join(fields, ", ", Parameter::value));
+    if (builder.has("wrapper")) {
+      operation = "new Operation.%s(%s)".formatted(camel(builder.get("wrapper").asString()), operation);
+    }
+    List<Parameter> declared = fields.stream().filter(it -> it.type != null).toList();
+    return "\n  /**\n   * %s\n   *\n%s   */\n  public TransactionBuilder %s(%s) {\n    return add(%s);\n  }\n".formatted(doc(builder),
+        join(declared, "", it -> "   * @param " + it.name + " " + it.doc + "\n"), fieldName(name),
+        join(declared, ", ", it -> it.type + " " + it.name), operation);
+  }
+
+  /** {@code token} is the expression of the operation's token. */
+  private Parameter parameter(JsonNode parameter, String token) {
+    String name = fieldName(parameter.get("name").asString());
+    String doc = doc(parameter);
+    if (name.equals("from") && parameter.has("own")) {
+      return new Parameter(name, null, doc, name);
+    }
+    if (name.equals("token") && !token.equals(name)) {
+      return new Parameter(name, null, doc, token + ".id()");
+    }
+    Parameter it = switch (parameter.get("form").asString()) {
+      case "token" -> new Parameter(name, "Token", doc, name + ".id()");
+      case "amount" -> new Parameter(name, "Money", doc, "TransactionBuilder.unitsIn(%s.id(), %s)".formatted(token, name));
+      case "time" -> new Parameter(name, use("java.time.Instant"), doc, name + ".toEpochMilli()");
+      case "seconds" -> new Parameter(name, use("java.time.Duration"), doc, name + ".toSeconds()");
+      case "time_zone" -> new Parameter(name, use("java.time.ZoneId"), doc, "kanjo.timeZoneRule(" + name + ")");
+      default -> new Parameter(name, type(parameter.get("type")).name, doc, name);
+    };
+    return parameter.get("type").has("option") ? new Parameter(name, it.type, doc + " May be null.", name + " == null ? null : " + it.value) : it;
   }
 
   private String id(String name, JsonNode definition) {
@@ -305,7 +381,7 @@ final class TypeGenerator {
     if (nestedNames.contains(simple)) {
       return qualified;
     }
-    if (!qualified.startsWith("java.lang.") && !qualified.startsWith(packages.get(current))) {
+    if (!qualified.startsWith("java.lang.") && !qualified.equals(currentPackage + "." + simple)) {
       imports.add(qualified);
     }
     return simple;

@@ -5,7 +5,6 @@ import java.security.SecureRandom;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
-import java.time.ZoneId;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
@@ -32,29 +31,27 @@ import org.kanjo.types.*;
  *     .submit();
  * }</pre>
  */
-public final class TransactionBuilder {
+public final class TransactionBuilder extends PlainOperations {
   private static final SecureRandom RANDOM = new SecureRandom();
   private static final Duration APPROVAL_TIME = Duration.ofDays(7);
 
-  private final Kanjo kanjo;
   private final Account author;
   private final String idempotencyKey;
   private final List<Operation> operations = new ArrayList<>();
   private final SortedMap<UserId, Account> parties = new TreeMap<>();
-  private WalletId from;
   /** What {@link #label} applies to. */
   private List<LabelTarget> lastTargets = List.of();
 
   TransactionBuilder(Kanjo kanjo, Account author, String idempotencyKey) {
+    super(kanjo, author.wallet());
     InvalidArgumentException.check(idempotencyKey == null || idempotencyKey.matches("\\p{Graph}{1,128}"),
         "an idempotency key has 1 to 128 visible ASCII characters");
-    this.kanjo = kanjo;
     this.author = author;
     this.idempotencyKey = idempotencyKey;
-    from = author.wallet();
   }
 
   /** Adds any operation of the ledger, such as an administrative action. */
+  @Override
   public TransactionBuilder add(Operation operation) {
     lastTargets = List.of(new LabelTarget.Operation(operations.size()));
     operations.add(operation);
@@ -106,26 +103,11 @@ public final class TransactionBuilder {
     return this;
   }
 
-  /** Closes an empty wallet of the author. */
-  public TransactionBuilder closeWallet(WalletId wallet) {
-    return add(new Operation.CloseWallet(wallet));
-  }
-
   /**
    * Creates a token that the author issues. {@link Policy#DEFAULT} has no fees, limits or freezes.
    */
   public TransactionBuilder createToken(String symbol, String name, int decimals, Policy policy) {
-    return add(new Operation.CreateToken(symbol, name, decimals, author.user(), policy, List.of()));
-  }
-
-  /** Issues new money to a wallet: a top-up. The author must be the token's issuer. */
-  public TransactionBuilder issue(WalletId to, Money amount) {
-    return add(new Operation.Issue(amount.token().id(), to, amount.units()));
-  }
-
-  /** Takes money out of circulation. The author must be the token's issuer. */
-  public TransactionBuilder redeem(Money amount) {
-    return add(new Operation.Redeem(amount.token().id(), from, amount.units()));
+    return createToken(symbol, name, decimals, author.user(), policy, List.of());
   }
 
   /** Pays without a reference. */
@@ -162,14 +144,6 @@ public final class TransactionBuilder {
     return add(new Operation.Split(token.id(), from, total, parts.stream().map(part -> part.in(token)).toList(), reference));
   }
 
-  /**
-   * Asks for a payment to a wallet of the author. Whoever knows the
-   * {@link TransactionReceipt#requestId()} can pay it, once.
-   */
-  public TransactionBuilder requestPayment(WalletId to, Money amount, Instant expiresAt, String reference) {
-    return add(new Operation.RequestPayment(amount.token().id(), to, amount.units(), expiresAt.toEpochMilli(), reference));
-  }
-
   /** Pays whatever a request asks for. This fetches its terms, which the ledger checks. */
   public TransactionBuilder payRequest(PaymentRequestId request) {
     PaymentRequestView terms = kanjo.paymentRequest(request);
@@ -179,11 +153,6 @@ public final class TransactionBuilder {
   /** Pays a request, provided that these are its terms. */
   public TransactionBuilder payRequest(PaymentRequestId request, WalletId to, Money amount) {
     return add(new Operation.PayRequest(request, amount.token().id(), from, to, amount.units()));
-  }
-
-  /** Cancels an open request of which the author is the payee. */
-  public TransactionBuilder cancelRequest(PaymentRequestId request) {
-    return add(new Operation.CancelRequest(request));
   }
 
   /**
@@ -201,9 +170,7 @@ public final class TransactionBuilder {
 
   /** Reserves funds. The payee may capture {@code tolerance} more, which is not set aside. */
   public TransactionBuilder hold(WalletId to, Money amount, Instant expiresAt, String reference, Money tolerance) {
-    checkToken(amount.token().id(), tolerance);
-    return add(new Operation.Reserve(amount.token().id(), from, to, amount.units(), expiresAt.toEpochMilli(), null, false, reference,
-        tolerance.units()));
+    return hold(to, amount, expiresAt, null, false, reference, tolerance);
   }
 
   /** Sets more money aside for a hold of which the author is the payer. */
@@ -214,11 +181,6 @@ public final class TransactionBuilder {
   /** Returns a part of a hold to the payer. This fetches a proof of the hold's token. */
   public TransactionBuilder decreaseHold(PendingId hold, Money amount) {
     return add(new Operation.DecreaseHold(hold, unitsOfHold(hold, amount)));
-  }
-
-  /** Postpones the expiry of a hold of which the author is the payer. */
-  public TransactionBuilder extendHold(PendingId hold, Instant expiresAt) {
-    return add(new Operation.ExtendHold(hold, expiresAt.toEpochMilli()));
   }
 
   /** Captures all that is on hold. */
@@ -241,13 +203,7 @@ public final class TransactionBuilder {
 
   /** Checks an amount's token, which the ledger cannot do for an operation that names none. */
   private BigInteger unitsOfHold(PendingId hold, Money amount) {
-    checkToken(kanjo.prove().hold(hold).value().token(), amount);
-    return amount.units();
-  }
-
-  /** Returns the funds of a hold to the payer. */
-  public TransactionBuilder release(PendingId hold) {
-    return add(new Operation.Void(hold));
+    return unitsIn(kanjo.prove().hold(hold).value().token(), amount);
   }
 
   /**
@@ -312,11 +268,6 @@ public final class TransactionBuilder {
     return add(new Operation.Schedule(amount.token().id(), from, to, amount.units(), firstAt.toEpochMilli(), every, null, skip, ""));
   }
 
-  /** Cancels a scheduled payment. */
-  public TransactionBuilder cancelSchedule(ScheduleId schedule) {
-    return add(new Operation.CancelSchedule(schedule));
-  }
-
   /** Makes the transaction fail unless {@code condition} holds at this point. */
   public TransactionBuilder require(Condition condition) {
     return add(new Operation.Require(condition));
@@ -334,37 +285,6 @@ public final class TransactionBuilder {
   /** Proposes payments that take place together once all {@code parties} have agreed. */
   public TransactionBuilder proposeBundle(Collection<UserId> parties, List<Leg> legs, List<Condition> conditions, Instant expiresAt) {
     return add(new Operation.ProposeBundle(List.copyOf(new TreeSet<>(parties)), conditions, legs, expiresAt.toEpochMilli()));
-  }
-
-  /** Agrees to a proposed bundle. */
-  public TransactionBuilder agreeBundle(BundleId bundle) {
-    return add(new Operation.AgreeBundle(bundle));
-  }
-
-  /** Declines a proposed bundle. */
-  public TransactionBuilder declineBundle(BundleId bundle) {
-    return add(new Operation.DeclineBundle(bundle));
-  }
-
-  /**
-   * Opens the books of a token, as its accountant. The time zone and the category of the wallets
-   * that are not classified are permanent.
-   */
-  public TransactionBuilder openBooks(Token token, ZoneId zone, String defaultCategory) {
-    return add(new Operation.OpenBooks(token.id(), kanjo.timeZoneRule(zone), defaultCategory));
-  }
-
-  /** Adds a category such as {@code assets:loans} to the chart for good, as the accountant. */
-  public TransactionBuilder defineCategory(Token token, String category, Side normalSide) {
-    return add(new Operation.DefineCategory(token.id(), category, normalSide));
-  }
-
-  /**
-   * Puts a wallet into a category, as the accountant. If its normal side is debit, the token's
-   * approver must sign too. {@code since} is null for today.
-   */
-  public TransactionBuilder classify(Token token, WalletId wallet, String category, LocalDate since) {
-    return add(new Operation.Classify(token.id(), wallet, category, since));
   }
 
   /**
@@ -415,37 +335,6 @@ public final class TransactionBuilder {
     return add(new Operation.SetInterbankTerms(limit.token().id(), other.id(), terms));
   }
 
-  /** Runs a netting round with the other banks, as the owner of a bank's settlement wallet. */
-  public TransactionBuilder netInterbank(Token token, Token settlementToken) {
-    return add(new Operation.NetInterbank(token.id(), settlementToken.id()));
-  }
-
-  /**
-   * Confirms that another bank has settled elsewhere. {@code settled} is a running total in the
-   * creditor's token: the settled part of all that it has ever received from that bank.
-   */
-  public TransactionBuilder confirmSettlement(Token other, Money settled) {
-    return add(new Operation.ConfirmSettlement(settled.token().id(), other.id(), settled.units()));
-  }
-
-  /** Deploys creation code with its arguments. See {@link TransactionReceipt#calls()}. */
-  public TransactionBuilder deployContract(Bytes code) {
-    return add(new Operation.Contract(new ContractOperation.Deploy(from, code)));
-  }
-
-  /** Calls a contract from the paying wallet's address. A revert fails the whole transaction. */
-  public TransactionBuilder callContract(Address to, Bytes input) {
-    return add(new Operation.Contract(new ContractOperation.Call(from, to, input)));
-  }
-
-  /**
-   * Sends money to a foreign chain. It is refunded unless it arrives within {@code timeout}. See
-   * {@link TransactionReceipt#transfers()}.
-   */
-  public TransactionBuilder bridgeSend(BridgeId bridge, Address to, Money amount, Duration timeout) {
-    return add(new Operation.Bridge(new BridgeOperation.Send(bridge, amount.token().id(), from, to, amount.units(), timeout.toSeconds())));
-  }
-
   /**
    * Signs with a new salt and expiry. Store the result with {@link SignedTransaction#CODEC} to
    * submit it again after a crash.
@@ -485,6 +374,12 @@ public final class TransactionBuilder {
     return operation instanceof Operation.Label label && label.target() instanceof LabelTarget.Operation index
         ? new Operation.Label(new LabelTarget.Operation(index.value() + 1), label.externalId(), label.category(), label.metadata())
         : operation;
+  }
+
+  /** Returns the smallest units of an amount that must be in this token. */
+  static BigInteger unitsIn(long token, Money amount) {
+    checkToken(token, amount);
+    return amount.units();
   }
 
   static void checkToken(long expected, Money amount) {
