@@ -8,6 +8,8 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,10 +18,12 @@ from conftest import Ledger, Proxy, Request, Response
 from kanjo import (
     Account,
     InvalidArgumentError,
+    Kanjo,
     OutcomeUnknownError,
     RefusedError,
     Transaction,
     UnreachableError,
+    UnsupportedGenesisError,
 )
 
 NOBODY = "http://127.0.0.1:1"
@@ -187,3 +191,14 @@ def test_a_submission_in_flight_does_not_keep_the_process_alive(
             pass"""
     subprocess.run([sys.executable, "-c", code], check=True, timeout=60)
     done.set()
+
+
+def test_another_genesis_version_is_refused(ledger: Ledger, proxy: Proxy, tmp_path: Path) -> None:
+    text, file = b'{"version": 200, "unknown_to_this_build": true}', tmp_path / "genesis.json"
+    file.write_bytes(text)
+    proxy.faults.append(lambda _: (200, text))
+    for genesis in (None, file, replace(ledger.kanjo.genesis, version=200)):
+        with pytest.raises(UnsupportedGenesisError) as refusal:
+            Kanjo(proxy.url, genesis=genesis)
+        assert (refusal.value.code, refusal.value.version) == ("unsupported_format", 200)
+    assert [it.path for it in proxy.requests] == ["/v1/genesis"]

@@ -3,15 +3,15 @@
 import { Account, type AccountOptions } from "./account.js";
 import type { Cancellable } from "./arguments.js";
 import { Batcher } from "./batcher.js";
-import { parseField, parseJson, u64 } from "./codec.js";
+import { type Codec, parseField, parseJson, u64 } from "./codec.js";
 import { type BytesInput, callsOf, decodeRevert, digitsOf, hasResult } from "./contract.js";
-import { ApiError, FailedError, InvalidArgumentError, refuseUnknown } from "./errors.js";
+import { ApiError, FailedError, InvalidArgumentError, refuseUnknown, UnsupportedGenesisError } from "./errors.js";
 import type { Signer } from "./key.js";
 import { type ChainId, Genesis, RowKey, Table, TransactionId, WalletId } from "./ledger.js";
 import { Address, BridgeDirection, BridgeId, type Direction, type FreezeView, Hash } from "./ledger.js";
 import type { Money, Token, TokenInput } from "./money.js";
 import { boundsOf } from "./period.js";
-import { chainId } from "./proof/light-client.js";
+import { chainId, GENESIS_VERSION } from "./proof/light-client.js";
 import { storageKey, tokenKey, transferKey } from "./proof/row-key.js";
 import { ensure } from "./proof/rows.js";
 import { parsePolicy, type Verified } from "./proof/verify.js";
@@ -78,6 +78,17 @@ function setting(
   throw new InvalidArgumentError(name, `expected an integer from 1 to ${max}`);
 }
 
+/** Checks the version first, because the genesis of another build may not parse. */
+const SupportedGenesis: Codec<Genesis> = {
+  ...Genesis,
+  parse(json) {
+    const version = (json as Partial<Genesis> | null)?.version;
+    if (typeof version === "number" && version !== GENESIS_VERSION)
+      throw new UnsupportedGenesisError(version, GENESIS_VERSION);
+    return Genesis.parse(json);
+  },
+};
+
 /** A client of one ledger. Share it among concurrent calls. It holds nothing that needs closing. */
 export class Kanjo extends Reader {
   /** The hash of the genesis. Every signature is valid only on this ledger. */
@@ -102,7 +113,11 @@ export class Kanjo extends Reader {
     this.prover = new Prover(transport, genesis, { ...options.trust });
   }
 
-  /** Creates a client. With a `genesis`, this sends no request. */
+  /**
+   * Creates a client. With a `genesis`, this sends no request.
+   *
+   * @throws `UnsupportedGenesisError` if the ledger was created by a build with other formats
+   */
   static async connect(options: ConnectOptions): Promise<Kanjo> {
     const { nodes, genesis, apiKey, fetch, trust = {}, signal, ...limits } = options;
     const { timeoutMs, submitTimeoutMs, validForMs, maxBatch, ...rest } = limits;
@@ -114,8 +129,8 @@ export class Kanjo extends Reader {
       throw new InvalidArgumentError("genesis", "is empty; omit it to trust the node");
     const transport = new Transport(nodes, apiKey, setting(options, "timeoutMs", 30_000), fetch);
     const root = genesis
-      ? parseJson("genesis", Genesis, genesis)
-      : await transport.get(Genesis, "/v1/genesis", {}, signal);
+      ? parseJson("genesis", SupportedGenesis, genesis)
+      : await transport.get(SupportedGenesis, "/v1/genesis", {}, signal);
     return new Kanjo(transport, root, options);
   }
 

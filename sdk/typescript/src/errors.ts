@@ -34,6 +34,23 @@ export class InvalidArgumentError extends KanjoError {
   }
 }
 
+/**
+ * The ledger was created by a build of Kanjo whose formats this SDK cannot read or sign. The code
+ * is `unsupported_format`.
+ */
+export class UnsupportedGenesisError extends KanjoError {
+  override name = "UnsupportedGenesisError";
+
+  constructor(
+    /** The version of the ledger's genesis. */
+    readonly version: number,
+    supported: number,
+  ) {
+    const problem = `The ledger's genesis has version ${version}, and this SDK reads only version ${supported}.`;
+    super("unsupported_format", `${problem} Use the SDK of the build that created the ledger.`);
+  }
+}
+
 /** A node answered a request with an error, or with something unreadable (`bad_response`). */
 export class ApiError extends KanjoError {
   override name = "ApiError";

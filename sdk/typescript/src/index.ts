@@ -20,6 +20,7 @@ export {
   RefusedError,
   RevertedError,
   UnreachableError,
+  UnsupportedGenesisError,
   WebhookError,
 } from "./errors.js";
 export { bridgeId, tokenAddress, userId, walletAddress, walletId, walletOfAddress } from "./ids.js";

@@ -6,7 +6,13 @@
 
 import { type Codec, parseJson, stringify } from "./codec.js";
 import { backOff, Deadline } from "./deadline.js";
-import { ApiError, InvalidArgumentError, LedgerRestoredError, UnreachableError } from "./errors.js";
+import {
+  ApiError,
+  InvalidArgumentError,
+  LedgerRestoredError,
+  UnreachableError,
+  UnsupportedGenesisError,
+} from "./errors.js";
 
 /** The parameters of a query string. Those without a value are left out. */
 export type Query = Record<string, string | number | null | undefined>;
@@ -36,6 +42,7 @@ export function parseResponse<T>(codec: Codec<T>, text: string): T {
   try {
     return parseJson("response", codec, text);
   } catch (error) {
+    if (error instanceof UnsupportedGenesisError) throw error;
     throw new ApiError("bad_response", `The response is not that of a Kanjo node (${(error as Error).message}).`, 200);
   }
 }

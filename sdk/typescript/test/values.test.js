@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { Webhook } from "standardwebhooks";
-import { InvalidArgumentError, Key, ledger, Token, verifyWebhook, WebhookError } from "../dist/index.js";
+import { InvalidArgumentError, Kanjo, Key, ledger, Token, verifyWebhook, WebhookError } from "../dist/index.js";
 import { boundsOf } from "../dist/period.js";
 import { verifySignature } from "../dist/proof/light-client.js";
 
@@ -44,6 +44,15 @@ test("a key signs with and without Web Crypto, and never shows its secret", asyn
     Key.fromFile(`{"secret": ${key.seed()}`),
     (error) => !inspect(error).includes(key.seed().slice(0, 8)),
   );
+});
+
+test("a ledger with another genesis version is refused, without a further request", async (t) => {
+  const genesis = { version: 200, unknown_to_this_build: true };
+  const fetch = t.mock.fn(async () => Response.json(genesis));
+  const refusal = { name: "UnsupportedGenesisError", code: "unsupported_format", version: 200 };
+  await assert.rejects(Kanjo.connect({ nodes: ["http://127.0.0.1:1"], fetch, genesis }), refusal);
+  await assert.rejects(Kanjo.connect({ nodes: ["http://127.0.0.1:1"], fetch }), refusal);
+  assert.equal(fetch.mock.callCount(), 1);
 });
 
 test("a period consists of whole local days, also when the clock changes", () => {

@@ -4,7 +4,7 @@
  * The client always has the pinned genesis, so it neither signs for nor verifies another ledger.
  */
 
-import { ApiError, InvalidArgumentError, Kanjo, type ledger } from "@kanjo/sdk";
+import { ApiError, InvalidArgumentError, Kanjo, type ledger, UnsupportedGenesisError } from "@kanjo/sdk";
 import { skipToken, useQuery } from "@tanstack/react-query";
 import { createContext, use } from "react";
 import { pinOf, type Session, setPin, useSession } from "./session";
@@ -27,7 +27,11 @@ export function connect(apiKey: string | null, genesis?: string, timeoutMs = TIM
 }
 
 async function connectPinned({ pin, apiKey }: Session): Promise<Kanjo> {
-  const kanjo = await connect(apiKey, pin?.genesis);
+  const kanjo = await connect(apiKey, pin?.genesis).catch((error: unknown) => {
+    // The pin is from another build. The node's own ledger is then reported as another one.
+    if (error instanceof UnsupportedGenesisError) return connect(apiKey);
+    throw error;
+  });
   if (!pin?.genesis && (!pin || pin.chain === kanjo.chain)) setPin(pinOf(kanjo.genesis, pin?.source ?? "first-use"));
   return kanjo;
 }

@@ -15,6 +15,7 @@ from .errors import (
     Revert,
     RevertedError,
     UnreachableError,
+    UnsupportedGenesisError,
     WebhookError,
 )
 from .keys import Key, Signer, shared_access
@@ -52,6 +53,7 @@ __all__ = [
     "Transaction",
     "TransactionBuilder",
     "UnreachableError",
+    "UnsupportedGenesisError",
     "VerifiedProof",
     "WebhookError",
     "Zone",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import ssl
 from collections.abc import Iterator, Sequence
 from concurrent import futures
@@ -15,10 +16,11 @@ from . import codec, ids
 from . import types as t
 from ._prover import Prover
 from ._submitter import Submission, Submitter
-from ._transport import Transport
+from ._transport import Transport, decode
 from .account import Account
-from .errors import FailedError, InvalidArgumentError, KanjoError, Revert
+from .errors import FailedError, InvalidArgumentError, KanjoError, Revert, UnsupportedGenesisError
 from .keys import Signer
+from .proof._light_client import GENESIS_VERSION
 from .transaction import Receipt, Transaction, has_results
 
 _BATCH_MAX = 65_536
@@ -26,9 +28,23 @@ _BATCH_MAX = 65_536
 _VERDICT_GRACE_S = 1.0
 
 
+def _check_version(version: int) -> None:
+    if version != GENESIS_VERSION:
+        raise UnsupportedGenesisError(version, GENESIS_VERSION)
+
+
+def _supported(genesis: bytes) -> bytes:
+    """Checks the version before the text is parsed, which may fail for another build's genesis."""
+    with suppress(ValueError, RecursionError):  # The parser reports these.
+        match json.loads(genesis):
+            case {"version": int(version)}:
+                _check_version(version)
+    return genesis
+
+
 def read_genesis(path: str | PathLike[str]) -> t.Genesis:
-    """Reads a genesis file."""
-    return codec.parse(t.Genesis, Path(path).read_bytes())
+    """Reads a genesis file. Raises `UnsupportedGenesisError` if it has another version."""
+    return codec.parse(t.Genesis, _supported(Path(path).read_bytes()))
 
 
 @contextmanager
@@ -59,6 +75,9 @@ class Kanjo(Prover):
         submit_timeout_s: The time for a submission, with all its attempts.
         valid_for_s: The validity of a signed transaction, at most half the replay window.
         max_batch: The number of concurrent transactions that may share a request.
+
+    Raises:
+        UnsupportedGenesisError: The ledger was created by a build with other formats.
     """
 
     def __init__(
@@ -84,8 +103,10 @@ class Kanjo(Prover):
         self._submitter = Submitter(self._transport, submit_timeout_s, max_batch)
         self._wait_s = submit_timeout_s + _VERDICT_GRACE_S
         if genesis is None:
-            genesis = self._transport.read(t.Genesis, "/v1/genesis")
-        elif not isinstance(genesis, t.Genesis):
+            genesis = decode(t.Genesis, _supported(self._transport.get("/v1/genesis")))
+        elif isinstance(genesis, t.Genesis):
+            _check_version(genesis.version)
+        else:
             genesis = read_genesis(genesis)
         super().__init__(genesis, trust or t.TrustPolicy(), max_proof_age_s)
         self.chain = ids.chain_id(genesis)

@@ -29,6 +29,18 @@ class InvalidArgumentError(KanjoError, ValueError):
         super().__init__("invalid_argument", detail)
 
 
+class UnsupportedGenesisError(KanjoError):
+    """The ledger was created by a build of Kanjo whose formats this SDK cannot read or sign."""
+
+    def __init__(self, version: int, supported: int) -> None:
+        super().__init__(
+            "unsupported_format",
+            f"the ledger's genesis has version {version}, and this SDK reads only version "
+            f"{supported}; use the SDK of the build that created the ledger",
+        )
+        self.version = version
+
+
 class RefusedError(KanjoError):
     """The ledger refused the transaction. This call recorded nothing."""
 

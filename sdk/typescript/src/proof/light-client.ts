@@ -14,6 +14,9 @@ import { type ChainId, Genesis, type Hash, Header, SubBlock } from "../ledger.js
 import type { FinalityMode, Member, Membership, MembershipProof, Quorum, SignedHeader, Vote } from "../ledger.js";
 import { checkCreation, ensure } from "./rows.js";
 
+/** The version of the genesis of the ledgers that this SDK can use. */
+export const GENESIS_VERSION = 2;
+
 /** A header whose certificate has been verified. */
 export interface VerifiedHeader {
   height: number;
@@ -82,7 +85,7 @@ function firstMembership({ version, voters, cluster }: Genesis): Membership {
   const base = meets(floor, defaultFloor(finality, size)) ? floor : null;
   const isDistinct = (field: "name" | "key") => new Set(voters.map((voter) => voter[field])).size === voters.length;
   const isValidFloor = floor.executors >= 1 && floor.executors <= floor.signers && meets(size, floor);
-  ensure(version === 2, "genesis", "the ledger was created by another build of Kanjo");
+  ensure(version === GENESIS_VERSION, "genesis", "the ledger was created by another build of Kanjo");
   ensure(isDistinct("name") && isDistinct("key"), "genesis", "two voters have the same name or key");
   ensure(
     voters.every(({ key }) => isStrongKey(key)),

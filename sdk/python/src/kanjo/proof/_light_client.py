@@ -15,6 +15,8 @@ from . import _ed25519
 from ._merkle import require
 from ._rows import ZERO, check_version, header_hash
 
+#: The version of the genesis of the ledgers that this SDK can use.
+GENESIS_VERSION = 2
 #: The voter number of the first governor's first key.
 _GOVERNOR_KEY_FIRST = 0x8000
 
@@ -82,7 +84,8 @@ def _founder(voter: t.Voter) -> t.Member:
 def _first_membership(genesis: t.Genesis) -> t.Membership:
     """Returns epoch 0, after checking the parts of the genesis on which certificates depend."""
     keys = [voter.key for voter in genesis.voters]
-    require(genesis.version == 2, "genesis", "the ledger was created by another build of Kanjo")
+    is_supported = genesis.version == GENESIS_VERSION
+    require(is_supported, "genesis", "the ledger was created by another build of Kanjo")
     are_valid = len(set(keys)) == len(keys) and all(map(_ed25519.is_key, keys))
     require(are_valid, "genesis", "the keys of the voters must be valid and distinct")
     members, finality = tuple(map(_founder, genesis.voters)), genesis.cluster.finality

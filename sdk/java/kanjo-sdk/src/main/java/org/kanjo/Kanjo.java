@@ -57,7 +57,9 @@ public final class Kanjo implements AutoCloseable {
 
   Kanjo(KanjoBuilder settings) {
     transport = new Transport(settings.nodes, settings.apiKey, settings.tls, settings.timeout);
-    genesis = settings.genesis != null ? settings.genesis : transport.get("/v1/genesis", Genesis.CODEC);
+    genesis = settings.genesis != null
+        ? settings.genesis
+        : Transport.decode(UnsupportedGenesisException.checked(transport.get("/v1/genesis")), Genesis.CODEC);
     chain = Ids.chain(genesis);
     validForMs = Math.min(settings.validFor.toMillis(), genesis.rules().replayWindowMs() / 2);
     pageSize = settings.pageSize;

@@ -50,16 +50,17 @@ public final class KanjoBuilder {
 
   /**
    * Sets the genesis, on which all proofs rest. Without it, {@link #connect} fetches it from a node
-   * and trusts the answer.
+   * and trusts the answer. Either throws {@link UnsupportedGenesisException} for another version.
    */
   public KanjoBuilder genesis(Genesis genesis) {
-    this.genesis = Objects.requireNonNull(genesis);
+    UnsupportedGenesisException.check(genesis.version());
+    this.genesis = genesis;
     return this;
   }
 
   /** Reads the genesis from a {@code genesis.json}. */
   public KanjoBuilder genesis(Path file) throws IOException {
-    return genesis(Genesis.CODEC.parse(Files.readAllBytes(file)));
+    return genesis(Genesis.CODEC.parse(UnsupportedGenesisException.checked(Files.readAllBytes(file))));
   }
 
   /** Sets the API key, or none with null. It is sent to other machines only with https. */

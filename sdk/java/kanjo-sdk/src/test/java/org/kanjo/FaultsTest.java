@@ -7,6 +7,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import com.sun.net.httpserver.HttpExchange;
 import java.io.IOException;
 import java.math.BigInteger;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Iterator;
 import java.util.List;
@@ -23,6 +25,7 @@ import java.util.function.UnaryOperator;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -42,6 +45,19 @@ import org.kanjo.types.WalletId;
  */
 @Timeout(120)
 class FaultsTest {
+  @Test
+  void anotherGenesisVersionIsRefusedWithoutAFurtherRequest(@TempDir Path directory) throws Exception {
+    String genesis = "{\"version\": 200, \"unknown_to_this_build\": true}";
+    try (var node = new FaultyNode((exchange, ids) -> FaultyNode.respond(exchange, 200, genesis))) {
+      var refusal = assertThrows(UnsupportedGenesisException.class, Kanjo.builder().nodes(node.url())::connect);
+      assertEquals("unsupported_format", refusal.code());
+      assertEquals(200, refusal.version());
+      assertEquals(1, node.requests.size());
+    }
+    Path file = Files.writeString(directory.resolve("genesis.json"), genesis);
+    assertThrows(UnsupportedGenesisException.class, () -> Kanjo.builder().genesis(file));
+  }
+
   @Test
   void aDeploymentSucceedsThoughItsResultsCannotBeRead() throws Exception {
     try (var node = new FaultyNode((exchange, ids) ->

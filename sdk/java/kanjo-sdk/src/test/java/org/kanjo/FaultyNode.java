@@ -66,7 +66,11 @@ final class FaultyNode implements AutoCloseable {
     JsonNode vectors = Codecs.JSON.parse(Files.readAllBytes(Path.of("../../../spec/vectors/encoding.json")));
     JsonNode genesis = vectors.valueStream().filter(it -> it.get("type").asString().equals("Genesis")).findFirst().orElseThrow()
         .get("json");
-    return Kanjo.builder().nodes("http://127.0.0.1:" + server.getAddress().getPort()).genesis(Genesis.CODEC.fromJson(genesis));
+    return Kanjo.builder().nodes(url()).genesis(Genesis.CODEC.fromJson(genesis));
+  }
+
+  String url() {
+    return "http://127.0.0.1:" + server.getAddress().getPort();
   }
 
   static void respond(HttpExchange exchange, int status, String body) throws IOException {

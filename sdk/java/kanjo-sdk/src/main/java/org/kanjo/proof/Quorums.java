@@ -21,7 +21,7 @@ final class Quorums {
    */
   static Membership founding(Genesis genesis) {
     List<Voter> voters = genesis.voters();
-    check(genesis.version() == 2, "genesis", "the ledger was created by another build of Kanjo");
+    check(genesis.version() == ProofVerifier.GENESIS_VERSION, "genesis", "the ledger was created by another build of Kanjo");
     check(voters.size() <= VOTERS_MAX, "genesis", "the genesis has more than 1,024 voters");
     check(voters.stream().map(Voter::key).distinct().count() == voters.size(), "genesis", "two voters have the same key");
     check(voters.stream().map(Voter::name).distinct().count() == voters.size(), "genesis", "two voters have the same name");
