@@ -231,6 +231,13 @@ export class Kanjo extends Reader {
     return this.prover.item(parseField("table", Table, table), parseField("key", RowKey, key), signalOf(options));
   }
 
+  /** Proves one version of a row. The proof's `at` is the block that created it. */
+  async proveVersion(table: Table, key: RowKey, version: number, options?: Cancellable): Promise<Verified<"version">> {
+    const row = { table: parseField("table", Table, table), key: parseField("key", RowKey, key) };
+    const subject = { kind: "version", ...row, version: parseField("version", u64, version) } as const;
+    return this.prover.prove(pathOfRow(row.table, row.key), { version }, subject, signalOf(options));
+  }
+
   /**
    * Returns the fee that `from` would pay now on top of `amount`, by the token's proven policy. The
    * ledger charges none if the fee's receiver is closed.

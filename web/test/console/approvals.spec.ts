@@ -107,6 +107,27 @@ test("two officers reverse a part of a payment and seize the rest, although it i
   await execute("1000.00");
 });
 
+test("an approval that its officer has revoked does not count until it is given again", async ({ page, node }) => {
+  const { maker, checker, payment } = await setUp(node);
+  await draft(page, "reverse", payment.id);
+  await unlock(page, maker);
+  await propose(page);
+  await button(page, /^Lock key/).click();
+  await maker.account.revokeAuthority({ user: maker.account.user });
+
+  await page.goto("/#/console/approvals");
+  await page.reload();
+  const inbox = page.getByRole("table", { name: "Awaiting a decision" });
+  await expect(inbox).toContainText("0 of 2");
+  await inbox.getByRole("link", { name: /^Reverse/ }).click();
+  await unlock(page, checker);
+  await decide(page, "Sign and approve", "Proposed");
+  await expect(page.getByRole("region", { name: "Approvals" })).toContainText("1 of 2");
+  await button(page, /^Lock key/).click();
+  await unlock(page, maker);
+  await decide(page, "Sign and approve", "Executed");
+});
+
 test("the governor cannot change a role of two officers without one of them", async ({ page, node }) => {
   const { checker } = await setUp(node);
   await node.cli("token", "role", "set", "GBP", "freezer=operator");

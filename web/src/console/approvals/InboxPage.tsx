@@ -10,7 +10,7 @@ import { ScopedPage } from "../access";
 import { useT } from "../messages";
 import { loadRecords, type Row, useTokenChoice } from "../shared";
 import { OfficerButton } from "./Officer";
-import { authorityOf, progressOf, proveDeciders } from "./proofs";
+import { authorityOf, progressOf, proveApprovals, proveDeciders } from "./proofs";
 import { StateBadge } from "./status";
 
 type Action = Row<"action"> & { time_ms: number };
@@ -34,8 +34,11 @@ function Subject({ action }: { action: ledger.AdminAction }) {
 function Approvals({ record }: { record: Action }) {
   const [t, authority] = [useT(), authorityOf(record.action)];
   const { data } = useLedger(["deciders", authority], (kanjo, options) => proveDeciders(kanjo, authority, options));
-  if (!data || record.status !== "proposed") return <StateBadge record={record} />;
-  return <span className="nowrap">{t("inbox.progress", progressOf(data, record.approved_by))}</span>;
+  const { data: approvals } = useLedger(["approvals", record.id, record.links.version], (kanjo, options) =>
+    proveApprovals(kanjo, record, options),
+  );
+  if (!data || !approvals || record.status !== "proposed") return <StateBadge record={record} />;
+  return <span className="nowrap">{t("inbox.progress", progressOf(data, approvals))}</span>;
 }
 
 function useColumns(): Column<Action>[] {

@@ -126,6 +126,35 @@ export function progressOf({ rules }: Deciders, users: ledger.UserId[]) {
     .reduce((a, b) => (b.threshold - b.approvals >= a.threshold - a.approvals ? b : a));
 }
 
+/** Returns when a user last revoked its standing authority, or `null` if it never has or may not be known to. */
+async function proveRevokedAt(kanjo: Kanjo, user: ledger.UserId, options: Options): Promise<number | null> {
+  try {
+    return (await prove<"revocation">(kanjo, ["revocations", idKey(user)], options)).row?.revoked_ms ?? null;
+  } catch (error) {
+    // These proofs need the scope read-all. Without it, the approval is taken to stand.
+    if (error instanceof ApiError && error.status === 403) return null;
+    throw error;
+  }
+}
+
+/**
+ * Returns the approvals of an action that count. While it is open, the ledger ignores those of users who have
+ * revoked their standing authority since its record was last written.
+ */
+export async function proveApprovals(
+  kanjo: Kanjo,
+  { id, links, status, approved_by }: Row<"action">,
+  options: Options,
+): Promise<ledger.UserId[]> {
+  if (status === "done" || status === "rejected") return approved_by;
+  const revokedAt = await Promise.all(approved_by.map((user) => proveRevokedAt(kanjo, user, options)));
+  if (revokedAt.every((time) => time === null)) return approved_by;
+  const { at: written } = await kanjo.proveVersion("actions", idKey(id), links.version, options);
+  // Times do not order the transactions of one block. Such an approval is taken to stand, so that an officer is
+  // never told that a signature only counts when it executes the action.
+  return approved_by.filter((_, index) => (revokedAt[index] ?? 0) <= written.time_ms);
+}
+
 /** A transaction that a reversal undoes or follows. */
 export interface Reversed {
   proof: Verified<"transaction">;
@@ -163,12 +192,13 @@ export interface Dossier extends ledger.ActionRequest {
   reversed: Reversed[];
 }
 
-/** Proves a recorded action. */
+/** Proves a recorded action. Its `approved_by` has only the approvals that count. */
 export async function proveAction(kanjo: Kanjo, id: string, options: Options): Promise<Dossier & Row<"action">> {
   const { proof, row } = await prove<"action">(kanjo, ["actions", idKey(ledger.ActionId.parse(id))], options);
   const record = existing(row, "unknown_action");
   const deciders = await proveDeciders(kanjo, authorityOf(record.action), options);
-  return { ...record, proof, deciders, reversed: await proveAllReversed(kanjo, record.action, options) };
+  const approved_by = await proveApprovals(kanjo, record, options);
+  return { ...record, approved_by, proof, deciders, reversed: await proveAllReversed(kanjo, record.action, options) };
 }
 
 async function proveSubject(kanjo: Kanjo, { token, target }: { token: ledger.TokenId; target: ledger.FreezeTarget }) {
