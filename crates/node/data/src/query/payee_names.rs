@@ -6,12 +6,14 @@
 //! # Invariants
 //! - A name is stored and returned only while it opens the commitment that the ledger holds. Nobody
 //!   who gives a node a name has to be trusted, and an erasure takes effect with its block.
-//! - The file of an erased or replaced name is deleted by the next [sweep](PayeeNames::sweep).
+//! - The file of an erased or replaced name is deleted by the next [sweep](PayeeNames::sweep). That
+//!   of a sponsor who is no longer trusted stays, because a suspension can end.
 
 use kanjo_api::payee_name::{PAYEE_NAME, PayeeNameOpening, is_valid_payee_name};
 use kanjo_ledger::Ledger;
 use kanjo_runtime::files::Readers;
 use kanjo_types::UserId;
+use kanjo_types::record::{Record, RowKey, Table};
 use parking_lot::{Mutex, RwLock};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -41,12 +43,24 @@ impl PayeeNames {
         self.group(user.0[0]).join(user.to_string())
     }
 
-    /// Returns whether the ledger attests a name, or `None` once the node has stopped.
-    fn is_attested(&self, opening: &PayeeNameOpening) -> Option<bool> {
-        let (commitment, ledger) = (opening.commitment(), self.ledger.upgrade()?);
+    /// Returns whether the ledger attests a name. Once the node has stopped, it attests none.
+    fn is_attested(&self, opening: &PayeeNameOpening) -> bool {
+        let Some(ledger) = self.ledger.upgrade() else { return false };
         let attested =
             ledger.read().attested_attribute(opening.user, PAYEE_NAME).map(|it| it.commitment);
-        Some(attested == Some(commitment) && is_valid_payee_name(&opening.name))
+        attested == Some(opening.commitment()) && is_valid_payee_name(&opening.name)
+    }
+
+    /// Returns whether a name was erased or replaced. Once the node has stopped, that is not known.
+    fn is_withdrawn(&self, opening: &PayeeNameOpening) -> bool {
+        let Some(ledger) = self.ledger.upgrade() else { return false };
+        let commitment = opening.commitment();
+        let ledger = ledger.read();
+        let key = RowKey::attribute(opening.user, PAYEE_NAME);
+        match ledger.auxiliary(Table::Attributes).get(&key).map(|row| &row.record) {
+            Some(Record::Attribute(it)) => it.erased_ms.is_some() || it.commitment != commitment,
+            _ => true,
+        }
     }
 
     /// Reads a file. A damaged one counts as absent, so that a peer's copy replaces it.
@@ -61,13 +75,13 @@ impl PayeeNames {
     /// Returns a user's attested name, if this node has it.
     pub fn get(&self, user: UserId) -> io::Result<Option<PayeeNameOpening>> {
         let found = Self::read(&self.path(user))?;
-        Ok(found.filter(|it| it.user == user && self.is_attested(it) == Some(true)))
+        Ok(found.filter(|it| it.user == user && self.is_attested(it)))
     }
 
     /// Stores a name durably if the ledger attests it, and returns whether it does.
     pub fn put(&self, opening: &PayeeNameOpening) -> io::Result<bool> {
         let (_writing, path) = (self.writing.lock(), self.path(opening.user));
-        if self.is_attested(opening) != Some(true) {
+        if !self.is_attested(opening) {
             return Ok(false);
         }
         if Self::read(&path)?.as_ref() != Some(opening) {
@@ -93,7 +107,7 @@ impl PayeeNames {
         let mut kept = 0;
         for file in files {
             let (path, _writing) = (file?.path(), self.writing.lock());
-            if Self::read(&path)?.is_some_and(|it| self.is_attested(&it) != Some(false)) {
+            if Self::read(&path)?.is_some_and(|it| !self.is_withdrawn(&it)) {
                 kept += 1;
             } else if path.exists() {
                 fs::remove_file(&path)?;

@@ -7,6 +7,7 @@ use crate::common::{access, admin, key, wait_until};
 use kanjo_api::payee_name::{PAYEE_NAME, PayeeNameOpening, PayeeNameStatus};
 use kanjo_auth::Scope;
 use kanjo_client::{Client, TransactionBuilder};
+use kanjo_types::money::Reason;
 use kanjo_types::quota::Resource;
 use kanjo_types::{ChainId, Hash, Operation, ResultCode, UserId, WalletId};
 use std::path::{Path, PathBuf};
@@ -103,6 +104,29 @@ fn a_name_survives_a_restart_and_its_erasure_deletes_its_file() {
     bank.node = bank.ledger.start();
     wait_until("the first sweep has deleted the file", || !erased.file(&data).exists());
     assert_eq!(kept.name(&admin(&data)), kept.attested());
+}
+
+#[test]
+fn the_names_of_a_suspended_sponsor_are_hidden_but_not_deleted() {
+    let mut bank = Bank::start();
+    let data = bank.ledger.data();
+    let shop = Shop::new(bank.ledger.chain, 9);
+    let user = bank.ledger.users[1];
+    let reason = Reason { code: "REVIEW".to_owned(), reference: String::new() };
+    bank.run(0, vec![Operation::SetQuota { user, resource: Resource::Users, limit: Some(5_000) }]);
+    bank.run(1, shop.registration.clone());
+    bank.admin.publish_payee_name(&shop.opening).unwrap();
+    bank.run(0, vec![Operation::SuspendUser { user, reason: reason.clone() }]);
+    assert_eq!(shop.name(&bank.admin), UNREGISTERED);
+
+    bank.node.stop().unwrap();
+    let damaged = shop.file(&data).with_file_name("damaged");
+    std::fs::write(&damaged, "").unwrap();
+    bank.node = bank.ledger.start();
+    bank.admin = admin(&data);
+    wait_until("the first sweep has reached the shop's group", || !damaged.exists());
+    bank.run(0, vec![Operation::ResumeUser { user, reason }]);
+    assert_eq!(shop.name(&bank.admin), shop.attested());
 }
 
 #[test]
