@@ -9,14 +9,16 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use kanjo_auth::session::{SIGN_IN_PATH, SIGN_UP_PATH};
-use kanjo_auth::{Denial, Gate, Pass, Peer, Principal, SERVICE_HEADER, routes};
+use kanjo_auth::{
+    Denial, Gate, ON_BEHALF_OF_HEADER, Pass, Peer, Principal, SERVICE_HEADER, routes,
+};
 use kanjo_types::outcome::Refusal;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -181,13 +183,13 @@ impl Guard {
     }
 }
 
-/// Returns whether a forwarded submission is refused because of its sender's own key. The client is
-/// not at fault then, and must not be told so. A member that replaces its key tries again.
+/// Returns whether a client's request is refused because of the key of the gateway or member that
+/// passed it on. The client is not at fault then, and must not be told so. A member that replaces
+/// its key tries again.
 fn is_forwarder_refused(request: &Parts, problem: &ApiError) -> bool {
     problem.body.status == StatusCode::UNAUTHORIZED
-        && request.uri.path() == "/v1/transactions"
-        && request.method == Method::POST
         && request.headers.contains_key(SERVICE_HEADER)
+        && request.headers.contains_key(ON_BEHALF_OF_HEADER)
         && request.extensions.get::<Principal>().is_some_and(|sender| sender.name().is_none())
 }
 

@@ -160,8 +160,15 @@ fn rights_limits_reputation_and_logs_stay_per_client() {
         (SERVICE_HEADER, "1"),
         (ON_BEHALF_OF_HEADER, named.to_str().unwrap()),
     ];
-    let refused = request(bank.node.address(), "POST", "/v1/transactions", &forwarded, b"");
-    assert_eq!(summary(refused.status, &refused.body), "503 no_leader");
+    for (method, path, headers, expected) in [
+        ("POST", "/v1/transactions", &forwarded[..], "503 no_leader"),
+        ("GET", "/v1/status", &forwarded[..], "503 no_leader"),
+        // From a request of its own, the sender learns what is wrong.
+        ("GET", "/v1/cluster", &forwarded[..2], "401 unauthenticated"),
+    ] {
+        let refused = request(bank.node.address(), method, path, headers, b"");
+        assert_eq!(summary(refused.status, &refused.body), expected, "{path}");
+    }
     let auth = AuthDir::of(&bank.ledger.data());
     bank.node.stop().unwrap();
     let log = std::fs::read_to_string(auth.access_log()).unwrap();
