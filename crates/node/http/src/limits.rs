@@ -9,6 +9,7 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::response::{IntoResponse, Response};
+use futures_util::FutureExt as _;
 use kanjo_api::Alert;
 use kanjo_http::ApiError;
 use kanjo_limits::{Caller, FairSemaphore};
@@ -17,6 +18,7 @@ use kanjo_node_data::query::state_history::Cancellation;
 use kanjo_types::invariant::guaranteed;
 use std::any::Any;
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinSet;
@@ -60,12 +62,16 @@ pub(super) fn is_urgent(request: &Request) -> bool {
 }
 
 /// Handles an urgent request of `caller` in place. It may still run work on the runtime `queries`.
-pub(super) fn urgently<F: Future>(
+pub(super) fn urgently<F: Future<Output = Response>>(
     queries: &Handle,
     caller: Caller,
     handling: F,
-) -> impl Future<Output = F::Output> + use<F> {
-    QUERIES.scope(queries.clone(), CALLER.scope(caller, handling))
+) -> impl Future<Output = Response> + use<F> {
+    let handling = QUERIES.scope(queries.clone(), CALLER.scope(caller, handling));
+    // A failed read of the state store unwinds, and stops the node. That must not end the task of
+    // the connection, or the client would get no response.
+    let outcome = AssertUnwindSafe(handling).catch_unwind();
+    outcome.map(|response| response.unwrap_or_else(|_| ApiError::stopped().into_response()))
 }
 
 /// Handles a request of `caller`: in place if it is urgent, and otherwise on the runtime `queries`.
@@ -156,6 +162,16 @@ pub(super) mod tests {
     pub(crate) fn as_caller<F: Future>(work: F) -> impl Future<Output = F::Output> {
         let client = ClientId::of_address([127, 0, 0, 1].into());
         CALLER.scope(Limiter::new(Limits::default()).caller(client, 0), work)
+    }
+
+    #[tokio::test]
+    async fn a_request_that_unwinds_gets_a_response() {
+        for is_urgent in [true, false] {
+            let handling = async { std::panic::resume_unwind(Box::new("a failed read")) };
+            let request =
+                async { isolate(&Handle::current(), caller(), is_urgent, handling).await };
+            assert_eq!(as_caller(request).await.status(), 503);
+        }
     }
 
     #[tokio::test]
