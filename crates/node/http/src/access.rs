@@ -115,7 +115,7 @@ fn examine_large(
                 caller.note_signatures(0, 1, Instant::now());
                 return Err(refused.into());
             }
-            // Admission refuses it too. If it has expired, it may have an outcome to look up.
+            // It can never be recorded from now on, but may have an earlier outcome to look up.
             _ => None,
         },
         None => None,

@@ -232,14 +232,20 @@ impl LookupGroup {
 
 /// Like [`decode_light`], but also refuses the heavy transactions that their authors have not
 /// signed. Takes the ledger's read lock.
+///
+/// Such a transaction counts as expired only by the time of the latest block. Unlike the clock,
+/// that never goes back, so a caller can rely on a later call to refuse it too.
 pub fn decode_or_authenticate(
     reader: &Reader,
     raws: Vec<Bytes>,
 ) -> Vec<Result<DecodedTransaction, Undecoded>> {
     let authenticate = |raw: &[u8]| {
         let claim = ClaimedAuthor::of(raw, reader.chain())?;
-        let key = claim.key_in(&reader.ledger.read())?;
-        claim.verify(key, reader.time_ms())
+        let ledger = reader.ledger.read();
+        let key = claim.key_in(&ledger)?;
+        let time_ms = ledger.time_ms().max(reader.genesis.time_ms);
+        drop(ledger);
+        claim.verify(key, time_ms)
     };
     let mut decoded = decode_light(raws, reader.chain());
     for item in &mut decoded {

@@ -241,7 +241,7 @@ fn start_with_readers() -> (Bank, [Client; 2]) {
 fn a_heavy_forgery_is_refused_without_being_decoded_or_charged() {
     let (bank, clients) = start_with_readers();
     // Charging for it would give `too_large`, and decoding it would give `malformed`.
-    let forge = |change: fn(&mut SignedTransaction)| {
+    let forge = |change: &dyn Fn(&mut SignedTransaction)| {
         let (mut signed, mut framed) =
             (bank.ledger.sign(0, vec![insert_nulls(70_000)]), Vec::new());
         change(&mut signed);
@@ -250,10 +250,13 @@ fn a_heavy_forgery_is_refused_without_being_decoded_or_charged() {
         frames::append(&raw, &mut framed);
         framed
     };
+    let last_block_ms = bank.admin.status().unwrap().time_ms;
     for (framed, expected) in [
-        (forge(|_| {}), Refusal::BadSignature),
-        (forge(|it| it.body.author.0[0] ^= 1), Refusal::UnknownAuthor),
-        (forge(|it| it.body.valid_until_ms = 1), Refusal::Expired),
+        (forge(&|_| {}), Refusal::BadSignature),
+        (forge(&|it| it.body.author.0[0] ^= 1), Refusal::UnknownAuthor),
+        (forge(&|it| it.body.valid_until_ms = 1), Refusal::Expired),
+        // Only the clock is past this time, and it could step back before admission looks at it.
+        (forge(&|it| it.body.valid_until_ms = last_block_ms), Refusal::BadSignature),
     ] {
         for client in &clients {
             match client.submit_frames(&framed).map(|it| it.outcomes).as_deref() {
