@@ -392,6 +392,25 @@ fn freezes_and_reversals_need_a_policy_a_role_and_a_reason() {
 }
 
 #[test]
+fn a_partial_reversal_follows_the_payments_and_not_the_net_changes() {
+    let fixture = Fixture::with(&["alice", "bob"]);
+    fixture.run_ok(&format!("{EUR} --reversible 24h --clawback claim"));
+    fixture.run_ok("token issue EUR alice 100");
+    fixture.run_ok("token issue EUR bob 100");
+    let legs = "--leg \"alice pays 50 EUR to bob\" --leg \"bob pays 30 EUR to alice\"";
+    fixture.run_ok(&format!("bundle new {legs} --out swap.json"));
+    fixture.run_ok("bundle sign swap.json --key alice --key bob");
+    let sent = fixture.json("bundle send swap.json");
+    let swap = id(&sent, "id");
+    let reverse = |amount| format!("reverse {swap} --token EUR --reason ERROR --amount {amount}");
+    fixture.refused(&reverse(51), "reversal_exceeds_payment");
+    fixture.refused(&reverse(10), "ambiguous_payment");
+    // Bob has gained only 20, but was paid 50.
+    fixture.run_ok(&reverse(40));
+    assert_eq!(fixture.balance("alice", "EUR"), "12000");
+}
+
+#[test]
 fn terms_interest_and_scheduled_payments_work() {
     let fixture = Fixture::with(&["alice", "bob"]);
     fixture

@@ -9,10 +9,10 @@ use kanjo_cli_kit::output::text::bold;
 use kanjo_cli_kit::parse::{ArgError, parse_amount};
 use kanjo_cli_kit::say;
 use kanjo_client::{ReversalParts, Subject};
-use kanjo_types::journal::{Balances, PostingKind, Side};
+use kanjo_types::journal::{PostingKind, Side};
 use kanjo_types::money::{AdminAction, ORIGINALS_MAX, ReversalEvidence};
 use kanjo_types::record::auxiliary::{ActionStatus, ClaimRecord, ReversalRecord};
-use kanjo_types::record::{Record, RowKey, Table, WalletStateRecord};
+use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{ActionId, Amount, PaymentId, SignedAmount, TokenId, TransactionId, WalletId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -113,7 +113,7 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
         let what = bold(&format!("Reversed: {count} transaction{plural}"));
         let done = format!("{what} in {}.", token.symbol);
         let action = AdminAction::Reverse { token: token.id, originals, trail };
-        let json = order_reversal(ctx, &session, (token.id, action, evidence), args, &done)?;
+        let json = order_reversal(ctx, &session, token.id, action, evidence, args, &done)?;
         return ctx.output(&json, || {});
     }
     let mut payments = evidence.first().map(|it| payments_of(it, token.id)).unwrap_or_default();
@@ -130,11 +130,9 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
         (None, Some(id)) => rest_of(ctx, &session, args, token.id, id)?,
         (None, None) => return Err(CliError::usage("pass --amount or a payment id")),
     };
-    let fee_receiver = token.policy.fee.map(|fee| fee.receiver);
-    let proven = (evidence.as_slice(), payments.as_slice());
     let wallets = match interbank {
         Some((_, wallets)) => wallets.to_vec(),
-        None => path_of(&session, args, proven, token.id, amount, fee_receiver)?,
+        None => path_of(&session, args, &evidence, &payments, token.id, amount)?,
     };
     payments.retain(|(_, it)| wallets.starts_with(it));
     if payments.len() > 1 {
@@ -152,8 +150,8 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
             amount,
             posting: payment.filter(|_| number == 0).map(|it| it.posting),
         };
-        let reversal = (token.id, action, evidence.to_vec());
-        let result = order_reversal(ctx, &session, reversal, args, &done);
+        let result =
+            order_reversal(ctx, &session, token.id, action, evidence.to_vec(), args, &done);
         let result = if interbank.is_some() { result.map_err(without_trail) } else { result };
         results.push(result?);
     }
@@ -262,33 +260,30 @@ fn rest_of(
 fn path_of(
     session: &Session,
     args: &ReverseArgs,
-    (evidence, payments): (&[ReversalEvidence], &[Payment]),
+    evidence: &[ReversalEvidence],
+    payments: &[Payment],
     token: TokenId,
     amount: Amount,
-    fee_receiver: Option<WalletId>,
 ) -> CliResult<Vec<WalletId>> {
-    let changes: Vec<_> = evidence.iter().map(|it| changes_of(it, token)).collect();
+    let flows: Vec<_> = evidence.iter().map(|it| flows_of(it, token, amount)).collect();
     let mut path = Vec::new();
     for step in 0..=evidence.len() {
-        let (receiving, paying) =
-            (step.checked_sub(1).and_then(|at| changes.get(at)), changes.get(step));
-        let has_moved = |changes: Option<&Changes>, wallet, part: fn(SignedAmount) -> u128| {
-            changes.is_none_or(|it| it.get(&wallet).is_some_and(|change| part(*change) >= amount.0))
+        let receiving = step.checked_sub(1).and_then(|at| flows.get(at));
+        let paying = flows.get(step);
+        let mut wallets: Vec<WalletId> = match receiving {
+            Some(flows) => {
+                let onward = flows.iter().filter(|[payer, _]| Some(payer) == path.last());
+                onward.map(|[_, payee]| *payee).collect()
+            }
+            None => paying.into_iter().flatten().map(|[payer, _]| *payer).collect(),
         };
-        let mut wallets: Vec<WalletId> =
-            receiving.or(paying).into_iter().flatten().map(|(id, _)| *id).collect();
-        wallets.retain(|id| {
-            has_moved(receiving, *id, SignedAmount::gain)
-                && has_moved(paying, *id, SignedAmount::loss)
-        });
+        wallets.dedup();
+        wallets.retain(|id| paying.is_none_or(|flows| flows.iter().any(|[payer, _]| payer == id)));
         let (named, option) = match (receiving, paying) {
             (None, _) => (args.to.as_ref(), "--to"),
             (_, None) => (args.from.as_ref(), "--from"),
             _ => (None, "--from and --to, one payment at a time"),
         };
-        if wallets.len() > 1 {
-            wallets.retain(|id| Some(*id) != fee_receiver);
-        }
         if args.names_payment()
             && let Some(wallet) = payments.first().and_then(|(_, sides)| sides.get(step))
         {
@@ -314,30 +309,30 @@ fn path_of(
     Ok(path)
 }
 
-/// The change in each wallet's net worth.
-type Changes = BTreeMap<WalletId, SignedAmount>;
-
-/// Returns what a transaction changed in `token`. The ledger verifies the wallets chosen from this.
-fn changes_of(evidence: &ReversalEvidence, token: TokenId) -> Changes {
-    let worth = |record: &Record| {
-        let Record::WalletState(state @ WalletStateRecord { wallet, .. }) = record else {
-            return None;
-        };
-        let Balances { balance, reserved, .. } = Balances::of(state);
-        Some((*wallet, balance.checked_add(reserved.into())?)).filter(|_| state.token == token)
-    };
-    let before: Changes = evidence.before.iter().filter_map(worth).collect();
-    let change = |(wallet, after): (WalletId, SignedAmount)| {
-        Some((wallet, after.checked_sub(before.get(&wallet).copied().unwrap_or_default())?))
-    };
-    evidence.rows.iter().filter_map(worth).filter_map(change).collect()
+/// Returns each payer and payee between which a transaction moved at least `amount` of `token`, in
+/// order of the payers. Fees do not count, unless `--from` names their receiver.
+fn flows_of(evidence: &ReversalEvidence, token: TokenId, amount: Amount) -> Vec<[WalletId; 2]> {
+    let mut sums = BTreeMap::<_, u128>::new();
+    for posting in evidence.postings.iter().filter(|it| it.token == token) {
+        // The ledger does not undo the settlement of a claim.
+        if !matches!(posting.kind, PostingKind::Fee | PostingKind::Claim)
+            && let Some(payer) = posting.from.wallet()
+            && let Some(payee) = posting.to.wallet().filter(|payee| *payee != payer)
+        {
+            let sum = sums.entry([payer, payee]).or_default();
+            *sum = sum.saturating_add(posting.amount.0);
+        }
+    }
+    sums.into_iter().filter(|(_, sum)| *sum >= amount.0).map(|(wallets, _)| wallets).collect()
 }
 
 /// Orders one reversal, and prints its outcome unless the output is JSON. Returns that JSON.
 fn order_reversal(
     ctx: &Context,
     session: &Session,
-    (token, action, evidence): (TokenId, AdminAction, Vec<ReversalEvidence>),
+    token: TokenId,
+    action: AdminAction,
+    evidence: Vec<ReversalEvidence>,
     args: &ReverseArgs,
     done: &str,
 ) -> CliResult<Value> {
@@ -447,7 +442,7 @@ pub(crate) fn reverse_order(
     };
     let money = Labels::of(session).money(token, amount);
     let done = bold(&format!("Reversed {money} of order {}.", settled.order.id));
-    let reversal = (token, settled.reversal(amount), vec![evidence]);
-    let json = order_reversal(ctx, session, reversal, &args, &done).map_err(without_trail)?;
-    ctx.output(&json, || {})
+    let action = settled.reversal(amount);
+    let json = order_reversal(ctx, session, token, action, vec![evidence], &args, &done);
+    ctx.output(&json.map_err(without_trail)?, || {})
 }
