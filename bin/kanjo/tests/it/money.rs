@@ -411,6 +411,48 @@ fn a_partial_reversal_follows_the_payments_and_not_the_net_changes() {
 }
 
 #[test]
+fn a_revoked_approval_does_not_count() {
+    let fixture = Fixture::with(&["alice", "bob", "cleo"]);
+    fixture
+        .run_ok(&format!("{EUR} --reversible 24h --clawback claim --grant reverser=alice,bob:2"));
+    fixture.run_ok("token issue EUR cleo 100");
+    let payment = transaction(&fixture.json("pay cleo operator 50 --token EUR"));
+    let proposal =
+        fixture.json(&format!("reverse {payment} --token EUR --reason FRAUD --as alice"));
+    let action = id(&proposal, "action");
+    fixture.run_ok("user revoke alice");
+    assert!(fixture.run_ok(&format!("action show {action}")).contains("0 of 2"));
+    assert_eq!(fixture.json(&format!("action approve {action} --as bob"))["status"], "proposed");
+    assert_eq!(fixture.json(&format!("action approve {action}"))["status"], "done");
+}
+
+#[test]
+fn a_hold_is_disputed_only_by_a_later_revocation() {
+    let fixture = Fixture::with(&["alice", "bob"]);
+    fixture.run_ok("token issue JPY alice 100");
+    let create = || fixture.json("hold create alice bob 10 --token JPY");
+    let earlier = create();
+    fixture.run_ok("user revoke alice");
+    for (hold, is_disputed) in [(earlier, true), (create(), false)] {
+        let shown = fixture.json(&format!("hold show {}", id(&hold, "pending")));
+        assert_eq!(shown["disputed"], is_disputed);
+    }
+}
+
+#[test]
+fn each_affected_role_needs_its_own_approvals() {
+    let fixture = Fixture::with(&["alice", "bob", "cleo", "dan"]);
+    fixture.run_ok(&format!(
+        "{EUR} --freezable --grant issuer=alice,bob:2 --grant freezer=cleo,dan:2"
+    ));
+    let proposal = fixture.json("token policy set EUR --drop freezable --as operator --as alice");
+    let action = id(&proposal, "action");
+    let printed = fixture.run_ok(&format!("action show {action}"));
+    assert!(printed.contains("2 of 3") && !printed.contains("bob"), "{printed}");
+    assert_eq!(fixture.json(&format!("action approve {action}"))["status"], "done");
+}
+
+#[test]
 fn terms_interest_and_scheduled_payments_work() {
     let fixture = Fixture::with(&["alice", "bob"]);
     fixture

@@ -107,3 +107,16 @@ pub fn unexpected_record() -> CliError {
 pub fn revocation(session: &Session, user: kanjo_types::UserId) -> CliResult<Option<RecordView>> {
     Ok(session.client.record(Table::Revocations, RowKey::user(user)).optional()?)
 }
+
+/// Returns whether `user` has revoked its standing authority since a row was last written. A
+/// revocation that the credential may not read counts as none.
+pub fn has_revoked_since(
+    session: &Session,
+    user: kanjo_types::UserId,
+    table: Table,
+    key: RowKey,
+) -> CliResult<bool> {
+    let Some(revocation) = revocation(session, user)? else { return Ok(false) };
+    let row = session.client.record(table, key)?;
+    Ok((revocation.height, revocation.position) > (row.height, row.position))
+}

@@ -12,7 +12,7 @@ use crate::submit::{
 };
 use clap::Args;
 use kanjo_client::now_ms;
-use kanjo_types::money::{ActionRequest, AdminAction, Reason, ReversalEvidence, Scope};
+use kanjo_types::money::{ActionRequest, AdminAction, Reason, ReversalEvidence, Role, Scope};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{ActionId, Operation, Record, UserId};
@@ -53,47 +53,83 @@ pub struct ActionOutcome {
     pub record: Option<ActionRecord>,
 }
 
-/// Returns the users who can approve `action`, and how many of them must. These are the holders of
-/// its role, followed by those of each affected role that has a higher threshold.
-pub fn holders_of(session: &Session, action: &AdminAction) -> CliResult<(Vec<UserId>, u8)> {
-    let role = action.role();
-    match action.scope() {
-        Scope::Token(token) => {
-            let view = session.client.token(token)?;
-            let (mut users, own) = crate::roles::holders(&view, role);
-            let mut threshold = own;
-            for affected in &view.authorities {
-                if action.affected_roles().contains(&affected.role) && affected.threshold > own {
-                    let others = affected.holders.iter().filter(|user| !users.contains(user));
-                    users.extend(others.copied().collect::<Vec<_>>());
-                    threshold = threshold.max(affected.threshold);
-                }
-            }
-            Ok((users, threshold))
-        }
-        Scope::User(user) => {
-            let key = RowKey::authority(Scope::User(user), role);
-            match session.client.record(Table::Authorities, key).map(|view| view.record) {
-                Ok(Record::Authority(it)) if !it.holders.is_empty() => {
-                    Ok((it.holders, it.threshold))
-                }
-                Err(error) if !error.is_not_found() => Err(error.into()),
-                _ => {
-                    let name = session.user_label(user);
-                    Err(CliError::new("no_guardians", format!("{name} has no guardians")).hint(
-                        "users must appoint them before losing their keys: kanjo recovery \
-                        guardians USER …",
-                    ))
-                }
-            }
-        }
+/// Users, and how many of them must approve.
+struct ApprovalRule {
+    users: Vec<UserId>,
+    threshold: u8,
+}
+
+impl ApprovalRule {
+    fn missing(&self, agreed: &[UserId]) -> usize {
+        let count = self.users.iter().filter(|user| agreed.contains(user)).count();
+        usize::from(self.threshold).saturating_sub(count)
     }
 }
 
-/// Returns whether `users` includes at least `threshold` of the `holders`.
-pub fn meets_threshold(holders: &[UserId], threshold: u8, users: &[UserId]) -> bool {
-    let count = holders.iter().filter(|holder| users.contains(holder)).count();
-    count >= usize::from(threshold)
+/// The rules that an action must all meet: that of its role, followed by one for each affected role
+/// that has a higher threshold. They only predict what the ledger decides.
+pub struct Approvers(Vec<ApprovalRule>);
+
+impl Approvers {
+    /// Fetches the holders of the roles that decide on `action`.
+    pub fn of(session: &Session, action: &AdminAction) -> CliResult<Self> {
+        let token = match action.scope() {
+            Scope::Token(token) => session.client.token(token)?,
+            Scope::User(user) => return Ok(Self(vec![guardians_of(session, user)?])),
+        };
+        let (users, threshold) = crate::roles::holders(&token, action.role());
+        let mut rules = vec![ApprovalRule { users: users.clone(), threshold }];
+        for affected in &token.authorities {
+            if action.affected_roles().contains(&affected.role) && affected.threshold > threshold {
+                // The holders of the action's own role count here too.
+                let others = affected.holders.iter().filter(|user| !users.contains(user));
+                let users = users.iter().chain(others).copied().collect();
+                rules.push(ApprovalRule { users, threshold: affected.threshold });
+            }
+        }
+        Ok(Self(rules))
+    }
+
+    /// Returns everyone who can approve, starting with the holders of the action's own role.
+    pub fn all(&self) -> Vec<UserId> {
+        self.awaited(&[])
+    }
+
+    /// Returns the users whose approval would bring the action closer to its execution.
+    pub fn awaited(&self, agreed: &[UserId]) -> Vec<UserId> {
+        // A change of the roles can meet all rules. Any further approval then executes the action.
+        let is_met = self.missing(agreed) == 0;
+        let unmet = self.0.iter().filter(|rule| is_met || rule.missing(agreed) > 0);
+        let mut awaited = Vec::new();
+        for user in unmet.flat_map(|rule| &rule.users) {
+            if !agreed.contains(user) && !awaited.contains(user) {
+                awaited.push(*user);
+            }
+        }
+        awaited
+    }
+
+    /// Returns how many approvals are needed at least, besides those of `agreed`.
+    pub fn missing(&self, agreed: &[UserId]) -> usize {
+        self.0.iter().map(|rule| rule.missing(agreed)).max().unwrap_or(0)
+    }
+}
+
+fn guardians_of(session: &Session, user: UserId) -> CliResult<ApprovalRule> {
+    let key = RowKey::authority(Scope::User(user), Role::Guardian);
+    match session.client.record(Table::Authorities, key).map(|view| view.record) {
+        Ok(Record::Authority(it)) if !it.holders.is_empty() => {
+            Ok(ApprovalRule { users: it.holders, threshold: it.threshold })
+        }
+        Err(error) if !error.is_not_found() => Err(error.into()),
+        _ => {
+            let name = session.user_label(user);
+            Err(CliError::new("no_guardians", format!("{name} has no guardians")).hint(
+                "users must appoint them before losing their keys: kanjo recovery \
+                guardians USER …",
+            ))
+        }
+    }
 }
 
 /// Returns the action that was already ordered with the idempotency key of `args`, by the user who
@@ -107,7 +143,7 @@ pub fn earlier_action(
     if args.sign.idempotency_key.is_none() {
         return Ok(None);
     }
-    let (holders, _) = holders_of(session, action)?;
+    let holders = Approvers::of(session, action)?.all();
     let signers = pick_signers(ctx, session, (holders, 1), &args.signers, &args.sign)?;
     let Some(&author) = signers.first() else { return Ok(None) };
     Ok(earlier_operations(session, author, &args.sign)?.into_iter().find_map(|it| match it {
@@ -131,11 +167,10 @@ pub fn order(
         CliError::usage("a reason is required: pass --reason CODE, such as FRAUD")
     })?;
     let reason = Reason { code: code.to_owned(), reference: args.reference.clone() };
-    let (holders, threshold) = holders_of(session, &action)?;
-    let signers = pick_signers(ctx, session, (holders.clone(), 1), &args.signers, &args.sign)?;
+    let approvers = Approvers::of(session, &action)?;
+    let signers = pick_signers(ctx, session, (approvers.all(), 1), &args.signers, &args.sign)?;
     // The ledger accepts inclusion proofs only with the approval that executes a reversal.
-    let evidence =
-        if meets_threshold(&holders, threshold, &signers) { evidence } else { Vec::new() };
+    let evidence = if approvers.missing(&signers) == 0 { evidence } else { Vec::new() };
     let expires_in = millis(args.expires_in);
     let order = ActionRequest { action, reason, expires_ms: now_ms().saturating_add(expires_in) };
     let operation = Operation::Action { request: Box::new(order), evidence };
@@ -261,13 +296,14 @@ pub fn print_action_status(
     };
     match record.status {
         ActionStatus::Proposed => {
-            let (holders, threshold) = holders_of(session, &record.action)?;
-            let (agreed, open): (Vec<UserId>, Vec<UserId>) =
-                holders.iter().partition(|user| record.approved_by.contains(user));
-            let count = agreed.len();
+            let approvers = Approvers::of(session, &record.action)?;
+            let agreed = &record.approved_by;
+            let count = approvers.all().iter().filter(|user| agreed.contains(user)).count();
+            let threshold = count + approvers.missing(agreed);
+            let open = approvers.awaited(agreed);
             let is_own = record.action.affected_roles().is_empty();
             let role = if is_own { record.action.role().name() } else { "role holder" };
-            say!("  signers {count} of {threshold} required: {}", names(&record.approved_by));
+            say!("  signers {count} of {threshold} required: {}", names(agreed));
             say!("  needs   another {role} by {}: {}", utc(record.expires_ms), names(&open));
             let first = open.first().map(|user| session.user_label(*user));
             Ok(first.map(|first| format!("action approve {id} --as {first}")))

@@ -3,17 +3,17 @@
 use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
 use kanjo_cli_kit::approvals::{
-    ActionOutcome, ApprovalArgs, ProposalArgs, advance_proposal, fetch_action, holders_of,
-    meets_threshold, order, print_action_status, status_label,
+    ActionOutcome, ApprovalArgs, Approvers, ProposalArgs, advance_proposal, fetch_action, order,
+    print_action_status, status_label,
 };
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::{Labels, action_text};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{Align, Table, bold, clipped, dim};
 use kanjo_cli_kit::say;
-use kanjo_types::money::{AdminAction, ReversalEvidence};
+use kanjo_types::money::AdminAction;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
-use kanjo_types::record::{Record, Table as LedgerTable};
+use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
 use kanjo_types::{ActionId, Hash, Operation, UserId};
 use serde_json::json;
 
@@ -143,6 +143,7 @@ fn show(ctx: &Context, id: ActionId) -> CliResult {
     if ctx.json {
         return ctx.output(&record, || {});
     }
+    let record = without_revoked_approvals(&session, record)?;
     let next = print_action_status(&session, id, &record)?;
     say!("  role    {}", record.action.role().name());
     say!("  maker   {}", session.user_label(record.maker));
@@ -156,31 +157,21 @@ fn show(ctx: &Context, id: ActionId) -> CliResult {
     Ok(())
 }
 
-/// Returns the role holders who have not approved yet.
-fn remaining_approvers(session: &Session, record: &ActionRecord) -> CliResult<Vec<UserId>> {
-    let (holders, _) = holders_of(session, &record.action)?;
-    let open: Vec<UserId> =
-        holders.iter().copied().filter(|user| !record.approved_by.contains(user)).collect();
-    // If all have approved, let the ledger fail the request: its error is clearer than "no key".
-    Ok(if open.is_empty() { holders } else { open })
-}
-
-/// Returns the inclusion proofs that an approval must carry. Only the approval that executes a
-/// reversal needs any.
-fn reversal_proofs(
+/// Removes from an open proposal the approvals that their users have revoked since. The ledger does
+/// so only with the next approval.
+fn without_revoked_approvals(
     session: &Session,
-    record: &ActionRecord,
-    signers: &[UserId],
-) -> CliResult<Vec<ReversalEvidence>> {
-    if !record.action.is_reversal() {
-        return Ok(Vec::new());
+    mut record: ActionRecord,
+) -> CliResult<ActionRecord> {
+    if record.status == ActionStatus::Proposed {
+        let key = RowKey::item(record.id.0);
+        for user in std::mem::take(&mut record.approved_by) {
+            if !listing::has_revoked_since(session, user, LedgerTable::Actions, key)? {
+                record.approved_by.push(user);
+            }
+        }
     }
-    let (holders, threshold) = holders_of(session, &record.action)?;
-    let agreed: Vec<UserId> = record.approved_by.iter().chain(signers).copied().collect();
-    if !meets_threshold(&holders, threshold, &agreed) {
-        return Ok(Vec::new());
-    }
-    Ok(session.client.evidence_of(&record.action.reversed_transactions())?)
+    Ok(record)
 }
 
 fn print_outcome(
@@ -198,14 +189,25 @@ fn print_outcome(
 /// Approves a proposal.
 pub fn approve(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
-    let record = fetch_action(&session, args.action)?;
+    let record = without_revoked_approvals(&session, fetch_action(&session, args.action)?)?;
     let labels = Labels::of(&session);
     if let AdminAction::ClosePeriod { token, through, trial_balance, .. } = record.action {
         crate::books::check_digest(&session, (token, through), trial_balance)?;
     }
-    let candidates = remaining_approvers(&session, &record)?;
+    let approvers = Approvers::of(&session, &record.action)?;
+    let mut candidates = approvers.awaited(&record.approved_by);
+    if candidates.is_empty() {
+        // All have approved. Let the ledger fail the request: its error is clearer than "no key".
+        candidates = approvers.all();
+    }
     let outcome = advance_proposal(ctx, &session, &candidates, args, |signers| {
-        let evidence = reversal_proofs(&session, &record, signers)?;
+        // The ledger accepts inclusion proofs only with the approval that executes a reversal.
+        let executes = approvers.missing(&[&record.approved_by, signers].concat()) == 0;
+        let evidence = if executes && record.action.is_reversal() {
+            session.client.evidence_of(&record.action.reversed_transactions())?
+        } else {
+            Vec::new()
+        };
         Ok(Operation::ApproveAction { action: args.action, evidence })
     })?;
     let done =
@@ -217,7 +219,7 @@ pub fn approve(ctx: &Context, args: &ApprovalArgs) -> CliResult {
 pub fn reject(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
     let record = fetch_action(&session, args.action)?;
-    let (mut candidates, _) = holders_of(&session, &record.action)?;
+    let mut candidates = Approvers::of(&session, &record.action)?.all();
     candidates.insert(0, record.maker);
     if let AdminAction::Recover { user, .. } = &record.action {
         candidates.insert(0, *user);
@@ -251,7 +253,7 @@ pub fn finish(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let record = fetch_action(&session, args.action)?;
     let labels = Labels::of(&session);
     // Any user may do this: try the role holders first, then everyone in the address book.
-    let (mut candidates, _) = holders_of(&session, &record.action)?;
+    let mut candidates = Approvers::of(&session, &record.action)?.all();
     candidates.extend(session.book.users.values().copied());
     let outcome = advance_proposal(ctx, &session, &candidates, args, |_| {
         Ok(Operation::FinishAction { action: args.action })

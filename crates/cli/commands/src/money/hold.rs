@@ -6,7 +6,6 @@ use crate::accounts::wallet;
 use crate::listing;
 use crate::lookup;
 use clap::{Args, Subcommand};
-use kanjo_api::RecordView;
 use kanjo_api::payments::{HoldPage, HoldView};
 use kanjo_cli_kit::args::{LegArg, parse_amount_or_zero, parse_leg};
 use kanjo_cli_kit::context::{Context, Session};
@@ -391,8 +390,7 @@ struct Shown<'a> {
 
 /// Returns whether a hold is open, and its payer has revoked its standing authority since. Returns
 /// `None` if the credential may not read that.
-fn is_disputed(session: &Session, hold: &RecordView) -> CliResult<Option<bool>> {
-    let Record::Pending(record) = &hold.record else { return Err(listing::unexpected_record()) };
+fn is_disputed(session: &Session, record: &PendingRecord) -> CliResult<Option<bool>> {
     if record.status != PendingStatus::Open {
         return Ok(Some(false));
     }
@@ -403,8 +401,8 @@ fn is_disputed(session: &Session, hold: &RecordView) -> CliResult<Option<bool>> 
         Err(error) if error.is_not_found() => return Ok(None),
         wallet => wallet?.owner,
     };
-    let is_later = |it: RecordView| (it.height, it.position) > (hold.height, hold.position);
-    Ok(Some(listing::revocation(session, payer)?.is_some_and(is_later)))
+    let key = RowKey::item(record.id.0);
+    listing::has_revoked_since(session, payer, LedgerTable::PendingPayments, key).map(Some)
 }
 
 fn show(ctx: &Context, id: PendingId) -> CliResult {
@@ -412,8 +410,7 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
     let record = read(&session, id)?;
     let labels = Labels::of(&session);
     let agents = users_of(&session, &record, Party::Agent)?;
-    let view = session.client.record(LedgerTable::PendingPayments, RowKey::item(id.0))?;
-    let is_disputed = is_disputed(&session, &view)?;
+    let is_disputed = is_disputed(&session, &record)?;
     let reported = &session.client.hold(id)?;
     let remaining = record.remaining();
     ctx.output(
