@@ -646,13 +646,20 @@ impl<'a> Run<'a> {
 
 /// Returns whether a failure can be that of one wallet, so that the others can still be paid.
 fn concerns_wallet(result: ResultCode, side: Side) -> bool {
-    match result.code() {
-        "target_frozen" | "balance_limit" => side == Side::Credit,
-        "source_frozen" | "insufficient_funds" | "below_floor" | "claim_open" => {
-            side == Side::Debit
-        }
-        "token_frozen" | "books_changed" | "period_closed" | "future_date" | "date_too_early"
-        | "period_not_over" | "approval_needed" | "quota_exceeded" => false,
+    match result {
+        ResultCode::TargetFrozen | ResultCode::BalanceLimit => side == Side::Credit,
+        ResultCode::SourceFrozen
+        | ResultCode::InsufficientFunds
+        | ResultCode::BelowFloor
+        | ResultCode::ClaimOpen => side == Side::Debit,
+        ResultCode::TokenFrozen
+        | ResultCode::BooksChanged
+        | ResultCode::PeriodClosed
+        | ResultCode::FutureDate
+        | ResultCode::DateTooEarly
+        | ResultCode::PeriodNotOver
+        | ResultCode::ApprovalNeeded
+        | ResultCode::QuotaExceeded => false,
         _ => true,
     }
 }
@@ -685,7 +692,7 @@ pub fn interest(ctx: &Context, command: &InterestCommand) -> CliResult {
     let accruals = Accruals::new(&session, &args.accrual, side)?;
     let mut run = Run::new(ctx, &accruals, counterparty, args)?;
     let mut outcomes = match outcomes_of(&accruals) {
-        Err(error) if error.code == "period_not_over" && args.draft.is_none() => {
+        Err(error) if error.code == ResultCode::PeriodNotOver.code() && args.draft.is_none() => {
             run.submit(no_operation())?;
             run.sent.clear();
             outcomes_of(&accruals)
