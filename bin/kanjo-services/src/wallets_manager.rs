@@ -258,7 +258,8 @@ fn bind(address: SocketAddr, option: &str) -> CliResult<TcpListener> {
 fn start(config: Config, listener: TcpListener) -> CliResult<Server> {
     Server::start(config, listener).map_err(|error| match error {
         StartError::Files(error) => error.into(),
-        _ => CliError::new("start", error),
+        StartError::WrongChain { .. } => CliError::new("wrong_chain", error).hint("check --node"),
+        StartError::Locked(_) | StartError::Io(_) => CliError::new("start", error),
     })
 }
 

@@ -9,15 +9,18 @@ use kanjo_client::Client;
 use kanjo_http::server::HttpService;
 use kanjo_limits::{Limiter, Limits, raise_descriptor_limit};
 use kanjo_proof::TrustPolicy;
-use kanjo_types::UserId;
+use kanjo_types::{ChainId, UserId};
 use std::fs::File;
 use std::io;
 use std::net::TcpListener;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 /// The port on which a Wallets Manager listens by default.
 pub const PORT_DEFAULT: u16 = 8490;
+/// Maximum time for which a node that does not respond delays the start.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Configuration of a Wallets Manager.
 #[derive(Debug)]
@@ -45,6 +48,14 @@ pub enum StartError {
         "another Wallets Manager is using {0}; give each process its own copy of the directory"
     )]
     Locked(PathBuf),
+    /// The manager would find none of its customers there.
+    #[error("the node serves ledger {found}, but this Wallets Manager belongs to {expected}")]
+    WrongChain {
+        /// The ledger of the directory's genesis.
+        expected: ChainId,
+        /// The node's ledger.
+        found: ChainId,
+    },
     /// The operating system refused a thread, a socket or a lock.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -59,11 +70,11 @@ pub struct Server {
 }
 
 impl Server {
-    /// Serves on `listener`, on threads of its own. It does not contact the ledger yet.
+    /// Serves on `listener`, on threads of its own. The ledger need not be reachable yet.
     ///
     /// # Errors
-    /// Returns [`StartError`] if the directory is unusable or in use, or if other machines can
-    /// reach the listener and TLS or credentials are missing.
+    /// Returns [`StartError`] if the directory is unusable or in use, if the node serves another
+    /// ledger, or if other machines can reach the listener and TLS or credentials are missing.
     pub fn start(config: Config, listener: TcpListener) -> Result<Self, StartError> {
         let Config { keyring, client, policy, access, limits } = config;
         let (address, directory) = (listener.local_addr()?, &keyring.directory);
@@ -73,6 +84,9 @@ impl Server {
         let gate = Arc::new(Gate::for_service(path, address, &access, http::ROUTES)?);
         let limiter = Limiter::new(limits.within_descriptors(raise_descriptor_limit()));
         let manager = Manager::open(keyring, client, policy)?;
+        if let Some(found) = served_chain(&manager.client).filter(|it| *it != manager.chain) {
+            return Err(StartError::WrongChain { expected: manager.chain, found });
+        }
         let user = manager.user;
         let router = http::router(manager, gate.clone(), limiter.clone());
         let service = HttpService::start("kanjo-wallets", listener, router, gate, limiter)?;
@@ -90,4 +104,13 @@ impl Server {
     pub fn user(&self) -> UserId {
         self.user
     }
+}
+
+/// Returns the ledger that the node serves, if it says so in time. The client's own retries would
+/// take much longer.
+fn served_chain(client: &Client) -> Option<ChainId> {
+    let (sender, receiver) = mpsc::channel();
+    let client = client.clone();
+    std::thread::spawn(move || sender.send(client.status().ok().map(|status| status.chain)));
+    receiver.recv_timeout(PROBE_TIMEOUT).ok()?
 }

@@ -70,6 +70,13 @@ pub(super) fn refusal(command: &mut Command) -> String {
 }
 
 #[test]
+fn a_manager_does_not_start_with_a_node_of_another_ledger() {
+    let bank = Bank::create(None);
+    let other = DevLedger::start(&["--no-wallets"]);
+    assert!(refusal(&mut bank.serve_command("a", &other.api)).contains("wrong_chain"));
+}
+
+#[test]
 fn a_key_in_a_token_signs_within_limits_that_survive_a_crash() {
     let uri = SoftHsm::uri("manager");
     let bank = Bank::create(Some(&uri));
