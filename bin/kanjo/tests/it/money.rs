@@ -546,3 +546,22 @@ fn attributes_stay_local_and_guardians_recover_keys() {
     fixture.refused("pay alice ann 1 --token VSM --key alice", "wrong_key");
     fixture.stop_and_verify();
 }
+
+#[test]
+fn a_standalone_node_has_nothing_to_compare() {
+    Fixture::with(&[]).refused("cluster compare", "not_a_cluster");
+}
+
+#[test]
+fn a_proof_is_not_linked_by_a_node_of_another_ledger() {
+    let [fixture, other] = [(); 2].map(|()| Fixture::with(&["alice", "bob"]));
+    fixture.run_ok("proof wallet alice --out alice.proof");
+    for ledger in [&fixture, &other] {
+        ledger.run_ok("token issue JPY alice 1");
+    }
+    let block = fixture.json("block show 3");
+    let link = format!("proof link alice.proof --trusted-header 3:{}", id(&block, "hash"));
+    let refused = fixture.command_at(&other.api, &link, true).output().expect("runs");
+    assert!(text(&refused.stdout).contains("wrong_chain"), "{}", text(&refused.stdout));
+    fixture.run_ok(&link);
+}

@@ -2,7 +2,7 @@
 //! height.
 
 use clap::Args;
-use kanjo_api::cluster::{NodeView, TableRoots, TablesResponse};
+use kanjo_api::cluster::{NodeView, RaftRole, TableRoots, TablesResponse};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
 use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red};
@@ -41,6 +41,10 @@ enum NodeResponse {
 /// Runs `kanjo cluster compare`.
 pub fn run(ctx: &Context, args: &CompareArgs) -> CliResult {
     let status = ctx.client()?.cluster()?;
+    if status.role == RaftRole::Standalone {
+        return Err(CliError::new("not_a_cluster", "this ledger has one standalone node")
+            .hint("check its data instead: kanjo verify --data DIR"));
+    }
     if let Some(name) =
         args.without.iter().find(|name| status.nodes.iter().all(|it| it.name != **name))
     {
