@@ -133,6 +133,62 @@ fn forbidden_condition(
     client.viewer().forbidden_condition(&LedgerRows(&reader.ledger.read()), body)
 }
 
+/// Returns whether the mere keys of a table are confidential. They can say who is frozen or
+/// suspended, had its keys stolen, or has an attribute or an agreement with a bank, and the key of
+/// a payment request is the right to read it.
+fn has_secret_keys(table: Table) -> bool {
+    match table {
+        Table::Freezes
+        | Table::Suspensions
+        | Table::Revocations
+        | Table::Attributes
+        | Table::PaymentRequests
+        | Table::InterbankAgreements => true,
+        Table::Users
+        | Table::Wallets
+        | Table::Tokens
+        | Table::WalletStates
+        | Table::PendingPayments
+        | Table::Bundles
+        | Table::Schedules
+        | Table::Authorities
+        | Table::Actions
+        | Table::Terms
+        | Table::Reversals
+        | Table::Claims
+        | Table::Memberships
+        | Table::Relations
+        | Table::Rows
+        | Table::Nettings
+        | Table::NettingAccounts
+        | Table::NettingLimits
+        | Table::Quotas
+        | Table::Labels
+        | Table::ExternalIds
+        | Table::Refunds
+        | Table::Closures
+        | Table::ZoneClients
+        | Table::ZonePackets
+        | Table::ZoneReceipts
+        | Table::ZonePermits
+        | Table::Bindings
+        | Table::MirrorTokens
+        | Table::Mirrors
+        | Table::EvmAccounts
+        | Table::EvmCode
+        | Table::EvmStorage
+        | Table::EvmReceipts
+        | Table::Bridges
+        | Table::BridgeTokens
+        | Table::BridgeTransfers
+        | Table::Books
+        | Table::Categories
+        | Table::Classifications
+        | Table::Accruals
+        | Table::Closes => false,
+    }
+}
+
 /// What a client sees of a transaction that it may know of.
 pub(super) struct Visible {
     /// For each operation, whether the client may read it.
@@ -168,20 +224,9 @@ impl Caller {
     }
 
     /// Checks that the client may get a proof of the state of `table`, which shows the keys of
-    /// neighbouring rows. Those of some tables say who is frozen or suspended, had its keys stolen,
-    /// has an attribute or an agreement with a bank, and the key of a payment request is the right
-    /// to read it.
+    /// neighbouring rows.
     pub(super) fn check_neighbours(&self, table: Table) -> Result<(), ApiError> {
-        let has_secret_keys = matches!(
-            table,
-            Table::Freezes
-                | Table::Suspensions
-                | Table::Revocations
-                | Table::Attributes
-                | Table::PaymentRequests
-                | Table::InterbankAgreements
-        );
-        if has_secret_keys && !self.reads_ledger() {
+        if has_secret_keys(table) && !self.reads_ledger() {
             return Err(forbidden(
                 "A proof of this table's state names other users, and needs the scope read-all. \
                  Prove a version of your own row instead, with the parameter `version`.",
