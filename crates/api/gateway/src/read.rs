@@ -1,7 +1,6 @@
 //! Read path: proxies queries to any executor and streams the responses back.
 
 use crate::server::Gateway;
-use crate::upstream::number_in;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -16,6 +15,7 @@ use kanjo_auth::Principal;
 use kanjo_auth::routes::ETHEREUM_PATH;
 use kanjo_auth::session::{SESSION_CHECK_PATH, SIGN_UP_PATH};
 use kanjo_http::ApiError;
+use kanjo_http::extract::number_in;
 use kanjo_http::server::read_submission;
 use kanjo_limits::Caller;
 use std::sync::Arc;

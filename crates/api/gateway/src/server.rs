@@ -8,7 +8,7 @@ use crate::submit::{client_of, read_transactions};
 use crate::{credentials, watch};
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -18,6 +18,7 @@ use kanjo_api::retry::highest_block;
 use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_auth::{AccessConfig, AuthError, Cursor, Gate, is_safe_for_secrets};
 use kanjo_http::extract::number_in_header;
+use kanjo_http::monitor::metrics_text_response;
 use kanjo_http::server::{Handlers, current_alerts, serve_connections};
 use kanjo_http::{ApiError, QueryRules, WebApp};
 use kanjo_limits::{Limiter, Limits};
@@ -261,8 +262,7 @@ async fn ready(State(gateway): State<Arc<Gateway>>) -> Response {
 }
 
 async fn own_metrics(State(gateway): State<Arc<Gateway>>) -> Response {
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], metrics::render(&gateway)).into_response()
+    metrics_text_response(metrics::render(&gateway))
 }
 
 async fn alerts(State(gateway): State<Arc<Gateway>>) -> Response {

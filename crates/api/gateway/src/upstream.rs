@@ -11,6 +11,7 @@ use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_auth::{AuthError, Gate, is_safe_for_secrets};
+use kanjo_http::extract::number_in;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,11 +52,6 @@ pub(crate) struct Seen {
     pub timeline: Option<u64>,
     /// The highest block of that timeline that a submitter was told of (read-your-writes).
     pub height: u64,
-}
-
-/// Returns the number in the header `name`.
-pub(crate) fn number_in(headers: &HeaderMap, name: &str) -> Option<u64> {
-    headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
 /// A pool of connections to nodes. Clones are cheap and share the pool.

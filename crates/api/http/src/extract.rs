@@ -166,15 +166,19 @@ pub async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, ApiError> 
     read.map_err(|_| RefusalError::new(Refusal::TooLarge, field()).into())
 }
 
+/// Returns the number in the header `name`, or `None` if it is missing or holds anything else.
+#[must_use]
+pub fn number_in<T: std::str::FromStr>(headers: &HeaderMap, name: &str) -> Option<T> {
+    headers.get(name)?.to_str().ok()?.parse().ok()
+}
+
 /// Returns the number in the request header `name`, if there is such a header.
 ///
 /// # Errors
 /// Returns a 400 if it holds anything else.
 pub fn number_in_header(headers: &HeaderMap, name: &str) -> Result<Option<u64>, ApiError> {
-    let number = headers.get(name).map(|value| value.to_str().ok()?.parse().ok());
-    number
-        .map(|it| it.ok_or_else(|| ApiError::bad_request("It must be a number.", name)))
-        .transpose()
+    let invalid = || ApiError::bad_request("It must be a number.", name);
+    headers.contains_key(name).then(|| number_in(headers, name).ok_or_else(invalid)).transpose()
 }
 
 #[cfg(test)]

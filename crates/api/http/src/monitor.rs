@@ -1,7 +1,7 @@
 //! The monitoring server of a service that has no API: metrics, health checks and a status.
 //!
 //! It authenticates nobody, so a service shows only counts and heights here, and nothing about
-//! accounts.
+//! accounts. Servers that do have an API give the same responses.
 
 use crate::server::HttpService;
 use axum::Router;
@@ -9,6 +9,7 @@ use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use kanjo_limits::{Limiter, Limits};
 use prometheus_client::registry::Registry;
+use std::fmt::Display;
 use std::future::ready;
 use std::io;
 use std::net::TcpListener;
@@ -28,20 +29,35 @@ pub trait Monitored: Clone + Send + Sync + 'static {
     }
 }
 
+/// Returns the response of `/metrics`, given its text in the OpenMetrics format.
+#[must_use]
+pub fn metrics_text_response(text: String) -> Response {
+    let media_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    ([(header::CONTENT_TYPE, media_type)], text).into_response()
+}
+
+/// Returns the response of `/metrics`.
+#[must_use]
+pub fn metrics_response(registry: &Registry) -> Response {
+    let mut text = String::new();
+    // Writing to a `String` cannot fail.
+    let _ = prometheus_client::encoding::text::encode(&mut text, registry);
+    metrics_text_response(text)
+}
+
+/// Returns the response of `/health/ready`, given the reason why a service is not ready.
+pub fn readiness_response(not_ready: Option<impl Display>) -> Response {
+    match not_ready {
+        None => "ready\n".into_response(),
+        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
+    }
+}
+
 fn respond(service: &impl Monitored, path: &str) -> Response {
     match path {
-        "/metrics" => {
-            let mut text = String::new();
-            // Writing to a `String` cannot fail.
-            let _ = prometheus_client::encoding::text::encode(&mut text, &service.metrics());
-            let media_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-            ([(header::CONTENT_TYPE, media_type)], text).into_response()
-        }
+        "/metrics" => metrics_response(&service.metrics()),
         "/health/live" => "live\n".into_response(),
-        "/health/ready" => match service.not_ready() {
-            None => "ready\n".into_response(),
-            Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n").into_response(),
-        },
+        "/health/ready" => readiness_response(service.not_ready()),
         "/status" if let Some(status) = service.status() => axum::Json(status).into_response(),
         _ => (StatusCode::NOT_FOUND, "try /metrics or /health/ready\n").into_response(),
     }

@@ -9,6 +9,7 @@
 //! - Each [`Submit`] stands for one `POST /v1/transactions`, and is admitted, limited, logged and
 //!   answered as that request would be. Answers come in any order.
 
+use crate::extract::number_in;
 use axum::http::{HeaderMap, StatusCode};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -80,9 +81,8 @@ impl Answer {
     /// Returns the answer that stands for an HTTP response.
     #[must_use]
     pub fn of(status: StatusCode, headers: &HeaderMap, body: Bytes) -> Self {
-        let number = |name| headers.get(name)?.to_str().ok()?.parse().ok();
-        let (retry_after_s, timeline) =
-            (number("retry-after"), number(kanjo_api::timeline::TIMELINE_HEADER));
+        let retry_after_s = number_in(headers, "retry-after");
+        let timeline = number_in(headers, kanjo_api::timeline::TIMELINE_HEADER);
         Self { status: status.as_u16(), retry_after_s, timeline, body: body.into() }
     }
 }

@@ -47,7 +47,7 @@ mod transaction;
 mod zones;
 
 use axum::extract::{Extension, Request, State};
-use axum::http::{Method, StatusCode, header};
+use axum::http::{Method, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
@@ -55,6 +55,7 @@ use kanjo_auth::PlannerAddress;
 use kanjo_auth::{AuthError, Denial, Gate};
 use kanjo_gateway::Forwarder;
 use kanjo_http::ApiError;
+use kanjo_http::monitor::metrics_text_response;
 use kanjo_http::openapi::Document;
 use kanjo_http::server::{Handlers, HttpService};
 use kanjo_http::{QueryRules, WebApp};
@@ -67,6 +68,7 @@ use kanjo_node_data::query::reader::Reader;
 use kanjo_node_engine::cluster::ClusterState;
 use kanjo_node_engine::cluster::credentials::CredentialSync;
 use kanjo_node_engine::pipeline::PipelineHandle;
+use kanjo_types::invariant::guaranteed;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
@@ -197,7 +199,7 @@ pub fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Server> {
     let (api, handle) = (Arc::new(api), queries.handle().clone());
     let handlers =
         Handlers::from(router(api.clone(), handle.clone())).with_submit(move |request| {
-            let caller = kanjo_gateway::client_of(&request).1;
+            let caller = guaranteed(request.extensions().get().cloned(), "the server has added it");
             limits::urgently(&handle, caller, submit::submit(State(api.clone()), request))
         });
     let service = HttpService::start("kanjo-http", listener, handlers, gate, limiter)?;
@@ -316,11 +318,9 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
             }
         }),
     };
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     let backup = api.backup.as_ref().map(|backup| backup.render()).unwrap_or_default();
     let broker = api.broker.as_ref().map(|broker| broker.render()).unwrap_or_default();
-    let text = backup + &broker + &api.metrics.render(&gauges, &api.limiter);
-    ([(header::CONTENT_TYPE, kind)], text).into_response()
+    metrics_text_response(backup + &broker + &api.metrics.render(&gauges, &api.limiter))
 }
 
 /// A JSON response or an API error.

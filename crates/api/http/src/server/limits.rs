@@ -12,6 +12,7 @@
 use super::connections::{Connection, HTTP2_SEND_BYTES};
 use super::evictable::EvictableBody;
 use super::guard::Handlers;
+use crate::extract::number_in;
 use crate::{ApiError, Withheld};
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
@@ -59,8 +60,7 @@ pub(super) fn caller_of(
     headers: &HeaderMap,
 ) -> Caller {
     // Anyone may set the header: it gains no more than opening another connection does.
-    let relayed = headers.get(CONNECTION_HEADER).and_then(|it| it.to_str().ok());
-    let number = relayed.and_then(|number| number.parse().ok()).unwrap_or(connection.number);
+    let number = number_in(headers, CONNECTION_HEADER).unwrap_or(connection.number);
     connection.limiter.caller(principal.client(), number)
 }
 
@@ -238,8 +238,7 @@ pub async fn read_submission(
 ) -> Result<(Bytes, Option<Permit>), Response> {
     let too_large = || ApiError::from(RefusalError::new(Refusal::TooLarge, "request"));
     let bytes_max = body_bytes_max(request);
-    let declared = request.headers.get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok());
-    let declared: usize = declared.and_then(|it| it.parse().ok()).unwrap_or(0);
+    let declared: usize = number_in(&request.headers, "content-length").unwrap_or(0);
     if declared > SUBMIT_BYTES_MAX {
         return Err(too_large().into_response());
     } else if declared > bytes_max {

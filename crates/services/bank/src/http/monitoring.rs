@@ -5,10 +5,10 @@ use crate::api::{self, Reconciliation, Status};
 use crate::problem::Result;
 use axum::Json;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use kanjo_http::ApiError;
 use kanjo_http::extract::Path;
+use kanjo_http::monitor::{metrics_response, readiness_response};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
@@ -62,10 +62,7 @@ pub(super) async fn live() -> &'static str {
         (status = 503, description = "`ledger_unavailable`, `core_unavailable` or `journal_unavailable`.",
             body = String, content_type = "text/plain")))]
 pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
-    match blocking(move || api.bank.not_ready()).await {
-        None => "ready\n".into_response(),
-        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
-    }
+    readiness_response(blocking(move || api.bank.not_ready()).await)
 }
 
 impl Api {
@@ -132,9 +129,5 @@ impl Api {
 #[utoipa::path(get, path = "/metrics", tag = "monitoring", operation_id = "get_metrics",
     responses((status = 200, description = "The metrics.", body = String, content_type = "application/openmetrics-text")))]
 pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Result<Response> {
-    let (registry, mut text) = (blocking(move || api.registry()).await?, String::new());
-    // Encoding into a string cannot fail.
-    let _ = prometheus_client::encoding::text::encode(&mut text, &registry);
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    Ok(([(header::CONTENT_TYPE, kind)], text).into_response())
+    Ok(metrics_response(&blocking(move || api.registry()).await?))
 }

@@ -4,10 +4,10 @@ use super::Api;
 use super::command::REPLAYED_HEADER;
 use crate::manager::Manager;
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{StatusCode, header};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use kanjo_auth::audit::writer::AuditLog;
+use kanjo_http::monitor::{metrics_response, readiness_response};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -90,10 +90,7 @@ pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
             latest.insert((Instant::now(), readiness)).1
         }
     };
-    match api.blocking(check).await {
-        Ok(()) => "ready\n".into_response(),
-        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
-    }
+    readiness_response(api.blocking(check).await.err())
 }
 
 /// Returns the metrics in the OpenMetrics text format.
@@ -122,9 +119,5 @@ pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     keys.set(i64::try_from(count).unwrap_or(i64::MAX));
     registry.register("signing_keys", "Keys that are open; more than 1 during a rotation", keys);
     kanjo_http::server::register_limit_metrics(&mut registry, &api.limiter);
-    let mut text = String::new();
-    // Encoding into a string cannot fail.
-    let _ = prometheus_client::encoding::text::encode(&mut text, &registry);
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], text).into_response()
+    metrics_response(&registry)
 }
