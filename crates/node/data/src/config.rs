@@ -218,7 +218,7 @@ impl Config {
     /// Returns the number of verification threads, which is at least 1.
     pub fn verify_threads(&self) -> usize {
         match self.verify_threads {
-            0 => std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+            0 => crate::parallel::cores(),
             threads => threads,
         }
     }

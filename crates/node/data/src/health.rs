@@ -32,6 +32,11 @@ pub enum Health {
 }
 
 impl Health {
+    /// Returns whether the node has neither stopped nor begun to. Its disk may be full.
+    pub fn is_running(&self) -> bool {
+        matches!(self, Self::Running | Self::StorageFull)
+    }
+
     /// Returns the name that the API reports.
     pub fn name(&self) -> &'static str {
         match self {
@@ -96,7 +101,7 @@ impl HealthMonitor {
     /// Begins a graceful shutdown. Returns `false` if the node has already stopped on its own.
     pub fn begin_shutdown(&self) -> bool {
         self.health.send_if_modified(|health| {
-            let was_running = matches!(health, Health::Running | Health::StorageFull);
+            let was_running = health.is_running();
             if was_running {
                 *health = Health::Stopping;
             }

@@ -14,7 +14,6 @@ use kanjo_auth::{AuthError, Gate, Principal};
 use kanjo_gateway::{Directory, ForwardOptions, Forwarder, Reply, Transactions};
 use kanjo_http::ApiError;
 use kanjo_http::server::Demultiplexer;
-use kanjo_node_data::health::Health;
 use kanjo_node_engine::cluster::ClusterState;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
@@ -88,10 +87,10 @@ pub(super) async fn stream(
     Extension(demultiplexer): Extension<Demultiplexer>,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let is_over = |health: &Health| !matches!(health, Health::Running | Health::StorageFull);
     let mut health = api.health.subscribe();
-    if is_over(&health.borrow()) {
+    if !health.borrow().is_running() {
         return Err(RefusalError::new(Refusal::Stopping, "node").into());
     }
-    demultiplexer.serve(&caller(), body, async move { drop(health.wait_for(is_over).await) })
+    let stopping = async move { drop(health.wait_for(|health| !health.is_running()).await) };
+    demultiplexer.serve(&caller(), body, stopping)
 }

@@ -472,8 +472,7 @@ fn check_signatures_parallel(
             part.iter().map(|entry| check_signatures(ledger, entry).ok()).collect()
         })
     };
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let each = entries.len().div_ceil(cores).max(SIGNATURES_MIN);
+    let each = entries.len().div_ceil(crate::parallel::cores()).max(SIGNATURES_MIN);
     if entries.len() <= each {
         return check(entries);
     }

@@ -4,7 +4,7 @@
 //! # Invariants
 //! - A node whose store has failed is restarted, which rebuilds the store if it is damaged.
 
-use crate::health::{Health, HealthMonitor};
+use crate::health::HealthMonitor;
 use crate::metrics::{Metrics, Stage};
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use kanjo_cache::{Flush, Storage, StoreError};
@@ -59,7 +59,7 @@ impl Flusher {
             }
             // Payments go on until the cache has no room for further changes.
             is_marked_full |= self.storage.is_saturated() && self.health.mark_storage_full();
-            if !matches!(self.health.current(), Health::Running | Health::StorageFull) {
+            if !self.health.current().is_running() {
                 return;
             }
             self.health.sleep(RETRY_DELAY);

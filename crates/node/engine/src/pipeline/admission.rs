@@ -28,7 +28,7 @@ use kanjo_ledger::{
     DecodedTransaction, Ledger, PreparedTransaction, Undecoded, decode, decode_light,
 };
 use kanjo_limits::{LimitError, Load, Permit, Reason};
-use kanjo_node_data::health::{Health, HealthMonitor};
+use kanjo_node_data::health::HealthMonitor;
 use kanjo_node_data::metrics::{Metrics, Stage};
 use kanjo_node_data::query::reader::Reader;
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck, prefetch};
@@ -111,8 +111,7 @@ impl Admission {
     pub fn work(&self, lane: Lane, context: &AdmissionContext, sequencer: &Sender<ToSequencer>) {
         let cpu = context.metrics.thread(Stage::Signature);
         let queue = if lane == Lane::Fast { &self.jobs } else { &self.slow_lane };
-        let is_running =
-            || matches!(context.health.current(), Health::Running | Health::StorageFull);
+        let is_running = || context.health.current().is_running();
         for task in std::iter::from_fn(|| queue.take()).flatten() {
             let stop = |job| refuse(context, job, Refusal::Stopping, "node");
             let checked: Vec<CheckedJob> = match task {

@@ -7,7 +7,7 @@ use crate::cluster::control::leader_probe::LeaderProbe;
 use crate::pipeline::sequencer::ToSequencer;
 use crossbeam_channel::Sender;
 use kanjo_node_data::clock::NodeClock;
-use kanjo_node_data::health::{Health, HealthMonitor};
+use kanjo_node_data::health::HealthMonitor;
 use kanjo_node_data::persist::store::BlockStore;
 use kanjo_replica::clock::LedgerClock;
 use kanjo_replica::control::manager::ManagerError;
@@ -120,7 +120,7 @@ impl Host for NodeHost {
             Effect::Suspect(member, why) => self.cluster.record_suspicion(member, why),
             Effect::Rollback(reason) => self.health.request_rollback(reason, None),
             Effect::RaftStopped(reason) => {
-                if matches!(self.health.current(), Health::Running | Health::StorageFull) {
+                if self.health.current().is_running() {
                     self.health.fail(format!("Raft stopped: {reason}"));
                 }
             }
