@@ -20,6 +20,7 @@ use kanjo_types::journal::{Account, Item};
 use kanjo_types::stored::{Block, Entry, decode_signed};
 use kanjo_types::{Address, Hash, UserId, WalletId};
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 /// The Keccak-256 of an empty RLP list.
 const NO_UNCLES: &str = "0x1dcc4de8dec75d7aab85b567b6ccd41ad312451b948a7413f0a142fd40d49347";
@@ -124,7 +125,7 @@ struct Effects {
 
 /// A final block with its logs, as one client sees it.
 pub struct EthereumBlock {
-    block: Block,
+    block: Arc<Block>,
     /// The hash by which Ethereum's clients know the block.
     pub hash: B256,
     /// For each transaction; `None` if the client may not know of it.
@@ -141,7 +142,11 @@ impl EthereumBlock {
         height: u64,
         customer: Option<&[UserId]>,
     ) -> Result<Self, HistoryError> {
-        let block = reader.store.log.read(height)?;
+        Ok(Self::new(reader, Arc::new(reader.store.log.read(height)?), customer))
+    }
+
+    /// Works like [`Self::read`], on a block that is already decoded.
+    pub fn new(reader: &Reader, block: Arc<Block>, customer: Option<&[UserId]>) -> Self {
         let address_of = |wallet| {
             guaranteed(reader.ledger.read().address_of(wallet), "a final wallet is in the state")
         };
@@ -166,8 +171,9 @@ impl EthereumBlock {
                 gas_so_far: gas,
             }));
         }
-        let (hash, items) = (block_hash(block.header.hash(), height), effects.len() + count);
-        Ok(Self { block, hash, effects, gas_used: gas, items })
+        let hash = block_hash(block.header.hash(), block.header.height);
+        let items = effects.len() + count;
+        Self { block, hash, effects, gas_used: gas, items }
     }
 
     /// Returns the height, which is also Ethereum's block number.

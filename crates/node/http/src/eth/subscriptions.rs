@@ -9,6 +9,7 @@ use super::error::{RpcError, RpcResult};
 use super::filters::check_filter;
 use super::history::{SCANNED_MAX, matches};
 use super::{Customer, Rpc};
+use crate::Api;
 use crate::limits::run_as_query;
 use crate::lookup::READERS;
 use crate::stream::unless_stopping;
@@ -16,7 +17,6 @@ use alloy_primitives::B256;
 use alloy_rpc_types_eth::Filter;
 use kanjo_http::ApiError;
 use kanjo_node_data::query::ethereum::{EthereumBlock, block_hash, height_in};
-use kanjo_node_data::query::reader::Reader;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -68,16 +68,17 @@ fn parse(params: &[Value]) -> RpcResult<Option<Filter>> {
 
 /// Reads the next few blocks after `height`, and returns the events and the new cursors.
 fn page(
-    reader: &Reader,
+    api: &Api,
     customer: &Customer,
     gas_limit: u64,
     mut subscriptions: Vec<Subscription>,
     height: u64,
 ) -> RpcResult {
     let (mut events, mut bytes, mut scanned) = (Vec::new(), 0, 0);
-    for height in height + 1..=reader.tip().height.min(height + PAGE_BLOCKS) {
-        let block =
-            EthereumBlock::read(reader, height, customer.as_deref()).map_err(ApiError::from)?;
+    for height in height + 1..=api.reader.tip().height.min(height + PAGE_BLOCKS) {
+        let shared = api.event_blocks.read(&api.reader.store.log, height);
+        let (block, _) = shared.map_err(ApiError::from)?;
+        let block = EthereumBlock::new(&api.reader, block, customer.as_deref());
         scanned += block.items;
         let behind =
             subscriptions.iter_mut().enumerate().filter(|(_, it)| height_in(it.after) < height);
@@ -121,7 +122,7 @@ impl Rpc<'_> {
         if !(1..=SUBSCRIPTIONS_MAX).contains(&polled.len()) {
             return Err(RpcError::invalid_params("a poll has 1 to 32 subscriptions"));
         }
-        let (reader, tip) = (self.api.reader.clone(), self.api.reader.tip());
+        let tip = self.api.reader.tip();
         let latest = block_hash(tip.header_hash, tip.height);
         let parsed = |it: &Polled| {
             Ok(Subscription { logs: parse(&it.params)?, after: it.after.unwrap_or(latest) })
@@ -138,15 +139,14 @@ impl Rpc<'_> {
         }
         drop(polled);
         let height = subscriptions.iter().map(|it| height_in(it.after)).fold(tip.height, u64::min);
-        let mut tips = reader.store.watch_tip();
+        let mut tips = self.api.reader.store.watch_tip();
         let next = async {
             drop(tokio::time::timeout(WAIT, tips.wait_for(|tip| tip.height > height)).await)
         };
         unless_stopping(self.api, next).await.ok_or_else(ApiError::stopped)?;
+        let api = self.api.clone();
         let (customer, gas_limit) = (self.customer.clone(), self.rules.gas_limit);
-        run_as_query(&READERS, move || {
-            Ok(page(&reader, &customer, gas_limit, subscriptions, height))
-        })
-        .await?
+        run_as_query(&READERS, move || Ok(page(&api, &customer, gas_limit, subscriptions, height)))
+            .await?
     }
 }
