@@ -11,9 +11,9 @@ use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::note;
 use kanjo_api::cluster::{ClusterStatus, NodeView, RaftRole};
-use kanjo_types::Membership;
-use kanjo_types::membership::{MemberKind, MemberStatus, MembershipChange};
+use kanjo_types::membership::{Measurement, MemberKind, MemberStatus, MembershipChange};
 use kanjo_types::quorum::{Quorum, QuorumRules};
+use kanjo_types::{Hash, Membership};
 
 /// Counts members of these kinds.
 pub fn count(kinds: impl Iterator<Item = MemberKind>) -> Quorum {
@@ -64,31 +64,65 @@ pub fn check_quorum_remains<'a>(
     if changes.iter().all(|change| change.is_upgrade()) {
         return Ok(());
     }
-    let client = ctx.client()?;
-    let before = client.cluster()?;
-    let genesis = || Ok(Membership::from_genesis(&client.genesis()?).rules);
-    let Some(after) = predict(&before, &changes, genesis)? else { return Ok(()) };
-    require_quorum(after.nodes.iter(), after.quorum_rules.floor).map_err(|error| {
-        error
-            .hint("first bring enough voters up, with a binary that stays allowed, or pass --force")
-    })?;
-    for (old, new) in before.nodes.iter().zip(&after.nodes) {
-        let is_excluded = new.allowed == Some(false) && old.allowed != Some(false);
-        if is_excluded && new.status == MemberStatus::Voting {
-            let what = if new.binary_hash.is_some() { "loses its vote" } else { "is not known" };
-            note(&format!("warning: the binary of {} {what}", new.name));
-        }
-    }
-    Ok(())
+    Forecast::of(ctx, &changes)?.check()
 }
 
-/// Returns the members and the quorum rules after `changes`, or `None` if these take no vote away
-/// and raise no floor. `genesis` returns the rules of the genesis.
+/// Returns whether a list of measurements allows a binary. An empty one allows all.
+pub fn allows(measurements: &[Measurement], binary_hash: Hash) -> bool {
+    measurements.is_empty() || measurements.iter().any(|it| it.binary_hash == binary_hash)
+}
+
+/// The cluster as a node sees it, and as it would be after some changes.
+pub struct Forecast {
+    /// The present status.
+    pub before: ClusterStatus,
+    /// The same, with the members, binaries and quorum rules after the changes.
+    pub after: ClusterStatus,
+    /// Whether the changes can take a vote away or raise the floor.
+    affects_quorum: bool,
+}
+
+impl Forecast {
+    /// Fetches the status, and applies `changes` to it.
+    ///
+    /// # Errors
+    /// Fails if the node cannot be reached.
+    pub fn of(ctx: &Context, changes: &[&MembershipChange]) -> CliResult<Self> {
+        let client = ctx.client()?;
+        let genesis = || Ok(Membership::from_genesis(&client.genesis()?).rules);
+        predict(client.cluster()?, changes, genesis)
+    }
+
+    /// Works like [`check_quorum_remains`].
+    ///
+    /// # Errors
+    /// Fails with `too_few_voters`.
+    pub fn check(&self) -> CliResult {
+        let Self { before, after, affects_quorum } = self;
+        if !affects_quorum {
+            return Ok(());
+        }
+        let hint =
+            "first bring enough voters up, with a binary that stays allowed, or pass --force";
+        require_quorum(after.nodes.iter(), after.quorum_rules.floor).map_err(|it| it.hint(hint))?;
+        for (old, new) in before.nodes.iter().zip(&after.nodes) {
+            let is_excluded = new.allowed == Some(false) && old.allowed != Some(false);
+            if is_excluded && new.status == MemberStatus::Voting {
+                let what =
+                    if new.binary_hash.is_some() { "loses its vote" } else { "is not known" };
+                note(&format!("warning: the binary of {} {what}", new.name));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Applies `changes` to a status. `genesis` returns the rules of the genesis.
 fn predict(
-    before: &ClusterStatus,
+    before: ClusterStatus,
     changes: &[&MembershipChange],
     genesis: impl Fn() -> CliResult<QuorumRules>,
-) -> CliResult<Option<ClusterStatus>> {
+) -> CliResult<Forecast> {
     let (mut after, mut admitted) = (before.clone(), Vec::new());
     let (mut excludes_binaries, mut changes_quorum) = (false, false);
     for change in changes {
@@ -128,11 +162,11 @@ fn predict(
     }
     // The ledger refuses to empty the list, and a standalone node ignores it.
     if !after.measurements.is_empty() && before.role != RaftRole::Standalone {
-        let is_listed = |hash| after.measurements.iter().any(|it| it.binary_hash == hash);
+        let is_listed = |hash| allows(&after.measurements, hash);
         for node in &mut after.nodes {
             let if_unknown = excludes_binaries.then_some(false);
             node.allowed = node.binary_hash.map(is_listed).or(if_unknown);
         }
     }
-    Ok((excludes_binaries || changes_quorum).then_some(after))
+    Ok(Forecast { before, after, affects_quorum: excludes_binaries || changes_quorum })
 }

@@ -11,6 +11,7 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::check_genesis_version;
 use kanjo_cli_kit::output::format;
 use kanjo_cli_kit::output::text::{dim, green, grouped, note, parse_duration, parse_time, utc};
+use kanjo_cli_kit::quorum::allows;
 use kanjo_cli_kit::say;
 use kanjo_node::Config;
 use kanjo_node::audit::{AuditError, Progress};
@@ -448,11 +449,7 @@ pub(crate) fn warn_of_missing(members: &[String]) {
 /// Warns if the restored block does not allow this binary, as after an upgrade since the backup.
 /// Returns whether it does.
 pub(crate) fn check_binary(report: &RestoreReport) -> CliResult<bool> {
-    if !report.is_cluster || report.measurements.is_empty() {
-        return Ok(true);
-    }
-    let own = own_measurement()?.binary_hash;
-    if report.measurements.iter().any(|it| it.binary_hash == own) {
+    if !report.is_cluster || allows(&report.measurements, own_measurement()?.binary_hash) {
         return Ok(true);
     }
     let allowed =

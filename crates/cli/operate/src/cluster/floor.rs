@@ -6,7 +6,7 @@ use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::governors::GovernArgs;
 use kanjo_cli_kit::output::text::note;
-use kanjo_cli_kit::quorum::check_quorum_remains;
+use kanjo_cli_kit::quorum::Forecast;
 use kanjo_types::membership::MembershipChange;
 use kanjo_types::quorum::Quorum;
 
@@ -45,17 +45,15 @@ pub fn run(ctx: &Context, args: &FloorArgs) -> CliResult {
         Some(floor) if !floor.is_valid_floor() => {
             return Err(CliError::usage("--executors must be from 1 to the number of --signers"));
         }
-        Some(floor) => {
-            warn_if_lower(ctx.client()?.cluster()?.quorum_rules.floor, floor);
-            format!("The quorum floor is {floor}")
-        }
+        Some(floor) => format!("The quorum floor is {floor}"),
         None => "The quorum floor follows the genesis".to_owned(),
     };
     let change = MembershipChange::SetFloor { floor, reason: args.reason.clone() };
-    check_quorum_remains(ctx, [&change]).map_err(|error| match &*error.code {
-        "too_few_voters" => error.hint("start or add members first"),
-        _ => error,
-    })?;
+    let forecast = Forecast::of(ctx, &[&change])?;
+    if let Some(floor) = floor {
+        warn_if_lower(forecast.before.quorum_rules.floor, floor);
+    }
+    forecast.check().map_err(|error| error.hint("start or add members first"))?;
     change_membership(ctx, change, &args.govern, &done)
 }
 

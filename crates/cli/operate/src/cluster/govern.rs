@@ -6,7 +6,7 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
 use kanjo_cli_kit::governors::{GovernArgs, governors, governors_or_operators};
 use kanjo_cli_kit::output::text::{bold, dim};
-use kanjo_cli_kit::quorum::check_quorum_remains;
+use kanjo_cli_kit::quorum::{Forecast, check_quorum_remains};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{
     DRAFT_VALID_FOR, SendOutcome, SignArgs, fit_validity, pick_signers, send_cosigned,
@@ -126,10 +126,11 @@ pub fn add(ctx: &Context, args: &AddArgs) -> CliResult {
 pub fn remove(ctx: &Context, RemoveArgs { target, force }: &RemoveArgs) -> CliResult {
     let member = member_number(ctx, &target.member)?;
     let change = MembershipChange::Remove { member, reason: target.reason.clone() };
+    let forecast = Forecast::of(ctx, &[&change])?;
     if !force {
-        check_quorum_remains(ctx, [&change])?;
+        forecast.check()?;
     }
-    super::quorum::warn_about_removal(&ctx.client()?.cluster()?, member);
+    super::quorum::warn_about_removal(&forecast);
     change_membership(ctx, change, &target.govern, &format!("{} is removed", target.member))
 }
 

@@ -1,10 +1,9 @@
 //! Quorum rules: the options that set them in a genesis, and warnings about fragile memberships.
 
 use clap::{Args, ValueEnum};
-use kanjo_api::cluster::ClusterStatus;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::note;
-use kanjo_cli_kit::quorum::count;
+use kanjo_cli_kit::quorum::{Forecast, count};
 use kanjo_types::Membership;
 use kanjo_types::membership::{MemberKind, MemberStatus};
 use kanjo_types::quorum::{FinalityMode, Quorum, QuorumRules};
@@ -116,16 +115,13 @@ pub fn check_disaster_recovery(genesis: &kanjo_types::Genesis) -> bool {
 }
 
 /// Warns if removing a member lowers the floor, or leaves no voter to spare.
-pub fn warn_about_removal(status: &ClusterStatus, member: u16) {
-    let rest = || status.nodes.iter().filter(|node| node.number != member);
-    let mut rules = status.quorum_rules;
-    let members = rest().filter(|node| node.status != MemberStatus::Removed);
-    rules.shrink(count(members.map(|node| node.kind)));
-    let (before, after) = (status.quorum_rules.floor, rules.floor);
+pub fn warn_about_removal(forecast: &Forecast) {
+    let before = forecast.before.quorum_rules.floor;
+    let after = forecast.after.quorum_rules.floor;
     if after != before {
         note(&format!("warning: this removal lowers the quorum floor from {before} to {after}"));
     }
-    let voters = rest().filter(|node| node.status == MemberStatus::Voting);
+    let voters = forecast.after.nodes.iter().filter(|node| node.status == MemberStatus::Voting);
     if count(voters.map(|node| node.kind)).signers == after.signers {
         note(&format!("warning: the floor of {after} will need every remaining voter"));
     }

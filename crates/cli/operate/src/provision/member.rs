@@ -13,6 +13,7 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::read_genesis;
 use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::output::text::note;
+use kanjo_cli_kit::quorum::allows;
 use kanjo_cli_kit::say;
 use kanjo_integrity::directory::{DirectoryError, offline_status};
 use kanjo_node::backup::escrow_sentinel;
@@ -160,7 +161,7 @@ pub fn activate(data: &Path, provisioned: &Path) -> CliResult {
 pub fn check_binary(ctx: &Context) -> CliResult {
     // This only prevents an outage, so it needs no proof: the members enforce the list.
     let (allowed, hash) = (ctx.client()?.cluster()?.measurements, own_measurement()?.binary_hash);
-    if !allowed.is_empty() && allowed.iter().all(|it| it.binary_hash != hash) {
+    if !allows(&allowed, hash) {
         let message = "the cluster does not allow this binary, so its votes would not count";
         return Err(CliError::new("binary_not_allowed", message)
             .hint(format!("have governors run 'cluster allow {hash}' first")));
