@@ -22,9 +22,6 @@ use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Interval between checks for a shutdown request.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
 /// Options of `kanjo events`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -274,11 +271,7 @@ fn run(ctx: &Context, config: Config, stop_with_stdin: bool) -> CliResult {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.map_err(|error| CliError::new("start", error))?;
-    let stopped = runtime.block_on(relay.run(async {
-        while !shutdown.is_requested() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }));
+    let stopped = runtime.block_on(relay.run(shutdown.requested()));
     // A request to an unreachable node may still be waiting for its timeout.
     runtime.shutdown_background();
     let after = stopped.map_err(relay_error)?.after;

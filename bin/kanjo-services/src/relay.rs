@@ -18,9 +18,6 @@ use serde_json::json;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Interval between checks for a shutdown request.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
 /// Options of `kanjo relay`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -173,9 +170,7 @@ fn run(ctx: &Context, args: &RelayArgs, user: &str) -> CliResult {
         say!("  Metrics  {api}/metrics");
         say!("{}", dim("Ctrl-C stops it."));
     }
-    while !shutdown.is_requested() {
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    shutdown.wait();
     Ok(())
 }
 

@@ -27,10 +27,6 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
-use std::time::Duration;
-
-/// Interval between checks for a shutdown request.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Commands of the Wallets Manager.
 #[derive(Debug, Subcommand)]
@@ -282,9 +278,7 @@ fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
         say!("  user   {user}");
         say!("  nodes  {}", ctx.node_url());
     }
-    while !shutdown.is_requested() {
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    shutdown.wait();
     drop(server);
     if !ctx.json {
         say!("Stopped.");
@@ -389,8 +383,6 @@ fn dev(ctx: &Context, DevArgs { data, listen, stop_with_stdin }: &DevArgs) -> Cl
         (Default::default(), AccessConfig::default(), Default::default());
     let server = start(Config { keyring, client, policy, access, limits }, listener)?;
     line(&json!({ "api": server.url(), "key_file": key_file }).to_string());
-    while !shutdown.is_requested() {
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    shutdown.wait();
     Ok(())
 }

@@ -25,8 +25,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Interval between checks for a shutdown request.
-const SHUTDOWN_POLL: Duration = Duration::from_millis(50);
 /// The pause after a relayer found nothing to do, or failed.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -47,9 +45,7 @@ fn run_until_stopped(ctx: &Context, with_stdin: bool, json: &Value, lines: &[Str
         lines.iter().for_each(|text| line(text));
         say!("{}", dim("Ctrl-C stops it."));
     }
-    while !shutdown.is_requested() {
-        std::thread::sleep(SHUTDOWN_POLL);
-    }
+    shutdown.wait();
     Ok(())
 }
 

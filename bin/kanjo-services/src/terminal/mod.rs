@@ -37,9 +37,6 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Interval between checks for a shutdown request.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
 /// Run or control a bank's netting terminal, which holds obligations signed by both banks.
 #[derive(Debug, Subcommand)]
 pub enum TerminalCommand {
@@ -417,9 +414,7 @@ fn run(ctx: &Context, args: &RunArgs) -> CliResult {
             say!("Terminal of {} on {address}, one of {} banks", bold(&name), all.banks.len());
             say!("  {}", dim("Ctrl-C stops it without losing data."));
         }
-        while !shutdown.is_requested() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        shutdown.requested().await;
         running.stop().await;
         Ok(())
     })

@@ -4,6 +4,10 @@ use crate::error::{CliError, CliResult};
 use std::io::Read as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// Interval at which a waiting server checks for a request.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A handle that reports shutdown requests: SIGINT, SIGTERM or the end of standard input.
 #[derive(Clone)]
@@ -39,6 +43,20 @@ impl ShutdownSignal {
     /// Returns whether shutdown has been requested.
     pub fn is_requested(&self) -> bool {
         self.signals() > 0 || self.stdin_ended()
+    }
+
+    /// Blocks until shutdown is requested.
+    pub fn wait(&self) {
+        while !self.is_requested() {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Completes when shutdown is requested.
+    pub async fn requested(&self) {
+        while !self.is_requested() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }
 

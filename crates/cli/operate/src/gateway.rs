@@ -16,9 +16,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Interval between checks for a shutdown request.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
 /// Options of `kanjo gateway`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
@@ -77,9 +74,7 @@ pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
     runtime.block_on(async {
         let gateway = kanjo_gateway::start(config).await.map_err(start_error)?;
         announce(ctx, args, &gateway);
-        while !shutdown.is_requested() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        shutdown.requested().await;
         gateway.stop().await;
         CliResult::Ok(())
     })?;
