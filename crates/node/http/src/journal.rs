@@ -324,12 +324,13 @@ fn bad_after() -> ApiError {
     ApiError::bad_request("`after` must be the last version of the previous page.", "after")
 }
 
-/// Adds the versions of its page to `proof`, whose anchor shows the current version, which was
+/// Adds the versions of its page to `proof`, whose anchor shows the version `current`, which was
 /// written at `at`. Anchors the proof at the page's last version.
 fn add_versions(
     reader: &Reader,
     proof: &mut StatementProof,
-    (current, at): (u64, Location),
+    current: u64,
+    at: Location,
 ) -> Result<(), ApiError> {
     let key = (proof.wallet, proof.token);
     let (start, range) =
@@ -344,7 +345,8 @@ fn add_versions(
     if let Some(last) = proof.versions.last().filter(|last| last.state.version < current) {
         let at = Location { height: last.journal.height, position: last.journal.position };
         let block = reader.store.log.read(at.height)?;
-        proof.anchor = StatementAnchor::Version(state_version_proof(&block, key, at)?.into());
+        let version = state_version_proof(&block, proof.wallet, proof.token, at)?;
+        proof.anchor = StatementAnchor::Version(version.into());
     }
     Ok(())
 }
@@ -387,7 +389,9 @@ pub(super) async fn statement_proof(
         };
         let (token, versions) = (unit.id, Vec::new());
         let mut proof = StatementProof { wallet, token, from_ms, to_ms, after, anchor, versions };
-        current.map(|current| add_versions(reader, &mut proof, current)).transpose()?;
+        if let Some((version, at)) = current {
+            add_versions(reader, &mut proof, version, at)?;
+        }
         Ok(Proof::Statement(proof.into()))
     })
     .await

@@ -61,7 +61,8 @@ fn unknown_payment() -> ApiError {
 
 /// Runs `work` on a blocking thread, with a reader for the client.
 async fn read<T: Send + 'static>(
-    (api, caller): (&Arc<Api>, &Caller),
+    api: &Api,
+    caller: &Caller,
     work: impl FnOnce(&mut TransactionReader<'_>) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let (reader, client) = (api.reader.clone(), caller.0.clone());
@@ -80,21 +81,22 @@ fn evidence(
     {
         return Ok(None);
     }
-    let (key, block) = ((view.to, view.token), reader.store.log.read(view.height)?);
-    let proof = state_version_proof(&block, key, transaction.at())?;
+    let block = reader.store.log.read(view.height)?;
+    let proof = state_version_proof(&block, view.to, view.token, transaction.at())?;
     let postings = PostingIndex::new(&transaction.postings);
-    let journal = StateJournal::new(&transaction.entry.record, &postings, key);
+    let journal = StateJournal::new(&transaction.entry.record, &postings, (view.to, view.token));
     Ok(PaymentEvidence::new(proof, journal).map(|it| hex::encode(codec::to_bytes(&it))))
 }
 
 /// Completes drafts once their rows are final.
 async fn payment_views(
-    client: (&Arc<Api>, &Caller),
+    api: &Arc<Api>,
+    caller: &Caller,
     drafts: Vec<PaymentDraft>,
     with_evidence: bool,
 ) -> Result<Vec<PaymentView>, ApiError> {
-    wait_final(client.0, drafts.iter().map(|it| it.rows.height()).max().unwrap_or(0)).await?;
-    read(client, move |history| {
+    wait_final(api, drafts.iter().map(|it| it.rows.height()).max().unwrap_or(0)).await?;
+    read(api, caller, move |history| {
         let mut views = Vec::new();
         for draft in drafts {
             let evidence = if with_evidence { evidence(history, &draft)? } else { None };
@@ -121,7 +123,7 @@ pub(super) async fn payment(
         false => (parse(&id, "id")?, None),
     };
     let (at, shared) = (find_location(&api, id).await?.ok_or_else(unknown_payment)?, api.clone());
-    let draft = read((&api, &caller), move |history| {
+    let draft = read(&api, &caller, move |history| {
         let transaction = history.read(at)?;
         let refunds = (0..).zip(&transaction.postings);
         let takes_refunds = transaction.failure.is_none()
@@ -149,17 +151,25 @@ pub(super) async fn payment(
         }
     });
     let drafts = vec![draft.await?];
-    let view = payment_views((&api, &caller), drafts, true).await?.pop();
+    let view = payment_views(&api, &caller, drafts, true).await?.pop();
     view.map(Json).ok_or_else(unknown_payment)
 }
 
-/// Returns the location, transaction and index of the operation that has an external id.
+/// An operation of a recorded transaction.
+#[derive(Clone, Copy)]
+struct RecordedOperation {
+    at: Location,
+    transaction: TransactionId,
+    index: u32,
+}
+
+/// Returns the operation that has an external id.
 fn labelled_operation(
     api: &Api,
     caller: &Caller,
     external_id: &str,
     namespace: Option<UserId>,
-) -> Result<Option<(Location, TransactionId, u32)>, ApiError> {
+) -> Result<Option<RecordedOperation>, ApiError> {
     let (ledger, viewer) = (api.reader.ledger.read(), caller.0.viewer());
     let rows = ledger.auxiliary(Table::ExternalIds);
     let key = |namespace| RowKey::external_id(LabelKind::Payment, external_id, namespace);
@@ -175,7 +185,7 @@ fn labelled_operation(
         keys.iter().filter_map(|key| rows.get(key)).filter_map(|row| match &row.record {
             Record::ExternalId(record) => match record.subject {
                 LabelSubject::Payment { transaction, operation } => {
-                    Some((row.location(), transaction, operation))
+                    Some(RecordedOperation { at: row.location(), transaction, index: operation })
                 }
                 _ => None,
             },
@@ -195,11 +205,14 @@ fn labelled_operation(
 async fn payments_of_operation(
     api: &Arc<Api>,
     caller: &Caller,
-    (at, id, operation): (Location, TransactionId, u32),
-    (filter, cursor, limit): (Filter, Option<Place>, usize),
+    recorded: RecordedOperation,
+    filter: Filter,
+    cursor: Option<Place>,
+    limit: usize,
 ) -> Result<(Vec<PaymentDraft>, Option<Place>), ApiError> {
+    let RecordedOperation { at, transaction: id, index: operation } = recorded;
     wait_final(api, at.height).await?;
-    let labelled = read((api, caller), move |history| Ok(history.read(at)?)).await?;
+    let labelled = read(api, caller, move |history| Ok(history.read(at)?)).await?;
     let item = labelled.body.operations.get(operation as usize);
     let item = item.and_then(|it| labelled_item(id, operation, it));
     let (row, filter) = (item.and_then(row_of_item), Filter { item, ..filter });
@@ -214,7 +227,7 @@ async fn payments_of_operation(
     if cursor.is_some() && !is_schedule {
         return Err(unknown_cursor());
     }
-    read((api, caller), move |history| {
+    read(api, caller, move |history| {
         let mut paying = vec![labelled];
         if let Some(((table, key), at)) = row.zip(newest) {
             let newest = VersionLink::new(table, key, at);
@@ -350,12 +363,12 @@ pub(super) async fn payments(
         else {
             return Ok(Json(PaymentPage::default()));
         };
-        let page = (filter, cursor, limit);
-        let (drafts, next) = payments_of_operation(&api, &caller, labelled, page).await?;
+        let (drafts, next) =
+            payments_of_operation(&api, &caller, labelled, filter, cursor, limit).await?;
         let is_single = drafts.len() == 1;
-        let payments = payment_views((&api, &caller), drafts, is_single).await?;
+        let payments = payment_views(&api, &caller, drafts, is_single).await?;
         return Ok(Json(PaymentPage {
-            transaction_id: Some(labelled.1),
+            transaction_id: Some(labelled.transaction),
             payments,
             next_cursor: next.map(cursor_text),
         }));
@@ -364,25 +377,27 @@ pub(super) async fn payments(
         filter.wallet.map_or(Ok(Vec::new()), |wallet| states_of(&api, wallet, filter.token))?;
     wait_final(&api, states.iter().map(|(.., at)| at.height).max().unwrap_or(0)).await?;
     wait_indexed(&api).await?;
-    let (drafts, next) = read((&api, &caller), move |history| {
+    let (drafts, next) = read(&api, &caller, move |history| {
         let reader = history.reader;
         let source = Source::new(reader, &filter, cursor, &states, complete_from(reader)?)?;
         Ok(history.payment_page(source, &filter, cursor, limit)?)
     })
     .await?;
-    let payments = payment_views((&api, &caller), drafts, false).await?;
+    let payments = payment_views(&api, &caller, drafts, false).await?;
     Ok(Json(PaymentPage { transaction_id: None, payments, next_cursor: next.map(cursor_text) }))
 }
 
 /// Completes drafts once their rows are final.
 async fn hold_views(
-    client: (&Arc<Api>, &Caller),
+    api: &Arc<Api>,
+    caller: &Caller,
     drafts: Vec<HoldDraft>,
 ) -> Result<Vec<HoldView>, ApiError> {
     let heights = drafts.iter().flat_map(|it| &it.captures).map(|it| it.rows.height());
     let height = heights.max().unwrap_or(0);
-    wait_final(client.0, height).await?;
-    read(client, |history| drafts.into_iter().map(|it| Ok(history.hold_view(it)?)).collect()).await
+    wait_final(api, height).await?;
+    read(api, caller, |history| drafts.into_iter().map(|it| Ok(history.hold_view(it)?)).collect())
+        .await
 }
 
 /// Returns a hold with its present status and its timeline, even if its row has been retired.
@@ -396,8 +411,8 @@ pub(super) async fn hold(
 ) -> ApiResult<HoldView> {
     let (key, unknown) = (RowKey::item(id.0), || unknown_row(Table::PendingPayments));
     let at = locate_row(&api, &caller, Table::PendingPayments, key).await?.ok_or_else(unknown)?;
-    let draft = read((&api, &caller), move |history| Ok(history.hold_draft(key, at)?)).await?;
-    hold_views((&api, &caller), Vec::from_iter(draft)).await?.pop().map(Json).ok_or_else(unknown)
+    let draft = read(&api, &caller, move |history| Ok(history.hold_draft(key, at)?)).await?;
+    hold_views(&api, &caller, Vec::from_iter(draft)).await?.pop().map(Json).ok_or_else(unknown)
 }
 
 /// Lists holds, newest first. Without the scope `read-all`, it needs `wallet` or `external_id`. The
@@ -419,7 +434,7 @@ pub(super) async fn holds(
     let (table, is_search) = (Table::PendingPayments, query.external_id.is_some());
     let (keys, next) = if let Some(external_id) = &query.external_id {
         let labelled = labelled_operation(&api, &caller, external_id, query.namespace)?;
-        let key = labelled.map(|(_, id, index)| RowKey::item(PendingId::derive(id, index, 0).0));
+        let key = labelled.map(|it| RowKey::item(PendingId::derive(it.transaction, it.index, 0).0));
         (Vec::from_iter(key), None)
     } else {
         wait_indexed(&api).await?;
@@ -438,7 +453,7 @@ pub(super) async fn holds(
     if is_search && locations.contains(&None) {
         super::coverage::require_full_history(&api, "this hold, which may have been retired")?;
     }
-    let drafts = read((&api, &caller), move |history| {
+    let drafts = read(&api, &caller, move |history| {
         let mut drafts = Vec::new();
         for (key, at) in keys.into_iter().zip(locations).filter_map(|(key, at)| Some((key, at?))) {
             match history.hold_draft(key, at) {
@@ -459,7 +474,7 @@ pub(super) async fn holds(
         Ok(drafts)
     });
     let drafts = drafts.await?;
-    let holds = hold_views((&api, &caller), drafts).await?;
+    let holds = hold_views(&api, &caller, drafts).await?;
     Ok(Json(HoldPage { holds, next_cursor: next.map(cursor_text) }))
 }
 
@@ -479,7 +494,7 @@ pub(super) async fn payment_request(
         return Err(unknown_row(table));
     };
     wait_final(&api, at.height).await?;
-    let (view, draft) = read((&api, &caller), move |history| {
+    let (view, draft) = read(&api, &caller, move |history| {
         let reader = history.reader;
         let found = version_at(&mut reader.cursor(), table, key, at)?.record;
         let Record::PaymentRequest(request) = found else { return Err(unknown_row(table)) };
@@ -517,6 +532,6 @@ pub(super) async fn payment_request(
         Ok((view, draft))
     })
     .await?;
-    let payment = payment_views((&api, &caller), Vec::from_iter(draft), true).await?.pop();
+    let payment = payment_views(&api, &caller, Vec::from_iter(draft), true).await?.pop();
     Ok(Json(PaymentRequestView { payment, ..view }))
 }

@@ -304,7 +304,8 @@ fn signed_header(block: &Block) -> SignedHeader {
 /// transaction, whose record has the hashes of other wallets' states.
 pub(super) fn state_version_proof(
     block: &Block,
-    (wallet, token): (WalletId, TokenId),
+    wallet: WalletId,
+    token: TokenId,
     at: Location,
 ) -> Result<VersionProof, ApiError> {
     row_version_proof(block, Table::WalletStates, RowKey::wallet_state(wallet, token), at)

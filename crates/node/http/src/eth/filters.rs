@@ -77,7 +77,7 @@ impl Rpc<'_> {
         Ok(found)
     }
 
-    async fn changes(&mut self, (id,): (U128,)) -> RpcResult {
+    async fn changes(&mut self, id: U128) -> RpcResult {
         let Installed { logs, next, .. } = self.installed(id)?.clone();
         let end = logs.as_ref().and_then(Filter::get_to_block).unwrap_or(u64::MAX);
         let mut to =
@@ -88,7 +88,7 @@ impl Rpc<'_> {
         let changes = match logs {
             None => self.block_hashes(next..=to).await?,
             Some(filter) => loop {
-                match self.logs((filter.clone().select(next..=to),)).await {
+                match self.logs(filter.clone().select(next..=to)).await {
                     // The next poll reports the rest.
                     Err(error) if error.is_limit() && to > next => to = next + (to - next) / 4,
                     result => break result?,
@@ -106,16 +106,16 @@ impl Rpc<'_> {
 
     pub(super) async fn answer_filter(&mut self, call: &Call<'_>) -> RpcResult {
         match call.method.as_str() {
-            "eth_newFilter" => call.params(1).and_then(|(filter,)| self.install(Some(filter))),
+            "eth_newFilter" => self.install(Some(call.param()?)),
             "eth_newBlockFilter" => call.params::<[(); 0]>(0).and_then(|[]| self.install(None)),
-            "eth_getFilterChanges" => self.changes(call.params(1)?).await,
+            "eth_getFilterChanges" => self.changes(call.param()?).await,
             "eth_getFilterLogs" => {
-                let (id,) = call.params(1)?;
+                let id = call.param()?;
                 let filter = self.installed(id)?.logs.clone();
-                self.logs((filter.ok_or_else(|| RpcError::refused("filter not found"))?,)).await
+                self.logs(filter.ok_or_else(|| RpcError::refused("filter not found"))?).await
             }
             "eth_uninstallFilter" => {
-                let (id,) = call.params(1)?;
+                let id = call.param()?;
                 let is_own = self.installed(id).is_ok();
                 Ok(json!(is_own && self.api.filters.0.lock().remove(&id).is_some()))
             }

@@ -1,7 +1,7 @@
 //! The methods that read blocks: transactions, receipts and logs.
 
 use super::error::{RpcError, RpcResult};
-use super::{Customer, Rpc};
+use super::{Call, Customer, Rpc};
 use crate::coverage::end_of_gap;
 use crate::limits::run_as_query;
 use crate::lookup::{READERS, wait_indexed_up_to};
@@ -156,7 +156,8 @@ impl Rpc<'_> {
         run_as_query(&READERS, move || Ok(view(&block))).await?
     }
 
-    pub(super) async fn block(&mut self, (id, is_full): (BlockId, Option<bool>)) -> RpcResult {
+    pub(super) async fn block(&mut self, call: &Call<'_>) -> RpcResult {
+        let (id, is_full): (BlockId, Option<bool>) = call.params(2)?;
         let (gas_limit, is_full) = (self.rules.gas_limit, is_full.unwrap_or(false));
         let view = move |block: &EthereumBlock| {
             if is_full {
@@ -172,7 +173,8 @@ impl Rpc<'_> {
         Ok(run_as_query(&READERS, move || Ok(json!(block_hashes(&reader, heights)?))).await?)
     }
 
-    pub(super) async fn block_receipts(&mut self, (id,): (BlockId,)) -> RpcResult {
+    pub(super) async fn block_receipts(&mut self, call: &Call<'_>) -> RpcResult {
+        let id: BlockId = call.param()?;
         let view = |block: &EthereumBlock| {
             check_size(block).map(|()| {
                 (0..block.transaction_count()).filter_map(|at| block.receipt(at)).collect()
@@ -193,14 +195,15 @@ impl Rpc<'_> {
 
     pub(super) async fn by_hash(
         &mut self,
-        (hash,): (B256,),
+        call: &Call<'_>,
         view: fn(&EthereumBlock, usize) -> Option<Value>,
     ) -> RpcResult {
+        let hash: B256 = call.param()?;
         let Some(at) = self.locate(hash).await? else { return Ok(Value::Null) };
         self.view(at.height.into(), move |block| Ok(view(block, at.position as usize).into())).await
     }
 
-    pub(super) async fn logs(&mut self, (filter,): (Filter,)) -> RpcResult {
+    pub(super) async fn logs(&mut self, filter: Filter) -> RpcResult {
         let [from, to] = match filter.block_option {
             FilterBlockOption::Range { from_block, to_block } => {
                 [from_block, to_block].map(|tag| self.height_of(tag.unwrap_or_default()))
@@ -222,10 +225,9 @@ impl Rpc<'_> {
     }
 
     /// Returns fees of zero. There is no fee market, so no block counts as used.
-    pub(super) fn fee_history(
-        &self,
-        (count, newest, percentiles): (U64, BlockNumberOrTag, Option<Vec<f64>>),
-    ) -> RpcResult {
+    pub(super) fn fee_history(&self, call: &Call<'_>) -> RpcResult {
+        let (count, newest, percentiles): (U64, BlockNumberOrTag, Option<Vec<f64>>) =
+            call.params(3)?;
         let (newest, percentiles) = (self.height_of(newest), percentiles.map_or(0, |it| it.len()));
         if newest > self.api.reader.tip().height || percentiles > FEE_HISTORY_MAX {
             return Err(RpcError::invalid_params("an unknown block, or more than 100 percentiles"));

@@ -83,6 +83,11 @@ impl<'a> Call<'a> {
         list.resize(count, Value::Null);
         serde_json::from_value(list.into()).map_err(RpcError::invalid_params)
     }
+
+    /// Parses the only parameter.
+    fn param<T: DeserializeOwned>(&self) -> Result<T, RpcError> {
+        self.params(1).map(|(only,)| only)
+    }
 }
 
 /// One JSON-RPC message, or a batch.
@@ -188,7 +193,7 @@ impl Rpc<'_> {
     /// Submits the transactions of a batch together, and then answers its other calls in order.
     async fn answer_all(mut self, calls: &[Result<Call<'_>, RpcError>]) -> Vec<String> {
         let sends = calls.iter().flatten().filter(|call| call.method == SEND);
-        let sends = sends.map(|call| call.params(1).map(|(raw,)| raw)).collect();
+        let sends = sends.map(Call::param).collect();
         let mut sent = self.send_all(sends).await.into_iter();
         let (mut answers, mut bytes) = (Vec::new(), 0);
         for (index, call) in calls.iter().enumerate() {
@@ -231,24 +236,20 @@ impl Rpc<'_> {
             "eth_accounts" => constant(json!([])),
             // A member that is catching up refuses the whole request.
             "eth_syncing" => constant(json!(false)),
-            "eth_getBalance" => self.account(call.params(2)?, state::ether).await,
-            "eth_getCode" => self.account(call.params(2)?, state::code).await,
-            "eth_getTransactionCount" => self.account(call.params(2)?, state::nonce).await,
-            "eth_getStorageAt" => self.storage(call.params(3)?).await,
-            "eth_call" => self.call(call.params(2)?).await,
-            "eth_estimateGas" => self.estimate_gas(call.params(2)?).await,
-            "eth_feeHistory" => self.fee_history(call.params(3)?),
-            "eth_getBlockByNumber" | "eth_getBlockByHash" => self.block(call.params(2)?).await,
-            "eth_getBlockReceipts" => self.block_receipts(call.params(1)?).await,
-            "eth_getTransactionByHash" => {
-                self.by_hash(call.params(1)?, EthereumBlock::transaction).await
-            }
-            "eth_getTransactionReceipt" => {
-                self.by_hash(call.params(1)?, EthereumBlock::receipt).await
-            }
-            "eth_getLogs" => self.logs(call.params(1)?).await,
-            "debug_traceTransaction" => self.trace(call.params(2)?).await,
-            "kanjo_poll" => self.poll(call.params(1)?).await,
+            "eth_getBalance" => self.account(call, state::ether).await,
+            "eth_getCode" => self.account(call, state::code).await,
+            "eth_getTransactionCount" => self.account(call, state::nonce).await,
+            "eth_getStorageAt" => self.storage(call).await,
+            "eth_call" => self.call(call).await,
+            "eth_estimateGas" => self.estimate_gas(call).await,
+            "eth_feeHistory" => self.fee_history(call),
+            "eth_getBlockByNumber" | "eth_getBlockByHash" => self.block(call).await,
+            "eth_getBlockReceipts" => self.block_receipts(call).await,
+            "eth_getTransactionByHash" => self.by_hash(call, EthereumBlock::transaction).await,
+            "eth_getTransactionReceipt" => self.by_hash(call, EthereumBlock::receipt).await,
+            "eth_getLogs" => self.logs(call.param()?).await,
+            "debug_traceTransaction" => self.trace(call).await,
+            "kanjo_poll" => self.poll(call).await,
             "eth_subscribe" | "eth_unsubscribe" => Err(RpcError::needs_socket()),
             other if self.is_from_gateway => Err(RpcError::unknown_method(other)),
             _ => self.answer_filter(call).await,

@@ -3,8 +3,8 @@
 //! They run on [their own view](past_state) of it, at the priority of queries. Calls and look-ups
 //! take turns separately, so a long call delays no wallet's nonce.
 
-use super::Rpc;
 use super::error::{RpcError, RpcResult};
+use super::{Call, Rpc};
 use crate::limits::{CancelOnDrop, run_as_query};
 use crate::lookup::READERS;
 use alloy_primitives::{B256, Bytes, U64, U256};
@@ -101,24 +101,23 @@ impl Rpc<'_> {
 
     pub(super) async fn account(
         &self,
-        (address, block): (Address, Option<BlockId>),
+        call: &Call<'_>,
         read: impl FnOnce(&State, Address) -> Value + Send + 'static,
     ) -> RpcResult {
+        let (address, block): (Address, Option<BlockId>) = call.params(2)?;
         self.on_state(&READERS, block, move |state, _| Ok(read(state, address))).await
     }
 
-    pub(super) async fn storage(
-        &self,
-        (address, slot, block): (Address, U256, Option<BlockId>),
-    ) -> RpcResult {
+    pub(super) async fn storage(&self, call: &Call<'_>) -> RpcResult {
+        let (address, slot, block): (Address, U256, Option<BlockId>) = call.params(3)?;
         if self.customer.is_some() && (address == Address::LEDGER || address.token().is_some()) {
             return Err(RpcError::refused(
                 "a token's storage holds other customers' allowances, and needs the scope read-all",
             ));
         }
         let read =
-            move |state: &State, address| json!(B256::new(state.storage(address, word(slot)).0));
-        self.account((address, block), read).await
+            move |state: &State, _| Ok(json!(B256::new(state.storage(address, word(slot)).0)));
+        self.on_state(&READERS, block, read).await
     }
 
     fn message(&self, request: CallRequest) -> RpcResult<Message> {
@@ -138,9 +137,10 @@ impl Rpc<'_> {
         Ok(Message { from, to, input, gas_limit: gas.map(|gas| gas.to()), access_list })
     }
 
-    pub(super) async fn call(&self, (request, id): (CallRequest, Option<BlockId>)) -> RpcResult {
+    pub(super) async fn call(&self, call: &Call<'_>) -> RpcResult {
+        let (request, id): (CallRequest, Option<BlockId>) = call.params(2)?;
         let (message, customer) = (self.message(request)?, self.customer.clone());
-        let call = move |state: &State, block| {
+        let simulate = move |state: &State, block| {
             let simulated = state.simulate(block, message, customer.as_deref());
             let (outcome, _) = simulated.map_err(RpcError::withheld)?;
             if outcome.result.is_ok() {
@@ -149,15 +149,13 @@ impl Rpc<'_> {
                 Err(RpcError::failed(outcome))
             }
         };
-        self.on_state(&SIMULATIONS, id, call).await
+        self.on_state(&SIMULATIONS, id, simulate).await
     }
 
     /// Returns a gas limit with which the call does the same in the next block as with the highest.
     /// Gas is free, so a margin is better than a search for the least.
-    pub(super) async fn estimate_gas(
-        &self,
-        (request, id): (CallRequest, Option<BlockId>),
-    ) -> RpcResult {
+    pub(super) async fn estimate_gas(&self, call: &Call<'_>) -> RpcResult {
+        let (request, id): (CallRequest, Option<BlockId>) = call.params(2)?;
         let (message, customer) = (self.message(request)?, self.customer.clone());
         let highest = message.gas_limit.unwrap_or(u64::MAX).min(self.rules.gas_limit);
         let estimate = move |state: &State, block: BlockContext| {

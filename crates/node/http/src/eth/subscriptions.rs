@@ -8,7 +8,7 @@
 use super::error::{RpcError, RpcResult};
 use super::filters::check_filter;
 use super::history::{SCANNED_MAX, matches};
-use super::{Customer, Rpc};
+use super::{Call, Customer, Rpc};
 use crate::Api;
 use crate::limits::run_as_query;
 use crate::lookup::READERS;
@@ -118,7 +118,8 @@ fn unknown_cursor() -> RpcError {
 }
 
 impl Rpc<'_> {
-    pub(super) async fn poll(&self, (polled,): (Vec<Polled>,)) -> RpcResult {
+    pub(super) async fn poll(&self, call: &Call<'_>) -> RpcResult {
+        let polled: Vec<Polled> = call.param()?;
         if !(1..=SUBSCRIPTIONS_MAX).contains(&polled.len()) {
             return Err(RpcError::invalid_params("a poll has 1 to 32 subscriptions"));
         }

@@ -1,9 +1,9 @@
 //! `debug_traceTransaction` with geth's call tracer. The transaction is executed again on the state
 //! just before it, which includes the earlier transactions of its block.
 
-use super::Rpc;
 use super::error::{RpcError, RpcResult};
 use super::state::SIMULATIONS;
+use super::{Call, Rpc};
 use crate::limits::{CancelOnDrop, run_as_query};
 use alloy_primitives::{B256, U256};
 use kanjo_evm::{CallConfig, CallFrame};
@@ -62,10 +62,8 @@ fn root(entry: &Entry, frames: Vec<CallFrame>, config: CallConfig) -> CallFrame 
 }
 
 impl Rpc<'_> {
-    pub(super) async fn trace(
-        &mut self,
-        (hash, options): (B256, Option<TraceOptions>),
-    ) -> RpcResult {
+    pub(super) async fn trace(&mut self, call: &Call<'_>) -> RpcResult {
+        let (hash, options): (B256, Option<TraceOptions>) = call.params(2)?;
         let TraceOptions { tracer, tracer_config, .. } = options.unwrap_or_default();
         if tracer.as_deref() != Some("callTracer") {
             return Err(RpcError::invalid_params(r#"the only tracer is {"tracer": "callTracer"}"#));
