@@ -34,9 +34,14 @@ fn parameters(name: &str, hosts: Vec<String>, days: u32) -> Result<CertificatePa
     Ok(parameters)
 }
 
-fn write_pair(paths: (&Path, &Path), certificate: &str, key: &KeyPair) -> Result<(), AuthError> {
-    write_private(paths.1, Zeroizing::new(key.serialize_pem()).as_bytes())?;
-    write_private(paths.0, certificate.as_bytes())
+fn write_pair(
+    path: &Path,
+    certificate: &str,
+    key_path: &Path,
+    key: &KeyPair,
+) -> Result<(), AuthError> {
+    write_private(key_path, Zeroizing::new(key.serialize_pem()).as_bytes())?;
+    write_private(path, certificate.as_bytes())
 }
 
 /// A certificate authority.
@@ -59,7 +64,7 @@ impl Authority {
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         if !path.exists() {
             let key = KeyPair::generate()?;
-            write_pair((&path, &key_path), &parameters.self_signed(&key)?.pem(), &key)?;
+            write_pair(&path, &parameters.self_signed(&key)?.pem(), &key_path, &key)?;
         } else if !key_path.exists() {
             let problem = "the authority's key is elsewhere; pass its directory with --ca";
             return Err(AuthError::content(&path, problem));
@@ -86,7 +91,7 @@ impl Authority {
         let key = KeyPair::generate()?;
         let certificate = parameters.signed_by(&key, &self.issuer)?.pem();
         write_private(&dir.ca(), &self.certificate)?;
-        write_pair((&dir.certificate(), &dir.certificate_key()), &certificate, &key)
+        write_pair(&dir.certificate(), &certificate, &dir.certificate_key(), &key)
     }
 }
 
@@ -103,11 +108,16 @@ pub fn check_hosts(hosts: &[String]) -> Result<(), AuthError> {
 ///
 /// # Errors
 /// Returns [`AuthError`] if a file cannot be written.
-pub fn client_certificate(name: &str, days: u32, paths: (&Path, &Path)) -> Result<(), AuthError> {
+pub fn client_certificate(
+    name: &str,
+    days: u32,
+    path: &Path,
+    key_path: &Path,
+) -> Result<(), AuthError> {
     let mut parameters = parameters(name, Vec::new(), days)?;
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     let key = KeyPair::generate()?;
-    write_pair(paths, &parameters.self_signed(&key)?.pem(), &key)
+    write_pair(path, &parameters.self_signed(&key)?.pem(), key_path, &key)
 }
 
 /// Returns the fingerprint of the first certificate in a PEM file, and the time at which it

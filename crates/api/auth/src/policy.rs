@@ -124,7 +124,8 @@ impl Viewer<'_> {
     pub fn may_read_position(
         self,
         rows: &dyn Rows,
-        (token, issuer): (TokenId, UserId),
+        token: TokenId,
+        issuer: UserId,
         wallets: &[WalletId],
     ) -> bool {
         let audience = ViewerAudience { viewer: self, rows };
@@ -213,7 +214,8 @@ impl Viewer<'_> {
     pub fn may_read_operation(
         self,
         rows: &dyn Rows,
-        (body, succeeded): (&TransactionBody, bool),
+        body: &TransactionBody,
+        succeeded: bool,
         operation: &Operation,
     ) -> bool {
         let is_signer = || signers(body).any(|signer| self.is(signer));

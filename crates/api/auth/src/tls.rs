@@ -299,7 +299,7 @@ mod tests {
         let issue = |ca| Authority::open(&dir(ca)).unwrap().issue(&own, &[], 1).unwrap();
         let trust = |pem: &[u8]| crate::files::write_private(&dir("c").ca(), pem).unwrap();
         let renew_client = || {
-            client_certificate("c", 1, (&pair.0, &pair.1)).unwrap();
+            client_certificate("c", 1, &pair.0, &pair.1).unwrap();
             read_certificates(&pair.0).unwrap()[0].to_vec()
         };
         issue("old");

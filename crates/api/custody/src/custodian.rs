@@ -124,7 +124,8 @@ impl Custodian {
     /// Returns the [`PolicyError`] that signing would.
     pub fn check(
         &self,
-        (name, limits): (&str, &Limits),
+        name: &str,
+        limits: &Limits,
         assessment: &Assessment,
         token_of: TokenLookup<'_>,
     ) -> Result<(), PolicyError> {

@@ -192,7 +192,8 @@ mod tests {
         (pool.admit(client, weight, evicted.clone()), evicted)
     }
 
-    fn is_evicted((_, evicted): &(Lease, Arc<Notify>)) -> bool {
+    fn is_evicted(admitted: &(Lease, Arc<Notify>)) -> bool {
+        let (_, evicted) = admitted;
         let mut context = Context::from_waker(Waker::noop());
         std::pin::pin!(evicted.notified()).poll(&mut context).is_ready()
     }

@@ -89,7 +89,7 @@ fn client(ctx: &Context, name: &Path, days: u32) -> CliResult {
     let [certificate, key] = ["crt", "key"].map(|extension| name.with_added_extension(extension));
     check_new(&certificate).and_then(|()| check_new(&key))?;
     let subject = name.file_name().unwrap_or_default().to_string_lossy();
-    pki::client_certificate(&subject, days, (&certificate, &key))?;
+    pki::client_certificate(&subject, days, &certificate, &key)?;
     ctx.output(&json!({ "certificate": certificate, "key": key }), || {
         say!("Created {} and {}.", bold(&certificate.display().to_string()), key.display());
         let file = certificate.display();

@@ -248,10 +248,10 @@ impl Caller {
         body: &TransactionBody,
     ) -> Option<Visible> {
         let written = || entry.rows.iter().map(|row| &row.record);
-        let transaction = (body, entry.result.is_ok());
+        let succeeded = entry.result.is_ok();
         self.ask(api, |viewer, rows| {
             let with_items = WithWrittenItems { rows, written: &entry.rows };
-            let may_read = |it| viewer.may_read_operation(&with_items, transaction, it);
+            let may_read = |it| viewer.may_read_operation(&with_items, body, succeeded, it);
             viewer.may_know_of(rows, body, written()).then(|| Visible {
                 operations: body.operations.iter().map(may_read).collect(),
                 rows: written().map(|record| viewer.may_read(rows, record)).collect(),

@@ -38,8 +38,8 @@ pub(super) async fn position(
         rows.track(row.location());
         let sides = rows.rows_of_token::<InterbankRecord>(token);
         let wallets: Vec<_> = sides.iter().map(|(it, _)| it.terms.wallet).collect();
-        let bank = (token, row.record.issuer);
-        if !caller.0.viewer().may_read_position(&LedgerRows(ledger), bank, &wallets) {
+        let issuer = row.record.issuer;
+        if !caller.0.viewer().may_read_position(&LedgerRows(ledger), token, issuer, &wallets) {
             return Err(forbidden(
                 "A bank's position needs the scope read-all, or a credential for its token's \
                  issuer or for the owner of its settlement wallets.",

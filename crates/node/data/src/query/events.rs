@@ -304,11 +304,12 @@ impl EventScan<'_> {
 
     /// Returns the external ids that a transaction, even a failed one, gives to its operations.
     fn ids_of_operations<'s>(&self, source: Source<'s>) -> BTreeMap<u32, &'s str> {
-        let transaction = (source.body, source.entry.result.is_ok());
+        let succeeded = source.entry.result.is_ok();
         let ids = source.body.operations.iter().filter_map(|it| {
             let (LabelTarget::Operation(index), label) = it.as_label()? else { return None };
             let ledger = source.ledger.read();
-            let is_visible = self.viewer.may_read_operation(&LedgerRows(&ledger), transaction, it);
+            let is_visible =
+                self.viewer.may_read_operation(&LedgerRows(&ledger), source.body, succeeded, it);
             Some((index, label.external_id.filter(|_| is_visible)?))
         });
         ids.collect()

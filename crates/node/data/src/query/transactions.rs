@@ -130,7 +130,7 @@ impl History for TransactionReader<'_> {
     }
 
     fn may_read_label(&self, body: &TransactionBody, label: &Operation) -> bool {
-        self.viewer.may_read_operation(&LedgerRows(&self.reader.ledger.read()), (body, true), label)
+        self.viewer.may_read_operation(&LedgerRows(&self.reader.ledger.read()), body, true, label)
     }
 
     fn reads_for(&self, user: kanjo_types::UserId) -> bool {

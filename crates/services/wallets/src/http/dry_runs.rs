@@ -92,7 +92,7 @@ impl Manager {
         let operations = self.body(operations, None, 0)?.operations;
         let limits = self.snapshot()?.settings.limits_of(client);
         self.custodian
-            .check((client, &limits), &assessment, &self.tokens_of(&assessment)?)
+            .check(client, &limits, &assessment, &self.tokens_of(&assessment)?)
             .map_err(|error| problem::of_custody(error.into()))?;
         let payees = operations.iter().flat_map(payees).map(|wallet| self.party_of(wallet));
         let is_complete = !payees.collect::<Result<Vec<_>>>()?.iter().any(Party::is_external)

@@ -74,8 +74,8 @@ impl LogCell<'_> {
     fn body(&self) -> Result<Value, SqlError> {
         let (body, rows) = (&self.signed()?.body, SnapshotRows(&self.scope()?.snapshot));
         let viewer = self.scope()?.viewer();
-        let transaction = (body, self.entry()?.result.is_ok());
-        let shown = |it| match viewer.may_read_operation(&rows, transaction, it) {
+        let succeeded = self.entry()?.result.is_ok();
+        let shown = |it| match viewer.may_read_operation(&rows, body, succeeded, it) {
             true => serde_json::to_string(it).map_err(|_| malformed_block()),
             false => Ok(r#"{"type":"withheld"}"#.to_owned()),
         };
