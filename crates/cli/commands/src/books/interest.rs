@@ -485,7 +485,7 @@ impl<'a> Run<'a> {
         };
         let sign =
             SignArgs { keys: args.keys.clone(), draft: args.draft.clone(), ..Default::default() };
-        let mut signers = signers_for(ctx, session, (token, roles), &args.signers, &sign)?;
+        let mut signers = signers_for(ctx, session, token, roles, &args.signers, &sign)?;
         let (author, owner) =
             (*signers.first().unwrap_or(&token.issuer), wallet::find(session, counterparty)?.owner);
         signers.extend((accruals.side == Side::Credit).then_some(owner));

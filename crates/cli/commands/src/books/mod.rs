@@ -170,12 +170,13 @@ pub(crate) fn is_frozen(balance: &BalanceView, side: Side) -> bool {
 pub(crate) fn signers_for(
     ctx: &Context,
     session: &Session,
-    roles: (&TokenView, &[Role]),
+    token: &TokenView,
+    roles: &[Role],
     names: &[String],
     sign: &SignArgs,
 ) -> CliResult<Vec<UserId>> {
     let mut signers = names.iter().map(|it| session.book.user(it)).collect::<CliResult<_>>()?;
-    add_holders(ctx, session, roles, &mut signers, sign).map(|()| signers)
+    add_holders(ctx, session, (token, roles), &mut signers, sign).map(|()| signers)
 }
 
 /// Returns an operation that does nothing. An idle ledger needs one to see that a day has ended.
@@ -188,10 +189,11 @@ impl AccountantArgs {
         &self,
         ctx: &Context,
         session: &Session,
-        roles: (&TokenView, &[Role]),
+        token: &TokenView,
+        roles: &[Role],
         operations: Vec<Operation>,
     ) -> CliResult<SendOutcome> {
-        let signers = signers_for(ctx, session, roles, &self.signers, &self.sign)?;
+        let signers = signers_for(ctx, session, token, roles, &self.signers, &self.sign)?;
         send_cosigned(ctx, session, &signers, operations, &self.sign)
     }
 }
@@ -206,7 +208,7 @@ fn open(ctx: &Context, session: &Session, args: &OpenArgs) -> CliResult {
     let json =
         json!({ "token": token.id, "time_zone": time_zone, "default_category": default_category });
     let operation = Operation::OpenBooks { token: token.id, time_zone, default_category };
-    let sent = args.by.send(ctx, session, (&token, &[Role::Accountant]), vec![operation])?;
+    let sent = args.by.send(ctx, session, &token, &[Role::Accountant], vec![operation])?;
     let done = format!("Opened the books of {} in {}.", token.symbol, args.time_zone);
     print_sent(ctx, json, &sent, &done, "")
 }
@@ -261,7 +263,7 @@ fn define(ctx: &Context, session: &Session, args: &DefineArgs) -> CliResult {
         category: (*it).to_owned(),
         normal_side,
     });
-    let sent = args.by.send(ctx, session, (&token, &[Role::Accountant]), operations.collect())?;
+    let sent = args.by.send(ctx, session, &token, &[Role::Accountant], operations.collect())?;
     let done =
         format!("Defined with the normal side {}: {}.", normal_side.name(), added.join(", "));
     let json = json!({ "token": token.id, "categories": added, "normal_side": normal_side });
@@ -285,7 +287,7 @@ fn classify(ctx: &Context, session: &Session, args: &ClassifyArgs) -> CliResult 
         category: category.clone(),
         since,
     });
-    let sent = args.by.send(ctx, session, (&token, roles), operations.collect())?;
+    let sent = args.by.send(ctx, session, &token, roles, operations.collect())?;
     let since = since.unwrap_or(books.today);
     let done = format!("Classified as {category} since {since}: {}.", args.wallets.join(", "));
     let json =
@@ -296,7 +298,8 @@ fn classify(ctx: &Context, session: &Session, args: &ClassifyArgs) -> CliResult 
 /// Fetches the trial balance as of a date, and computes its digest from the lines.
 fn closing_balance(
     session: &Session,
-    (token, date): (TokenId, Date),
+    token: TokenId,
+    date: Date,
 ) -> CliResult<(TrialBalance, Hash)> {
     let number = TokenRef::Number(token);
     let query = TrialBalanceQuery { token: number, date: Some(date), ..Default::default() };
@@ -314,10 +317,15 @@ fn wrong_digest(date: Date, expected: Hash, found: Hash) -> CliError {
 }
 
 /// Checks that a proposed close commits to the present trial balance. The ledger cannot.
-pub(crate) fn check_digest(session: &Session, close: (TokenId, Date), digest: Hash) -> CliResult {
-    match closing_balance(session, close)? {
+pub(crate) fn check_digest(
+    session: &Session,
+    token: TokenId,
+    date: Date,
+    digest: Hash,
+) -> CliResult {
+    match closing_balance(session, token, date)? {
         (trial, _) if !trial.is_over => Err(failure(ResultCode::PeriodNotOver)),
-        (_, found) if found != digest => Err(wrong_digest(close.1, digest, found)),
+        (_, found) if found != digest => Err(wrong_digest(date, digest, found)),
         _ => Ok(()),
     }
 }
@@ -327,14 +335,14 @@ fn close(ctx: &Context, session: &Session, args: &CloseArgs) -> CliResult {
     if through >= books_of(session, token.id)?.today {
         return Err(failure(ResultCode::PeriodNotOver));
     }
-    let (mut trial, mut digest) = closing_balance(session, (token.id, through))?;
+    let (mut trial, mut digest) = closing_balance(session, token.id, through)?;
     if !trial.is_over && args.order.sign.draft.is_none() {
         let sign = SignArgs { idempotency_key: None, ..args.order.sign.clone() };
         let holders = (holders(&token, Role::Accountant).0, 1);
         let signers = pick_signers(ctx, session, holders, &args.order.signers, &sign)?;
         send_cosigned(ctx, session, &signers, no_operation(), &sign)?;
         ctx.progress.end(None);
-        (trial, digest) = closing_balance(session, (token.id, through))?;
+        (trial, digest) = closing_balance(session, token.id, through)?;
     }
     if !trial.is_over {
         return Err(failure(ResultCode::PeriodNotOver));

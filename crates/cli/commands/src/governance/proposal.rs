@@ -192,7 +192,7 @@ pub fn approve(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let record = without_revoked_approvals(&session, fetch_action(&session, args.action)?)?;
     let labels = Labels::of(&session);
     if let AdminAction::ClosePeriod { token, through, trial_balance, .. } = record.action {
-        crate::books::check_digest(&session, (token, through), trial_balance)?;
+        crate::books::check_digest(&session, token, through, trial_balance)?;
     }
     let approvers = Approvers::of(&session, &record.action)?;
     let mut candidates = approvers.awaited(&record.approved_by);

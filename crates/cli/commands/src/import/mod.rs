@@ -188,7 +188,7 @@ fn prepare(
     let roles = [Role::Issuer, Role::Accountant].into_iter().chain(lends.then_some(Role::Approver));
     let sign = SignArgs { keys: args.keys.clone(), ..SignArgs::default() };
     let signers =
-        signers_for(ctx, session, (&token, &roles.collect::<Vec<_>>()), &args.signers, &sign)?;
+        signers_for(ctx, session, &token, &roles.collect::<Vec<_>>(), &args.signers, &sign)?;
     Plan::new(session, token, books, signers, source)
 }
 

@@ -1,6 +1,6 @@
 //! The content of an import's files, with the checks that need no ledger.
 
-use super::table::{Origin, Problems, Row, read_rows};
+use super::table::{Columns, Origin, Problems, Row, read_rows};
 use clap::Args;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_client::TransactionBuilder;
@@ -113,23 +113,26 @@ impl Source {
         let mut it = Self::default();
         if let Some(path) = &files.categories {
             let mut seen = HashMap::new();
-            let columns = (&["category", "normal_side"][..], &[][..]);
+            let columns = Columns { required: &["category", "normal_side"], optional: &[] };
             read_rows(path, columns, problems, |row| it.add_category(row, &mut seen))?;
         }
         if let Some(path) = &files.customers {
             let mut keys = HashMap::new();
-            let columns = (&["external_id"][..], &["public_key", "category"][..]);
+            let columns =
+                Columns { required: &["external_id"], optional: &["public_key", "category"] };
             read_rows(path, columns, problems, |row| it.add_customer(row, &mut keys))?;
         }
         if let Some(path) = &files.balances {
-            let columns = (&["account", "date", "balance"][..], &[][..]);
+            let columns = Columns { required: &["account", "date", "balance"], optional: &[] };
             read_rows(path, columns, problems, |row| it.add_opening(row, decimals))?;
         }
         let (mut ids, mut contents) = (HashMap::new(), HashMap::new());
         for path in &files.entries {
             let (start, known_ids) = (it.entries.len(), ids.len());
-            let columns =
-                (&["date", "amount"][..], &["account", "from", "to", "reference", "id"][..]);
+            let columns = Columns {
+                required: &["date", "amount"],
+                optional: &["account", "from", "to", "reference", "id"],
+            };
             read_rows(path, columns, problems, |row| it.add_entry(row, decimals, &mut ids))?;
             let added = it.entries.get(start..).unwrap_or_default();
             let digest = digest_entries(Hash::ZERO, added);
@@ -235,7 +238,7 @@ impl Source {
         }
         account.is_incomplete |= date.zip(amount).is_none();
         account.opening = Some((date?, row.origin));
-        self.push(row.origin, index, (date?, amount?, OPENING_REFERENCE.to_owned()));
+        self.push(row.origin, index, date?, amount?, OPENING_REFERENCE.to_owned());
         Some(())
     }
 
@@ -281,17 +284,20 @@ impl Source {
                     format_args!("the opening balance of {name:?} on {opened} includes it"),
                 );
             }
-            self.push(
-                row.origin,
-                index,
-                (date, if is_payer { amount.negated() } else { amount }, reference),
-            );
+            let change = if is_payer { amount.negated() } else { amount };
+            self.push(row.origin, index, date, change, reference);
         }
         Some(())
     }
 
-    fn push(&mut self, origin: Origin, account: usize, content: (Date, SignedAmount, String)) {
-        let (date, change, reference) = content;
+    fn push(
+        &mut self,
+        origin: Origin,
+        account: usize,
+        date: Date,
+        change: SignedAmount,
+        reference: String,
+    ) {
         let (side, amount) = match change.gain() {
             0 => (Side::Debit, Amount(change.loss())),
             gain => (Side::Credit, Amount(gain)),

@@ -134,11 +134,17 @@ impl<'a> Row<'a> {
     }
 }
 
-/// Calls `visit` for each row of a file that has the `required` columns, and no others than those
-/// and the `optional` ones.
+/// The columns that a file must have, and the only others that it may have.
+#[derive(Clone, Copy)]
+pub(super) struct Columns {
+    pub required: &'static [&'static str],
+    pub optional: &'static [&'static str],
+}
+
+/// Calls `visit` for each row of a file that has the expected columns.
 pub(super) fn read_rows(
     path: &Path,
-    (required, optional): (&[&str], &[&str]),
+    Columns { required, optional }: Columns,
     problems: &mut Problems,
     mut visit: impl FnMut(&mut Row<'_>) -> Option<()>,
 ) -> CliResult {

@@ -21,7 +21,7 @@ use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, Proof, ProofFile, Subject, VerifiedStatement};
 use kanjo_types::journal::Side;
 use kanjo_types::record::{self, Record, RowKey};
-use kanjo_types::{Amount, SignedAmount, WalletId};
+use kanjo_types::{Amount, SignedAmount, TokenId, WalletId};
 use std::path::PathBuf;
 
 /// Options of `kanjo statement`.
@@ -91,10 +91,12 @@ struct ProvenPage {
 impl ProvenPage {
     fn fetch(
         session: &Session,
-        of: (WalletId, &TokenUnit, &Period),
+        wallet: WalletId,
+        token: TokenId,
+        period: &Period,
         after: Option<u64>,
     ) -> CliResult<Self> {
-        let (wallet, token, from_ms, to_ms) = (of.0, of.1.id, of.2.from_ms, of.2.to_ms);
+        let Period { from_ms, to_ms, .. } = *period;
         let text = session.client.statement_proof(wallet, token, from_ms..to_ms, after)?;
         let file = ProofFile::from_json(&text).map_err(untrusted)?;
         let subject = Subject::StatementPage { wallet, token, from_ms, to_ms, after };
@@ -136,7 +138,7 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     let unit = TokenUnit { id: token.id, symbol, decimals: token.decimals, books_zone };
     let [from, to, zone] = [&args.from, &args.to, &args.time_zone].map(Option::as_deref);
     let period = Period::of_token(from, to, zone, &unit).map_err(CliError::usage)?;
-    let fetch = |after| ProvenPage::fetch(&session, (wallet, &unit, &period), after);
+    let fetch = |after| ProvenPage::fetch(&session, wallet, unit.id, &period, after);
     let mut whole = fetch(None)?;
     while let Some(after) = whole.statement.next {
         whole = whole.append(fetch(Some(after))?, args.proof.is_some());

@@ -103,7 +103,7 @@ fn freeze_target(Names { book, .. }: &Names<'_>, name: &str) -> CliResult<Freeze
     }
 }
 
-fn authority_key(names: &Names<'_>, (scope, role): (&str, &str)) -> CliResult<RowKey> {
+fn authority_key(names: &Names<'_>, scope: &str, role: &str) -> CliResult<RowKey> {
     if role == "guardian" {
         return Ok(RowKey::authority(Scope::User(names.book.user(scope)?), Role::Guardian));
     }
@@ -189,7 +189,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
             let (wallet, symbol) = parts()?;
             Ok(RowKey::wallet_state(book.wallet(wallet)?, token(symbol)?))
         }
-        KeyForm::Authority => authority_key(names, parts()?),
+        KeyForm::Authority => parts().and_then(|(scope, role)| authority_key(names, scope, role)),
         KeyForm::Freeze => {
             let (symbol, target) = parts()?;
             Ok(RowKey::freeze(token(symbol)?, freeze_target(names, target)?))

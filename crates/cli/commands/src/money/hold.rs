@@ -456,8 +456,8 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
                 say!("  with     {member}");
             }
             reported.payments.iter().for_each(|payment| say!("  payment  {payment}"));
-            let timeline = (reported.timeline.as_slice(), reported.is_complete);
-            print_timeline(&session, record.token, reported.label.as_ref(), timeline);
+            let label = reported.label.as_ref();
+            print_timeline(&session, record.token, label, &reported.timeline, reported.is_complete);
         },
     )
 }

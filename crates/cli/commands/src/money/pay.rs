@@ -99,7 +99,8 @@ impl ConditionArgs {
         wallet: WalletId,
         token: &TokenView,
         amount: Amount,
-        (author, sign): (UserId, &SignArgs),
+        author: UserId,
+        sign: &SignArgs,
     ) -> CliResult<Vec<Operation>> {
         let mut conditions = Vec::new();
         for text in &self.require {
@@ -161,7 +162,7 @@ pub fn pay_with(
     let author = wallet::find(&session, from)?.owner;
     let reference = args.reference.clone();
     let mut operations =
-        args.conditions.operations(&session, from, &token, amount, (author, sign))?;
+        args.conditions.operations(&session, from, &token, amount, author, sign)?;
     operations.extend(args.date.operation());
     let position = u32::try_from(operations.len()).unwrap_or(u32::MAX);
     let other = args.payee_token.as_ref().map(|it| session.token(it)).transpose()?;

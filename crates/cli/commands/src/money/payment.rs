@@ -152,7 +152,8 @@ pub(super) fn print_timeline(
     session: &Session,
     token: TokenId,
     label: Option<&OperationLabel>,
-    (steps, is_complete): (&[PaymentStep], bool),
+    steps: &[PaymentStep],
+    is_complete: bool,
 ) {
     if let Some(it) = label {
         say!(
@@ -209,8 +210,8 @@ fn show(ctx: &Context, id: &str) -> CliResult {
         if let Some(item) = &payment.item {
             say!("  made by  {item}");
         }
-        let timeline = (payment.timeline.as_slice(), payment.is_complete);
-        print_timeline(&session, payment.token, payment.label.as_ref(), timeline);
+        let label = payment.label.as_ref();
+        print_timeline(&session, payment.token, label, &payment.timeline, payment.is_complete);
     })
 }
 

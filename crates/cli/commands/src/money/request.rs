@@ -171,8 +171,9 @@ fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
         print_terms(&session, &asked, name.as_ref());
     }
     let author = wallet::find(&session, from)?.owner;
-    let (signers, signing) = ([author], (author, &args.sign));
-    let mut operations = args.conditions.operations(&session, from, &view, amount, signing)?;
+    let signers = [author];
+    let mut operations =
+        args.conditions.operations(&session, from, &view, amount, author, &args.sign)?;
     let position = u32::try_from(operations.len()).unwrap_or(u32::MAX);
     operations.push(Operation::PayRequest(PayRequest { request, token, from, to, amount }));
     let operations = args.label.after_payment(operations, position, &signers)?;

@@ -72,14 +72,14 @@ pub struct RotateKeysArgs {
 
 /// Runs `kanjo cluster replace`.
 pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
-    let (old, change) = (args.member.as_str(), (args.reason.as_str(), &args.govern));
+    let old = args.member.as_str();
     let status = ctx.client()?.cluster()?;
     if let Some(file) = &args.certificate {
         let certificate = read_certificate(file)?;
         let member = spare_member(ctx, &status, old, &certificate.name)?;
         check_copies(&status, member)?;
         let next = format!("Start {}.", certificate.name);
-        return send(ctx, member, old, certificate, change, |_| next);
+        return send(ctx, member, old, certificate, &args.reason, &args.govern, |_| next);
     }
     let data = args.new.as_ref().and_then(|it| std::path::absolute(it).ok()).unwrap_or_default();
     let dir = data.parent().filter(|dir| AuthDir::of(dir).credentials().exists());
@@ -90,7 +90,8 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
     crate::member::validate_name(name)?;
     let member = spare_member(ctx, &status, old, name)?;
     check_copies(&status, member)?;
-    send(ctx, member, old, create_successor(ctx, &status, member, dir, name)?, change, |sent| {
+    let certificate = create_successor(ctx, &status, member, dir, name)?;
+    send(ctx, member, old, certificate, &args.reason, &args.govern, |sent| {
         let next = format!(
             "Move {} to its machine, and start it with 'kanjo node --data'.",
             data.display()
@@ -200,7 +201,7 @@ pub fn rotate_keys(ctx: &Context, args: &RotateKeysArgs) -> CliResult {
     let data = shell_quote(&args.data.to_string_lossy());
     let next =
         format!("The node exits when this is final. Start it again: kanjo node --data {data}");
-    send(ctx, member, &old.name, certificate, (&args.reason, &args.govern), |_| next)
+    send(ctx, member, &old.name, certificate, &args.reason, &args.govern, |_| next)
 }
 
 /// Returns the number of the member `old`, provided that the cluster keeps a quorum of reachable
@@ -226,7 +227,8 @@ fn send(
     member: u16,
     old: &str,
     certificate: NodeCertificate,
-    (reason, govern): (&str, &GovernArgs),
+    reason: &str,
+    govern: &GovernArgs,
     finish: impl FnOnce(&SendOutcome) -> String,
 ) -> CliResult {
     let new = certificate.name.clone();
