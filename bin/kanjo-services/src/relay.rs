@@ -121,7 +121,9 @@ fn reach(client: &Client) -> CliResult {
 pub(crate) fn account(
     ctx: &Context,
     session: Session,
-    (name, given, fallback): (&str, Option<&str>, &str),
+    name: &str,
+    given: Option<&str>,
+    fallback: &str,
 ) -> CliResult<Account> {
     let ledger = &session.status.ledger;
     let in_ledger = |error: CliError| CliError {
@@ -149,10 +151,11 @@ fn run(ctx: &Context, args: &RelayArgs, user: &str) -> CliResult {
     let peer = connection.client()?;
     reach(&ctx.client()?).and_then(|()| reach(&peer))?;
     let (key, peer_user) = (args.key.as_deref(), args.peer_as.as_deref().unwrap_or(user));
-    let peer_account = (peer_user, args.peer_key.as_deref(), key.unwrap_or(peer_user));
+    let peer_key = args.peer_key.as_deref();
+    let peer_fallback = key.unwrap_or(peer_user);
     let accounts = [
-        account(ctx, ctx.session()?, (user, key, user))?,
-        account(ctx, ctx.session_of(peer, connection.chain)?, peer_account)?,
+        account(ctx, ctx.session()?, user, key, user)?,
+        account(ctx, ctx.session_of(peer, connection.chain)?, peer_user, peer_key, peer_fallback)?,
     ];
     init_logging(ctx);
     let (listen, standby) = (Some(args.listen), args.standby.unwrap_or_default());

@@ -314,10 +314,9 @@ impl Testbed {
     }
 
     pub(super) fn deposit(&self, token: Token, to: WalletId, amount: u128) -> CliResult {
-        let (token, timeout_s) =
-            ((token.contract, token.is_erc223), now_ms() / 1_000 + u64::from(HOUR_S));
+        let timeout_s = now_ms() / 1_000 + u64::from(HOUR_S);
         self.foreign
-            .deposit(&self.holder, token, (to, Amount(amount)), timeout_s)
+            .deposit(&self.holder, token.contract, token.is_erc223, to, Amount(amount), timeout_s)
             .map(drop)
             .map_err(bridge_error)
     }

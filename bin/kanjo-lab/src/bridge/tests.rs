@@ -214,8 +214,10 @@ fn a_fork_that_erases_deposits_halts_the_bridge_and_its_loss_is_reported_until_c
         let (yen, wallet) = (bed.yen, bed.ledger.wallet);
         let timeout_s = kanjo_client::now_ms() / 1_000 + u64::from(HOUR_S);
         let deposit = |amount| {
-            let money = (wallet, Amount(amount));
-            bed.foreign.deposit(&bed.holder, (yen.contract, true), money, timeout_s).unwrap();
+            let amount = Amount(amount);
+            bed.foreign
+                .deposit(&bed.holder, yen.contract, true, wallet, amount, timeout_s)
+                .unwrap();
         };
         bed.send(yen, 10_000).unwrap();
         bed.settle(yen).unwrap();

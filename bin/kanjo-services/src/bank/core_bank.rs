@@ -102,8 +102,8 @@ pub(super) fn run(ctx: &Context, command: &CoreCommand) -> CliResult {
                     .hint("create one: kanjo bank core init --help"));
             }
             let start = |listener| reference::serve(data, &access.config(), listener);
-            let options = ("Reference core bank", *listen, *stop_with_stdin);
-            run_server(ctx, options, start, HttpService::url, |_| Ok(()))
+            let title = "Reference core bank";
+            run_server(ctx, title, *listen, *stop_with_stdin, start, HttpService::url, |_| Ok(()))
         }
         CoreCommand::Account { account, set_balance, close, reopen, core } => {
             let (url, auth) = CORE.locate(ctx, core.as_deref())?;

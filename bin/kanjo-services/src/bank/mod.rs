@@ -169,7 +169,9 @@ fn start_error(error: StartError) -> CliError {
 /// Starts a server, announces it, and runs it until it is asked to stop or `check` fails.
 fn run_server<S>(
     ctx: &Context,
-    (title, listen, stop_with_stdin): (&str, SocketAddr, bool),
+    title: &str,
+    listen: SocketAddr,
+    stop_with_stdin: bool,
     start: impl FnOnce(TcpListener) -> Result<S, StartError>,
     url: fn(&S) -> String,
     check: fn(&S) -> CliResult,

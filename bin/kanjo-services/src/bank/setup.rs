@@ -305,6 +305,6 @@ pub(super) fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     let (policy, access) = (kanjo_cli_kit::proven::policy()?, args.access.config());
     let config = Config { directory, configuration, keys, client, policy, access, limits };
     let check = |server: &Server| server.check().map_err(|error| CliError::new("journal", error));
-    let options = ("Bank link", args.listen, args.stop_with_stdin);
-    run_server(ctx, options, |listener| Server::start(config, listener), Server::url, check)
+    let start = |listener| Server::start(config, listener);
+    run_server(ctx, "Bank link", args.listen, args.stop_with_stdin, start, Server::url, check)
 }

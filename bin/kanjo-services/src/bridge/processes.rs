@@ -174,7 +174,7 @@ pub(super) fn relay(ctx: &Context, args: &RelayArgs) -> CliResult {
     let (session, bridge) = find(ctx, &args.bridge)?;
     let (ledger, foreign) =
         (ledger_adapter(&session, &bridge.name)?, connect(&args.account.rpc, &session, &bridge)?);
-    let account = account(ctx, session, (&args.user, args.key.as_deref(), &args.user))?;
+    let account = account(ctx, session, &args.user, args.key.as_deref(), &args.user)?;
     let ledger = Arc::new(ledger.with_relayer(account.user, account.key));
     let foreign = Arc::new(foreign.with_relayer(ethereum_key(ctx, &args.account.foreign_key)?));
     let domain = ledger.domain().map_err(bridge_error)?;

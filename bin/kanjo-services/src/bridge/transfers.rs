@@ -108,13 +108,14 @@ pub(super) fn deposit(ctx: &Context, args: &DepositArgs) -> CliResult {
     }
     let foreign = connect(&args.account.rpc, &session, &bridge)?;
     let unlisted = || CliError::new("not_bridged", "the contract does not list this token");
-    let contract = match bridged(&session, &bridge, token.id)?.guest {
+    let (contract, is_erc223) = match bridged(&session, &bridge, token.id)?.guest {
         Some(guest) => (guest, args.erc223),
         None => (foreign.wrapped(&token.symbol).map_err(bridge_error)?.ok_or_else(unlisted)?, true),
     };
     let (holder, deadline_s) = (args.account.open(ctx)?, now_ms() / 1_000 + u64::from(timeout_s));
-    let transaction =
-        foreign.deposit(&holder, contract, (to, amount), deadline_s).map_err(bridge_error)?;
+    let transaction = foreign
+        .deposit(&holder, contract, is_erc223, to, amount, deadline_s)
+        .map_err(bridge_error)?;
     ctx.output(&json!({ "to": to, "amount": amount, "transaction": transaction }), || {
         let (amount, to) = (&args.money.amount, session.wallet_label(to));
         say!("{}", bold(&format!("{amount} {} are on their way to {to}.", token.symbol)));

@@ -98,7 +98,9 @@ fn add_key(ctx: &Context, directory: &Directory, args: &RotateKeyArgs) -> CliRes
 
 /// Runs `kanjo wallets-manager rotate-key`.
 pub(super) fn rotate_key(ctx: &Context, args: &RotateKeyArgs) -> CliResult {
-    let (directory, ledger) = (args.data.open()?, (ctx.client()?, policy()?));
+    let directory = args.data.open()?;
+    let client = ctx.client()?;
+    let policy = policy()?;
     let keyring = add_key(ctx, &directory, args)?;
     if args.prepare {
         let key = directory.settings()?.newest_key();
@@ -108,24 +110,25 @@ pub(super) fn rotate_key(ctx: &Context, args: &RotateKeyArgs) -> CliResult {
     }
     let options =
         Options { is_compromised: args.compromised, abandon_max: args.abandon, rate: args.rate };
-    let report = rotation::rotate(&keyring, ledger, options, progress()).map_err(|error| {
-        let is_over_budget = matches!(error, RotationError::Refused("log_budget_exceeded"));
-        let mut error = rotation_error(error);
-        if is_over_budget {
-            error = error.hint(
+    let report =
+        rotation::rotate(&keyring, client, policy, options, progress()).map_err(|error| {
+            let is_over_budget = matches!(error, RotationError::Refused("log_budget_exceeded"));
+            let mut error = rotation_error(error);
+            if is_over_budget {
+                error = error.hint(
                 "a thief can use up that budget, so have an operator run 'kanjo user quota USER \
                 --set log_bytes=unlimited' for the manager's user",
             );
-        }
-        let hint = error.hint.as_ref().map_or_else(String::new, |hint| format!("{hint}; "));
-        error.hint(format!("{hint}keep both keys, and run this command again to resume"))
-    })?;
+            }
+            let hint = error.hint.as_ref().map_or_else(String::new, |hint| format!("{hint}; "));
+            error.hint(format!("{hint}keep both keys, and run this command again to resume"))
+        })?;
     show(ctx, &directory, &report)
 }
 
 /// Runs `kanjo wallets-manager key-status`.
 pub(super) fn key_status(ctx: &Context, directory: &Directory) -> CliResult {
-    let report = rotation::check(directory, (ctx.client()?, policy()?), progress());
+    let report = rotation::check(directory, ctx.client()?, policy()?, progress());
     show(ctx, directory, &report.map_err(rotation_error)?)
 }
 

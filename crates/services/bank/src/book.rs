@@ -192,7 +192,8 @@ impl Book {
         Some(())
     }
 
-    fn step(&mut self, (request, position): ItemId, input: Input, time_ms: u64) -> Option<()> {
+    fn step(&mut self, id: ItemId, input: Input, time_ms: u64) -> Option<()> {
+        let (request, position) = id;
         let case = self.cases.get_mut(request)?;
         (case.is_approved() || input == Input::Cancel).then_some(())?;
         let folder = self.folders.get_mut(&case.request.company)?;

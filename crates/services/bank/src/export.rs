@@ -45,7 +45,7 @@ fn iso_reason(code: &str) -> &'static str {
     }
 }
 
-fn status_of<'a>((item, saga): (&'a Item, &Saga)) -> Option<TransferStatus<'a>> {
+fn status_of<'a>(item: &'a Item, saga: &Saga) -> Option<TransferStatus<'a>> {
     let transfer = item.transfer()?;
     let status = match (&saga.step, &saga.reason) {
         _ if let Some(original) = &transfer.duplicate_of => {
@@ -127,21 +127,24 @@ impl Bank {
     pub(crate) fn status_report(&self, person: &str, id: &str) -> Result<String> {
         let shared = self.shared.lock();
         let (_, case) = self.case(&shared, person, id)?;
-        let transfers: Vec<_> = case.items().filter_map(status_of).collect();
+        let transfers: Vec<_> =
+            case.items().filter_map(|(item, saga)| status_of(item, saga)).collect();
         if transfers.is_empty() {
             return Err(problem(problem::UNKNOWN_REPORT, "Only a file has a status report."));
         }
-        let original = match &case.request.message {
+        let (message, definition) = match &case.request.message {
             Some((id, definition)) => (id.as_str(), definition.as_str()),
             None => (case.request.id.as_str(), ZENGIN_DEFINITION),
         };
-        with_header(|header| pain::write_status(header, original, &transfers)).map_err(unwritable)
+        with_header(|header| pain::write_status(header, message, definition, &transfers))
+            .map_err(unwritable)
     }
 
     /// Writes the proven statement of an account's wallet, under the account's number.
     pub(crate) fn statement(
         &self,
-        (person, name): (&str, &str),
+        person: &str,
+        name: &str,
         account: &str,
         options: &StatementOptions,
     ) -> Result<Vec<u8>> {

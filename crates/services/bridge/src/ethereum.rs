@@ -124,8 +124,10 @@ impl EthereumAdapter {
     pub fn deposit(
         &self,
         holder: &EthereumAccount,
-        (token, is_erc223): (Address, bool),
-        (to, amount): (WalletId, Amount),
+        token: Address,
+        is_erc223: bool,
+        to: WalletId,
+        amount: Amount,
         timeout_s: u64,
     ) -> Result<B256> {
         let (bridge, value, receiver) =

@@ -64,7 +64,8 @@ enum AgreementError {
 /// Identifies the payments from the customers of one bank to those of another, by their tokens.
 type Flow = (TokenId, TokenId);
 
-fn reference((from, to): Flow, start: u128) -> String {
+fn reference(flow: Flow, start: u128) -> String {
+    let (from, to) = flow;
     format!("{REFERENCE_PREFIX}{}:{}:{start}", from.0, to.0)
 }
 

@@ -15,6 +15,7 @@ use kanjo_netting::{Party, Roster};
 use kanjo_types::netting::{NettingAccount, NettingRecord};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::SecretKey;
+use kanjo_types::stored::Location;
 use kanjo_types::{
     Access, Amount, Hash, NettingId, Operation, ResultCode, TokenId, TransactionId, UserId,
     WalletId, codec,
@@ -25,6 +26,10 @@ use std::time::Duration;
 
 /// Number of versions of the netting's row to read per request.
 const PAGE: usize = 100;
+
+fn location_of(view: &RecordView) -> Location {
+    Location { height: view.height, position: view.position }
+}
 
 /// An error in a request to the ledger.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +106,7 @@ pub struct BoardEntry {
     /// The ledger time, in milliseconds.
     pub time_ms: u64,
     /// The block height and the position within the block.
-    pub at: (u64, u32),
+    pub at: Location,
     /// The member that caused the event, or that it concerns.
     pub author: Party,
     /// The event.
@@ -265,7 +270,7 @@ impl LedgerClient {
         let entry = |member, event| BoardEntry {
             version: view.record.version(),
             time_ms: view.time_ms,
-            at: (view.height, view.position),
+            at: location_of(view),
             author: Party(member),
             event,
         };
@@ -304,11 +309,11 @@ impl LedgerClient {
         Ok(())
     }
 
-    /// Returns the public books as of a (height, position) on the ledger.
+    /// Returns the public books as of a transaction.
     ///
     /// # Errors
     /// [`LedgerError`].
-    pub fn books(&self, at: (u64, u32)) -> Result<Arc<Books>, LedgerError> {
+    pub fn books(&self, at: Location) -> Result<Arc<Books>, LedgerError> {
         let (mut balances, mut settled) = (BTreeMap::new(), BTreeMap::new());
         for party in self.roster.parties() {
             let account = self.account(party, at)?;
@@ -345,9 +350,9 @@ impl LedgerClient {
         Ok(own.map(|(balance, opening)| AccountSnapshot { round, balance, opening, settled }))
     }
 
-    fn account(&self, party: Party, at: (u64, u32)) -> Result<NettingAccount, LedgerError> {
+    fn account(&self, party: Party, at: Location) -> Result<NettingAccount, LedgerError> {
         let key = RowKey::netting_account(self.netting, party.0);
-        let is_later = |view: &RecordView| (view.height, view.position) > at;
+        let is_later = |view: &RecordView| location_of(view) > at;
         let versions = self.versions(Table::NettingAccounts, key, 2, is_later)?;
         match versions.into_iter().last().filter(|view| !is_later(view)).map(|view| view.record) {
             Some(Record::NettingAccount(account)) => Ok(*account),

@@ -446,7 +446,8 @@ impl Service {
         // the current limits.
         let chain = state.terminal().chain((from, self.me));
         if chain.is_none_or(|chain| chain.signed(offer.tally.count).is_none()) {
-            check_capacity(state.unsettled_offers(from), offer.obligations.len())?;
+            let (offers, obligations) = state.unsettled_offers(from);
+            check_capacity(offers, obligations, offer.obligations.len())?;
         }
         let (answer, event) = state.accept_offer(from, offer)?;
         durable.persist(event.as_ref())?;
@@ -629,7 +630,7 @@ pub(crate) fn sanitize(text: &str) -> String {
 }
 
 /// Checks that another offer with `more` obligations fits within a payer's limits.
-fn check_capacity((offers, obligations): (usize, u64), more: usize) -> Result<(), TerminalError> {
+fn check_capacity(offers: usize, obligations: u64, more: usize) -> Result<(), TerminalError> {
     if offers < OFFERS_MAX && obligations.saturating_add(more as u64) <= UNSETTLED_MAX {
         return Ok(());
     }
@@ -818,9 +819,9 @@ mod tests {
 
     #[test]
     fn unsettled_offers_per_payer_are_bounded() {
-        assert!(check_capacity((OFFERS_MAX - 1, UNSETTLED_MAX - 1), 1).is_ok());
-        assert!(check_capacity((OFFERS_MAX, 0), 1).is_err());
-        assert!(check_capacity((1, UNSETTLED_MAX), 1).is_err());
+        assert!(check_capacity(OFFERS_MAX - 1, UNSETTLED_MAX - 1, 1).is_ok());
+        assert!(check_capacity(OFFERS_MAX, 0, 1).is_err());
+        assert!(check_capacity(1, UNSETTLED_MAX, 1).is_err());
     }
 
     #[test]

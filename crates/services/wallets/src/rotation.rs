@@ -184,7 +184,8 @@ impl Scanner {
     fn new(
         directory: &Directory,
         settings: Settings,
-        (client, policy): (Client, TrustPolicy),
+        client: Client,
+        policy: TrustPolicy,
         is_compromised: bool,
     ) -> Result<Self> {
         let genesis = directory.genesis()?;
@@ -520,10 +521,11 @@ impl Rotator<'_> {
 /// Returns [`RotationError`] if the directory or the ledger cannot be read.
 pub fn check(
     directory: &Directory,
-    ledger: (Client, TrustPolicy),
+    client: Client,
+    policy: TrustPolicy,
     mut progress: impl FnMut(&Report),
 ) -> Result<Report> {
-    let scanner = Scanner::new(directory, directory.settings()?, ledger, false)?;
+    let scanner = Scanner::new(directory, directory.settings()?, client, policy, false)?;
     let mut report = scanner.report(scanner.pending_manager()?.is_none());
     scanner.scan(None, &mut report, |report| {
         progress(report);
@@ -540,7 +542,8 @@ pub fn check(
 /// Returns [`RotationError`] if the pass cannot be completed.
 pub fn rotate(
     keyring: &Keyring,
-    ledger: (Client, TrustPolicy),
+    client: Client,
+    policy: TrustPolicy,
     options: Options,
     mut progress: impl FnMut(&Report),
 ) -> Result<Report> {
@@ -549,7 +552,7 @@ pub fn rotate(
     let locked = || RotationError::Locked(directory.path().to_owned());
     let _lock = lock_audit(&audit)?.ok_or_else(locked)?;
     let custodian = Custodian::open(&audit, Durability::Disk, 0).map_err(AuthError::from)?;
-    let scanner = Scanner::new(directory, settings, ledger, options.is_compromised)?;
+    let scanner = Scanner::new(directory, settings, client, policy, options.is_compromised)?;
     let rotator = Rotator { scanner: &scanner, snapshot, custodian };
     rotator.rotate_manager()?;
     let (mut report, start) = (scanner.report(true), Instant::now());

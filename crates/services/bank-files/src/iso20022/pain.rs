@@ -259,7 +259,8 @@ pub struct TransferStatus<'a> {
 /// [`WriteError`] if the schema cannot hold an id or a reason code.
 pub fn write_status(
     header: MessageHeader<'_>,
-    (id, definition): (&str, &str),
+    id: &str,
+    definition: &str,
     transfers: &[TransferStatus<'_>],
 ) -> Result<String, WriteError> {
     let codes: Vec<_> = transfers.iter().map(|transfer| transfer.status.code()).collect();

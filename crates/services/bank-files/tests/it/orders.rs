@@ -177,8 +177,8 @@ fn a_status_report_is_valid_and_names_each_transfer() {
         let transfers = batch.transfers.iter().zip(statuses).map(|(it, status)| {
             pain::TransferStatus { batch: &batch.id, references: &it.references, status }
         });
-        let message = (&*original.id, &*original.definition);
-        let report = pain::write_status(HEADER, message, &transfers.collect::<Vec<_>>());
+        let transfers: Vec<_> = transfers.collect();
+        let report = pain::write_status(HEADER, &original.id, &original.definition, &transfers);
         let report = report.expect("valid");
         assert_valid(&report, "pain001/pain002/schemas/pain.002.001.03");
         assert!(report.contains("<OrgnlInstrId>I-1<"), "{report}");

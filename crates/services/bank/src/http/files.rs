@@ -86,7 +86,7 @@ pub(super) async fn statement(
     let permit = caller.api.files.clone().acquire_owned().await;
     let file = caller.run(move |bank, person| {
         let _permit = permit;
-        bank.statement((person, &path.company), &path.account, &options)
+        bank.statement(person, &path.company, &path.account, &options)
     });
     Ok(([(CONTENT_TYPE, if is_xml { XML } else { "application/octet-stream" })], file.await?))
 }

@@ -41,7 +41,8 @@ pub(super) fn whole(table: Table) -> Vec<KeyRange> {
 }
 
 /// Splits a range at the first bit in which its keys differ. Returns `None` for a single key.
-fn halves((table, from, to): KeyRange) -> Option<[KeyRange; 2]> {
+fn halves(range: KeyRange) -> Option<[KeyRange; 2]> {
+    let (table, from, to) = range;
     let (index, (first, last)) =
         from.0.0.into_iter().zip(to.0.0).enumerate().find(|(_, (first, last))| first != last)?;
     let lower_bits = (1 << (first ^ last).ilog2()) - 1;
@@ -73,10 +74,11 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(
-        (node, genesis): Source<'a>,
+        source: Source<'a>,
         peer: ChainId,
         policy: &'a TrustPolicy,
     ) -> Result<Self, CheckError> {
+        let (node, genesis) = source;
         let (name, client) = (&genesis.name, ClientId::derive(genesis.chain_id(), peer));
         let light_client = LightClient::new(genesis).map_err(|source| CheckError::Proof {
             ledger: name.clone(),

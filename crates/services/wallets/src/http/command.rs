@@ -51,12 +51,18 @@ impl Rights {
 
     /// Checks that the client may move money between two parties, each with the field that names
     /// it.
-    pub(super) fn require_route(self, from: (&Party, &str), to: (&Party, &str)) -> Result<()> {
-        if from.0.kind == PartyKind::Treasury {
-            self.require_fund(from.1)?;
+    pub(super) fn require_route(
+        self,
+        from: &Party,
+        from_field: &str,
+        to: &Party,
+        to_field: &str,
+    ) -> Result<()> {
+        if from.kind == PartyKind::Treasury {
+            self.require_fund(from_field)?;
         }
-        if to.0.is_external() {
-            self.require_fund(to.1)?;
+        if to.is_external() {
+            self.require_fund(to_field)?;
         }
         Ok(())
     }

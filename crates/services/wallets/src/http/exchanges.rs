@@ -74,8 +74,8 @@ fn legs(
 ) -> Result<([Leg; 2], BTreeSet<UserId>)> {
     let (from, to) =
         (manager.own_party(&request.from, "from")?, manager.own_party(&request.to, "to")?);
-    rights.require_route((&from, "from"), (&to, "to"))?;
-    rights.require_route((&to, "to"), (&from, "from"))?;
+    rights.require_route(&from, "from", &to, "to")?;
+    rights.require_route(&to, "to", &from, "from")?;
     let leg = |money: &Money, name: &str, (from, to)| -> Result<Leg> {
         let within = |problem: ApiError, field| problem.field(format!("{name}.{field}"));
         let token = manager.token(&money.token).map_err(|it| within(it, "token"))?;

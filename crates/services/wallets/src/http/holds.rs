@@ -212,7 +212,7 @@ impl Manager {
         if from.is_external() {
             return Err(problem::certain_failure(ResultCode::NotWalletOwner, "id"));
         }
-        rights.require_route((&from, "id"), (&to, "id"))?;
+        rights.require_route(&from, "id", &to, "id")?;
         Ok((record, from.customer))
     }
 

@@ -162,7 +162,7 @@ pub(super) async fn pay(
     let plan = move |manager: &Manager, rights: Rights, body: RequestPayer| {
         let (record, payee) = manager.proven_request(path.id)?;
         let payer = manager.own_party(&body.from, "from")?;
-        rights.require_route((&payer, "from"), (&payee, "id"))?;
+        rights.require_route(&payer, "from", &payee, "id")?;
         let PaymentRequestRecord { id: request, token, to, amount, .. } = *record;
         let payment =
             Operation::PayRequest(PayRequest { request, token, from: payer.wallet, to, amount });

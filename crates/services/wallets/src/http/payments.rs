@@ -158,7 +158,7 @@ impl Manager {
     /// Returns the payer and the payee, if the client may move money between them.
     pub(super) fn sides(&self, rights: Rights, from: &str, to: &str) -> Result<(Party, Party)> {
         let (from, to) = (self.own_party(from, "from")?, self.party(to, "to")?);
-        rights.require_route((&from, "from"), (&to, "to"))?;
+        rights.require_route(&from, "from", &to, "to")?;
         Ok((from, to))
     }
 

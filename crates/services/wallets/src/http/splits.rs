@@ -102,11 +102,12 @@ impl Manager {
         rights: Rights,
         payer: &Party,
         token: &ProvenToken,
-        (index, part): (usize, &Part),
+        index: usize,
+        part: &Part,
     ) -> Result<SplitPart> {
         let field = |name| format!("parts[{index}]{name}");
         let payee = self.party(&part.to, &field(".to"))?;
-        rights.require_route((payer, "from"), (&payee, &field(".to")))?;
+        rights.require_route(payer, "from", &payee, &field(".to"))?;
         let portion = match (&part.amount, part.share, part.remainder) {
             (Some(amount), None, false) => {
                 Portion::Amount(amount.units(token).map_err(|it| it.field(field(".amount")))?)
@@ -146,7 +147,7 @@ pub(super) fn plan_split(manager: &Manager, rights: Rights, request: NewSplit) -
     }
     let (payer, token) =
         (manager.own_party(&request.from, "from")?, manager.token(&request.token)?);
-    let part = |part| manager.split_part(rights, &payer, &token, part);
+    let part = |(index, part)| manager.split_part(rights, &payer, &token, index, part);
     let parts = request.parts.iter().enumerate().map(part).collect::<Result<_>>()?;
     let amount = request.amount.as_ref().map(|amount| amount.units(&token)).transpose()?;
     let (label, token, from) = (request.label(), token.id, payer.wallet);
