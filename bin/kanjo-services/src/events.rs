@@ -307,7 +307,8 @@ fn status(ctx: &Context, path: &Path) -> CliResult {
         .ok_or_else(|| CliError::file(path, "not found"))?;
     let status = ctx.client()?.status()?;
     cursor.check_chain(status.chain).map_err(relay_error)?;
-    let (after, height) = (cursor.after, status.height);
+    let after = cursor.after;
+    let height = status.height;
     let timelines = Timelines(status.restores.into_iter().collect());
     if let Some(common) = timelines.common_height(after.timeline).filter(|it| *it < after.height) {
         let body = timelines.problem(common);

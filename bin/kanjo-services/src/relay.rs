@@ -150,7 +150,8 @@ fn run(ctx: &Context, args: &RelayArgs, user: &str) -> CliResult {
     let connection = args.peer.connection(&ctx.home)?;
     let peer = connection.client()?;
     reach(&ctx.client()?).and_then(|()| reach(&peer))?;
-    let (key, peer_user) = (args.key.as_deref(), args.peer_as.as_deref().unwrap_or(user));
+    let key = args.key.as_deref();
+    let peer_user = args.peer_as.as_deref().unwrap_or(user);
     let peer_key = args.peer_key.as_deref();
     let peer_fallback = key.unwrap_or(peer_user);
     let accounts = [
@@ -158,7 +159,8 @@ fn run(ctx: &Context, args: &RelayArgs, user: &str) -> CliResult {
         account(ctx, ctx.session_of(peer, connection.chain)?, peer_user, peer_key, peer_fallback)?,
     ];
     init_logging(ctx);
-    let (listen, standby) = (Some(args.listen), args.standby.unwrap_or_default());
+    let listen = Some(args.listen);
+    let standby = args.standby.unwrap_or_default();
     let relayer = Relayer::start(Config { accounts, listen, standby }).map_err(start_error)?;
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let api = format!("http://{}", relayer.address().unwrap_or(args.listen));

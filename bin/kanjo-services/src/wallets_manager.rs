@@ -166,7 +166,8 @@ pub fn wallets_manager(ctx: &Context, command: &WalletsManagerCommand) -> CliRes
 }
 
 fn init(ctx: &Context, args: &InitArgs) -> CliResult {
-    let (directory, genesis) = (Directory::new(&args.data.data), read_genesis(&args.genesis)?);
+    let directory = Directory::new(&args.data.data);
+    let genesis = read_genesis(&args.genesis)?;
     if directory.path().read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(
             CliError::file(directory.path(), "it is not empty").hint("choose another --data")
@@ -180,7 +181,8 @@ fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     directory.create(&genesis, public, uri)?;
     let user = UserId::derive(genesis.chain_id(), &Access::Single(public), 0);
     let treasury = WalletId::derive(genesis.chain_id(), user, 0);
-    let (data, kanjo) = (directory.path().display(), ctx.program_with_home());
+    let data = directory.path().display();
+    let kanjo = ctx.program_with_home();
     let json =
         json!({ "data": directory.path(), "public": public, "user": user, "treasury": treasury });
     ctx.output(&json, || {
@@ -260,16 +262,19 @@ fn start(config: Config, listener: TcpListener) -> CliResult<Server> {
 }
 
 fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
-    let (directory, limits) = (args.data.open()?, args.limits.limits()?);
+    let directory = args.data.open()?;
+    let limits = args.limits.limits()?;
     let passphrase = passphrase(ctx, &directory.settings()?.keys())?;
     let keyring = Keyring::open(directory, passphrase).map_err(keyring_error)?;
-    let (client, policy, access) =
-        (ctx.client()?, kanjo_cli_kit::proven::policy()?, args.access.config());
+    let client = ctx.client()?;
+    let policy = kanjo_cli_kit::proven::policy()?;
+    let access = args.access.config();
     log_to_stderr();
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let config = Config { keyring, client, policy, access, limits };
     let server = start(config, bind(args.listen, "--listen")?)?;
-    let (api, user) = (server.url(), server.user());
+    let api = server.url();
+    let user = server.user();
     if ctx.json {
         line(&json!({ "api": api, "user": user, "nodes": ctx.node_url() }).to_string());
     } else {
@@ -377,10 +382,12 @@ fn dev(ctx: &Context, DevArgs { data, listen, stop_with_stdin }: &DevArgs) -> Cl
     }
     // This unlocks the credentials, which `kanjo api-key` edits while the manager runs.
     drop(files);
-    let (key, client) = (KeySource::File(key).open()?, admin_client(data)?);
+    let key = KeySource::File(key).open()?;
+    let client = admin_client(data)?;
     let keyring = Keyring::with_key(directory, key).map_err(keyring_error)?;
-    let (policy, access, limits) =
-        (Default::default(), AccessConfig::default(), Default::default());
+    let policy = Default::default();
+    let access = AccessConfig::default();
+    let limits = Default::default();
     let server = start(Config { keyring, client, policy, access, limits }, listener)?;
     line(&json!({ "api": server.url(), "key_file": key_file }).to_string());
     shutdown.wait();

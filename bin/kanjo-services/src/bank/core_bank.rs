@@ -107,7 +107,8 @@ pub(super) fn run(ctx: &Context, command: &CoreCommand) -> CliResult {
         }
         CoreCommand::Account { account, set_balance, close, reopen, core } => {
             let (url, auth) = CORE.locate(ctx, core.as_deref())?;
-            let (balance, closed) = (*set_balance, (*close || *reopen).then_some(*close));
+            let balance = *set_balance;
+            let closed = (*close || *reopen).then_some(*close);
             let shown = CoreClient::new(&url, &auth).and_then(|core| match (balance, closed) {
                 (None, None) => core.balance(account),
                 // A mistyped number must not open an account in order to close it.
@@ -132,7 +133,8 @@ pub(super) fn run(ctx: &Context, command: &CoreCommand) -> CliResult {
 
 fn init(ctx: &Context, data: &Path, settings: &Settings) -> CliResult {
     reference::create(data, settings).map_err(directory_error)?;
-    let (bank_key, admin_key) = (data.join(BANK_KEY_FILE), data.join(ADMIN_KEY_FILE));
+    let bank_key = data.join(BANK_KEY_FILE);
+    let admin_key = data.join(ADMIN_KEY_FILE);
     ctx.output(&json!({ "data": data, "bank_key": bank_key, "admin_key": admin_key }), || {
         say!("Created a reference core bank in {}.", bold(&data.display().to_string()));
         say!("  key for the bank link     {}", bank_key.display());

@@ -182,9 +182,11 @@ fn key_of(
 }
 
 pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
-    let (directory, genesis) = (Directory::new(&args.data.data), read_genesis(&args.genesis)?);
+    let directory = Directory::new(&args.data.data);
+    let genesis = read_genesis(&args.genesis)?;
     let session = ctx.session_of(ctx.client()?, Some(genesis.chain_id()))?;
-    let (token, core_key) = (session.token(&args.token)?, ApiKey::read(&args.core_key)?);
+    let token = session.token(&args.token)?;
+    let core_key = ApiKey::read(&args.core_key)?;
     let issuer = args.issuer.as_deref().map_or(Ok(token.issuer), |it| session.book.user(it))?;
     let key = key_of(ctx, &session, issuer, args.key.as_deref())?;
     let mut settings = Settings::new(&token.symbol, &args.currency, issuer, &args.core);
@@ -275,7 +277,8 @@ pub(super) fn add_company(ctx: &Context, args: &CompanyArgs) -> CliResult {
             say!("Without the company's key (--key), the bank link can only issue to it.");
         }
         say!("{}", dim("It applies from the next start. Each person needs an API key:"));
-        let (kanjo, data) = (ctx.program_with_home(), directory.path().display());
+        let kanjo = ctx.program_with_home();
+        let data = directory.path().display();
         say!("  {kanjo}api-key create NAME --data {data} --scope submit --out NAME.key");
     })
 }
@@ -290,8 +293,10 @@ pub(super) fn check(ctx: &Context, data: &DataArg) -> CliResult {
 }
 
 pub(super) fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
-    let (directory, limits) = (args.data.open()?, args.limits.limits()?);
-    let (configuration, mut keys) = (directory.load().map_err(directory_error)?, BTreeMap::new());
+    let directory = args.data.open()?;
+    let limits = args.limits.limits()?;
+    let configuration = directory.load().map_err(directory_error)?;
+    let mut keys = BTreeMap::new();
     for key in configuration.keys() {
         // With a directory in it, the path cannot be taken for the name of a key.
         let path = Path::new(".").join(directory.path()).join(key).display().to_string();
@@ -302,7 +307,8 @@ pub(super) fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     // This reports a name that is neither an address nor a connection.
     ctx.client()?;
     let client = Client::with_auth(ctx.node_url(), kanjo_bank::client_limits(), &ctx.auth()?)?;
-    let (policy, access) = (kanjo_cli_kit::proven::policy()?, args.access.config());
+    let policy = kanjo_cli_kit::proven::policy()?;
+    let access = args.access.config();
     let config = Config { directory, configuration, keys, client, policy, access, limits };
     let check = |server: &Server| server.check().map_err(|error| CliError::new("journal", error));
     let start = |listener| Server::start(config, listener);

@@ -82,10 +82,12 @@ pub struct SignArgs {
 }
 
 pub(super) fn sign(ctx: &Context, args: &SignArgs) -> CliResult {
-    let (key, genesis) = (ethereum_key(ctx, &args.key)?, read_genesis(&args.genesis)?);
+    let key = ethereum_key(ctx, &args.key)?;
+    let genesis = read_genesis(&args.genesis)?;
     let ledger =
         LedgerAdapter::new(ctx.client()?, genesis, kanjo_cli_kit::proven::policy()?, &args.bridge);
-    let (address, domain) = (key.address(), ledger.domain().map_err(bridge_error)?);
+    let address = key.address();
+    let domain = ledger.domain().map_err(bridge_error)?;
     let foreign =
         Arc::new(EthereumAdapter::connect(args.rpc.client()?, domain).map_err(bridge_error)?);
     init_logging(ctx);
@@ -96,7 +98,8 @@ pub(super) fn sign(ctx: &Context, args: &SignArgs) -> CliResult {
     let server = signer
         .serve(&args.data, &args.access.config(), bind(args.listen)?.0)
         .map_err(bridge_error)?;
-    let (api, key_file) = (server.url(), args.data.join(RELAYER_KEY_FILE));
+    let api = server.url();
+    let key_file = args.data.join(RELAYER_KEY_FILE);
     let lines = [
         format!("Signing for {} as {address}.", bold(&args.bridge)),
         format!("  Relayers add  --signer {api}={}", key_file.display()),
@@ -146,7 +149,8 @@ impl RelayArgs {
     fn signer(&self, text: &str) -> CliResult<Arc<dyn Attester>> {
         let usage = || CliError::usage("--signer takes URL=FILE, as 'kanjo bridge sign' prints it");
         let (url, file) = text.split_once('=').ok_or_else(usage)?;
-        let (api_key, ca) = (Some(ApiKey::read(Path::new(file))?), self.signer_ca.clone());
+        let api_key = Some(ApiKey::read(Path::new(file))?);
+        let ca = self.signer_ca.clone();
         Ok(Arc::new(
             RemoteSigner::new(url, &ClientAuth { api_key, ca, ..ClientAuth::default() })
                 .map_err(bridge_error)?,
@@ -172,8 +176,8 @@ fn repeat(every: Duration, step: impl Fn(bool) -> (Option<usize>, bool) + Send +
 pub(super) fn relay(ctx: &Context, args: &RelayArgs) -> CliResult {
     let signers = args.signers.iter().map(|text| args.signer(text)).collect::<CliResult<_>>()?;
     let (session, bridge) = find(ctx, &args.bridge)?;
-    let (ledger, foreign) =
-        (ledger_adapter(&session, &bridge.name)?, connect(&args.account.rpc, &session, &bridge)?);
+    let ledger = ledger_adapter(&session, &bridge.name)?;
+    let foreign = connect(&args.account.rpc, &session, &bridge)?;
     let account = account(ctx, session, &args.user, args.key.as_deref(), &args.user)?;
     let ledger = Arc::new(ledger.with_relayer(account.user, account.key));
     let foreign = Arc::new(foreign.with_relayer(ethereum_key(ctx, &args.account.foreign_key)?));
@@ -181,7 +185,8 @@ pub(super) fn relay(ctx: &Context, args: &RelayArgs) -> CliResult {
     let relayer =
         Arc::new(Relayer { domain, ledger: ledger.clone(), foreign: foreign.clone(), signers });
     init_logging(ctx);
-    let (monitor, (listener, address)) = (Monitor::default(), bind(args.listen)?);
+    let monitor = Monitor::default();
+    let (listener, address) = bind(args.listen)?;
     let _server = monitor.serve(listener).map_err(bridge_error)?;
     let inbound = (relayer.clone(), monitor.clone());
     repeat(args.anchor_every, move |is_due| {

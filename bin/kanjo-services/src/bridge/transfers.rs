@@ -66,9 +66,11 @@ pub struct SendArgs {
 }
 
 pub(super) fn send(ctx: &Context, args: &SendArgs) -> CliResult {
-    let (timeout_s, (session, bridge)) = (args.money.timeout_s()?, find(ctx, &args.bridge)?);
-    let (token, from, to) =
-        (session.token(&args.money.token)?, session.book.wallet(&args.from)?, args.to);
+    let timeout_s = args.money.timeout_s()?;
+    let (session, bridge) = find(ctx, &args.bridge)?;
+    let token = session.token(&args.money.token)?;
+    let from = session.book.wallet(&args.from)?;
+    let to = args.to;
     let amount = parse_amount(&args.money.amount, token.decimals)?;
     let operation =
         BridgeOperation::Send { bridge: bridge.id, token: token.id, from, to, amount, timeout_s };
@@ -100,8 +102,10 @@ pub struct DepositArgs {
 }
 
 pub(super) fn deposit(ctx: &Context, args: &DepositArgs) -> CliResult {
-    let (timeout_s, (session, bridge)) = (args.money.timeout_s()?, find(ctx, &args.bridge)?);
-    let (token, to) = (session.token(&args.money.token)?, session.book.wallet(&args.to)?);
+    let timeout_s = args.money.timeout_s()?;
+    let (session, bridge) = find(ctx, &args.bridge)?;
+    let token = session.token(&args.money.token)?;
+    let to = session.book.wallet(&args.to)?;
     let amount = parse_amount(&args.money.amount, token.decimals)?;
     if bridge.halt.is_some() {
         return Err(bridge_error(BridgeError::Halted));
@@ -112,12 +116,14 @@ pub(super) fn deposit(ctx: &Context, args: &DepositArgs) -> CliResult {
         Some(guest) => (guest, args.erc223),
         None => (foreign.wrapped(&token.symbol).map_err(bridge_error)?.ok_or_else(unlisted)?, true),
     };
-    let (holder, deadline_s) = (args.account.open(ctx)?, now_ms() / 1_000 + u64::from(timeout_s));
+    let holder = args.account.open(ctx)?;
+    let deadline_s = now_ms() / 1_000 + u64::from(timeout_s);
     let transaction = foreign
         .deposit(&holder, contract, is_erc223, to, amount, deadline_s)
         .map_err(bridge_error)?;
     ctx.output(&json!({ "to": to, "amount": amount, "transaction": transaction }), || {
-        let (amount, to) = (&args.money.amount, session.wallet_label(to));
+        let amount = &args.money.amount;
+        let to = session.wallet_label(to);
         say!("{}", bold(&format!("{amount} {} are on their way to {to}.", token.symbol)));
         say!("  transaction {transaction}");
     })
@@ -137,7 +143,8 @@ pub struct ShowArgs {
 }
 
 fn print_bridge(bridge: &BridgeRecord) {
-    let (signers, BridgeCounters { sent, received, finished }) = (&bridge.signers, bridge.counters);
+    let signers = &bridge.signers;
+    let BridgeCounters { sent, received, finished } = bridge.counters;
     say!("{}  {}", bold(&bridge.name), bridge.id);
     if let Some(halt) = bridge.halt {
         say!("  {}     since {}: {}", red("halted"), utc(halt.since_ms), halt.reason.message());
@@ -190,8 +197,8 @@ pub(super) fn show(ctx: &Context, args: &ShowArgs) -> CliResult {
     };
     let transfers = rows(&session, Table::BridgeTransfers, of, TRANSFERS_SHOWN)?;
     let transfers: Vec<_> = transfers.into_iter().filter_map(own).collect();
-    let (tokens, labels) =
-        (bridge_tokens(&session.client, bridge.id).map_err(bridge_error)?, Labels::of(&session));
+    let tokens = bridge_tokens(&session.client, bridge.id).map_err(bridge_error)?;
+    let labels = Labels::of(&session);
     ctx.output(&json!({ "bridge": bridge, "tokens": tokens, "transfers": transfers }), || {
         print_bridge(&bridge);
         for it in &tokens {
@@ -248,7 +255,8 @@ pub(super) fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
         for it in &coverage.tokens {
             let shown = |amount: Amount| group_digits(&amount.to_decimal(it.decimals));
             let (home, abroad) = if it.guest { ("there", "here") } else { ("here", "there") };
-            let (escrow, circulating) = (shown(it.escrow), shown(it.circulating));
+            let escrow = shown(it.escrow);
+            let circulating = shown(it.circulating);
             say!("  {}: {escrow} in escrow {home}, {circulating} circulating {abroad}", it.symbol);
         }
         coverage.problems.iter().for_each(|problem| say!("{} {problem}", red("✗")));
@@ -274,16 +282,16 @@ pub struct ProveArgs {
 
 pub(super) fn prove(ctx: &Context, args: &ProveArgs) -> CliResult {
     let (session, bridge) = find(ctx, &args.bridge)?;
-    let (ledger, foreign) =
-        (ledger_adapter(&session, &bridge.name)?, connect(&args.rpc, &session, &bridge)?);
+    let ledger = ledger_adapter(&session, &bridge.name)?;
+    let foreign = connect(&args.rpc, &session, &bridge)?;
     let call =
         anchor::receipt_call(&ledger, &foreign, args.transaction).map_err(|error| match error {
             BridgeError::NotFinal => CliError::new("not_anchored", "its block is not anchored yet")
                 .hint("wait for the relayer's next anchor"),
             other => bridge_error(other),
         })?;
-    let (anchor, input) =
-        (anchor::address(&foreign).map_err(bridge_error)?, Bytes::from(call.abi_encode()));
+    let anchor = anchor::address(&foreign).map_err(bridge_error)?;
+    let input = Bytes::from(call.abi_encode());
     let result = ResultCode::ALL
         .get(usize::from(args.rpc.client()?.call(anchor, &call).map_err(ethereum_error)?.result));
     ctx.output(&json!({ "anchor": anchor, "result": result, "input": input }), || {

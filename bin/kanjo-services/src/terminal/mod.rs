@@ -343,8 +343,8 @@ fn store_key(ctx: &Context, KeyArgs { at, name, no_passphrase }: &KeyArgs) -> Cl
 fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     let NewArgs { at, name, bic, member_ids, address } = args;
     let card = config::create(&at.data, name, bic.clone(), address).map_err(setup_error)?;
-    let (card, path) =
-        (PeerInfo { member_ids: member_ids.clone(), ..card }, at.data.join("card.json"));
+    let card = PeerInfo { member_ids: member_ids.clone(), ..card };
+    let path = at.data.join("card.json");
     config::write_json(&path, &card).map_err(setup_error)?;
     if ctx.json {
         print_json(&json!(card));
@@ -359,13 +359,16 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
 fn arrange(ctx: &Context, args: &ArrangeArgs) -> CliResult {
     let read = |path: &PathBuf| config::read_json::<PeerInfo>(path).map_err(setup_error);
     let banks = args.cards.iter().map(read).collect::<CliResult<Vec<PeerInfo>>>()?;
-    let (name, currency) = (args.name.clone(), args.currency.clone().unwrap_or_default());
-    let (decimals, time_zone) = (args.decimals, args.time_zone.clone());
+    let name = args.name.clone();
+    let currency = args.currency.clone().unwrap_or_default();
+    let decimals = args.decimals;
+    let time_zone = args.time_zone.clone();
     let mut all = Arrangement { name, currency, decimals, time_zone, ledger: None, banks };
     if let Some(symbol) = &args.token {
         let session = ctx.session()?;
         let token = session.token(symbol)?;
-        let (gathering_ms, proving_ms) = (millis(args.phase), millis(args.phase));
+        let gathering_ms = millis(args.phase);
+        let proving_ms = millis(args.phase);
         let timeouts = NettingTimeouts { gathering_ms, proving_ms, round_ms: millis(args.round) };
         all.ledger = Some(LedgerConfig { chain: session.status.chain, token: token.id, timeouts });
         all.decimals = token.decimals;
@@ -406,7 +409,8 @@ fn run(ctx: &Context, args: &RunArgs) -> CliResult {
             Some(RingParticipation::Any) => running.service.join_rings(JoinPolicy::Any),
             None => {}
         }
-        let (address, all) = (running.address(), running.service.arrangement());
+        let address = running.address();
+        let all = running.service.arrangement();
         let name = all.name_of(running.service.me());
         if ctx.json {
             print_json(&json!({ "bank": name, "address": address.to_string() }));

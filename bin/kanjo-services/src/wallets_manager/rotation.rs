@@ -63,7 +63,8 @@ pub struct RotateKeyArgs {
 fn relative_to(directory: &Directory, path: &Path) -> CliResult<PathBuf> {
     let absolute =
         |path: &Path| std::path::absolute(path).map_err(|error| CliError::file(path, error));
-    let (path, base) = (absolute(path)?, absolute(directory.path())?);
+    let path = absolute(path)?;
+    let base = absolute(directory.path())?;
     Ok(path.strip_prefix(base).unwrap_or(&path).to_owned())
 }
 
@@ -155,7 +156,8 @@ fn progress() -> impl FnMut(&Report) {
     move |report| {
         if Instant::now() >= next {
             next = Instant::now() + PROGRESS_INTERVAL;
-            let (percent, customers) = (report.percent, grouped(report.customers));
+            let percent = report.percent;
+            let customers = grouped(report.customers);
             let left = grouped(report.failed + report.remaining);
             note(&format!("{percent:>3} %  {customers} customers have the new key, {left} do not"));
         }
@@ -170,7 +172,8 @@ fn show(ctx: &Context, directory: &Directory, report: &Report) -> CliResult {
         report.old_keys.iter().for_each(|key| say!("  old key    {key}"));
         let state = if report.manager_rotated { "has the key" } else { "is not rotated yet" };
         say!("  manager    {} {state}", report.user);
-        let (customers, rotated) = (grouped(report.customers), grouped(report.rotated));
+        let customers = grouped(report.customers);
+        let rotated = grouped(report.rotated);
         say!("  customers  {customers} have the key, {rotated} of them since this command began");
         if report.remaining > 0 {
             say!("  remaining  {}", grouped(report.remaining));

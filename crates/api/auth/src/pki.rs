@@ -57,7 +57,8 @@ impl Authority {
     /// Returns [`AuthError`] if its files are unusable, or `dir` trusts an authority whose key is
     /// elsewhere.
     pub fn open(dir: &AuthDir) -> Result<Self, AuthError> {
-        let (path, key_path) = (dir.ca(), dir.ca_key());
+        let path = dir.ca();
+        let key_path = dir.ca_key();
         // The parameters are the same each time, so an existing certificate need not be parsed.
         let mut parameters = parameters("Kanjo private CA", Vec::new(), AUTHORITY_DAYS)?;
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

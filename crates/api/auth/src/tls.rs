@@ -295,7 +295,8 @@ mod tests {
     fn a_client_follows_its_authorities_and_its_certificate() {
         let root = tempfile::tempdir().unwrap();
         let dir = |name: &str| AuthDir::create(&root.path().join(name)).unwrap();
-        let (own, pair) = (dir("server"), (dir("c").certificate(), dir("c").certificate_key()));
+        let own = dir("server");
+        let pair = (dir("c").certificate(), dir("c").certificate_key());
         let issue = |ca| Authority::open(&dir(ca)).unwrap().issue(&own, &[], 1).unwrap();
         let trust = |pem: &[u8]| crate::files::write_private(&dir("c").ca(), pem).unwrap();
         let renew_client = || {
@@ -306,7 +307,8 @@ mod tests {
         trust(&read_pem(&own.ca()).unwrap());
         let first = renew_client();
         let server = ServerTls::load(own.certificate(), own.certificate_key()).unwrap();
-        let (ca, certificate) = (Some(dir("c").ca()), Some(pair.clone()));
+        let ca = Some(dir("c").ca());
+        let certificate = Some(pair.clone());
         let client = ClientAuth { ca, certificate, ..ClientAuth::default() }.tls().unwrap();
         assert_eq!(handshake(&client, &server), Ok(first));
 

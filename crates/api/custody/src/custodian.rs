@@ -199,7 +199,8 @@ fn signatures<'a>(
     keys: impl Iterator<Item = &'a SigningKey>,
     digest: &Hash,
 ) -> Result<Vec<KeySignature>, Pkcs11Error> {
-    let (mut made, mut signatures) = (BTreeMap::new(), Vec::new());
+    let mut made = BTreeMap::new();
+    let mut signatures = Vec::new();
     for (position, key) in (0..=u8::MAX).zip(keys) {
         let signature = match made.entry(key.public()) {
             Entry::Occupied(entry) => *entry.get(),
@@ -223,7 +224,8 @@ mod tests {
     const FROM: WalletId = WalletId([1; 16]);
 
     fn pay(amount: u128) -> Operation {
-        let (to, reference) = (WalletId([2; 16]), String::new());
+        let to = WalletId([2; 16]);
+        let reference = String::new();
         Operation::Transfer { token: TOKEN, from: FROM, to, amount: Amount(amount), reference }
     }
 
@@ -252,7 +254,8 @@ mod tests {
         let refusal = |limits: &Limits, operations: &[Operation]| {
             sign(&Custodian::default(), limits, operations, None).err().unwrap_or_default()
         };
-        let (token, amount) = (TOKEN, Amount(1_001));
+        let token = TOKEN;
+        let amount = Amount(1_001);
         let reserve = Operation::Reserve(Reserve {
             token,
             from: FROM,

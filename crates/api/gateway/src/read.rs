@@ -80,7 +80,8 @@ pub(crate) async fn read(
         headers.insert(FORWARDED_HEADER, HeaderValue::from_static("1"));
     }
     let deadline = Instant::now() + RESPONSE_HEADER_TIMEOUT;
-    let (mut refused, mut gone) = (None, None);
+    let mut refused = None;
+    let mut gone = None;
     let mut readers = gateway.readers();
     // Only the leader is sure to know a passkey that has just been added.
     let is_session_check = parts.method == Method::HEAD && parts.uri.path() == SESSION_CHECK_PATH;
@@ -94,7 +95,8 @@ pub(crate) async fn read(
         if position > 0 {
             gateway.counts.failovers.fetch_add(1, Ordering::Relaxed);
         }
-        let (method, url) = (parts.method.clone(), format!("{node}{path}"));
+        let method = parts.method.clone();
+        let url = format!("{node}{path}");
         let asked =
             gateway.forwarder.upstream.send(method, &url, headers.clone(), body.clone(), deadline);
         // A node that is cut off from the gateway neither responds nor closes the connection.

@@ -191,8 +191,8 @@ async fn bind_and_serve(config: Config) -> Result<GatewayHandle, StartError> {
         ),
     });
     let (stop, stopped) = watch_channel::channel(false);
-    let (watching, following) =
-        (watch::watch(nodes, upstream), credentials::follow(gateway.clone()));
+    let watching = watch::watch(nodes, upstream);
+    let following = credentials::follow(gateway.clone());
     let poll_task = tokio::spawn(async { tokio::join!(watching, following).0 });
     let own = gateway.clone();
     let handlers = Handlers::from(router(gateway.clone()))

@@ -162,13 +162,15 @@ mod tests {
     #[test]
     fn messages_have_the_specified_bytes_and_may_arrive_in_any_pieces() {
         let submit = Submit { id: 1, connection: 2, client: b"{}".to_vec(), frames: vec![9] };
-        let (sent, mut bytes) = ([ToNode::Submit(submit), ToNode::Heartbeat], Vec::new());
+        let sent = [ToNode::Submit(submit), ToNode::Heartbeat];
+        let mut bytes = Vec::new();
         sent.iter().for_each(|message| append(message, &mut bytes));
         let expected: &[u8] =
             b"\x1c\0\0\0\x01\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x02\0\0\0{}\x01\0\0\0\x09\x01\0\0\0\0";
         assert_eq!(bytes, expected);
         for size in 1..=bytes.len() {
-            let (mut received, mut read) = (BytesMut::new(), Vec::<ToNode>::new());
+            let mut received = BytesMut::new();
+            let mut read = Vec::<ToNode>::new();
             for piece in bytes.chunks(size) {
                 received.extend_from_slice(piece);
                 read.extend(std::iter::from_fn(|| take(&mut received, 28).unwrap()));

@@ -123,8 +123,10 @@ fn predict(
     changes: &[&MembershipChange],
     genesis: impl Fn() -> CliResult<QuorumRules>,
 ) -> CliResult<Forecast> {
-    let (mut after, mut admitted) = (before.clone(), Vec::new());
-    let (mut excludes_binaries, mut changes_quorum) = (false, false);
+    let mut after = before.clone();
+    let mut admitted = Vec::new();
+    let mut excludes_binaries = false;
+    let mut changes_quorum = false;
     for change in changes {
         let size = |nodes: &[NodeView]| {
             let members = nodes.iter().filter(|node| node.status != MemberStatus::Removed);
@@ -139,7 +141,8 @@ fn predict(
                 changes_quorum = true;
             }
             MembershipChange::SetFloor { floor, .. } => {
-                let (finality, size) = (after.quorum_rules.finality, size(&after.nodes));
+                let finality = after.quorum_rules.finality;
+                let size = size(&after.nodes);
                 after.quorum_rules = floor
                     .map_or_else(&genesis, |floor| Ok(QuorumRules::new(finality, floor, size)))?;
                 after.quorum_rules.grow(size);

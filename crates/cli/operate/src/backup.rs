@@ -308,7 +308,8 @@ pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
         Some(BackupCommand::Show { from, key }) => return show(ctx, from, key),
         None => {}
     }
-    let (data, to) = (required(args.data.as_ref(), "--data")?, required(args.to.as_ref(), "--to")?);
+    let data = required(args.data.as_ref(), "--data")?;
+    let to = required(args.to.as_ref(), "--to")?;
     let key = read_key(required(args.key.as_ref(), "--key")?)?.backup_key();
     let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
     let report = backup::create(data, to, &key, args.keep.is_some(), &mut |done, total| {
@@ -340,7 +341,8 @@ pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
 }
 
 fn keygen(ctx: &Context, dir: &Path) -> CliResult {
-    let (backup, restore) = (dir.join("backup.key"), dir.join("restore.key"));
+    let backup = dir.join("backup.key");
+    let restore = dir.join("restore.key");
     if let Some(existing) = [&backup, &restore].into_iter().find(|path| path.exists()) {
         let message = format!("{} exists, and a key is never overwritten", existing.display());
         return Err(CliError::new("already_exists", message).hint("choose another directory"));
@@ -360,11 +362,9 @@ fn keygen(ctx: &Context, dir: &Path) -> CliResult {
 
 fn show(ctx: &Context, from: &Target, key: &Path) -> CliResult {
     let backup = open_backup(from, &read_key(key)?.backup_key(), None)?;
-    let (chain, first_height, tip) = (
-        backup.ledger().chain,
-        backup.first_height().map_err(repository_error)?,
-        backup.tip().map_err(repository_error)?,
-    );
+    let chain = backup.ledger().chain;
+    let first_height = backup.first_height().map_err(repository_error)?;
+    let tip = backup.tip().map_err(repository_error)?;
     let nodes = backup
         .nodes()
         .map_err(repository_error)?
@@ -513,7 +513,8 @@ fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliRe
                 say!("  files   of {} as of {}", node.name, utc(node.files_time_ms));
             }
             let Some(first) = report.nodes.first() else { return };
-            let (program, dir) = (ctx.program(), first.dir.display());
+            let program = ctx.program();
+            let dir = first.dir.display();
             if report.is_cluster {
                 say!(
                     "{}",

@@ -95,7 +95,8 @@ fn start_error(error: StartError) -> CliError {
 }
 
 fn announce(ctx: &Context, args: &GatewayArgs, gateway: &GatewayHandle) {
-    let (api, address) = (gateway.url(), gateway.address());
+    let api = gateway.url();
+    let address = gateway.address();
     if ctx.json {
         let json = json!({ "api": api, "address": address.to_string(), "nodes": args.nodes });
         kanjo_cli_kit::output::text::line(&json.to_string());

@@ -73,7 +73,8 @@ fn init(ctx: &Context, data: &Path, hosts: &[String], ca: Option<&Path>, days: u
     crate::api_key::server_dirs(ca.unwrap_or(data))?;
     let dir = AuthDir::create(data)?;
     Authority::open(&AuthDir::create(ca.unwrap_or(data))?)?.issue(&dir, hosts, days)?;
-    let (certificate, ca) = (dir.certificate(), dir.ca());
+    let certificate = dir.certificate();
+    let ca = dir.ca();
     let (_, expires_ms) = pki::inspect(&certificate)?;
     let json = json!({ "certificate": certificate, "ca": ca, "expires_ms": expires_ms });
     ctx.output(&json, || {

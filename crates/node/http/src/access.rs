@@ -72,7 +72,9 @@ pub(super) async fn check_conditions(
     for (index, raw) in raws.iter().enumerate() {
         examined += raw.len();
         let operation = if raw.len() > UNAUTHENTICATED_BYTES_MAX {
-            let (reader, client, raw) = (api.reader.clone(), client.clone(), raw.clone());
+            let reader = api.reader.clone();
+            let client = client.clone();
+            let raw = raw.clone();
             let caller = limits::caller();
             limits::run_as_query(&EXAMINERS, move || examine_large(&reader, &client, &caller, raw))
                 .await?

@@ -143,9 +143,11 @@ impl Selection {
         start: Start,
         newest: u64,
     ) -> Result<EntryPage, ApiError> {
-        let (mut page, mut labeller) = (EntryPage::default(), Labeller::default());
+        let mut page = EntryPage::default();
+        let mut labeller = Labeller::default();
         for StoredVersion { version, labels } in versions {
-            let (number, journal) = (version.state.version, &version.journal);
+            let number = version.state.version;
+            let journal = &version.journal;
             let is_base = start.is_after(&version);
             if journal.time_ms >= self.period.to_ms && !is_base {
                 return Ok(EntryPage { next_cursor: None, ..page });
@@ -209,7 +211,8 @@ pub(super) async fn journal(
     caller.check_wallet(&api, wallet)?;
     let unit = unit_of(&api, &query.token)?;
     let period = parse_period([&None; 3], &unit)?;
-    let (cursor, limit) = (parse_cursor(&api, query.cursor.as_deref())?, page_limit(query.limit));
+    let cursor = parse_cursor(&api, query.cursor.as_deref())?;
+    let limit = page_limit(query.limit);
     let selection = Selection { wallet, unit, period, cursor, limit, is_statement: false };
     let (_, page) = selection.read(api, caller).await?;
     Ok(Json(JournalPage { entries: page.entries, next_cursor: page.next_cursor }))
@@ -268,10 +271,8 @@ pub(super) async fn statement(
     let period = parse_period([&query.from, &query.to, &query.time_zone], &unit)?;
     let is_csv = query.format == StatementFormat::Csv;
     let limit_max = if is_csv { CSV_ENTRIES_MAX } else { PAGE_MAX };
-    let (cursor, limit) = (
-        parse_cursor(&api, query.cursor.as_deref())?,
-        query.limit.unwrap_or(limit_max).clamp(1, limit_max),
-    );
+    let cursor = parse_cursor(&api, query.cursor.as_deref())?;
+    let limit = query.limit.unwrap_or(limit_max).clamp(1, limit_max);
     // The tip is read first, so that the entries include all up to it.
     let is_over = api.reader.tip().time_ms >= period.to_ms;
     let selection = Selection { wallet, unit, period, cursor, limit, is_statement: true };
@@ -310,8 +311,8 @@ impl StatementProofQuery {
             return Err(ApiError::bad_request("Specify either dates or milliseconds.", "from_ms"));
         }
         let period = parse_period(dates, unit)?;
-        let (from_ms, to_ms) =
-            (self.from_ms.unwrap_or(period.from_ms), self.to_ms.unwrap_or(period.to_ms));
+        let from_ms = self.from_ms.unwrap_or(period.from_ms);
+        let to_ms = self.to_ms.unwrap_or(period.to_ms);
         if from_ms >= to_ms || to_ms > period.to_ms {
             let message = "`to_ms` must be above `from_ms`, and not after the year 9999.";
             return Err(ApiError::bad_request(message, "to_ms"));
@@ -333,8 +334,8 @@ fn add_versions(
     at: Location,
 ) -> Result<(), ApiError> {
     let key = (proof.wallet, proof.token);
-    let (start, range) =
-        (proof.after.map_or(Start::Time(proof.from_ms), Start::After), proof.from_ms..proof.to_ms);
+    let start = proof.after.map_or(Start::Time(proof.from_ms), Start::After);
+    let range = proof.from_ms..proof.to_ms;
     let page =
         StateHistory::new(reader, key, current, at, None).page(start, proof.to_ms, PAGE_MAX)?;
     proof.versions = page.into_iter().map(|stored| stored.version).collect();
@@ -374,7 +375,8 @@ pub(super) async fn statement_proof(
 ) -> ApiResult<ProofFile> {
     caller.check_wallet(&api, wallet)?;
     let unit = unit_of(&api, &query.token)?;
-    let ((from_ms, to_ms), after) = (query.range(&unit)?, query.after);
+    let (from_ms, to_ms) = query.range(&unit)?;
+    let after = query.after;
     let answer = query_state(&api, ProofTarget::State(wallet, unit.id)).await?;
     newest_version(&api, wallet, &unit).await?;
     blocking_file(api, move |reader| {
@@ -387,7 +389,8 @@ pub(super) async fn statement_proof(
             Proof::Absence(absence) if after.is_none() => (StatementAnchor::Absence(absence), None),
             _ => return Err(bad_after()),
         };
-        let (token, versions) = (unit.id, Vec::new());
+        let token = unit.id;
+        let versions = Vec::new();
         let mut proof = StatementProof { wallet, token, from_ms, to_ms, after, anchor, versions };
         if let Some((version, at)) = current {
             add_versions(reader, &mut proof, version, at)?;

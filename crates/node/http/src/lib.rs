@@ -124,7 +124,8 @@ impl Api {
     ) -> Result<Self, AuthError> {
         let forwarder = cluster.clone().map(|it| forward::forwarder(it, &gate)).transpose()?;
         let limits = config.limits.within_descriptors(kanjo_limits::raise_descriptor_limit());
-        let (planner, limiter) = (config.sql_planner.clone(), Limiter::new(limits));
+        let planner = config.sql_planner.clone();
+        let limiter = Limiter::new(limits);
         Ok(Self {
             reader,
             pipeline,
@@ -192,11 +193,13 @@ impl Drop for Server {
 
 /// Starts serving on `listener`, on dedicated threads.
 pub fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Server> {
-    let (gate, limiter, queries) =
-        (api.gate.clone(), api.limiter.clone(), limits::query_runtime()?);
+    let gate = api.gate.clone();
+    let limiter = api.limiter.clone();
+    let queries = limits::query_runtime()?;
     let cluster = api.cluster.as_ref().map(Arc::downgrade).unwrap_or_default();
     queries.spawn(payee_name::sweep(api.reader.payee_names.clone(), cluster));
-    let (api, handle) = (Arc::new(api), queries.handle().clone());
+    let api = Arc::new(api);
+    let handle = queries.handle().clone();
     let handlers =
         Handlers::from(router(api.clone(), handle.clone())).with_submit(move |request| {
             let caller = guaranteed(request.extensions().get().cloned(), "the server has added it");

@@ -65,7 +65,8 @@ async fn read<T: Send + 'static>(
     caller: &Caller,
     work: impl FnOnce(&mut TransactionReader<'_>) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let (reader, client) = (api.reader.clone(), caller.0.clone());
+    let reader = api.reader.clone();
+    let client = caller.0.clone();
     blocking(move || work(&mut TransactionReader::new(&reader, client.viewer()))).await
 }
 
@@ -74,7 +75,8 @@ fn evidence(
     history: &TransactionReader<'_>,
     draft: &PaymentDraft,
 ) -> Result<Option<String>, ApiError> {
-    let (reader, PaymentDraft { view, transaction, .. }) = (history.reader, draft);
+    let reader = history.reader;
+    let PaymentDraft { view, transaction, .. } = draft;
     if view.failure.is_some()
         || view.payee_token.is_some()
         || !history.viewer.may_read_wallet(&LedgerRows(&reader.ledger.read()), view.to)
@@ -122,7 +124,8 @@ pub(super) async fn payment(
         true => parse(&id, "id").map(|id: PaymentId| (id.transaction, Some(id.posting)))?,
         false => (parse(&id, "id")?, None),
     };
-    let (at, shared) = (find_location(&api, id).await?.ok_or_else(unknown_payment)?, api.clone());
+    let at = find_location(&api, id).await?.ok_or_else(unknown_payment)?;
+    let shared = api.clone();
     let draft = read(&api, &caller, move |history| {
         let transaction = history.read(at)?;
         let refunds = (0..).zip(&transaction.postings);
@@ -170,13 +173,15 @@ fn labelled_operation(
     external_id: &str,
     namespace: Option<UserId>,
 ) -> Result<Option<RecordedOperation>, ApiError> {
-    let (ledger, viewer) = (api.reader.ledger.read(), caller.0.viewer());
+    let ledger = api.reader.ledger.read();
+    let viewer = caller.0.viewer();
     let rows = ledger.auxiliary(Table::ExternalIds);
     let key = |namespace| RowKey::external_id(LabelKind::Payment, external_id, namespace);
     let keys: Vec<RowKey> = match namespace {
         Some(user) => viewer.may_read_user(user).then(|| key(user)).into_iter().collect(),
         None if viewer.reads_ledger() => {
-            let (first, last) = (key(UserId::default()), key(UserId([u8::MAX; 16])));
+            let first = key(UserId::default());
+            let last = key(UserId([u8::MAX; 16]));
             keys_after(rows, first).take_while(|it| *it <= last).take(2).collect()
         }
         None => viewer.users.iter().copied().map(key).collect(),
@@ -215,7 +220,8 @@ async fn payments_of_operation(
     let labelled = read(api, caller, move |history| Ok(history.read(at)?)).await?;
     let item = labelled.body.operations.get(operation as usize);
     let item = item.and_then(|it| labelled_item(id, operation, it));
-    let (row, filter) = (item.and_then(row_of_item), Filter { item, ..filter });
+    let row = item.and_then(row_of_item);
+    let filter = Filter { item, ..filter };
     let newest = match row {
         Some((table, key)) => newest_locations(api, table, &[key]).await?.pop().flatten(),
         None => None,
@@ -409,7 +415,8 @@ pub(super) async fn hold(
     caller: Caller,
     Path(id): Path<PendingId>,
 ) -> ApiResult<HoldView> {
-    let (key, unknown) = (RowKey::item(id.0), || unknown_row(Table::PendingPayments));
+    let key = RowKey::item(id.0);
+    let unknown = || unknown_row(Table::PendingPayments);
     let at = locate_row(&api, &caller, Table::PendingPayments, key).await?.ok_or_else(unknown)?;
     let draft = read(&api, &caller, move |history| Ok(history.hold_draft(key, at)?)).await?;
     hold_views(&api, &caller, Vec::from_iter(draft)).await?.pop().map(Json).ok_or_else(unknown)
@@ -431,14 +438,16 @@ pub(super) async fn holds(
         return Err(ApiError::bad_request(message, "status"));
     }
     let (filter, cursor, limit) = parse_query(&api, &caller, &query)?;
-    let (table, is_search) = (Table::PendingPayments, query.external_id.is_some());
+    let table = Table::PendingPayments;
+    let is_search = query.external_id.is_some();
     let (keys, next) = if let Some(external_id) = &query.external_id {
         let labelled = labelled_operation(&api, &caller, external_id, query.namespace)?;
         let key = labelled.map(|it| RowKey::item(PendingId::derive(it.transaction, it.index, 0).0));
         (Vec::from_iter(key), None)
     } else {
         wait_indexed(&api).await?;
-        let (reader, filter) = (api.reader.clone(), filter.clone());
+        let reader = api.reader.clone();
+        let filter = filter.clone();
         blocking(move || {
             let subject =
                 filter.wallet.map(index_keys::wallet).or(filter.token.map(index_keys::token));
@@ -488,7 +497,8 @@ pub(super) async fn payment_request(
     caller: Caller,
     Path(id): Path<PaymentRequestId>,
 ) -> ApiResult<PaymentRequestView> {
-    let (table, key) = (Table::PaymentRequests, RowKey::item(id.0));
+    let table = Table::PaymentRequests;
+    let key = RowKey::item(id.0);
     let Some(at) = newest_locations(&api, table, &[key]).await?.pop().flatten() else {
         super::coverage::require_full_history(&api, "this request, which may have been retired")?;
         return Err(unknown_row(table));
@@ -506,7 +516,8 @@ pub(super) async fn payment_request(
             Some(_) => Some(history.read(at)?),
             None => history.transaction(at)?,
         };
-        let (mut label, mut draft) = (None, None);
+        let mut label = None;
+        let mut draft = None;
         if let Some(it) = &newest {
             label = item_label(history, &it.entry, &it.body, Item::Request(id))?.label;
             let paid = it.payments().find(|(_, paid)| paid.item == Some(Item::Request(id)));

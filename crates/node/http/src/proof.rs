@@ -499,7 +499,8 @@ pub(super) async fn extends(
 ) -> ApiResult<ProofFile> {
     blocking(move || {
         let reader = &api.reader;
-        let (from, to) = (query.from, query.to.unwrap_or_else(|| reader.tip().height));
+        let from = query.from;
+        let to = query.to.unwrap_or_else(|| reader.tip().height);
         if from >= to {
             let message = format!("from ({from}) must be below to ({to}).");
             return Err(ApiError::bad_request(message, "from"));

@@ -161,7 +161,8 @@ impl Book {
         {
             return None;
         }
-        let (position, is_file) = (self.cases.len(), request.kind == RequestKind::File);
+        let position = self.cases.len();
+        let is_file = request.kind == RequestKind::File;
         let folder = self.folders.entry(request.company.clone()).or_default();
         folder.all.push(position);
         folder.keys.extend(request.key.clone().map(|key| (key, position)));
@@ -197,10 +198,12 @@ impl Book {
         let case = self.cases.get_mut(request)?;
         (case.is_approved() || input == Input::Cancel).then_some(())?;
         let folder = self.folders.get_mut(&case.request.company)?;
-        let (item, saga) = (case.request.items.get(position)?, case.sagas.get_mut(position)?);
+        let item = case.request.items.get(position)?;
+        let saga = case.sagas.get_mut(position)?;
         let height = if let Input::Executed(height) = input { height } else { 0 };
         let before = std::mem::replace(saga, saga.after(item.flow(), input)?);
-        let (old, new) = (before.effect, saga.effect);
+        let old = before.effect;
+        let new = saga.effect;
         self.booked = self.booked.saturating_add(scaled(item.amount, new.control - old.control));
         self.issued = self.issued.saturating_add(scaled(item.amount, new.supply - old.supply));
         self.height = self.height.max(height);
@@ -264,7 +267,8 @@ mod tests {
     }
 
     fn request(book: &mut Book, amount: u128, created_ms: u64) {
-        let (movement, amount) = (Movement::Charge(ClientId([1; 16])), Amount(amount));
+        let movement = Movement::Charge(ClientId([1; 16]));
+        let amount = Amount(amount);
         let mut request = Request {
             id: book.cases.len().to_string(),
             company: "asa".to_owned(),
@@ -326,7 +330,9 @@ mod tests {
         fn no_splitting_or_postponing_moves_more_than_a_threshold_in_a_day(
             moves in prop::collection::vec((1..120u128, 0..WINDOW_MS / 2, prop::option::of(0..40usize)), 1..80),
         ) {
-            let (mut book, mut now_ms, mut paid) = (opened(), 0, Vec::new());
+            let mut book = opened();
+            let mut now_ms = 0;
+            let mut paid = Vec::new();
             for (amount, pause_ms, executed) in moves {
                 now_ms += pause_ms;
                 let Some(position) = executed.map(|it| it % book.cases.len().max(1)) else {

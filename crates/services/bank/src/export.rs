@@ -150,7 +150,8 @@ impl Bank {
     ) -> Result<Vec<u8>> {
         let company = self.company(person, name)?;
         let mapping = mapping(company, account)?;
-        let (wallet, settings) = (mapping.wallet, &self.config.settings);
+        let wallet = mapping.wallet;
+        let settings = &self.config.settings;
         let period = Period::parse(
             options.from.as_deref(),
             options.to.as_deref(),

@@ -130,8 +130,9 @@ impl EthereumAdapter {
         amount: Amount,
         timeout_s: u64,
     ) -> Result<B256> {
-        let (bridge, value, receiver) =
-            (self.domain.contract, U256::from(amount.0), to.to_string());
+        let bridge = self.domain.contract;
+        let value = U256::from(amount.0);
+        let receiver = to.to_string();
         if is_erc223 {
             let data = (receiver, timeout_s).abi_encode_params().into();
             return holder

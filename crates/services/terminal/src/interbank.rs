@@ -95,7 +95,8 @@ impl Coverage {
         for (pair, _) in terminal.unsettled_amounts() {
             // What such a chain holds need not be what the ledger has settled.
             let Some(chain) = terminal.chain(pair).filter(|it| !it.is_behind()) else { continue };
-            let (is_payer, read) = (pair.0 == terminal.me(), self.read.entry(pair).or_default());
+            let is_payer = pair.0 == terminal.me();
+            let read = self.read.entry(pair).or_default();
             let settled = usize::try_from(chain.settled()).unwrap_or(usize::MAX);
             let end = if is_payer { chain.obligations().len() } else { settled };
             let new = chain.obligations().get(*read..end).unwrap_or_default();
@@ -152,7 +153,8 @@ impl InterbankDriver {
                     if matches!(confirmed, Err(AgreementError::Ledger(LedgerError::Failed(_)))) {
                         pause = FAILURE_PAUSE;
                     }
-                    let (errors, other) = ([owed.err(), confirmed.err()], &agreement.other_symbol);
+                    let errors = [owed.err(), confirmed.err()];
+                    let other = &agreement.other_symbol;
                     status
                         .problems
                         .extend(errors.iter().flatten().map(|it| format!("{other}: {it}")));
@@ -172,7 +174,9 @@ impl InterbankDriver {
         token: TokenId,
         agreement: &AgreementView,
     ) -> Result<(), AgreementError> {
-        let (flow, sent, me) = ((token, agreement.other), agreement.sent, service.me());
+        let flow = (token, agreement.other);
+        let sent = agreement.sent;
+        let me = service.me();
         let uncovered = |coverage: &Coverage| {
             let start = coverage.offered.get(&flow).map_or(0, |end| *end).max(sent.settled.0);
             (start < sent.total.0).then_some(start)
@@ -218,7 +222,8 @@ impl InterbankDriver {
         agreement: &AgreementView,
     ) -> Result<(), AgreementError> {
         service.inspect(|state| self.coverage.update(state))?;
-        let (other, received) = (agreement.other, agreement.received);
+        let other = agreement.other;
+        let received = agreement.received;
         let paid = self.coverage.paid_through((other, token), received.settled.0);
         let settled = Amount(paid).min(received.total);
         if settled > received.settled {
@@ -234,7 +239,8 @@ fn member_of(
     ledger: &LedgerClient,
     wallet: WalletId,
 ) -> Result<Option<Party>, LedgerError> {
-    let (owner, members) = (ledger.owner_of(wallet)?, service.arrangement().members());
+    let owner = ledger.owner_of(wallet)?;
+    let members = service.arrangement().members();
     Ok((0..).map(Party).zip(members).find(|(_, it)| it.user == owner).map(|(party, _)| party))
 }
 

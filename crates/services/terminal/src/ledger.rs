@@ -314,7 +314,8 @@ impl LedgerClient {
     /// # Errors
     /// [`LedgerError`].
     pub fn books(&self, at: Location) -> Result<Arc<Books>, LedgerError> {
-        let (mut balances, mut settled) = (BTreeMap::new(), BTreeMap::new());
+        let mut balances = BTreeMap::new();
+        let mut settled = BTreeMap::new();
         for party in self.roster.parties() {
             let account = self.account(party, at)?;
             balances.insert(party, account.balance);
@@ -332,7 +333,8 @@ impl LedgerClient {
         &self,
         netting: &NettingRecord,
     ) -> Result<Option<AccountSnapshot>, LedgerError> {
-        let (mut own, mut settled) = (None, Vec::new());
+        let mut own = None;
+        let mut settled = Vec::new();
         for party in self.roster.parties() {
             let key = RowKey::netting_account(self.netting, party.0);
             let view = self.client.record(Table::NettingAccounts, key)?;
@@ -345,7 +347,8 @@ impl LedgerClient {
                 own = Some((account.balance, account.opening));
             }
         }
-        let (is_current, round) = (self.newest()? == *netting, netting.round);
+        let is_current = self.newest()? == *netting;
+        let round = netting.round;
         let own = own.filter(|_| is_current);
         Ok(own.map(|(balance, opening)| AccountSnapshot { round, balance, opening, settled }))
     }
@@ -387,7 +390,8 @@ impl LedgerClient {
     /// # Errors
     /// [`LedgerError`].
     pub fn open(&self) -> Result<(), LedgerError> {
-        let (netting, member) = (self.netting, self.me.0);
+        let netting = self.netting;
+        let member = self.me.0;
         self.submit(vec![Operation::OpenNettingRound { netting, member }]).map(drop)
     }
 
@@ -396,7 +400,8 @@ impl LedgerClient {
     /// # Errors
     /// [`LedgerError`].
     pub fn post(&self, round: u64, message: Vec<u8>) -> Result<(), LedgerError> {
-        let (netting, member) = (self.netting, self.me.0);
+        let netting = self.netting;
+        let member = self.me.0;
         self.submit(vec![Operation::PostToNetting { netting, member, round, message }]).map(drop)
     }
 
@@ -405,7 +410,8 @@ impl LedgerClient {
     /// # Errors
     /// [`LedgerError`].
     pub fn settle(&self, settlement: &Settlement) -> Result<(), LedgerError> {
-        let (netting, member) = (self.netting, self.me.0);
+        let netting = self.netting;
+        let member = self.me.0;
         let settlement = codec::to_bytes(settlement);
         self.submit(vec![Operation::SettleNetting { netting, member, settlement }]).map(drop)
     }
@@ -415,7 +421,9 @@ impl LedgerClient {
     /// # Errors
     /// [`LedgerError`].
     pub fn pay_in(&self, amount: u64) -> Result<(), LedgerError> {
-        let (netting, member, from) = (self.netting, self.me.0, self.wallet);
+        let netting = self.netting;
+        let member = self.me.0;
+        let from = self.wallet;
         let amount = Amount(amount.into());
         self.submit(vec![Operation::PayIntoNetting { netting, member, from, amount }]).map(drop)
     }
@@ -425,8 +433,11 @@ impl LedgerClient {
     /// # Errors
     /// [`LedgerError`].
     pub fn pay_out(&self, amount: u64, payout: &Payout) -> Result<(), LedgerError> {
-        let (netting, member, to) = (self.netting, self.me.0, self.wallet);
-        let (amount, proof) = (Amount(amount.into()), codec::to_bytes(payout));
+        let netting = self.netting;
+        let member = self.me.0;
+        let to = self.wallet;
+        let amount = Amount(amount.into());
+        let proof = codec::to_bytes(payout);
         let pay = Operation::PayOutOfNetting { netting, member, to, amount, proof };
         self.submit(vec![pay]).map(drop)
     }
@@ -436,7 +447,9 @@ impl LedgerClient {
     /// # Errors
     /// [`LedgerError`].
     pub fn close(&self, amount: Amount, blinding: Hash) -> Result<(), LedgerError> {
-        let (netting, member, blinding) = (self.netting, self.me.0, Some(blinding));
+        let netting = self.netting;
+        let member = self.me.0;
+        let blinding = Some(blinding);
         let close = Operation::CloseNettingAccount { netting, member, amount, blinding };
         self.submit(vec![close]).map(drop)
     }

@@ -193,8 +193,10 @@ struct PeerState {
 
 impl PeerState {
     fn new() -> Self {
-        let (instructed, last_error) = (Notify::new(), Mutex::default());
-        let (offer_permit, is_reconciled) = (Arc::new(Semaphore::new(1)), AtomicBool::new(false));
+        let instructed = Notify::new();
+        let last_error = Mutex::default();
+        let offer_permit = Arc::new(Semaphore::new(1));
+        let is_reconciled = AtomicBool::new(false);
         Self { instructed, last_error, offer_permit, is_reconciled }
     }
 }
@@ -778,8 +780,9 @@ pub async fn start(
         }
         _ => None,
     };
-    let (rings, preferences, owned_dir) =
-        (Rings::new(), Mutex::new(preferences), dir.to_path_buf());
+    let rings = Rings::new();
+    let preferences = Mutex::new(preferences);
+    let owned_dir = dir.to_path_buf();
     let service = Arc::new(Service {
         dir: owned_dir,
         arrangement,

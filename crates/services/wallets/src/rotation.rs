@@ -189,8 +189,10 @@ impl Scanner {
         is_compromised: bool,
     ) -> Result<Self> {
         let genesis = directory.genesis()?;
-        let (chain, valid_for) = (genesis.chain_id(), valid_for(&genesis));
-        let (user, key) = (settings.user(chain), settings.newest_key());
+        let chain = genesis.chain_id();
+        let valid_for = valid_for(&genesis);
+        let user = settings.user(chain);
+        let key = settings.newest_key();
         // This proof also shows that the node serves this ledger, and that the credential has the
         // scope `read-all`. With less, a listing would leave users out and report no error.
         let prover = Prover::new(client.clone(), genesis, policy);
@@ -272,7 +274,8 @@ impl Scanner {
     }
 
     fn standing(&self, user: &UserSummary, revoked: &mut Revoked) -> Result<Standing> {
-        let (settings, UserSummary { id, access, version, .. }) = (&self.settings, user);
+        let settings = &self.settings;
+        let UserSummary { id, access, version, .. } = user;
         if *id == self.user {
             return Ok(Standing::Unrelated);
         }
@@ -313,7 +316,8 @@ impl Scanner {
 
     /// Saves the progress in `report`, if that spares a later run any reading.
     fn save_checkpoint(&self, directory: &Directory, report: &Report) -> Result<()> {
-        let (key, up_to) = (self.key, report.position);
+        let key = self.key;
+        let up_to = report.position;
         let lists_all = report.remaining == 0 && report.failed == report.failures.len() as u64;
         let is_ahead = self.checkpoint.as_ref().is_none_or(|it| it.up_to <= up_to);
         if self.is_compromised && lists_all && is_ahead {
@@ -349,7 +353,9 @@ impl Scanner {
         query: &AccountQuery,
         report: &mut Report,
     ) -> Result<Option<String>> {
-        let (mut revoked, mut attempts, mut round) = (Revoked::new(), BTreeMap::new(), 0);
+        let mut revoked = Revoked::new();
+        let mut attempts = BTreeMap::new();
+        let mut round = 0;
         loop {
             let page = self.client.users(query)?;
             let standings = page.users.iter().map(|user| self.standing(user, &mut revoked));
@@ -450,7 +456,8 @@ impl Rotator<'_> {
         }
         let builder = TransactionBuilder::new(chain, author).valid_for(self.scanner.valid_for);
         let body = builder.operations(operations).body()?;
-        let (limits, key) = (Limits::default(), key(own.first().map_or(newest, |it| it.1))?);
+        let limits = Limits::default();
+        let key = key(own.first().map_or(newest, |it| it.1))?;
         let role = Role { name: ROLE, limits: &limits, key };
         let assessment = Assessment::of(&body.operations);
         let (signed, _) =
@@ -547,15 +554,18 @@ pub fn rotate(
     options: Options,
     mut progress: impl FnMut(&Report),
 ) -> Result<Report> {
-    let (directory, snapshot) = (&keyring.directory, keyring.snapshot()?);
-    let (audit, settings) = (directory.rotation_audit(), snapshot.settings.clone());
+    let directory = &keyring.directory;
+    let snapshot = keyring.snapshot()?;
+    let audit = directory.rotation_audit();
+    let settings = snapshot.settings.clone();
     let locked = || RotationError::Locked(directory.path().to_owned());
     let _lock = lock_audit(&audit)?.ok_or_else(locked)?;
     let custodian = Custodian::open(&audit, Durability::Disk, 0).map_err(AuthError::from)?;
     let scanner = Scanner::new(directory, settings, client, policy, options.is_compromised)?;
     let rotator = Rotator { scanner: &scanner, snapshot, custodian };
     rotator.rotate_manager()?;
-    let (mut report, start) = (scanner.report(true), Instant::now());
+    let mut report = scanner.report(true);
+    let start = Instant::now();
     let mut saved = start;
     scanner.scan(Some(&rotator), &mut report, |report| {
         progress(report);

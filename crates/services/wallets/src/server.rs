@@ -77,7 +77,8 @@ impl Server {
     /// ledger, or if other machines can reach the listener and TLS or credentials are missing.
     pub fn start(config: Config, listener: TcpListener) -> Result<Self, StartError> {
         let Config { keyring, client, policy, access, limits } = config;
-        let (address, directory) = (listener.local_addr()?, &keyring.directory);
+        let address = listener.local_addr()?;
+        let directory = &keyring.directory;
         let path = directory.path();
         let lock =
             lock_audit(&directory.audit())?.ok_or_else(|| StartError::Locked(path.to_owned()))?;

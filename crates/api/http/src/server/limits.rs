@@ -137,7 +137,8 @@ pub(crate) async fn enforce(mut request: Request, handlers: &Handlers) -> Respon
     }
     let is_evictable = is_large && connection.is_shared();
     let hold = || connection.hold_response(caller.client(), bytes);
-    let (lease, rest) = ((is_large && !is_evictable).then(hold), Bytes::new());
+    let lease = (is_large && !is_evictable).then(hold);
+    let rest = Bytes::new();
     response.map(|body| {
         let body = Body::new(HeldBody { body, rest, connection, _shares: (lease, permit) });
         if is_evictable { Body::new(EvictableBody::new(body, bytes, &caller)) } else { body }
@@ -163,7 +164,8 @@ fn note_refusal(
     kind: RequestKind,
     response: &Response,
 ) -> impl Future<Output = ()> + use<> {
-    let (alerts, now) = (&caller.limiter().alerts, Instant::now());
+    let alerts = &caller.limiter().alerts;
+    let now = Instant::now();
     if response.extensions().get::<Withheld>().is_some() {
         alerts.record(caller.client(), Reason::Authorization, 1, now);
     }
@@ -245,7 +247,9 @@ pub async fn read_submission(
         return Err(Box::pin(refuse(too_large(), body.into_data_stream())).await);
     }
     let read = async {
-        let (mut bytes, mut permit, mut chunks) = (Vec::new(), None, body.into_data_stream());
+        let mut bytes = Vec::new();
+        let mut permit = None;
+        let mut chunks = body.into_data_stream();
         let mut charged = 0;
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk

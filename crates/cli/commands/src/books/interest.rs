@@ -191,7 +191,8 @@ impl<'a> Accruals<'a> {
     fn new(session: &'a Session, args: &AccrualArgs, side: Side) -> CliResult<Self> {
         let token = session.token(&args.token)?;
         let wallets = args.wallets.iter().map(|it| session.book.wallet(it));
-        let (wallets, mut seen) = (wallets.collect::<CliResult<Vec<_>>>()?, BTreeSet::new());
+        let wallets = wallets.collect::<CliResult<Vec<_>>>()?;
+        let mut seen = BTreeSet::new();
         if let Some(twice) = wallets.iter().find(|wallet| !seen.insert(**wallet)) {
             return Err(CliError::usage(format!(
                 "{} is listed twice",
@@ -218,7 +219,8 @@ impl<'a> Accruals<'a> {
             RoundingArg::Up => Rounding::Up,
         };
         let terms = InterestTerms { period, rate_ppm: args.rate, day_count, rounding };
-        let (category, forgoes_unpaid_days) = (args.category.clone(), args.forgo_unpaid_days);
+        let category = args.category.clone();
+        let forgoes_unpaid_days = args.forgo_unpaid_days;
         Ok(Self { session, token, books, side, terms, wallets, category, forgoes_unpaid_days })
     }
 
@@ -252,7 +254,8 @@ impl<'a> Accruals<'a> {
     }
 
     fn all(&self) -> CliResult<Vec<Accrual>> {
-        let (mut all, mut cursor) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut cursor = None;
         for wallets in self.wallets.chunks(GROUP_MAX) {
             all.extend(self.page(self.terms.period, wallets, None)?.accruals);
         }
@@ -347,7 +350,8 @@ impl<'a> Accruals<'a> {
                 ]);
             }
             table.print();
-            let (count, total) = (counted().count(), money(total));
+            let count = counted().count();
+            let total = money(total);
             let wallets = if count == 1 { "wallet" } else { "wallets" };
             let head = match run.filter(|it| it.sign.draft.is_none()) {
                 Some(_) if self.side == Side::Debit => {
@@ -475,7 +479,8 @@ impl<'a> Run<'a> {
         args: &RunArgs,
     ) -> CliResult<Self> {
         let Accruals { session, token, books, terms, .. } = accruals;
-        let (counterparty, last) = (session.book.wallet(other)?, terms.period.last);
+        let counterparty = session.book.wallet(other)?;
+        let last = terms.period.last;
         let is_open = books.closed_through < Some(last);
         let value_date = args.value_date.unwrap_or(if is_open { last } else { books.today });
         let roles: &[Role] = if value_date < books.today {
@@ -486,8 +491,8 @@ impl<'a> Run<'a> {
         let sign =
             SignArgs { keys: args.keys.clone(), draft: args.draft.clone(), ..Default::default() };
         let mut signers = signers_for(ctx, session, token, roles, &args.signers, &sign)?;
-        let (author, owner) =
-            (*signers.first().unwrap_or(&token.issuer), wallet::find(session, counterparty)?.owner);
+        let author = *signers.first().unwrap_or(&token.issuer);
+        let owner = wallet::find(session, counterparty)?.owner;
         signers.extend((accruals.side == Side::Credit).then_some(owner));
         let mut keyring = Keyring::new(ctx, session, &args.keys)?;
         if args.draft.is_none() {
@@ -522,7 +527,8 @@ impl<'a> Run<'a> {
     }
 
     fn pay_all(&mut self, outcomes: &mut [Outcome]) -> CliResult {
-        let (session, is_draft) = (self.accruals.session, self.sign.draft.is_some());
+        let session = self.accruals.session;
+        let is_draft = self.sign.draft.is_some();
         let mut groups: Vec<(BTreeSet<UserId>, Vec<&mut Outcome>)> = Vec::new();
         for it in outcomes {
             if it.wallet == self.counterparty
@@ -560,8 +566,10 @@ impl<'a> Run<'a> {
 
     /// Pays a group in one transaction, without the wallets that make it fail.
     fn pay_group(&mut self, mut group: Vec<&mut Outcome>) -> CliResult {
-        let (accruals, session) = (self.accruals, self.accruals.session);
-        let (mut attempts, mut is_screened) = (0, false);
+        let accruals = self.accruals;
+        let session = self.accruals.session;
+        let mut attempts = 0;
+        let mut is_screened = false;
         while !group.is_empty() {
             // The previous group was back-dated, so a height from before it is out of date.
             let wallets: Vec<_> = group.iter().map(|it| it.wallet).collect();

@@ -271,7 +271,9 @@ fn define(ctx: &Context, session: &Session, args: &DefineArgs) -> CliResult {
 }
 
 fn classify(ctx: &Context, session: &Session, args: &ClassifyArgs) -> CliResult {
-    let (token, category, since) = (session.token(&args.by.token)?, &args.category, args.since);
+    let token = session.token(&args.by.token)?;
+    let category = &args.category;
+    let since = args.since;
     let books = books_of(session, token.id)?;
     let found = books.categories.iter().find(|it| it.category == *category);
     let roles: &[Role] =
@@ -331,7 +333,8 @@ pub(crate) fn check_digest(
 }
 
 fn close(ctx: &Context, session: &Session, args: &CloseArgs) -> CliResult {
-    let (token, through) = (session.token(&args.token)?, args.through);
+    let token = session.token(&args.token)?;
+    let through = args.through;
     if through >= books_of(session, token.id)?.today {
         return Err(failure(ResultCode::PeriodNotOver));
     }

@@ -84,7 +84,8 @@ pub fn action(ctx: &Context, command: ActionCommand) -> CliResult {
 fn audit(ctx: &Context, args: &AuditArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
-    let (height, header) = (args.height, args.header);
+    let height = args.height;
+    let header = args.header;
     let on_ledger = session.client.block(height)?.hash;
     if on_ledger != header {
         let found = format!("block {height} of this ledger has header {on_ledger}, not {header}");

@@ -362,8 +362,8 @@ fn order_reversal(
         say!("  {money} {verb} {}", session.wallet_label(wallet));
     }
     for claim in &claims {
-        let (debtor, creditor) =
-            (session.wallet_label(claim.debtor), session.wallet_label(claim.creditor));
+        let debtor = session.wallet_label(claim.debtor);
+        let creditor = session.wallet_label(claim.creditor);
         let amount = labels.money(token, claim.amount);
         say!("  not recovered: {debtor} owes {creditor} {amount}, claim {}", claim.id);
     }
@@ -431,7 +431,8 @@ pub(crate) fn reverse_order(
     amount: Option<&str>,
     order: ProposalArgs,
 ) -> CliResult {
-    let (id, token) = (settled.payment.id, settled.payment.token);
+    let id = settled.payment.id;
+    let token = settled.payment.token;
     let originals = vec![Original { transaction: id.transaction, payment: Some(id) }];
     let (follow, from, to) = Default::default();
     let args =

@@ -96,7 +96,8 @@ fn is_signed_for_token(plan: &Plan, wallet: WalletId, id: &str) -> CliResult<boo
         return Ok(false);
     };
     let body = view.transaction.body;
-    let (mut signers, mut is_labelled) = (vec![body.author], false);
+    let mut signers = vec![body.author];
+    let mut is_labelled = false;
     for operation in body.operations {
         match operation {
             Operation::Parties { users } => signers.extend(users),
@@ -140,8 +141,8 @@ fn find_manifest(plan: &Plan, id: &str) -> CliResult<Option<LabelView>> {
 /// Returns the operations that create the manifest; none if an earlier run has.
 fn manifest(session: &Session, plan: &Plan, name: Option<&String>) -> CliResult<Vec<Operation>> {
     let name = name.map(|name| format!(":{name}")).unwrap_or_default();
-    let (external_id, digest) =
-        (format!("import:{}{name}", plan.token.symbol), plan.digest().to_string());
+    let external_id = format!("import:{}{name}", plan.token.symbol);
+    let digest = plan.digest().to_string();
     let another = "for other rows, choose another name with --name NAME";
     match find_manifest(plan, &external_id)? {
         Some(it) if it.namespace != plan.sponsor => {
@@ -155,7 +156,8 @@ fn manifest(session: &Session, plan: &Plan, name: Option<&String>) -> CliResult<
         }
         Some(_) => Ok(Vec::new()),
         None => {
-            let (owner, number) = (plan.sponsor, number_from(digest_of(TAG_ITEM, &external_id)));
+            let owner = plan.sponsor;
+            let number = number_from(digest_of(TAG_ITEM, &external_id));
             let label = Operation::Label {
                 target: LabelTarget::Wallet(WalletId::derive(plan.chain, owner, number)),
                 external_id: Some(external_id),
@@ -194,10 +196,14 @@ fn prepare(
 
 /// Runs `kanjo import`.
 pub fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
-    let (session, started, mut problems) = (ctx.session()?, Instant::now(), Problems::default());
+    let session = ctx.session()?;
+    let started = Instant::now();
+    let mut problems = Problems::default();
     let mut plan = prepare(ctx, &session, args, &mut problems)?;
-    let (source, decimals) = (&plan.source, plan.token.decimals);
-    let (accounts, entries) = (source.accounts.len() as u64, source.entries.len() as u64);
+    let source = &plan.source;
+    let decimals = plan.token.decimals;
+    let accounts = source.accounts.len() as u64;
+    let entries = source.entries.len() as u64;
     let files = Totals { accounts, entries, sum: signed(net(&source.entries)) };
     let control_sum = args.control_sum.as_deref().map(|text| {
         let sum = SignedAmount::from(parse_amount_or_zero(
@@ -206,7 +212,8 @@ pub fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
         )?);
         Ok::<_, CliError>(if text.starts_with('-') { sum.negated() } else { sum })
     });
-    let (accounts, sum) = (args.control_count.unwrap_or(accounts), control_sum.transpose()?);
+    let accounts = args.control_count.unwrap_or(accounts);
+    let sum = control_sum.transpose()?;
     let control = Totals { accounts, entries, sum: sum.unwrap_or(files.sum) };
     // Rows that cannot be read are missing from the totals.
     if problems.is_empty() && control != files {
@@ -253,7 +260,8 @@ fn counts(plan: &Plan) -> (usize, usize) {
 }
 
 fn report_check(ctx: &Context, plan: &Plan, files: Totals, problems: &mut Problems) -> CliResult {
-    let (problems, (new, written)) = (problems.sorted(), counts(plan));
+    let problems = problems.sorted();
+    let (new, written) = counts(plan);
     let json = json!({
         "ok": problems.is_empty(), "problems": problems, "files": files, "new_customers": new,
         "written_earlier": written,
@@ -283,7 +291,9 @@ fn report_result(
     ledger: Totals,
     started: Instant,
 ) -> CliResult {
-    let (is_ok, (new, written), took) = (control == ledger, counts(plan), started.elapsed());
+    let is_ok = control == ledger;
+    let (new, written) = counts(plan);
+    let took = started.elapsed();
     let rate = per_second(new as u64, took);
     let json = json!({
         "ok": is_ok, "control": control, "ledger": ledger, "new_customers": new,
@@ -306,7 +316,8 @@ fn report_result(
                 plan.batches.len()
             );
         }
-        let (new, took) = (grouped(new as u64), seconds(took));
+        let new = grouped(new as u64);
+        let took = seconds(took);
         say!("  {}", dim(&format!("{new} new customers in {took} s, {} a second", grouped(rate))));
     })?;
     let code = if ctx.json { ALREADY_REPORTED } else { "not_reconciled" };

@@ -126,9 +126,11 @@ impl Source {
             let columns = Columns { required: &["account", "date", "balance"], optional: &[] };
             read_rows(path, columns, problems, |row| it.add_opening(row, decimals))?;
         }
-        let (mut ids, mut contents) = (HashMap::new(), HashMap::new());
+        let mut ids = HashMap::new();
+        let mut contents = HashMap::new();
         for path in &files.entries {
-            let (start, known_ids) = (it.entries.len(), ids.len());
+            let start = it.entries.len();
+            let known_ids = ids.len();
             let columns = Columns {
                 required: &["date", "amount"],
                 optional: &["account", "from", "to", "reference", "id"],
@@ -141,7 +143,8 @@ impl Source {
                 && let Some(other) = contents.insert(digest, path)
                 && ids.len() == known_ids
             {
-                let (path, other) = (path.display(), other.display());
+                let path = path.display();
+                let other = other.display();
                 problems.add(None, format!("{path} has the same entries as {other}"));
                 it.entries.truncate(start);
             }
@@ -230,7 +233,8 @@ impl Source {
     }
 
     fn add_opening(&mut self, row: &mut Row<'_>, decimals: u8) -> Option<()> {
-        let (date, amount) = (row.date("date"), row.amount("balance", decimals));
+        let date = row.date("date");
+        let amount = row.amount("balance", decimals);
         let index = self.account(row, "account")?;
         let account = self.accounts.get_mut(index)?;
         if let Some((_, first)) = account.opening {
@@ -248,7 +252,8 @@ impl Source {
         decimals: u8,
         ids: &mut HashMap<String, Origin>,
     ) -> Option<()> {
-        let (date, reference) = (row.date("date"), row.text("reference", REFERENCE_BYTES_MAX));
+        let date = row.date("date");
+        let reference = row.text("reference", REFERENCE_BYTES_MAX);
         let is_transfer = !(row.cell("from").is_empty() && row.cell("to").is_empty());
         let amount = row.amount("amount", decimals).and_then(|amount| match amount.gain() {
             0 if is_transfer => row.reject("amount", "that of a transfer must be above zero"),

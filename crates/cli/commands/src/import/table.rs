@@ -163,14 +163,16 @@ pub(super) fn read_rows(
     if !required.iter().all(|it| names.contains(it))
         || !names.iter().all(|it| is_known(it) && is_single(it))
     {
-        let (found, required) = (clipped(&names.join(","), 80), required.join(", "));
+        let found = clipped(&names.join(","), 80);
+        let required = required.join(", ");
         let others =
             if optional.is_empty() { "nothing else".to_owned() } else { optional.join(", ") };
         let expected = format!("it must name {required}, and may name {others}");
         problems.add(origin, format!("the header is {found:?}; {expected}"));
         return Ok(());
     }
-    let (mut cells, mut counted) = (csv::StringRecord::new(), 0);
+    let mut cells = csv::StringRecord::new();
+    let mut counted = 0;
     while reader.read_record(&mut cells).map_err(|it| CliError::file(path, it))? {
         // The reader's own line is that of the line end before the row, if that is CRLF or blank.
         let start = cells.position().map_or(counted, |it| it.byte() as usize);
@@ -184,7 +186,8 @@ pub(super) fn read_rows(
         if cells.len() == header.len() {
             visit(&mut Row { origin, problems, header: &header, cells: &cells });
         } else {
-            let (found, expected) = (cells.len(), header.len());
+            let found = cells.len();
+            let expected = header.len();
             problems.add(origin, format!("it has {found} cells, but the header has {expected}"));
         }
     }

@@ -129,7 +129,8 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
         return Err(CliError::usage("--zengin-account needs --format zengin"));
     }
     let session = ctx.session()?;
-    let (wallet, token) = (lookup::wallet(&session, &args.wallet)?, session.token(&args.token)?);
+    let wallet = lookup::wallet(&session, &args.wallet)?;
+    let token = session.token(&args.token)?;
     let symbol = args.currency.clone().unwrap_or(token.symbol);
     let books_zone = match session.proven.record(record::Table::Books, RowKey::token(token.id))? {
         Some(Record::Books(books)) => Some(books.zone()),
@@ -154,7 +155,8 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
         let pushed = statement.push(JournalEntry::new(line, &unit, &period.zone));
         pushed.map_err(|error| CliError::new("total_too_large", error))?;
     }
-    let (height, time) = (whole.at.height, utc(whole.at.time_ms));
+    let height = whole.at.height;
+    let time = utc(whole.at.time_ms);
     let coverage = match statement.is_final {
         true => "no entry is missing, and the period is over.".to_owned(),
         false => format!("complete up to block {height} ({time}); later blocks can add entries."),
@@ -248,9 +250,11 @@ fn print_statement(session: &Session, statement: &Statement, period: &Period) {
     let amount = |amount: Amount| group_digits(&amount.to_decimal(*decimals));
     let signed = |signed: SignedAmount| group_digits(&signed.to_decimal(*decimals));
     say!("{}", bold(&format!("Statement of {} in {symbol}", session.wallet_label(*wallet))));
-    let (from, to) = (from.as_deref().unwrap_or("the start"), to.as_deref().unwrap_or("now"));
+    let from = from.as_deref().unwrap_or("the start");
+    let to = to.as_deref().unwrap_or("now");
     say!("{}", dim(&format!("From {from} to {to}, {time_zone}")));
-    let (left, right) = (|title| (title, Align::Left), |title| (title, Align::Right));
+    let left = |title| (title, Align::Left);
+    let right = |title| (title, Align::Right);
     let mut table = Table::new(&[
         left("date"),
         left("kind"),
@@ -294,8 +298,10 @@ fn print_statement(session: &Session, statement: &Statement, period: &Period) {
     table.row(summary("closing", totals, closing));
     table.print();
     for hold in statement.open_holds() {
-        let (held, item) = (amount(hold.amount), hold.item.unwrap_or_default());
-        let (date, reference) = (hold.value_date, hold.reference.escape_debug());
+        let held = amount(hold.amount);
+        let item = hold.item.unwrap_or_default();
+        let date = hold.value_date;
+        let reference = hold.reference.escape_debug();
         let text = format!("Pending, not booked: {held} held on {date}  {item}  {reference}");
         line(text.trim_end());
     }

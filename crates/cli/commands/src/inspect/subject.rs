@@ -61,7 +61,8 @@ pub(super) fn parse_subject(names: &Names<'_>, text: &str) -> CliResult<Subject>
             let [from, to] = [from, to].map(|date| Some(date).filter(|date| !date.is_empty()));
             let Period { from_ms, to_ms, .. } =
                 Period::parse(from, to, zone).map_err(CliError::usage)?;
-            let (wallet, token) = (names.book.wallet(wallet)?, (names.token)(token)?);
+            let wallet = names.book.wallet(wallet)?;
+            let token = (names.token)(token)?;
             return Ok(Subject::Statement { wallet, token, from_ms, to_ms });
         }
         "state" => Table::WalletStates,

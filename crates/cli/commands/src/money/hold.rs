@@ -255,7 +255,8 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     ctx.output(&json, || {
         if matches!(sent, SendOutcome::Recorded { .. }) {
             for leg in &legs {
-                let (from, to) = (session.wallet_label(leg.from), session.wallet_label(leg.to));
+                let from = session.wallet_label(leg.from);
+                let to = session.wallet_label(leg.to);
                 let money = bold(&labels.money(leg.token, leg.amount));
                 say!("Holding {money} from {from} for {to}.");
             }
@@ -346,7 +347,8 @@ fn change(
 /// Describes what is on hold and what all captures have paid.
 fn status_text(record: &PendingRecord, labels: &Labels<'_>) -> String {
     let money = |amount| labels.money(record.token, amount);
-    let (captured, remaining) = (money(record.captured), money(record.remaining()));
+    let captured = money(record.captured);
+    let remaining = money(record.remaining());
     match (record.status, record.captured > Amount::ZERO) {
         (PendingStatus::Open, false) => format!("open, {remaining} on hold"),
         (PendingStatus::Open, true) => format!("open, {remaining} on hold, {captured} captured"),
@@ -470,7 +472,8 @@ fn list(ctx: &Context, args: &ListArgs) -> CliResult {
             return Ok(session.client.holds(query).map(|page| (page.holds, page.next_cursor))?);
         };
         // Only the rows are indexed by agent, and a row does not know of refunds and reversals.
-        let (table, limit) = (LedgerTable::PendingPayments, query.limit.unwrap_or(1));
+        let table = LedgerTable::PendingPayments;
+        let limit = query.limit.unwrap_or(1);
         let page =
             session.client.records(table, Subject::User(agent), limit, query.cursor.as_deref())?;
         let holds = page.records.iter().map(|view| match &view.record {
@@ -486,7 +489,8 @@ fn list(ctx: &Context, args: &ListArgs) -> CliResult {
             let [from, to] = [it.from, it.to].map(|wallet| session.wallet_label(wallet));
             let [amount, held, captured] =
                 [it.amount, it.remaining, it.captured].map(|sum| labels.money(it.token, sum));
-            let (status, name) = (status_words(it.status), external_id(it.label.as_ref()));
+            let status = status_words(it.status);
+            let name = external_id(it.label.as_ref());
             [it.id.to_string(), status, from, to, amount, held, captured, utc(it.expires_ms), name]
         });
         let titles = [

@@ -106,7 +106,8 @@ impl ConditionArgs {
         for text in &self.require {
             conditions.push(text.resolve(session, Some((wallet, token)))?);
         }
-        let (mut earlier_start, mut earlier_end) = (None, None);
+        let mut earlier_start = None;
+        let mut earlier_end = None;
         if [self.not_before, self.not_after].into_iter().flatten().any(TimeArg::is_relative) {
             for operation in earlier_operations(session, author, sign)? {
                 match operation {
@@ -124,8 +125,8 @@ impl ConditionArgs {
         let moment = |when: Option<TimeArg>, earlier: Option<u64>| {
             when.map(|when| earlier.filter(|_| when.is_relative()).unwrap_or(when.ms(now)))
         };
-        let (start, end) =
-            (moment(self.not_before, earlier_start), moment(self.not_after, earlier_end));
+        let start = moment(self.not_before, earlier_start);
+        let end = moment(self.not_after, earlier_end);
         conditions.extend(start.map(|time_ms| Condition::NotBefore { time_ms }));
         conditions.extend(end.map(|time_ms| Condition::NotAfter { time_ms }));
         let parse = |text: &String| parse_amount_or_zero(text, token.decimals);
@@ -192,7 +193,8 @@ pub fn pay_with(
             format!("{} {}", group_digits(&amount.to_decimal(token.decimals)), token.symbol)
         };
         let shown = money(amount);
-        let (from, to) = (session.wallet_label(from), session.wallet_label(to));
+        let from = session.wallet_label(from);
+        let to = session.wallet_label(to);
         if matches!(sent, SendOutcome::Recorded { .. }) {
             let fee = fee.map_or_else(String::new, |fee| format!(", and a fee of {}", money(fee)));
             let other = other.map(|it| format!(" in {}", it.symbol)).unwrap_or_default();

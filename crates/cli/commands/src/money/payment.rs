@@ -161,11 +161,13 @@ pub(super) fn print_timeline(
             label_text(it.external_id.as_ref(), it.category.as_ref(), &it.metadata)
         );
     }
-    let (left, labels) = (Align::Left, Labels::of(session));
+    let left = Align::Left;
+    let labels = Labels::of(session);
     let columns = [("time", left), ("step", left), ("amount", Align::Right), ("transaction", left)];
     let mut table = Table::new(&columns).indented(2);
     for step in steps {
-        let (kind, money) = (step.kind.name().replace('_', " "), labels.money(token, step.amount));
+        let kind = step.kind.name().replace('_', " ");
+        let money = labels.money(token, step.amount);
         table.row([utc(step.time_ms), kind, money, step.transaction_id.to_string()]);
     }
     say!();
@@ -223,7 +225,8 @@ pub(super) fn print_list<const N: usize>(
 ) {
     let is_money = |title| matches!(title, "amount" | "on hold" | "captured");
     let columns = titles.map(|it| (it, if is_money(it) { Align::Right } else { Align::Left }));
-    let (mut table, is_empty) = (Table::new(&columns), rows.is_empty());
+    let mut table = Table::new(&columns);
+    let is_empty = rows.is_empty();
     rows.into_iter().for_each(|row| table.row(row));
     match (is_empty, next_cursor) {
         (true, None) => say!("None."),
@@ -250,7 +253,8 @@ fn list(ctx: &Context, args: &SearchArgs) -> CliResult {
         let labels = Labels::of(&session);
         let rows = page.payments.iter().map(|it| {
             let [from, to] = [it.from, it.to].map(|wallet| session.wallet_label(wallet));
-            let (money, name) = (labels.money(it.token, it.amount), external_id(it.label.as_ref()));
+            let money = labels.money(it.token, it.amount);
+            let name = external_id(it.label.as_ref());
             [utc(it.time_ms), status_text(it), from, to, money, name, it.id.to_string()]
         });
         let titles = ["time", "status", "from", "to", "amount", "external id", "id"];

@@ -128,8 +128,10 @@ pub fn request(ctx: &Context, command: RequestCommand) -> CliResult {
 fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let session = ctx.session()?;
     let view = session.token(&args.token)?;
-    let (token, to) = (view.id, session.book.wallet(&args.to)?);
-    let (amount, reference) = (parse_amount(&args.amount, view.decimals)?, args.reference.clone());
+    let token = view.id;
+    let to = session.book.wallet(&args.to)?;
+    let amount = parse_amount(&args.amount, view.decimals)?;
+    let reference = args.reference.clone();
     let expires_ms = now_ms().saturating_add(millis(args.expires_in));
     let signers = [wallet::find(&session, to)?.owner];
     let request =
@@ -160,11 +162,14 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
 
 fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
     let session = ctx.session()?;
-    let (request, from) = (args.request, session.book.wallet(&args.from)?);
+    let request = args.request;
+    let from = session.book.wallet(&args.from)?;
     let asked = session.client.payment_request(request)?;
     let view = session.token(args.token.as_ref().unwrap_or(&asked.token.to_string()))?;
     let amount = args.amount.as_ref().map(|text| parse_amount(text, view.decimals)).transpose()?;
-    let (token, to, amount) = (view.id, asked.to, amount.unwrap_or(asked.amount));
+    let token = view.id;
+    let to = asked.to;
+    let amount = amount.unwrap_or(asked.amount);
     let name = payee_name::fetch(&session, to);
     if !ctx.json {
         // The payer sees this before it enters its passphrase.
@@ -180,7 +185,8 @@ fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
     let Some(sent) = args.mode.send(ctx, &session, &signers, operations, &args.sign)? else {
         return Ok(());
     };
-    let (labels, fee) = (Labels::of(&session), fee(&view, from, amount));
+    let labels = Labels::of(&session);
+    let fee = fee(&view, from, amount);
     let json = json!({
         "request": request, "token": token, "symbol": view.symbol, "from": from, "to": to,
         "payee_name": name, "amount": amount, "fee": fee,

@@ -136,7 +136,8 @@ fn tips<'a>(ctx: &Context, nodes: &[&'a NodeView]) -> CliResult<Vec<Tip<'a>>> {
 /// Compares each pair of nodes at the lower one's tip, whose header commits to all earlier ones.
 /// Also returns the nodes of the pairs that could not be compared.
 fn compare_histories<'a>(tips: &[Tip<'a>]) -> (Vec<Fork<'a>>, Vec<&'a str>) {
-    let (mut forks, mut unchecked) = (Vec::new(), Vec::new());
+    let mut forks = Vec::new();
+    let mut unchecked = Vec::new();
     for (at, one) in tips.iter().enumerate() {
         for other in tips.iter().skip(at + 1) {
             let height = one.height.min(other.height);
@@ -355,7 +356,8 @@ mod tests {
 
     #[test]
     fn tables_and_partitions_that_differ_are_named() {
-        let (same, other) = (roots(None), roots(Some(41)));
+        let same = roots(None);
+        let other = roots(Some(41));
         assert!(differences(&[("a", &same), ("b", &same)]).is_empty());
         let found = differences(&[("a", &same), ("b", &other), ("c", &same)]);
         assert_eq!(found.len(), 1);
@@ -365,7 +367,8 @@ mod tests {
 
     #[test]
     fn different_headers_with_equal_tables_are_reported() {
-        let (same, mut other) = (roots(None), roots(None));
+        let same = roots(None);
+        let mut other = roots(None);
         other.header = Hash([9; 32]);
         assert_eq!(differences(&[("a", &same), ("b", &other)]).len(), 1);
     }

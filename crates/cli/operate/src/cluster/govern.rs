@@ -136,7 +136,8 @@ pub fn remove(ctx: &Context, RemoveArgs { target, force }: &RemoveArgs) -> CliRe
 
 /// Runs `kanjo cluster readmit`.
 pub fn readmit(ctx: &Context, args: &MemberArgs) -> CliResult {
-    let (member, reason) = (member_number(ctx, &args.member)?, args.reason.clone());
+    let member = member_number(ctx, &args.member)?;
+    let reason = args.reason.clone();
     let change = MembershipChange::Readmit { member, reason };
     change_membership(ctx, change, &args.govern, &format!("{} is readmitted", args.member))
 }
@@ -165,7 +166,8 @@ pub fn disallow(ctx: &Context, args: &DisallowArgs) -> CliResult {
 
 /// Runs `kanjo cluster activate`.
 pub fn activate(ctx: &Context, args: &ActivateArgs) -> CliResult {
-    let (version, membership) = (args.protocol, proven_membership(ctx)?);
+    let version = args.protocol;
+    let membership = proven_membership(ctx)?;
     let refuse = |what: String| CliError::new("protocol_unavailable", what);
     if version <= membership.protocol {
         return Err(refuse(format!("protocol version {} is already active", membership.protocol)));

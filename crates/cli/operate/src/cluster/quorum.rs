@@ -78,7 +78,8 @@ pub fn check_genesis_floor(
     let is_valid =
         |floor| size.meets(floor) && QuorumRules::new(finality, floor, size).is_permitted();
     let Some(floor) = floor.filter(|floor| !is_valid(*floor)) else { return Ok(()) };
-    let (mode, default) = (finality.name(), finality.default_floor(size));
+    let mode = finality.name();
+    let default = finality.default_floor(size);
     Err(CliError::usage(format!(
         "a floor of {floor} is not possible for {size} under {mode} finality"
     ))

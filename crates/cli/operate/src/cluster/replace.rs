@@ -128,7 +128,8 @@ fn create_successor(
     dir: &Path,
     name: &str,
 ) -> CliResult<NodeCertificate> {
-    let (session, data) = (ctx.session()?, dir.join(name));
+    let session = ctx.session()?;
+    let data = dir.join(name);
     let genesis = session.client.genesis()?;
     enroll::check_chain(dir, genesis.chain_id())?;
     let membership = session.proven.membership(status.epoch)?;
@@ -159,7 +160,8 @@ fn create_successor(
     let others =
         status.nodes.iter().filter(|it| it.number != member && it.status == MemberStatus::Voting);
     let apis = others.filter_map(|it| Some(membership.member(it.number)?.certificate.api.as_str()));
-    let (address, api) = (old.address.clone(), old.api.clone());
+    let address = old.address.clone();
+    let api = old.api.clone();
     let endpoints = Endpoints { address, api, listen, peer_listen: None };
     let new = NewMember { name, kind: old.kind, endpoints, attestor: AttestorChoice::SOFTWARE };
     Ok(new.create(&data, &genesis, &session.client, &Vec::from_iter(apis).join(","))?.0)

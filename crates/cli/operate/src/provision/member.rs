@@ -73,7 +73,8 @@ pub struct MemberReport {
 pub fn run(args: &MemberArgs) -> CliResult {
     let mut name = args.host.split('.').next().unwrap_or_default().to_owned();
     let provisioned = |file| args.provisioned.as_ref().map(|dir| dir.join(file));
-    let (genesis, sentinel) = (provisioned(GENESIS), args.data.join(&args.sentinel_dir));
+    let genesis = provisioned(GENESIS);
+    let sentinel = args.data.join(&args.sentinel_dir);
     args.restore.run(&args.data, &format!("{}:{PEER_PORT}", args.host), genesis.as_ref())?;
     move_sentinel(&args.data, &sentinel)?;
     if genesis.is_some_and(|genesis| genesis.exists()) {
@@ -95,7 +96,8 @@ pub fn run(args: &MemberArgs) -> CliResult {
 
 /// Returns the certificate of the member in `data`, after generating its keys if it has none.
 pub fn prepare(data: &Path, sentinel: &Path, name: &str, host: &str) -> CliResult<NodeCertificate> {
-    let (address, api) = (format!("{host}:{PEER_PORT}"), format!("https://{host}:{API_PORT}"));
+    let address = format!("{host}:{PEER_PORT}");
+    let api = format!("https://{host}:{API_PORT}");
     let listen = member::api_listen_address(&api).filter(|_| api.len() <= MEMBER_TEXT_MAX);
     let listen = listen.ok_or_else(|| CliError::usage(format!("'{host}' is not a usable host")))?;
     let endpoints = Endpoints { address, api, listen, peer_listen: None };
@@ -131,14 +133,16 @@ pub fn prepare(data: &Path, sentinel: &Path, name: &str, host: &str) -> CliResul
 /// Only the process that installs the genesis asks to found the cluster. The request is not stored,
 /// so members whose ledgers are wiped later cannot start a second history.
 pub fn activate(data: &Path, provisioned: &Path) -> CliResult {
-    let (offered, own) = (provisioned.join(GENESIS), data.join(GENESIS));
+    let offered = provisioned.join(GENESIS);
+    let own = data.join(GENESIS);
     if !secret_files::names(provisioned)?.iter().any(|name| name == GENESIS) {
         note(&format!("waiting for {}", offered.display()));
     }
     while !offered.exists() {
         std::thread::sleep(POLL_INTERVAL);
     }
-    let (genesis, is_new) = (read_genesis(&offered)?, !own.exists());
+    let genesis = read_genesis(&offered)?;
+    let is_new = !own.exists();
     if !is_new && read_genesis(&own)?.chain_id() != genesis.chain_id() {
         let message = format!("{} is not the genesis of {}", offered.display(), data.display());
         return Err(CliError::new("wrong_chain", message).hint(RESTORE_HINT));
@@ -160,7 +164,8 @@ pub fn activate(data: &Path, provisioned: &Path) -> CliResult {
 /// Runs `kanjo provision check-binary`.
 pub fn check_binary(ctx: &Context) -> CliResult {
     // This only prevents an outage, so it needs no proof: the members enforce the list.
-    let (allowed, hash) = (ctx.client()?.cluster()?.measurements, own_measurement()?.binary_hash);
+    let allowed = ctx.client()?.cluster()?.measurements;
+    let hash = own_measurement()?.binary_hash;
     if !allows(&allowed, hash) {
         let message = "the cluster does not allow this binary, so its votes would not count";
         return Err(CliError::new("binary_not_allowed", message)

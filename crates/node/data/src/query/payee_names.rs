@@ -31,7 +31,8 @@ pub struct PayeeNames {
 impl PayeeNames {
     /// Describes the names in a data directory. This does not keep the ledger alive.
     pub fn new(data: &Path, ledger: &Arc<RwLock<Ledger>>) -> Self {
-        let (dir, ledger) = (data.join("payee-names"), Arc::downgrade(ledger));
+        let dir = data.join("payee-names");
+        let ledger = Arc::downgrade(ledger);
         Self { dir, ledger, writing: Mutex::default() }
     }
 
@@ -80,7 +81,8 @@ impl PayeeNames {
 
     /// Stores a name durably if the ledger attests it, and returns whether it does.
     pub fn put(&self, opening: &PayeeNameOpening) -> io::Result<bool> {
-        let (_writing, path) = (self.writing.lock(), self.path(opening.user));
+        let _writing = self.writing.lock();
+        let path = self.path(opening.user);
         if !self.is_attested(opening) {
             return Ok(false);
         }
@@ -106,7 +108,8 @@ impl PayeeNames {
         };
         let mut kept = 0;
         for file in files {
-            let (path, _writing) = (file?.path(), self.writing.lock());
+            let path = file?.path();
+            let _writing = self.writing.lock();
             if Self::read(&path)?.is_some_and(|it| !self.is_withdrawn(&it)) {
                 kept += 1;
             } else if path.exists() {

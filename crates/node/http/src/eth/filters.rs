@@ -57,7 +57,8 @@ impl Rpc<'_> {
         }
         let mut id = [0; 16];
         getrandom::fill(&mut id).map_err(RpcError::refused)?;
-        let (id, client) = (U128::from_be_bytes(id), self.client_name());
+        let id = U128::from_be_bytes(id);
+        let client = self.client_name();
         let mut all = self.api.filters.0.lock();
         all.retain(|_, it| it.polled.elapsed() < IDLE_TIMEOUT);
         let own = all.values().filter(|it| it.client == client).count();

@@ -81,7 +81,9 @@ fn scan(
     if heights.len() > BLOCKS_MAX {
         return Err(RpcError::limit("query exceeds max block range 10000; narrow the range"));
     }
-    let (mut logs, mut scanned, mut bytes) = (Vec::new(), 0, 0);
+    let mut logs = Vec::new();
+    let mut scanned = 0;
+    let mut bytes = 0;
     for height in heights {
         let too_much = || {
             RpcError::limit(format_args!(
@@ -138,7 +140,8 @@ impl Rpc<'_> {
             return Ok(None);
         }
         if self.block.as_ref().is_none_or(|block| block.height() != height) {
-            let (reader, customer) = (self.api.reader.clone(), self.customer.clone());
+            let reader = self.api.reader.clone();
+            let customer = self.customer.clone();
             let read =
                 move || Ok(Arc::new(EthereumBlock::read(&reader, height, customer.as_deref())?));
             self.block = Some(run_as_query(&READERS, read).await?);
@@ -158,7 +161,8 @@ impl Rpc<'_> {
 
     pub(super) async fn block(&mut self, call: &Call<'_>) -> RpcResult {
         let (id, is_full): (BlockId, Option<bool>) = call.params(2)?;
-        let (gas_limit, is_full) = (self.rules.gas_limit, is_full.unwrap_or(false));
+        let gas_limit = self.rules.gas_limit;
+        let is_full = is_full.unwrap_or(false);
         let view = move |block: &EthereumBlock| {
             if is_full {
                 check_size(block)?;
@@ -213,7 +217,8 @@ impl Rpc<'_> {
                 [block.ok_or_else(|| RpcError::refused("unknown block"))?.height(); 2]
             }
         };
-        let (reader, tip) = (self.api.reader.clone(), self.api.reader.tip().height);
+        let reader = self.api.reader.clone();
+        let tip = self.api.reader.tip().height;
         // Pollers ask for the empty range after the last block that they have seen.
         if to > tip || from > to + 1 {
             let why = format!("invalid block range {from} to {to}; the latest block is {tip}");
@@ -228,7 +233,8 @@ impl Rpc<'_> {
     pub(super) fn fee_history(&self, call: &Call<'_>) -> RpcResult {
         let (count, newest, percentiles): (U64, BlockNumberOrTag, Option<Vec<f64>>) =
             call.params(3)?;
-        let (newest, percentiles) = (self.height_of(newest), percentiles.map_or(0, |it| it.len()));
+        let newest = self.height_of(newest);
+        let percentiles = percentiles.map_or(0, |it| it.len());
         if newest > self.api.reader.tip().height || percentiles > FEE_HISTORY_MAX {
             return Err(RpcError::invalid_params("an unknown block, or more than 100 percentiles"));
         }

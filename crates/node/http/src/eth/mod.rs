@@ -195,7 +195,8 @@ impl Rpc<'_> {
         let sends = calls.iter().flatten().filter(|call| call.method == SEND);
         let sends = sends.map(Call::param).collect();
         let mut sent = self.send_all(sends).await.into_iter();
-        let (mut answers, mut bytes) = (Vec::new(), 0);
+        let mut answers = Vec::new();
+        let mut bytes = 0;
         for (index, call) in calls.iter().enumerate() {
             let result = match call {
                 Err(error) => Err(error.clone()),

@@ -79,7 +79,8 @@ impl Rpc<'_> {
         if height > self.api.reader.tip().height {
             return Err(unknown);
         }
-        let (reader, running) = (self.api.reader.clone(), CancelOnDrop::default());
+        let reader = self.api.reader.clone();
+        let running = CancelOnDrop::default();
         let cancellation = running.0.clone();
         let run = move || {
             let mut time_ms = reader.time_ms();
@@ -92,8 +93,8 @@ impl Rpc<'_> {
                 }
                 time_ms = header.time_ms;
             }
-            let (block, bound) =
-                (BlockContext { height, time_ms }, Location { height: height + 1, position: 0 });
+            let block = BlockContext { height, time_ms };
+            let bound = Location { height: height + 1, position: 0 };
             past_state::read(&reader, bound, cancellation, |state| query(state, block))?
         };
         run_as_query(permits, move || Ok(run())).await?
@@ -133,13 +134,15 @@ impl Rpc<'_> {
         if input.len() > INPUT_BYTES_MAX {
             return Err(EthereumError::TooLarge.into());
         }
-        let (from, access_list) = (from.unwrap_or_default(), access_list.unwrap_or_default());
+        let from = from.unwrap_or_default();
+        let access_list = access_list.unwrap_or_default();
         Ok(Message { from, to, input, gas_limit: gas.map(|gas| gas.to()), access_list })
     }
 
     pub(super) async fn call(&self, call: &Call<'_>) -> RpcResult {
         let (request, id): (CallRequest, Option<BlockId>) = call.params(2)?;
-        let (message, customer) = (self.message(request)?, self.customer.clone());
+        let message = self.message(request)?;
+        let customer = self.customer.clone();
         let simulate = move |state: &State, block| {
             let simulated = state.simulate(block, message, customer.as_deref());
             let (outcome, _) = simulated.map_err(RpcError::withheld)?;
@@ -156,7 +159,8 @@ impl Rpc<'_> {
     /// Gas is free, so a margin is better than a search for the least.
     pub(super) async fn estimate_gas(&self, call: &Call<'_>) -> RpcResult {
         let (request, id): (CallRequest, Option<BlockId>) = call.params(2)?;
-        let (message, customer) = (self.message(request)?, self.customer.clone());
+        let message = self.message(request)?;
+        let customer = self.customer.clone();
         let highest = message.gas_limit.unwrap_or(u64::MAX).min(self.rules.gas_limit);
         let estimate = move |state: &State, block: BlockContext| {
             let next = BlockContext { height: block.height + 1, ..block };

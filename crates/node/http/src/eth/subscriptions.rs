@@ -74,7 +74,9 @@ fn page(
     mut subscriptions: Vec<Subscription>,
     height: u64,
 ) -> RpcResult {
-    let (mut events, mut bytes, mut scanned) = (Vec::new(), 0, 0);
+    let mut events = Vec::new();
+    let mut bytes = 0;
+    let mut scanned = 0;
     for height in height + 1..=api.reader.tip().height.min(height + PAGE_BLOCKS) {
         let shared = api.event_blocks.read(&api.reader.store.log, height);
         let (block, _) = shared.map_err(ApiError::from)?;
@@ -146,7 +148,8 @@ impl Rpc<'_> {
         };
         unless_stopping(self.api, next).await.ok_or_else(ApiError::stopped)?;
         let api = self.api.clone();
-        let (customer, gas_limit) = (self.customer.clone(), self.rules.gas_limit);
+        let customer = self.customer.clone();
+        let gas_limit = self.rules.gas_limit;
         run_as_query(&READERS, move || Ok(page(&api, &customer, gas_limit, subscriptions, height)))
             .await?
     }

@@ -38,10 +38,12 @@ fn root(entry: &Entry, frames: Vec<CallFrame>, config: CallConfig) -> CallFrame 
     let mut root = match <[CallFrame; 1]>::try_from(frames) {
         Ok([only]) => only,
         Err(calls) => {
-            let (from, gas_used) =
-                (to_alloy(Address::LEDGER), calls.iter().map(|it| it.gas_used).sum());
+            let from = to_alloy(Address::LEDGER);
+            let gas_used = calls.iter().map(|it| it.gas_used).sum();
             let calls = if config.only_top_call == Some(true) { Vec::new() } else { calls };
-            let (typ, to, value) = ("CALL".to_owned(), Some(from), Some(U256::ZERO));
+            let typ = "CALL".to_owned();
+            let to = Some(from);
+            let value = Some(U256::ZERO);
             CallFrame {
                 typ,
                 from,
@@ -77,8 +79,9 @@ impl Rpc<'_> {
         if calls.is_empty() && entry.evm_receipt().is_some() {
             return Err(RpcError::refused("the trace of another's call needs the scope read-all"));
         }
-        let (reader, customer, entry) =
-            (self.api.reader.clone(), self.customer.clone(), entry.clone());
+        let reader = self.api.reader.clone();
+        let customer = self.customer.clone();
+        let entry = entry.clone();
         let running = CancelOnDrop::default();
         let cancellation = running.0.clone();
         let run = move || -> RpcResult {

@@ -53,7 +53,8 @@ pub fn read(bytes: &[u8]) -> Result<Initiation, Vec<Problem>> {
         let line = messages.get(1).map_or(1, |it| it.body.line);
         return Err(Fault::Limit(1, "message").at(line).into());
     };
-    let (body, header) = (message.body, message.body.require("GrpHdr")?);
+    let body = message.body;
+    let header = message.body.require("GrpHdr")?;
     let count = |batch: &Element| batch.all("CdtTrfTxInf").count().max(1);
     if body.all("PmtInf").map(count).sum::<usize>() > PAYMENTS_MAX {
         return Err(Fault::Limit(PAYMENTS_MAX, "payments").at(body.line).into());

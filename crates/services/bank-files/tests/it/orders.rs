@@ -27,7 +27,8 @@ fn a_bulk_transfer_is_read_with_any_line_breaks_and_end_of_file_mark() {
         let [batch] = batches.as_slice() else { panic!("{batches:?}") };
         assert_eq!((&*batch.id, batch.date), ("0000012345", date(2027, 1, 5)));
         assert_eq!((&*batch.debtor.name, &*batch.debtor.account), ("ｶ)ｱｻｼﾖｳｼﾞ", "1234567"));
-        let (first, payee) = (&batch.transfers[0], &batch.transfers[0].creditor);
+        let first = &batch.transfers[0];
+        let payee = &batch.transfers[0].creditor;
         assert_eq!((first.amount, &*first.references.text[0]), (Decimal::whole(1_500), "INV-7"));
         assert_eq!((&*payee.name, &*payee.account), ("ﾔﾏﾀﾞ ﾀﾛｳ", "0076543"));
         assert_eq!(payee.bank.as_ref().and_then(|it| it.member_id.as_deref()), Some("0005"));

@@ -67,10 +67,10 @@ pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
 
 impl Api {
     fn registry(&self) -> Result<Registry> {
-        let (mut registry, today) =
-            (Registry::with_prefix("kanjo_bank"), self.bank.today().to_string());
-        let (requests, shared) =
-            (Family::<[(&str, &str); 2], Gauge>::default(), self.bank.shared.lock());
+        let mut registry = Registry::with_prefix("kanjo_bank");
+        let today = self.bank.today().to_string();
+        let requests = Family::<[(&str, &str); 2], Gauge>::default();
+        let shared = self.bank.shared.lock();
         let mut oldest_ms = None;
         for case in &shared.journal.state()?.cases {
             let state = case.state(&today);

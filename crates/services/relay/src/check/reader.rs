@@ -79,7 +79,8 @@ impl<'a> Reader<'a> {
         policy: &'a TrustPolicy,
     ) -> Result<Self, CheckError> {
         let (node, genesis) = source;
-        let (name, client) = (&genesis.name, ClientId::derive(genesis.chain_id(), peer));
+        let name = &genesis.name;
+        let client = ClientId::derive(genesis.chain_id(), peer);
         let light_client = LightClient::new(genesis).map_err(|source| CheckError::Proof {
             ledger: name.clone(),
             source: Box::new(source),
@@ -119,7 +120,8 @@ impl<'a> Reader<'a> {
     }
 
     fn note_proof(&mut self, at: &VerifiedHeader) -> Result<(), CheckError> {
-        let (height, (newest, _)) = (at.height, self.newest);
+        let height = at.height;
+        let (newest, _) = self.newest;
         if height < newest {
             let problem = format!("it proves height {height}, but {newest} is known to be final");
             return Err(self.untrusted(problem));
@@ -184,7 +186,8 @@ impl<'a> Reader<'a> {
 
     /// Returns the history of the slots from the last proof down to the block at `first`.
     pub(super) fn history(&self, first: u64) -> SlotHistory<'_> {
-        let (unread, records) = (first..self.newest.0 + 1, HashMap::new());
+        let unread = first..self.newest.0 + 1;
+        let records = HashMap::new();
         SlotHistory { reader: self, unread, records, bytes: 0 }
     }
 
@@ -213,7 +216,8 @@ pub(super) struct SlotHistory<'a> {
 impl SlotHistory<'_> {
     /// Returns the version before a verified one, unless there is none within the history.
     pub(super) fn before(&mut self, record: &Record) -> Result<Option<Record>, CheckError> {
-        let (reader, hash) = (self.reader, record.previous());
+        let reader = self.reader;
+        let hash = record.previous();
         while record.version() > 1 && !self.records.contains_key(&hash) && !self.unread.is_empty() {
             let page =
                 reader.node.slot_versions(reader.client, self.unread.start, self.unread.end - 1);

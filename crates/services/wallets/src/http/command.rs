@@ -44,8 +44,8 @@ pub(super) struct Rights {
 impl Rights {
     fn of(manager: &Manager, client: &str, may_fund: bool) -> Result<Self> {
         let limits = manager.snapshot()?.settings.limits_of(client);
-        let (has_payment_limit, has_daily_limit) =
-            (!limits.payment_max.is_empty(), !limits.daily_max.is_empty());
+        let has_payment_limit = !limits.payment_max.is_empty();
+        let has_daily_limit = !limits.daily_max.is_empty();
         Ok(Self { may_fund, has_payment_limit, has_daily_limit })
     }
 
@@ -82,8 +82,8 @@ fn check_media_type(headers: &HeaderMap) -> Result<()> {
     if accepted.iter().any(|accepted| essence.eq_ignore_ascii_case(accepted)) {
         return Ok(());
     }
-    let (status, detail) =
-        (StatusCode::UNSUPPORTED_MEDIA_TYPE, "Send the body as application/json.");
+    let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+    let detail = "Send the body as application/json.";
     Err(ApiError::new(status, "unsupported_media_type", detail).field("content-type"))
 }
 

@@ -72,8 +72,8 @@ fn legs(
     rights: Rights,
     request: &NewExchange,
 ) -> Result<([Leg; 2], BTreeSet<UserId>)> {
-    let (from, to) =
-        (manager.own_party(&request.from, "from")?, manager.own_party(&request.to, "to")?);
+    let from = manager.own_party(&request.from, "from")?;
+    let to = manager.own_party(&request.to, "to")?;
     rights.require_route(&from, "from", &to, "to")?;
     rights.require_route(&to, "to", &from, "from")?;
     let leg = |money: &Money, name: &str, (from, to)| -> Result<Leg> {

@@ -180,7 +180,8 @@ impl Manager {
         agent: Option<UserId>,
         is_linked: bool,
     ) -> Result<Option<OwnHold>> {
-        let (from, to) = (self.party_of(from)?, self.party_of(to)?);
+        let from = self.party_of(from)?;
+        let to = self.party_of(to)?;
         let payee = if to.kind == PartyKind::Treasury { Some(self.user) } else { to.customer };
         let Some(agent) = agent.or(payee) else { return Ok(None) };
         let is_own = (agent == self.user || Some(agent) == payee)
@@ -323,7 +324,8 @@ impl Manager {
             _ if captured.is_some() => PaymentStatus::Captured,
             _ => PaymentStatus::Released,
         };
-        let (amount, remaining) = (decimal(record.amount), decimal(record.remaining()));
+        let amount = decimal(record.amount);
+        let remaining = decimal(record.remaining());
         Ok(Hold { status, amount, remaining, captured, expires_ms: record.expires_ms, ..hold })
     }
 }
@@ -345,7 +347,8 @@ pub(super) fn plan_hold(
 ) -> Result<Vec<Operation>> {
     let expires_ms = expires_ms(request.expires_in_s)?;
     let (payer, payee) = manager.sides(rights, &request.from, &request.to)?;
-    let (token, label) = (manager.token(&request.token)?, request.label());
+    let token = manager.token(&request.token)?;
+    let label = request.label();
     let tolerance = request.tolerance.map_or(Ok(Amount::ZERO), |it| it.units(&token));
     let reserve = Operation::Reserve(Reserve {
         token: token.id,
@@ -372,9 +375,11 @@ pub(super) async fn increase(
 ) -> Result<Response> {
     let plan = move |manager: &Manager, rights: Rights, request: Adjustment| {
         let (record, payer) = manager.hold_to_bind(path.id, rights)?;
-        let (wallet, token) = (record.from, record.token);
+        let wallet = record.from;
+        let token = record.token;
         let amount = request.amount.units(&manager.token_of(token)?)?;
-        let (mut condition, mut payment) = (None, None);
+        let mut condition = None;
+        let mut payment = None;
         if rights.has_payment_limit {
             // Concurrent increases could each fit the limit, and exceed it together. Each changes
             // the payer's state, so the total that is read after that state holds as long as it.

@@ -98,7 +98,8 @@ pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
     responses((status = 200, description = "The metrics.", body = String, content_type = "application/openmetrics-text")))]
 pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let mut registry = Registry::with_prefix("kanjo_wallets");
-    let (denied, expiry) = (Counter::<u64>::default(), Gauge::<i64>::default());
+    let denied = Counter::<u64>::default();
+    let expiry = Gauge::<i64>::default();
     denied.inc_by(api.gate.refusals());
     expiry.set((api.gate.certificate_expires_ms().unwrap_or(0) / 1_000).cast_signed());
     registry.register("responses", "Responses to admitted requests", api.monitor.responses.clone());

@@ -140,9 +140,12 @@ pub(super) async fn create(command: Command<NewPaymentRequest>) -> Result<Respon
     let plan = |manager: &Manager, _, request: NewPaymentRequest| {
         let expires_ms = expires_ms(request.expires_in_s)?;
         let payee = manager.own_party(&request.to, "to")?;
-        let (token, label) = (manager.token(&request.token)?, request.label());
-        let (amount, reference) = (request.amount.units(&token)?, request.reference);
-        let (token, to) = (token.id, payee.wallet);
+        let token = manager.token(&request.token)?;
+        let label = request.label();
+        let amount = request.amount.units(&token)?;
+        let reference = request.reference;
+        let token = token.id;
+        let to = payee.wallet;
         let operation =
             Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference });
         Ok(label.around(operation, payee.customer))

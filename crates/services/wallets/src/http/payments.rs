@@ -157,7 +157,8 @@ pub(super) struct PaymentList {
 impl Manager {
     /// Returns the payer and the payee, if the client may move money between them.
     pub(super) fn sides(&self, rights: Rights, from: &str, to: &str) -> Result<(Party, Party)> {
-        let (from, to) = (self.own_party(from, "from")?, self.party(to, "to")?);
+        let from = self.own_party(from, "from")?;
+        let to = self.party(to, "to")?;
         rights.require_route(&from, "from", &to, "to")?;
         Ok((from, to))
     }
@@ -237,14 +238,15 @@ impl Manager {
         let mut payments: Vec<(Payment, JournalEntry)> = Vec::new();
         for debit in debits.filter(|it| is_wanted(it)) {
             let credit = side(debit.posting, Side::Credit);
-            let (payer_token, payee_token) =
-                (credit.and_then(|it| it.counterparty_token), debit.counterparty_token);
+            let payer_token = credit.and_then(|it| it.counterparty_token);
+            let payee_token = debit.counterparty_token;
             let wallets = [
                 payer_token.map_or(debit.wallet, |_| credit?.counterparty_wallet()),
                 payee_token.map_or_else(|| credit?.wallet, |_| debit.counterparty_wallet()),
             ];
             let [from, to] = wallets.map(|wallet| wallet.map(|it| self.party_of(it)).transpose());
-            let (from, to) = (from?, to?);
+            let from = from?;
+            let to = to?;
             let payer = from.iter().filter(|_| payer_token.is_none());
             let mut sides = payer.chain(to.iter().filter(|_| payee_token.is_none()));
             let is_other_leg = |(it, _): &(Payment, _)| {
@@ -277,7 +279,8 @@ impl Manager {
 
     /// Describes a node's view of a payment, unless it concerns none of the manager's wallets.
     pub(super) fn details(&self, mut view: PaymentView) -> Result<Option<PaymentDetails>> {
-        let (from, to) = (self.party_of(view.from)?, self.party_of(view.to)?);
+        let from = self.party_of(view.from)?;
+        let to = self.party_of(view.to)?;
         if from.is_external() && to.is_external() {
             return Ok(None);
         }
@@ -341,7 +344,8 @@ impl Manager {
         // What remains is an issue or a redemption, which is neither refunded nor reversed.
         let found = self.payments_in(id.transaction, |entry| entry.posting == id.posting)?.pop();
         Ok(found.map(|(payment, JournalEntry { time_ms, decimals, transaction_id, .. })| {
-            let (zero, amount) = (Decimal::new(Amount::ZERO, decimals), payment.amount.clone());
+            let zero = Decimal::new(Amount::ZERO, decimals);
+            let amount = payment.amount.clone();
             PaymentDetails {
                 payment,
                 status: PaymentStatus::Paid,
@@ -375,9 +379,13 @@ pub(super) fn plan_payment(
     request: NewPayment,
 ) -> Result<Vec<Operation>> {
     let (payer, payee) = manager.sides(rights, &request.from, &request.to)?;
-    let (token, label) = (manager.token(&request.token)?, request.label());
-    let (amount, reference) = (request.amount.units(&token)?, request.reference);
-    let (token, from, to) = (token.id, payer.wallet, payee.wallet);
+    let token = manager.token(&request.token)?;
+    let label = request.label();
+    let amount = request.amount.units(&token)?;
+    let reference = request.reference;
+    let token = token.id;
+    let from = payer.wallet;
+    let to = payee.wallet;
     let payee_token = request.payee_token.as_ref().map(|it| manager.token(it)).transpose();
     let operation = match payee_token
         .map_err(|it| it.field("payee_token"))?
@@ -405,7 +413,9 @@ pub(super) async fn top_up(command: Command<Funding>) -> Result<Response> {
     let plan = |manager: &Manager, _, request: Funding| {
         let to = manager.customer(&request.customer, "customer")?.1.wallet;
         let token = manager.token(&request.token)?;
-        let (amount, token, from) = (request.amount.units(&token)?, token.id, manager.treasury);
+        let amount = request.amount.units(&token)?;
+        let token = token.id;
+        let from = manager.treasury;
         let operation = match manager.issues(token)? {
             true => Operation::Issue { token, to, amount },
             false => {
@@ -426,7 +436,9 @@ pub(super) async fn withdraw(command: Command<Funding>) -> Result<Response> {
         let (customer, Party { wallet: from, .. }) =
             manager.customer(&request.customer, "customer")?;
         let token = manager.token(&request.token)?;
-        let (amount, token, to) = (request.amount.units(&token)?, token.id, manager.treasury);
+        let amount = request.amount.units(&token)?;
+        let token = token.id;
+        let to = manager.treasury;
         let operation = match manager.issues(token)? {
             true => Operation::Redeem { token, from, amount },
             false => {
@@ -450,7 +462,8 @@ pub(super) fn plan_refund(
     rights: Rights,
     request: NewRefund,
 ) -> Result<Vec<Operation>> {
-    let (mut payment, unknown) = (request.payment, || problem::unknown("payment", "payment"));
+    let mut payment = request.payment;
+    let unknown = || problem::unknown("payment", "payment");
     let failure = |result| problem::certain_failure(result, "payment");
     // The ledger checks the token and both wallets against the evidence, so they need no proof.
     let mut paid = problem::optional(manager.client.payment(payment))?;
@@ -480,7 +493,10 @@ pub(super) fn plan_refund(
     let evidence = paid.evidence.and_then(|evidence| hex::decode(evidence).ok());
     let evidence =
         evidence.ok_or_else(|| problem::ledger_unavailable("no evidence of a payment"))?;
-    let (token, from, to, label) = (paid.token, paid.to, paid.from, request.label());
+    let token = paid.token;
+    let from = paid.to;
+    let to = paid.from;
+    let label = request.label();
     let reference = request.reference;
     let refund =
         Operation::Refund(Refund { payment, token, from, to, amount, reference, evidence });
@@ -514,8 +530,8 @@ pub(super) async fn find(
     Query(parameters): Query<ListParameters>,
 ) -> Result<Json<PaymentList>> {
     api.blocking(move |manager| {
-        let (external_id, is_search) =
-            (parameters.only_external_id(), parameters.has_external_id());
+        let external_id = parameters.only_external_id();
+        let is_search = parameters.has_external_id();
         let page =
             manager.client.payments(&manager.list_query(parameters)?).map_err(problem::of_query)?;
         let mut payments = Vec::new();

@@ -145,12 +145,14 @@ pub(super) fn plan_split(manager: &Manager, rights: Rights, request: NewSplit) -
     if request.parts.len() > PARTS_MAX {
         return invalid(Refusal::InvalidSplit.message(), "parts");
     }
-    let (payer, token) =
-        (manager.own_party(&request.from, "from")?, manager.token(&request.token)?);
+    let payer = manager.own_party(&request.from, "from")?;
+    let token = manager.token(&request.token)?;
     let part = |(index, part)| manager.split_part(rights, &payer, &token, index, part);
     let parts = request.parts.iter().enumerate().map(part).collect::<Result<_>>()?;
     let amount = request.amount.as_ref().map(|amount| amount.units(&token)).transpose()?;
-    let (label, token, from) = (request.label(), token.id, payer.wallet);
+    let label = request.label();
+    let token = token.id;
+    let from = payer.wallet;
     let split = Operation::Split(transaction::Split {
         token,
         from,
