@@ -1,69 +1,76 @@
-//! A compaction filter that aborts running compactions when the index is closed, and that drops
-//! entries when the index is pruned.
+//! The thread that compacts the index.
 //!
-//! fjall waits for an in-flight compaction before closing, and one rewrites most of the data: with
-//! 50 million transactions that delayed shutdown by 40 s. Aborting is safe, because the input runs
-//! remain and are compacted after the next open.
+//! Closing the index aborts a running compaction, because one rewrites most of the data: with 50
+//! million transactions, waiting for it delayed shutdown by 40 s. Aborting is safe, because the
+//! input runs remain and are compacted after the next open.
 
-use fjall::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
-use fjall::{Keyspace, LsmError};
-use std::cell::RefCell;
+use crate::tree::Tree;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
-/// A shared flag that is set when the index is closing.
-#[derive(Clone, Default)]
-pub(super) struct CompactionAbort(Arc<AtomicBool>);
+/// Delay before a failed compaction is repeated, unless a run is written sooner.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Number of uncompacted runs from which recording waits. A manifest can list only 255.
+const RUNS_MAX: usize = 192;
 
-impl CompactionAbort {
-    /// Aborts compactions at their next entry. This also stops all writes, so flush first.
-    pub(super) fn trigger(&self) {
-        self.0.store(true, Ordering::Relaxed);
+/// A handle that stops the thread when it is dropped.
+pub(super) struct Compactor {
+    is_closing: Arc<AtomicBool>,
+    wake_up: SyncSender<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Compactor {
+    /// Starts the thread, which inherits the caller's priority.
+    pub(super) fn start(tree: Arc<Tree>) -> io::Result<Self> {
+        let is_closing = Arc::<AtomicBool>::default();
+        let watched = is_closing.clone();
+        let (wake_up, wake_ups) = sync_channel(1);
+        let builder = thread::Builder::new().name("kanjo-index-compaction".to_owned());
+        let thread = builder.spawn(move || run(&tree, &watched, &wake_ups))?;
+        Ok(Self { is_closing, wake_up, thread: Some(thread) })
+    }
+
+    /// Makes the thread look for work.
+    pub(super) fn wake(&self) {
+        // If the channel is full, the thread is about to look anyway.
+        let _ = self.wake_up.try_send(());
     }
 }
 
-impl Factory for CompactionAbort {
-    fn name(&self) -> &'static str {
-        "abort on close"
-    }
-
-    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        PRUNING.take().unwrap_or_else(|| Box::new(self.clone()))
-    }
-}
-
-impl CompactionFilter for CompactionAbort {
-    fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> Result<Verdict, LsmError> {
-        if self.0.load(Ordering::Relaxed) {
-            return Err(io::Error::new(io::ErrorKind::Interrupted, "the index is closed").into());
+impl Drop for Compactor {
+    fn drop(&mut self) {
+        self.is_closing.store(true, Ordering::Relaxed);
+        self.wake();
+        if let Some(thread) = self.thread.take() {
+            // A panic has already been reported, and has left the files consistent.
+            let _ = thread.join();
         }
-        Ok(Verdict::Keep)
     }
 }
 
-thread_local! {
-    /// The filter of the compaction that this thread is about to run. It must not reach fjall's own
-    /// threads, where an error stops all writes.
-    static PRUNING: RefCell<Option<Box<dyn CompactionFilter>>> = const { RefCell::new(None) };
-}
-
-struct Retain<F>(F);
-
-impl<F: Fn(&[u8], &[u8]) -> io::Result<bool> + Send> CompactionFilter for Retain<F> {
-    fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> Result<Verdict, LsmError> {
-        // No tombstone is needed, because a key that is written again has the same value.
-        Ok(if (self.0)(item.key(), &item.value()?)? { Verdict::Keep } else { Verdict::Destroy })
+fn run(tree: &Tree, is_closing: &Arc<AtomicBool>, wake_ups: &Receiver<()>) {
+    while !is_closing.load(Ordering::Relaxed) {
+        let is_closing = is_closing.clone();
+        let is_kept = move |_: &[u8], _: &[u8]| match is_closing.load(Ordering::Relaxed) {
+            true => Err(io::ErrorKind::Interrupted.into()),
+            false => Ok(true),
+        };
+        match tree.compact(Box::new(is_kept)) {
+            Ok(true) => {}
+            Ok(false) => wake_ups.recv().unwrap_or_default(),
+            // If the failure lasts, the runs pile up until `await_backlog` reports it.
+            Err(_) => wake_ups.recv_timeout(RETRY_DELAY).unwrap_or_default(),
+        }
     }
 }
 
-/// Rewrites a keyspace on this thread, with only the keys and values that pass `is_kept`.
-pub(super) fn retain(
-    keyspace: &Keyspace,
-    is_kept: impl Fn(&[u8], &[u8]) -> io::Result<bool> + Send + 'static,
-) -> Result<(), fjall::Error> {
-    PRUNING.set(Some(Box::new(Retain(is_kept))));
-    let compacted = keyspace.major_compact();
-    PRUNING.take();
-    compacted
+/// Compacts on the caller's thread for as long as the compactor is too far behind.
+pub(super) fn await_backlog(tree: &Tree) -> lsm_tree::Result<()> {
+    while tree.uncompacted_runs() >= RUNS_MAX && tree.compact(Box::new(|_, _| Ok(true)))? {}
+    Ok(())
 }

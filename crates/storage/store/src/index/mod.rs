@@ -1,13 +1,19 @@
 //! Secondary index over the log: finds a transaction's block, the members of a group, and the rows
 //! that concern a user, wallet or token.
 //!
-//! The index is an LSM tree (fjall), updated write-behind. It is derived from the log and can be
-//! deleted at any time. Entries are buffered in memory, where lookups already see them, and are
-//! bulk-loaded as one sorted run ([`Index::flush`]), which takes a seventh of the CPU time of write
-//! batches. After a crash the index lags ([`Index::next_height`]) and the caller records the
-//! missing blocks again. Recording a block is idempotent.
+//! The index is an LSM tree (`tree.rs`), updated write-behind. It is derived from the log and can
+//! be deleted at any time. Entries are buffered in memory, where lookups already see them, and are
+//! written as one sorted run ([`Index::flush`]). After a crash the index lags
+//! ([`Index::next_height`]) and the caller records the missing blocks again. Recording a block is
+//! idempotent.
+//!
+//! # Invariants
+//! - A run holds the entries of all keyspaces together with the progress that they amount to, so
+//!   the index on disk is always complete up to its next height.
 //!
 //! # Keyspaces
+//! The first byte of a key names its keyspace.
+//! - Progress: the format version, the next height to record, and the end of the terms.
 //! - Transactions: full 32-byte id → height and position. A 16-byte prefix would not do: an
 //!   attacker can grind ids that share one, and only a full key allows a single Bloom-filtered
 //!   lookup.
@@ -19,33 +25,29 @@
 //! - Retired rows: table ‖ row key ‖ height of the retirement → location of the last version. Read
 //!   by range scan.
 //! - Terms: bucket ‖ height → a chunk of the inverted index ([`Index::search`]).
-//! - Progress: the next height to record, written with or after the entries it covers, and the
-//!   format version.
 
 mod compaction;
 mod terms;
 
 pub use terms::TermMatches;
 
-use compaction::CompactionAbort;
-use fjall::compaction::Leveled;
-use fjall::config::{BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PinningPolicy};
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Slice};
+use crate::disk::{Disk as _, DiskLock, RealDisk, is_data_loss};
+use crate::tree::Tree;
+use compaction::Compactor;
 use hashbrown::HashMap;
+use lsm_tree::{AnyIngestion, Slice};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use terms::TermBuffer;
 
 /// The default size of the block cache.
 pub const BLOCK_CACHE_BYTES: usize = 64 << 20;
-const JOURNAL_BYTES_MAX: u64 = 64 << 20;
-const MEMTABLE_BYTES: u64 = 4 << 20;
-const BLOOM_BITS_PER_KEY: f32 = 10.0;
 /// Number of runs that triggers a compaction. Keys are uniformly distributed, so every compaction
 /// rewrites all data; on the other hand, every lookup probes each run's Bloom filter.
 const RUNS_BEFORE_COMPACTION: u8 = 32;
@@ -58,10 +60,14 @@ const BUFFERED_MEMBERS_MAX: usize = 250_000;
 const BUFFERED_ROWS_MAX: usize = 250_000;
 /// Buffered terms that trigger a flush, at 16 bytes each. A simple payment has three.
 const BUFFERED_TERMS_MAX: usize = 3 * BUFFERED_TRANSACTIONS_MAX;
-const PROGRESS_KEY: &[u8] = b"next_height";
-const FORMAT_KEY: &[u8] = b"format";
+/// The key of the [`Progress`].
+const PROGRESS_KEY: &[u8] = &[Keyspace::Progress as u8];
 /// The index's format version.
-const FORMAT: &[u8] = &[9];
+const FORMAT: u8 = 10;
+/// A directory that the formats up to 9 had in the place of the tree.
+const OLD_LAYOUT_DIR: &str = "keyspaces";
+/// Time that a previous owner in this process gets to close the index.
+const LOCK_WAIT: Duration = Duration::from_millis(200);
 
 /// An entity that rows are indexed under: a caller-defined kind byte and a 16-byte id.
 pub type Subject = [u8; 17];
@@ -165,7 +171,7 @@ pub enum IndexError {
         /// The index's directory.
         path: PathBuf,
         /// The underlying error.
-        source: fjall::Error,
+        source: lsm_tree::Error,
     },
     /// The directory could not be removed.
     #[error("cannot remove the index in {path}: {source}", path = path.display())]
@@ -201,9 +207,79 @@ pub enum IndexError {
     },
 }
 
+/// The first byte of a key in the tree.
+#[derive(Debug, Clone, Copy)]
+enum Keyspace {
+    Progress = 0,
+    Transactions = 1,
+    Members = 2,
+    Rows = 3,
+    KnownRows = 4,
+    RetiredRows = 5,
+    Terms = 6,
+}
+
+impl Keyspace {
+    /// Returns the tree's key for `key` in this keyspace.
+    fn key(self, key: &[u8]) -> Vec<u8> {
+        [&[self as u8], key].concat()
+    }
+
+    /// Returns `key` without its first byte, if it is in this keyspace.
+    fn strip(self, key: &[u8]) -> Option<&[u8]> {
+        key.strip_prefix(&[self as u8])
+    }
+
+    /// Returns what an error calls an entry.
+    fn entry_name(self) -> &'static str {
+        match self {
+            Self::Progress => "progress",
+            Self::Transactions => "transaction",
+            Self::Members => "member",
+            Self::Rows | Self::KnownRows => "row",
+            Self::RetiredRows => "retired row",
+            Self::Terms => "term",
+        }
+    }
+
+    /// Adds entries to a run. They must be sorted by key.
+    fn write<K: AsRef<[u8]>, V: Into<Slice>>(
+        self,
+        run: &mut AnyIngestion<'_>,
+        mut entries: impl Iterator<Item = (K, V)>,
+    ) -> lsm_tree::Result<()> {
+        entries.try_for_each(|(key, value)| run.write(self.key(key.as_ref()), value))
+    }
+}
+
+/// How far the blocks are recorded.
+#[derive(Clone, Copy, Default)]
+struct Progress {
+    next_height: Option<u64>,
+    /// The height after the last block whose terms are recorded.
+    terms_end: u64,
+}
+
+impl Progress {
+    /// Returns `None` if nothing was ever recorded.
+    fn encode(self) -> Option<Vec<u8>> {
+        let next_height = self.next_height?.to_be_bytes();
+        Some([&[FORMAT][..], &next_height, &self.terms_end.to_be_bytes()].concat())
+    }
+
+    /// Returns `None` for another format.
+    fn decode(value: &[u8]) -> Option<Self> {
+        let (next_height, terms_end) = value.strip_prefix(&[FORMAT])?.split_first_chunk()?;
+        Some(Self {
+            next_height: Some(u64::from_be_bytes(*next_height)),
+            terms_end: u64::from_be_bytes(terms_end.try_into().ok()?),
+        })
+    }
+}
+
 type TransactionId = [u8; 32];
-type GroupId = [u8; 16];
-type MemberId = [u8; 16];
+/// Group ‖ member.
+type MemberKey = [u8; 16 + 16];
 /// Subject ‖ table ‖ bitwise-inverted location, so that the newest row sorts first.
 type LocationKey = [u8; LOCATION_KEY_BYTES];
 const LOCATION_KEY_BYTES: usize = 17 + 1 + 16;
@@ -219,7 +295,7 @@ type TransactionLocations = HashMap<TransactionId, (u64, u32)>;
 #[derive(Default)]
 struct WriteBuffer {
     transactions: TransactionLocations,
-    members: BTreeSet<(GroupId, MemberId)>,
+    members: BTreeSet<MemberKey>,
     rows: BTreeMap<LocationKey, RowKey>,
     known: BTreeSet<KnownKey>,
     retired: BTreeMap<RetiredKey, (u64, u32)>,
@@ -245,6 +321,23 @@ impl WriteBuffer {
         self.retired.extend(&failed.retired);
         self.terms.prepend(&failed.terms);
     }
+
+    /// Adds all entries to a run, in the order of their keyspaces.
+    fn write(&self, run: &mut AnyIngestion<'_>) -> lsm_tree::Result<()> {
+        let Self { transactions, members, rows, known, retired, terms } = self;
+        // Sort copies for cache locality. The first eight bytes almost always decide the order.
+        let first = |id: &TransactionId| id.first_chunk().copied().map(u64::from_be_bytes);
+        let mut ids: Vec<_> = transactions.iter().map(|(id, at)| (*id, *at)).collect();
+        ids.sort_unstable_by(|(a, _), (b, _)| first(a).cmp(&first(b)).then_with(|| a.cmp(b)));
+        let locations = ids.iter().map(|(id, at)| (id, encode_short_location(at.0, at.1)));
+        Keyspace::Transactions.write(run, locations)?;
+        Keyspace::Members.write(run, members.iter().map(|key| (key, [])))?;
+        Keyspace::Rows.write(run, rows.iter().map(|(location, key)| (location, *key)))?;
+        Keyspace::KnownRows.write(run, known.iter().map(|key| (key, [])))?;
+        let retired = retired.iter().map(|(key, at)| (key, encode_short_location(at.0, at.1)));
+        Keyspace::RetiredRows.write(run, retired)?;
+        Keyspace::Terms.write(run, terms.entries())
+    }
 }
 
 /// The in-memory layers that lookups consult before the disk.
@@ -253,9 +346,7 @@ struct MemoryLayers {
     buffer: WriteBuffer,
     /// The buffer that is being flushed.
     flushing: Option<Arc<WriteBuffer>>,
-    next_height: Option<u64>,
-    /// The height after the last block whose terms are recorded.
-    terms_end: u64,
+    progress: Progress,
 }
 
 impl MemoryLayers {
@@ -268,55 +359,24 @@ impl MemoryLayers {
 /// The secondary index. Any thread may read; only one thread records new heights.
 pub struct Index {
     path: PathBuf,
-    database: Database,
-    transactions: Keyspace,
-    members: Keyspace,
-    rows: Keyspace,
-    known: Keyspace,
-    retired: Keyspace,
-    terms: Keyspace,
-    progress: Keyspace,
+    tree: Arc<Tree>,
     memory: RwLock<MemoryLayers>,
     /// Serialises flushes.
     flush: Mutex<()>,
-    closing: CompactionAbort,
     is_damaged: AtomicBool,
+    // The compactor stops before the lock is released.
+    compactor: Compactor,
+    _lock: Box<dyn DiskLock>,
 }
 
-impl Drop for Index {
-    fn drop(&mut self) {
-        self.closing.trigger();
-    }
-}
-
-/// Bulk-loads entries as one run. They must be sorted by key.
-fn ingest<K: Into<Slice>, V: Into<Slice>>(
-    keyspace: &Keyspace,
-    entries: impl Iterator<Item = (K, V)>,
-) -> Result<(), fjall::Error> {
-    let mut entries = entries.peekable();
-    if entries.peek().is_none() {
-        return Ok(());
-    }
-    let mut ingestion = keyspace.start_ingestion()?;
-    for (key, value) in entries {
-        ingestion.write(key, value)?;
-    }
-    ingestion.finish()
-}
-
-fn keyspace_options() -> KeyspaceCreateOptions {
-    let bloom = BloomConstructionPolicy::BitsPerKey(BLOOM_BITS_PER_KEY);
-    KeyspaceCreateOptions::default()
-        .max_memtable_size(MEMTABLE_BYTES)
-        .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(bloom)))
-        // Filters and block indexes are read in parts, through the cache, so they take no memory
-        // that grows with the index.
-        .filter_block_partitioning_policy(PinningPolicy::all(true))
-        .index_block_partitioning_policy(PinningPolicy::all(true))
-        .filter_block_pinning_policy(PinningPolicy::all(false))
-        .index_block_pinning_policy(PinningPolicy::all(false))
-        .compaction_strategy(Arc::new(Leveled::default().with_l0_threshold(RUNS_BEFORE_COMPACTION)))
+/// Creates `dir`, and takes the lock that keeps a second [`Index`] out of it.
+fn lock(dir: &Path) -> io::Result<Box<dyn DiskLock>> {
+    RealDisk.create_dir_all(dir)?;
+    let path = dir.join("lock");
+    RealDisk.lock(&path).or_else(|_| {
+        std::thread::sleep(LOCK_WAIT);
+        RealDisk.lock(&path)
+    })
 }
 
 impl Index {
@@ -329,57 +389,24 @@ impl Index {
     /// Works like [`open`](Self::open), with a block cache of `cache_bytes`.
     pub fn open_with(dir: &Path, cache_bytes: usize) -> Result<Self, IndexError> {
         let failed = |source| IndexError::Store { what: "open", path: dir.to_owned(), source };
-        let closing = CompactionAbort::default();
-        let merges = closing.clone();
-        let database = Database::builder(dir)
-            .cache_size(cache_bytes as u64)
-            .max_journaling_size(JOURNAL_BYTES_MAX)
-            .worker_threads(1)
-            .manual_journal_persist(true)
-            .with_compaction_filter_factories(Arc::new(move |_| Some(Arc::new(merges.clone()))))
-            .open()
-            .map_err(failed)?;
-        let keyspace = |name| database.keyspace(name, keyspace_options).map_err(failed);
-        let transactions = keyspace("transactions")?;
-        let members = keyspace("members")?;
-        let rows = keyspace("rows")?;
-        let known = keyspace("known_rows")?;
-        let retired = keyspace("retired_rows")?;
-        let terms = keyspace("terms")?;
-        let progress = keyspace("progress")?;
-        let path = dir.to_owned();
-        let next_height = match progress.get(PROGRESS_KEY).map_err(failed)? {
-            None => None,
-            Some(value) => {
-                let bytes = (&*value).try_into();
-                let malformed = |_| IndexError::Malformed { path: path.clone(), what: "progress" };
-                Some(u64::from_be_bytes(bytes.map_err(malformed)?))
-            }
-        };
-        let format = progress.get(FORMAT_KEY).map_err(failed)?;
-        if next_height.is_some() && format.as_deref() != Some(FORMAT) {
-            return Err(IndexError::OtherFormat { path });
+        let other_format = || IndexError::OtherFormat { path: dir.to_owned() };
+        if dir.join(OLD_LAYOUT_DIR).exists() {
+            return Err(other_format());
         }
-        let Some(terms_end) = terms::read_end(&terms).map_err(failed)? else {
-            return Err(IndexError::Malformed { path, what: "end of the terms" });
+        let lock = lock(dir).map_err(|error| failed(error.into()))?;
+        let tree = Arc::new(Tree::open(dir, cache_bytes, RUNS_BEFORE_COMPACTION).map_err(failed)?);
+        let progress = match tree.get(PROGRESS_KEY).map_err(failed)? {
+            Some(value) => Progress::decode(&value).ok_or_else(other_format)?,
+            None => Progress::default(),
         };
-        let memory =
-            RwLock::new(MemoryLayers { next_height, terms_end, ..MemoryLayers::default() });
-        let flush = Mutex::default();
         Ok(Self {
-            path,
-            database,
-            transactions,
-            members,
-            rows,
-            known,
-            retired,
-            terms,
-            progress,
-            memory,
-            flush,
-            closing,
+            path: dir.to_owned(),
+            memory: RwLock::new(MemoryLayers { progress, ..MemoryLayers::default() }),
+            flush: Mutex::default(),
             is_damaged: AtomicBool::new(false),
+            compactor: Compactor::start(tree.clone()).map_err(|error| failed(error.into()))?,
+            _lock: lock,
+            tree,
         })
     }
 
@@ -394,12 +421,10 @@ impl Index {
         }
     }
 
-    fn failed(&self, what: &'static str) -> impl Fn(fjall::Error) -> IndexError {
+    fn failed(&self, what: &'static str) -> impl Fn(lsm_tree::Error) -> IndexError {
         move |source| {
             let is_damage = match &source {
-                fjall::Error::Io(io) | fjall::Error::Storage(fjall::LsmError::Io(io)) => {
-                    crate::disk::is_data_loss(io)
-                }
+                lsm_tree::Error::Io(io) => is_data_loss(io),
                 _ => true,
             };
             self.is_damaged.fetch_or(what == "read" && is_damage, Ordering::Relaxed);
@@ -407,12 +432,36 @@ impl Index {
         }
     }
 
+    fn malformed(&self, keyspace: Keyspace) -> IndexError {
+        IndexError::Malformed { path: self.path.clone(), what: keyspace.entry_name() }
+    }
+
+    /// Looks up a key on disk.
+    fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Slice>, IndexError> {
+        self.tree.get(&keyspace.key(key)).map_err(self.failed("read"))
+    }
+
+    /// Returns the keys and values on disk in a range, which must be bounded at both ends.
+    fn range<const N: usize>(
+        &self,
+        keyspace: Keyspace,
+        range: impl RangeBounds<[u8; N]>,
+    ) -> impl DoubleEndedIterator<Item = Result<([u8; N], Slice), IndexError>> {
+        let in_tree = |bound: Bound<&[u8; N]>| bound.map(|key| keyspace.key(key));
+        let bounds = (in_tree(range.start_bound()), in_tree(range.end_bound()));
+        self.tree.range::<Vec<u8>, _>(bounds).map(move |entry| {
+            let (key, value) = entry.map_err(self.failed("read"))?;
+            let key = keyspace.strip(&key).and_then(|key| <[u8; N]>::try_from(key).ok());
+            Ok((key.ok_or_else(|| self.malformed(keyspace))?, value))
+        })
+    }
+
     /// Indexes a block. Heights must be consecutive from any start, but may be repeated. Flushes
     /// when the buffer is full.
     pub fn record(&self, height: u64, entries: &[IndexEntry]) -> Result<(), IndexError> {
         let full = {
             let mut memory = self.memory.write();
-            if let Some(next) = memory.next_height
+            if let Some(next) = memory.progress.next_height
                 && height > next
             {
                 return Err(IndexError::Gap { next, found: height });
@@ -421,10 +470,15 @@ impl Index {
                 self.buffer_entry(&mut memory, height, entry)?;
             }
             memory.buffer_terms(height, entries);
-            memory.next_height = memory.next_height.max(Some(height.saturating_add(1)));
+            memory.progress.next_height =
+                memory.progress.next_height.max(Some(height.saturating_add(1)));
             memory.buffer.is_full()
         };
-        if full { self.flush() } else { Ok(()) }
+        if full {
+            compaction::await_backlog(&self.tree).map_err(self.failed("compact"))?;
+            self.flush()?;
+        }
+        Ok(())
     }
 
     fn buffer_entry(
@@ -440,13 +494,13 @@ impl Index {
             // They are buffered last, so that a failure leaves none of a block's terms behind.
             IndexEntry::Term { .. } => {}
             IndexEntry::GroupMember { group, member } => {
-                memory.buffer.members.insert((group, member));
+                memory.buffer.members.insert(member_key(&group, &member));
             }
             IndexEntry::RowOfSubject { subject, table, key, position, row, may_repeat } => {
                 if may_repeat {
                     let known = known_key(&subject, table, &key);
                     if memory.layers().any(|buffer| buffer.known.contains(&known))
-                        || self.known.contains_key(known).map_err(self.failed("read"))?
+                        || self.get(Keyspace::KnownRows, &known)?.is_some()
                     {
                         return Ok(());
                     }
@@ -465,7 +519,7 @@ impl Index {
     /// Writes the buffered entries to disk. Useful on shutdown, but not required for correctness.
     pub fn flush(&self) -> Result<(), IndexError> {
         let _guard = self.flush.lock();
-        let (buffer, next_height) = {
+        let (buffer, progress) = {
             let mut memory = self.memory.write();
             let mut buffer = std::mem::take(&mut memory.buffer);
             // Retry the entries of a failed flush together with the new ones.
@@ -474,9 +528,10 @@ impl Index {
             }
             let buffer = Arc::new(buffer);
             memory.flushing = Some(buffer.clone());
-            (buffer, memory.next_height)
+            (buffer, memory.progress)
         };
-        self.write_run(&buffer, next_height)?;
+        self.write_run(&buffer, progress)?;
+        self.compactor.wake();
         drop(buffer);
         let written = self.memory.write().flushing.take().and_then(Arc::into_inner);
         let mut spare = written.unwrap_or_default().transactions;
@@ -491,44 +546,20 @@ impl Index {
         Ok(())
     }
 
-    fn write_run(&self, buffer: &WriteBuffer, next_height: Option<u64>) -> Result<(), IndexError> {
-        let failed = self.failed("write to");
-        let WriteBuffer { transactions, members, rows, known, retired, terms } = buffer;
-        // Sort copies for cache locality. The first eight bytes almost always decide the order.
-        let first = |id: &TransactionId| id.first_chunk().copied().map(u64::from_be_bytes);
-        let mut ids: Vec<_> = transactions.iter().map(|(id, at)| (*id, *at)).collect();
-        ids.sort_unstable_by(|(a, _), (b, _)| first(a).cmp(&first(b)).then_with(|| a.cmp(b)));
-        let locations =
-            ids.iter().map(|(id, at)| (id.as_slice(), encode_short_location(at.0, at.1)));
-        ingest(&self.transactions, locations).map_err(&failed)?;
-        let members =
-            members.iter().map(|(group, member)| ([&group[..], &member[..]].concat(), []));
-        ingest(&self.members, members).map_err(&failed)?;
-        // Write rows before their `known` markers: after a crash, a known row is not recorded
-        // again.
-        let rows = rows.iter().map(|(location, key)| (location.as_slice(), *key));
-        ingest(&self.rows, rows).map_err(&failed)?;
-        let known = known.iter().map(|key| (key.as_slice(), []));
-        ingest(&self.known, known).map_err(&failed)?;
-        let retired =
-            retired.iter().map(|(key, at)| (key.as_slice(), encode_short_location(at.0, at.1)));
-        ingest(&self.retired, retired).map_err(&failed)?;
-        ingest(&self.terms, terms.entries()).map_err(&failed)?;
-        let mut batch = self.database.batch();
-        if let Some(next) = next_height {
-            batch.insert(&self.progress, PROGRESS_KEY, next.to_be_bytes());
-            batch.insert(&self.progress, FORMAT_KEY, FORMAT);
-        }
-        batch.commit().map_err(&failed)?;
-        // Without this, a killed process would lose all progress, not just the buffered entries.
-        self.database.persist(PersistMode::SyncData).map_err(&failed)
+    fn write_run(&self, buffer: &WriteBuffer, progress: Progress) -> Result<(), IndexError> {
+        let Some(progress) = progress.encode() else { return Ok(()) };
+        let fill = |run: &mut AnyIngestion<'_>| {
+            run.write(PROGRESS_KEY, progress)?;
+            buffer.write(run)
+        };
+        self.tree.write(|error| error, fill).map_err(self.failed("write to"))
     }
 
     /// Returns the next height to record, or `None` if nothing was ever recorded. Right after
     /// opening, this reflects what reached the disk. If it exceeds the log's next height, rebuild
     /// the index.
     pub fn next_height(&self) -> Option<u64> {
-        self.memory.read().next_height
+        self.memory.read().progress.next_height
     }
 
     /// Reads the entries on disk, which verifies their checksums. It calls `should_continue` with
@@ -536,19 +567,14 @@ impl Index {
     pub fn scrub(&self, should_continue: &mut dyn FnMut(usize) -> bool) -> Result<(), IndexError> {
         /// An iterator keeps the files that it reads from being deleted, so none lives for long.
         const BATCH: usize = 4_096;
-        let failed = self.failed("read");
-        for keyspace in
-            [&self.transactions, &self.members, &self.rows, &self.known, &self.retired, &self.terms]
-        {
-            let mut next = Some(Bound::<Slice>::Unbounded);
-            while let Some(from) = next.take() {
-                for guard in keyspace.range((from, Bound::Unbounded)).take(BATCH) {
-                    let (key, value) = guard.into_inner().map_err(&failed)?;
-                    if !should_continue(key.len() + value.len()) {
-                        return Ok(());
-                    }
-                    next = Some(Bound::Excluded(key));
+        let mut next = Some(Bound::<Slice>::Unbounded);
+        while let Some(from) = next.take() {
+            for entry in self.tree.range((from, Bound::Unbounded)).take(BATCH) {
+                let (key, value) = entry.map_err(self.failed("read"))?;
+                if !should_continue(key.len() + value.len()) {
+                    return Ok(());
                 }
+                next = Some(Bound::Excluded(key));
             }
         }
         Ok(())
@@ -561,50 +587,15 @@ impl Index {
         &self,
         below: u64,
         lifetime: impl Fn(&Subject, u8, &RowKey) -> Lifetime + Send + 'static,
-        is_stopping: impl Fn() -> bool + Clone + Send + 'static,
+        is_stopping: impl Fn() -> bool + Send + 'static,
     ) -> Result<(), IndexError> {
-        type Test = Box<dyn Fn(&[u8], &[u8]) -> Option<bool> + Send>;
         self.flush()?;
-        let retired = self.retired.clone();
-        let keeps_row = move |location: &[u8], key: &[u8]| {
-            if decode_row_location(location.try_into().ok()?)?.height >= below {
-                return Some(true);
-            }
-            let ((subject, rest), key) = (location.split_first_chunk()?, key.try_into().ok()?);
-            let table = *rest.first()?;
-            match lifetime(subject, table, key) {
-                Lifetime::Block => Some(false),
-                Lifetime::UntilRetired => {
-                    let old = retired_key(table, key, 0)..retired_key(table, key, below);
-                    retired.range(old).next().map_or(Some(true), |it| it.key().ok().map(|_| false))
-                }
-                Lifetime::Unlimited => Some(true),
-            }
+        let pruning = Pruning { tree: self.tree.clone(), below, lifetime };
+        let is_kept = move |key: &[u8], value: &[u8]| match is_stopping() {
+            true => Err(io::ErrorKind::Interrupted.into()),
+            false => pruning.keeps(key, value).ok_or_else(|| io::ErrorKind::InvalidData.into()),
         };
-        // The rows come before the retirements that they look up.
-        let tests: [(&Keyspace, Test); 4] = [
-            (&self.terms, Box::new(move |key, value| terms::is_needed(key, value, below))),
-            (
-                &self.transactions,
-                Box::new(move |_, at| Some(decode_short_location(at)?.0 >= below)),
-            ),
-            (&self.rows, Box::new(keeps_row)),
-            (
-                &self.retired,
-                Box::new(move |key, _| Some(u64::from_be_bytes(*key.last_chunk()?) >= below)),
-            ),
-        ];
-        for (keyspace, test) in tests {
-            let is_stopping = is_stopping.clone();
-            let is_kept = move |key: &[u8], value: &[u8]| match is_stopping() {
-                true => Err(io::ErrorKind::Interrupted.into()),
-                false => test(key, value).ok_or_else(|| io::ErrorKind::InvalidData.into()),
-            };
-            compaction::retain(keyspace, is_kept).map_err(self.failed("prune"))?;
-        }
-        // fjall deletes replaced files only after a later write, when a memtable is rotated.
-        self.flush()?;
-        self.progress.rotate_memtable().map(drop).map_err(self.failed("prune"))
+        self.tree.retain(Box::new(is_kept)).map_err(self.failed("prune"))
     }
 
     /// Returns whether a read has met damage. The index must then be rebuilt.
@@ -627,11 +618,12 @@ impl Index {
                 }
             }
         }
-        let Some(value) = self.transactions.get(id).map_err(self.failed("read"))? else {
+        let Some(value) = self.get(Keyspace::Transactions, id)? else {
             return Ok(None);
         };
-        let malformed = || IndexError::Malformed { path: self.path.clone(), what: "transaction" };
-        decode_short_location(&value).ok_or_else(malformed).map(Some)
+        decode_short_location(&value)
+            .ok_or_else(|| self.malformed(Keyspace::Transactions))
+            .map(Some)
     }
 
     /// Returns up to `limit` of a group's members in id order, starting after `after`.
@@ -642,27 +634,21 @@ impl Index {
         after: Option<[u8; 16]>,
     ) -> Result<Vec<[u8; 16]>, IndexError> {
         let from = match after {
-            Some(member) => Bound::Excluded((*group, member)),
-            None => Bound::Included((*group, [0; 16])),
+            Some(member) => Bound::Excluded(member_key(group, &member)),
+            None => Bound::Included(member_key(group, &[0; 16])),
         };
-        let range = (from, Bound::Included((*group, [u8::MAX; 16])));
+        let range = (from, Bound::Included(member_key(group, &[u8::MAX; 16])));
         let mut found = BTreeSet::new();
         {
             let memory = self.memory.read();
             for buffer in memory.layers() {
-                found.extend(buffer.members.range(range).take(limit).map(|(_, member)| *member));
+                found.extend(buffer.members.range::<MemberKey, _>(range).take(limit).copied());
             }
         }
-        let key = |(group, member): (GroupId, MemberId)| [group, member].concat();
-        let on_disk = self.members.range((range.0.map(key), range.1.map(key)));
-        for guard in on_disk.take(limit) {
-            let key = guard.key().map_err(self.failed("read"))?;
-            let (_, member) = key
-                .split_last_chunk()
-                .ok_or_else(|| IndexError::Malformed { path: self.path.clone(), what: "member" })?;
-            found.insert(*member);
+        for entry in self.range(Keyspace::Members, range).take(limit) {
+            found.insert(entry?.0);
         }
-        Ok(found.into_iter().take(limit).collect())
+        Ok(found.iter().take(limit).filter_map(|key| key.last_chunk().copied()).collect())
     }
 
     /// Returns up to `limit` rows of `table` that concern `subject`, newest first, starting after
@@ -693,10 +679,9 @@ impl Index {
                 found.extend(rows.map(|(location, key)| (*location, *key)));
             }
         }
-        let malformed = || IndexError::Malformed { path: self.path.clone(), what: "row" };
-        for guard in self.rows.range(range).take(limit) {
-            let (location, key) = guard.into_inner().map_err(self.failed("read"))?;
-            let location: LocationKey = (&*location).try_into().map_err(|_| malformed())?;
+        let malformed = || self.malformed(Keyspace::Rows);
+        for entry in self.range(Keyspace::Rows, range).take(limit) {
+            let (location, key) = entry?;
             found.insert(location, (&*key).try_into().map_err(|_| malformed())?);
         }
         let rows = found.into_iter().take(limit);
@@ -724,11 +709,10 @@ impl Index {
                 found.extend(buffer.retired.range(range.clone()).take(limit));
             }
         }
-        let malformed = || IndexError::Malformed { path: self.path.clone(), what: "retired row" };
-        for guard in self.retired.range(range).take(limit) {
-            let (key, at) = guard.into_inner().map_err(self.failed("read"))?;
-            let at = decode_short_location(&at).ok_or_else(malformed)?;
-            found.insert((&*key).try_into().map_err(|_| malformed())?, at);
+        let malformed = || self.malformed(Keyspace::RetiredRows);
+        for entry in self.range(Keyspace::RetiredRows, range).take(limit) {
+            let (key, at) = entry?;
+            found.insert(key, decode_short_location(&at).ok_or_else(malformed)?);
         }
         let decode = |(key, at): (RetiredKey, _)| {
             let (key, height) = key.split_last_chunk()?;
@@ -736,6 +720,52 @@ impl Index {
         };
         found.into_iter().take(limit).map(|entry| decode(entry).ok_or_else(malformed)).collect()
     }
+}
+
+/// The arguments of [`Index::prune`].
+struct Pruning<L> {
+    /// Until pruning ends, it still has the retirements that are being dropped.
+    tree: Arc<Tree>,
+    below: u64,
+    lifetime: L,
+}
+
+impl<L: Fn(&Subject, u8, &RowKey) -> Lifetime> Pruning<L> {
+    /// Returns whether an entry of the tree stays, or `None` if that cannot be read.
+    fn keeps(&self, key: &[u8], value: &[u8]) -> Option<bool> {
+        if Keyspace::Transactions.strip(key).is_some() {
+            Some(decode_short_location(value)?.0 >= self.below)
+        } else if let Some(location) = Keyspace::Rows.strip(key) {
+            self.keeps_row(location.try_into().ok()?, value.try_into().ok()?)
+        } else if let Some(retired) = Keyspace::RetiredRows.strip(key) {
+            Some(u64::from_be_bytes(*retired.last_chunk()?) >= self.below)
+        } else if let Some(chunk) = Keyspace::Terms.strip(key) {
+            Some(terms::last_height(chunk, value)? >= self.below)
+        } else {
+            Some(true)
+        }
+    }
+
+    fn keeps_row(&self, location: &LocationKey, key: &RowKey) -> Option<bool> {
+        if decode_row_location(location)?.height >= self.below {
+            return Some(true);
+        }
+        let (subject, rest) = location.split_first_chunk()?;
+        let table = *rest.first()?;
+        match (self.lifetime)(subject, table, key) {
+            Lifetime::Block => Some(false),
+            Lifetime::UntilRetired => {
+                let at = |height| Keyspace::RetiredRows.key(&retired_key(table, key, height));
+                let retirement = self.tree.range(at(0)..at(self.below)).next();
+                Some(retirement.transpose().ok()?.is_none())
+            }
+            Lifetime::Unlimited => Some(true),
+        }
+    }
+}
+
+fn member_key(group: &[u8; 16], member: &[u8; 16]) -> MemberKey {
+    concat_key([group, member, &[]])
 }
 
 fn retired_key(table: u8, key: &RowKey, height: u64) -> RetiredKey {
@@ -798,6 +828,16 @@ fn decode_short_location(value: &[u8]) -> Option<(u64, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn progress_of_another_format_version_is_rejected() {
+        let mut value = Progress { next_height: Some(7), terms_end: 5 }.encode().unwrap();
+        let decoded = Progress::decode(&value).unwrap();
+        assert_eq!((decoded.next_height, decoded.terms_end), (Some(7), 5));
+        assert!(Progress::decode(&value[..9]).is_none());
+        value[0] += 1;
+        assert!(Progress::decode(&value).is_none());
+    }
 
     #[test]
     fn locations_round_trip_and_truncated_ones_are_rejected() {

@@ -10,16 +10,13 @@
 //! - The chunks of a bucket hold whole blocks and do not overlap. A flush writes them atomically
 //!   with the height at which they end, and the terms of lower blocks are not recorded again.
 
-use super::{Index, IndexEntry, IndexError, MemoryLayers};
-use fjall::Keyspace;
+use super::{Index, IndexEntry, IndexError, Keyspace, MemoryLayers, concat_key};
 
 const BUCKET_BITS: u32 = 12;
 /// Number of occurrences from which a chunk takes no further block.
 const CHUNK_OCCURRENCES: usize = 256;
 /// The encoded size of an occurrence: its fingerprint, its height in the chunk, and its position.
 const OCCURRENCE_BYTES: usize = 4 + 2 + 4;
-/// The key of the height at which the chunks end. It sorts after all of them.
-const END_KEY: [u8; 2] = [u8::MAX; 2];
 
 /// Bucket ‖ first height.
 type ChunkKey = [u8; 2 + 8];
@@ -38,10 +35,7 @@ fn split(term: u64) -> (u16, u32) {
 }
 
 fn chunk_key(bucket: u16, height: u64) -> ChunkKey {
-    let (mut key, bytes) =
-        ([0; size_of::<ChunkKey>()], bucket.to_be_bytes().into_iter().chain(height.to_be_bytes()));
-    key.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
-    key
+    concat_key([&bucket.to_be_bytes(), &height.to_be_bytes(), &[]])
 }
 
 fn decode_chunk<'a>(
@@ -58,8 +52,9 @@ fn decode_chunk<'a>(
 }
 
 /// Removes the first chunk from the occurrences of a bucket, and encodes it.
-fn take_chunk(bucket: u16, occurrences: &mut &[Occurrence]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let (first, mut value) = (occurrences.first()?.height, Vec::new());
+fn take_chunk(bucket: u16, occurrences: &mut &[Occurrence]) -> Option<(ChunkKey, Vec<u8>)> {
+    let first = occurrences.first()?.height;
+    let mut value = Vec::new();
     for block in occurrences.chunk_by(|a, b| a.height == b.height) {
         let is_full = value.len() >= CHUNK_OCCURRENCES * OCCURRENCE_BYTES;
         let (Ok(height), false) = (u16::try_from(block.first()?.height - first), is_full) else {
@@ -72,18 +67,12 @@ fn take_chunk(bucket: u16, occurrences: &mut &[Occurrence]) -> Option<(Vec<u8>, 
         }
     }
     *occurrences = occurrences.get(value.len() / OCCURRENCE_BYTES..)?;
-    Some((chunk_key(bucket, first).to_vec(), value))
+    Some((chunk_key(bucket, first), value))
 }
 
-/// Returns whether an entry is needed for the blocks from height `below` on.
-pub(super) fn is_needed(key: &[u8], value: &[u8], below: u64) -> Option<bool> {
-    Some(key == END_KEY || decode_chunk(key, value)?.next_back()?.height >= below)
-}
-
-/// Returns the height at which the chunks on disk end, or `None` if that entry is malformed.
-pub(super) fn read_end(terms: &Keyspace) -> Result<Option<u64>, fjall::Error> {
-    let decode = |value: &[u8]| value.try_into().ok().map(u64::from_be_bytes);
-    Ok(terms.get(END_KEY)?.map_or(Some(0), |value| decode(&value)))
+/// Returns the height of a chunk's last block, or `None` if the chunk is malformed.
+pub(super) fn last_height(key: &[u8], value: &[u8]) -> Option<u64> {
+    Some(decode_chunk(key, value)?.next_back()?.height)
 }
 
 /// The occurrences that have not been flushed, by bucket and in the order of the log.
@@ -91,8 +80,6 @@ pub(super) fn read_end(terms: &Keyspace) -> Result<Option<u64>, fjall::Error> {
 pub(super) struct TermBuffer {
     buckets: Vec<Vec<Occurrence>>,
     len: usize,
-    /// The height after that of the last occurrence.
-    end: u64,
 }
 
 impl TermBuffer {
@@ -105,31 +92,29 @@ impl TermBuffer {
         self.buckets.get_mut(usize::from(bucket))
     }
 
-    /// Inserts the occurrences of earlier blocks. Their chunks then get the same keys as before,
-    /// and so replace those that a failed flush has written.
+    /// Inserts the occurrences of earlier blocks.
     pub(super) fn prepend(&mut self, earlier: &Self) {
         for (bucket, occurrences) in (0..).zip(&earlier.buckets) {
             if let Some(own) = self.bucket_mut(bucket) {
                 own.splice(..0, occurrences.iter().copied());
             }
         }
-        (self.len, self.end) = (self.len + earlier.len, self.end.max(earlier.end));
+        self.len += earlier.len;
     }
 
     /// Returns the keys and values of a run, in order.
-    pub(super) fn entries(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
-        let chunks = (0..).zip(&self.buckets).flat_map(|(bucket, occurrences)| {
+    pub(super) fn entries(&self) -> impl Iterator<Item = (ChunkKey, Vec<u8>)> {
+        (0..).zip(&self.buckets).flat_map(|(bucket, occurrences)| {
             let mut rest = occurrences.as_slice();
             std::iter::from_fn(move || take_chunk(bucket, &mut rest))
-        });
-        chunks.chain((self.len > 0).then(|| (END_KEY.to_vec(), self.end.to_be_bytes().to_vec())))
+        })
     }
 }
 
 impl MemoryLayers {
     /// Buffers the terms among the entries of a block, unless they have been recorded before.
     pub(super) fn buffer_terms(&mut self, height: u64, entries: &[IndexEntry]) {
-        if height < self.terms_end {
+        if height < self.progress.terms_end {
             return;
         }
         let buffer = &mut self.buffer.terms;
@@ -139,9 +124,9 @@ impl MemoryLayers {
             if let Some(occurrences) = buffer.bucket_mut(bucket) {
                 occurrences.push(Occurrence { height, position, fingerprint });
             }
-            (buffer.len, buffer.end) = (buffer.len + 1, height.saturating_add(1));
+            buffer.len += 1;
+            self.progress.terms_end = height.saturating_add(1);
         }
-        self.terms_end = self.terms_end.max(buffer.end);
     }
 }
 
@@ -169,8 +154,8 @@ impl Search {
         fingerprint: u32,
         examined: &mut usize,
     ) -> bool {
-        let (TermMatches { heights: (from, to), locations }, is_descending) =
-            (&mut self.matches, self.is_descending);
+        let TermMatches { heights: (from, to), locations } = &mut self.matches;
+        let is_descending = self.is_descending;
         while let Some(it) =
             if is_descending { occurrences.next_back() } else { occurrences.next() }
         {
@@ -231,19 +216,20 @@ impl Index {
         bucket: u16,
         fingerprint: u32,
     ) -> Result<(), IndexError> {
-        let (failed, (from, to)) = (self.failed("read"), search.matches.heights);
-        let malformed = || IndexError::Malformed { path: self.path.clone(), what: "term" };
+        let (from, to) = search.matches.heights;
         let mut first = chunk_key(bucket, from);
-        if let Some(earlier) = self.terms.range(chunk_key(bucket, 0)..=first).next_back() {
-            first = (&*earlier.key().map_err(&failed)?).try_into().map_err(|_| malformed())?;
+        if let Some(earlier) = self.range(Keyspace::Terms, chunk_key(bucket, 0)..=first).next_back()
+        {
+            first = earlier?.0;
         }
-        let (mut chunks, mut examined) =
-            (self.terms.range(first..=chunk_key(bucket, to.max(from))), 0);
+        let mut chunks = self.range(Keyspace::Terms, first..=chunk_key(bucket, to.max(from)));
+        let mut examined = 0;
         while let Some(chunk) =
             if search.is_descending { chunks.next_back() } else { chunks.next() }
         {
-            let (key, value) = chunk.into_inner().map_err(&failed)?;
-            let occurrences = decode_chunk(&key, &value).ok_or_else(malformed)?;
+            let (key, value) = chunk?;
+            let occurrences =
+                decode_chunk(&key, &value).ok_or_else(|| self.malformed(Keyspace::Terms))?;
             if !search.examine(occurrences, fingerprint, &mut examined) {
                 break;
             }

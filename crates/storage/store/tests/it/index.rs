@@ -4,6 +4,7 @@
 use kanjo_store::faults::SeededRng;
 use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 fn id(n: u64) -> [u8; 32] {
     let mut rng = SeededRng::new(n);
@@ -68,6 +69,52 @@ fn closing_during_a_compaction_loses_nothing() {
         }
     }
     assert_finds(&Index::open(dir.path()).unwrap(), 0..99, 100);
+}
+
+#[test]
+fn runs_are_compacted_in_the_background() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::open(dir.path()).unwrap();
+    for height in 0..40 {
+        index.record(height, &transactions(height, 10)).unwrap();
+        index.flush().unwrap();
+    }
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while std::fs::read_dir(dir.path().join("tree/tables")).unwrap().count() > 10 {
+        assert!(Instant::now() < deadline, "the runs stay");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    assert_finds(&index, 0..40, 10);
+}
+
+#[test]
+fn a_failed_flush_loses_nothing_and_can_be_repeated() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::open(dir.path()).unwrap();
+    index.record(0, &transactions(0, 10)).unwrap();
+    // The table is written, but the manifest that would list it cannot be.
+    let manifest = dir.path().join("tree/v1");
+    std::fs::create_dir(&manifest).unwrap();
+    assert!(index.flush().is_err());
+    assert_eq!(std::fs::read_dir(dir.path().join("tree/tables")).unwrap().count(), 0);
+    assert!(!index.is_damaged());
+    index.record(1, &transactions(1, 10)).unwrap();
+    assert_finds(&index, 0..2, 10);
+    std::fs::remove_dir(&manifest).unwrap();
+    index.flush().unwrap();
+    drop(index);
+    let index = Index::open(dir.path()).unwrap();
+    assert_eq!(index.next_height(), Some(2));
+    assert_finds(&index, 0..2, 10);
+}
+
+#[test]
+fn an_index_is_open_only_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::open(dir.path()).unwrap();
+    assert!(Index::open(dir.path()).is_err());
+    drop(index);
+    assert!(Index::open(dir.path()).is_ok());
 }
 
 #[test]
@@ -287,14 +334,8 @@ fn a_recurring_subject_keeps_its_first_location() {
 fn an_index_in_another_format_is_rejected_and_can_be_rebuilt() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("index");
-    {
-        // The previous format: progress without a format version.
-        let database = fjall::Database::builder(&path).open().unwrap();
-        let options = fjall::KeyspaceCreateOptions::default;
-        let progress = database.keyspace("progress", options).unwrap();
-        progress.insert("next_height", 5u64.to_be_bytes()).unwrap();
-        database.persist(fjall::PersistMode::SyncAll).unwrap();
-    }
+    // The layout of the formats up to 9.
+    std::fs::create_dir_all(path.join("keyspaces/0/tables")).unwrap();
     let error = Index::open(&path).err().expect("refused");
     assert!(matches!(error, IndexError::OtherFormat { .. }), "{error}");
     let index = Index::rebuild(&path).unwrap();
@@ -346,7 +387,7 @@ fn pruning_frees_the_disk_and_keeps_the_rows_that_are_still_needed() {
     };
     let bytes = || {
         let mut files = Vec::new();
-        collect(&dir.path().join("keyspaces"), &mut files);
+        collect(&dir.path().join("tree"), &mut files);
         files.iter().flat_map(std::fs::metadata).map(|it| it.len()).sum::<u64>()
     };
     assert!(index.prune(9, lifetime, || true).is_err());
@@ -383,7 +424,7 @@ fn record_terms(index: &Index, heights: std::ops::Range<u64>, flush_interval: u6
     }
 }
 
-fn assert_searches(index: &Index, (from, to): (u64, u64)) {
+fn assert_searches(index: &Index, from: u64, to: u64) {
     for (terms, is_descending, examined_max) in [
         (&[1][..], false, 100),
         (&[1], true, 100),
@@ -418,16 +459,16 @@ fn a_search_finds_each_term_once_across_flushes_repeats_and_pruning() {
     let dir = tempfile::tempdir().unwrap();
     let index = Index::open(dir.path()).unwrap();
     record_terms(&index, 0..500, 170);
-    assert_searches(&index, (0, 499));
+    assert_searches(&index, 0, 499);
     // A crash loses the last blocks. Earlier ones may be recorded again, with other flushes.
     drop(index);
     let index = Index::open(dir.path()).unwrap();
     record_terms(&index, 200..700, 130);
-    for heights in [(0, 699), (171, 345), (333, 690)] {
-        assert_searches(&index, heights);
+    for (from, to) in [(0, 699), (171, 345), (333, 690)] {
+        assert_searches(&index, from, to);
     }
     index.prune(420, |_, _, _| Lifetime::Block, || false).unwrap();
-    assert_searches(&index, (420, 699));
+    assert_searches(&index, 420, 699);
     assert_eq!(index.search(&[0], (0, 300), false, 99_999).unwrap().locations, []);
 
     // A chunk spans at most 65,536 blocks.
