@@ -83,7 +83,7 @@ const BUGS: [Bug; 18] = [
     },
     Bug {
         name: "redo-off-by-one",
-        file: "crates/cluster/replica/src/storage/restore.rs",
+        file: "crates/cluster/replica/src/storage/load.rs",
         original: "tip.height + 1..self.blocks.next_height()",
         wrong: "tip.height + 2..self.blocks.next_height()",
     },

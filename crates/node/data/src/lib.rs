@@ -12,7 +12,7 @@
 //! | `backup_status` | metrics of the continuous backup | `BackupStatus` |
 //! | `config`, `clock`, `activity`, `metrics` | settings, time, counters | `NodeClock`, `Metrics` |
 //! | `health` | failure, rollback and the stop signal | `HealthMonitor` |
-//! | `persist` | data directory, recovery, index, flushes, snapshots | `BlockStore`, `Pacing` |
+//! | `persist` | data directory, repair, index, flushes, snapshots | `BlockStore`, `Pacing` |
 //! | `audit` | re-execution of a node's log | |
 //! | `query` | rows, history and proofs | `Reader` |
 //! | `api_error` | the responses for failed reads | |

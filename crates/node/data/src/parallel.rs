@@ -1,7 +1,7 @@
 //! Parallel map and read-ahead, each with a single consumer.
 
 use crossbeam_channel::bounded;
-use kanjo_replica::storage::restore::Workers;
+use kanjo_replica::storage::load::Workers;
 use std::ops::Range;
 use std::thread::{available_parallelism, scope};
 
@@ -54,7 +54,7 @@ pub(crate) fn read_ahead<O: Send, E>(
     })
 }
 
-/// Recovery on all cores.
+/// Loading on all cores.
 pub(crate) struct AllCores;
 
 impl Workers for AllCores {

@@ -31,7 +31,7 @@ pub use kanjo_consensus::raft::RaftConfig;
 pub use kanjo_limits::Limits;
 pub use kanjo_node_data::backup_status::BackupStatus;
 pub use kanjo_node_data::config::{BrokerConfig, Config, RetentionPolicy, SnapshotPolicy, Sponsor};
-pub use kanjo_node_data::persist::recovery::OpenLedgerError;
+pub use kanjo_node_data::persist::open::OpenLedgerError;
 pub use kanjo_node_data::{audit, clock, persist};
 pub use kanjo_node_engine::cluster::{LeaveError, MemberOptions, SignError};
 pub use node::{RunningNode, StartError, StopError, StopReason, start, start_with};

@@ -5,7 +5,7 @@
 //!            group commit                            write-behind
 //! commit ──▶ log::BlockLog ── one write, one fsync ─▶ state::DiskStore (rows and trees)
 //!                 │                                └▶ index::Index (lookups)
-//!                 └─▶ log::LogReader (recovery, lookups, audit)
+//!                 └─▶ log::LogReader (start, lookups, audit)
 //! vote ────▶ slots::SlotFile ── one write, one fsync
 //! ```
 //!

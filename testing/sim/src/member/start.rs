@@ -1,4 +1,4 @@
-//! Recovers a member's state and starts its tasks, as the node's `node/member.rs` starts threads.
+//! Loads a member's state and starts its tasks, as the node's `node/member.rs` starts threads.
 
 use super::certificate_writer::CertificateWriter;
 use super::finality::{FinalityTask, Proposal};
@@ -24,7 +24,7 @@ use kanjo_replica::control::watchdog::WatchdogTask;
 use kanjo_replica::finality::{Finality, InitialState};
 use kanjo_replica::pipeline::sealer::Sealer;
 use kanjo_replica::pipeline::{IN_FLIGHT_BLOCKS_MAX, STAGE_QUEUE};
-use kanjo_replica::storage::restore::RecoveredState;
+use kanjo_replica::storage::load::LoadedState;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_transport::bus::BoxFuture;
 use kanjo_types::Hash;
@@ -59,7 +59,7 @@ pub async fn start(
     let is_witness = settings.kind == MemberKind::Witness;
     let DataDirectory { log, certificates, store, state } =
         storage::open(sim, me, disk, settings, retained)?;
-    let RecoveredState { storage, ledger, trees, history, membership, tip, last, .. } = state;
+    let LoadedState { storage, ledger, trees, history, membership, tip, last, .. } = state;
     let (frontier, history) = (history.edge().clone(), Arc::new(RwLock::new(history)));
     let mut sentinel = Sentinel::open(sim, me, disk, settings)?;
     let marks = sentinel.stored_status()?.into();

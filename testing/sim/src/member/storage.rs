@@ -1,5 +1,5 @@
-//! A member's data directory: runs the node's [flushes, rollback and
-//! recovery](kanjo_replica::storage) on the faulty disk.
+//! A member's data directory: runs the node's [flushes and
+//! loading](kanjo_replica::storage) on the faulty disk.
 
 use super::Member;
 use super::start::has_bug;
@@ -16,9 +16,7 @@ use kanjo_proof::state::StateTree;
 use kanjo_replica::history::CertifiedEntry;
 use kanjo_replica::storage::blocks::{FinalBlocks, certified_block};
 use kanjo_replica::storage::flush::FlushJob;
-use kanjo_replica::storage::restore::{
-    self, RecoveredState, Recovery, RestoreError, Source, Workers,
-};
+use kanjo_replica::storage::load::{self, LoadError, LoadedState, Loader, Source, Workers};
 use kanjo_replica::storage::{Tip, layout};
 use kanjo_store::HeaderHash;
 use kanjo_store::disk::Disk;
@@ -41,7 +39,7 @@ const FLUSH_RETRY: Duration = ms(200);
 /// Time in which the scrub reads the whole state store.
 const SCRUB_INTERVAL: Duration = ms(500);
 
-/// How often the members of a run used each way to keep and recover their state.
+/// How often the members of a run used each way to keep and load their state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StorageCounts {
     /// Flushes written.
@@ -50,7 +48,7 @@ pub struct StorageCounts {
     pub waits: u64,
     /// Rollbacks in memory.
     pub rollbacks: u64,
-    /// Recoveries from the state store.
+    /// Starts from the state store.
     pub recoveries: u64,
     /// Tasks that a failed read has ended.
     pub failed_reads: u64,
@@ -63,16 +61,16 @@ pub(super) struct DataDirectory {
     pub log: BlockLog,
     pub certificates: BlockLog,
     pub store: Arc<FaultyStore>,
-    pub state: RecoveredState,
+    pub state: LoadedState,
 }
 
 /// What a member keeps across a rollback.
 pub struct RetainedState {
-    state: restore::RetainedState,
+    state: load::RetainedState,
     store: Arc<FaultyStore>,
 }
 
-/// Recovery on the simulation's only thread.
+/// Loading on the simulation's only thread.
 struct OneThread;
 
 impl Workers for OneThread {}
@@ -116,7 +114,7 @@ impl FinalBlocks for Logs<'_> {
     }
 }
 
-/// Opens member `me`'s data directory, and rolls back `retained` or recovers from the disk.
+/// Opens member `me`'s data directory, and rolls back `retained` or loads from the disk.
 pub(super) fn open(
     sim: &Arc<SimContext>,
     me: u16,
@@ -145,27 +143,27 @@ pub(super) fn open(
     if entries < end {
         return Err(StartError::LogTooShort { entries, certificates: end });
     }
-    if let Some((evidence, height)) = restore::evidence_of_lost_blocks(end, store.height(), None) {
+    if let Some((evidence, height)) = load::evidence_of_lost_blocks(end, store.height(), None) {
         return Err(StartError::AheadOfCertificates { evidence, height });
     }
     let blocks =
         Logs { genesis: &sim.genesis, log: log.reader(), certificates: certificates.reader() };
-    let state = recover(sim, me, settings.kind, &blocks, &store, retained)?;
+    let state = load_state(sim, me, settings.kind, &blocks, &store, retained)?;
     Ok(DataDirectory { log, certificates, store, state })
 }
 
-/// Recovers the state, and checks that no slower way was taken than the faults require.
-fn recover(
+/// Loads the state, and checks that no slower way was taken than the faults require.
+fn load_state(
     sim: &SimContext,
     me: u16,
     kind: MemberKind,
     blocks: &Logs<'_>,
     store: &Arc<FaultyStore>,
-    mut retained: Option<restore::RetainedState>,
-) -> Result<RecoveredState, StartError> {
+    mut retained: Option<load::RetainedState>,
+) -> Result<LoadedState, StartError> {
     let (is_damaged, is_empty) = (store.is_damaged(), store.height().is_none());
     let stale = retained.take_if(|_| sim.injected_bug == Some(InjectedBug::NoRollback));
-    let recovery = Recovery {
+    let loader = Loader {
         genesis: &sim.genesis,
         blocks,
         first_height: 0,
@@ -175,9 +173,9 @@ fn recover(
         workers: &OneThread,
     };
     let is_witness = kind == MemberKind::Witness;
-    let recovered = if is_witness { recovery.witness() } else { recovery.executor(retained) };
-    let mut state = recovered.map_err(|error| match error {
-        RestoreError::Store(error @ StoreError::Unavailable(_)) if is_damaged || is_empty => {
+    let loaded = if is_witness { loader.witness() } else { loader.executor(retained) };
+    let mut state = loaded.map_err(|error| match error {
+        LoadError::Store(error @ StoreError::Unavailable(_)) if is_damaged || is_empty => {
             StartError::Rebuild(error)
         }
         error => unreadable(error),
@@ -244,7 +242,7 @@ impl Member {
     pub(crate) fn retain_state(&self) -> RetainedState {
         let ledger = replace(&mut *self.ledger.write(), Ledger::new(&self.sim.genesis));
         let trees = replace(&mut self.sealer.lock().trees, StateTree::new());
-        let state = restore::RetainedState { ledger, trees, tip: self.tip() };
+        let state = load::RetainedState { ledger, trees, tip: self.tip() };
         RetainedState { state, store: self.store.clone() }
     }
 

@@ -73,7 +73,7 @@ impl CertifiedEntry {
             return Err(invalid("entry", "holds no block"));
         };
         let block = decode_block(bytes, header.chain).map_err(|it| malformed("block", it))?;
-        // No root covers genesis rows above height 0, but recovery would install them.
+        // No root covers genesis rows above height 0, but a redo would install them.
         if block.header != *header || !block.genesis_rows.is_empty() {
             return Err(invalid("entry", "is not the block that was certified"));
         }

@@ -32,7 +32,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time without an answer after which a member's copies are restored elsewhere.
+/// Time without an answer after which a member's copies are replaced elsewhere.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// Age from which a block is counted. A younger one may still be on its way to a follower.
 const COUNTED_AFTER: Duration = Duration::from_secs(3);
@@ -370,7 +370,7 @@ impl Keeper {
         let expired_below = own.status.expired_below.max(expired).max(claimed);
         let counted = Heights::from(expired_below..self.recent.front().map_or(0, |it| it.1));
         // Blocks past every retention time stay until a backup and a snapshot cover them. Their
-        // copies are not restored, so they do not count towards `copies_min`.
+        // copies are not replaced, so they do not count towards `copies_min`.
         let retained = counted.within(oldest..u64::MAX);
         let live: BTreeMap<u16, &Status> =
             self.live(round).chain([(self.me, &own.status)]).collect();

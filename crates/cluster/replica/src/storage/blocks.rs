@@ -1,4 +1,4 @@
-//! Final blocks, as recovery reads them.
+//! Final blocks, as the [loader](super::load::Loader) reads them.
 
 use kanjo_consensus::entry::{Content, Entry};
 use kanjo_proof::light_client::SignedHeader;

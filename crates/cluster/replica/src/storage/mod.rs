@@ -1,4 +1,4 @@
-//! Durable state: flushes, rollback and crash recovery.
+//! Durable state: flushes, and loading after a rollback or a restart.
 //!
 //! These modules reach files only through the stores that they are given, and start no threads. The
 //! node passes stores on the real disk, the simulator stores on a faulty one.
@@ -6,7 +6,7 @@
 pub mod blocks;
 pub mod flush;
 pub mod layout;
-pub mod restore;
+pub mod load;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::{Hash, Header};

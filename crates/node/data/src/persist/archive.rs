@@ -1,7 +1,7 @@
 //! Log archiving and pruning: moves old blocks from the data directory to an archive, where they
 //! stay readable, or deletes them.
 //!
-//! Only whole log segments are removed, and only those that recovery does not need because the
+//! Only whole log segments are removed, and only those that a start does not need because the
 //! state store and the index cover them.
 //!
 //! # Invariants
@@ -151,7 +151,7 @@ pub fn archivable_below(
 
 /// Works like [`archivable_below`], but without regard to the state store.
 pub fn older_below(blocks: &BlockReader, limit: u64, before_ms: u64) -> Result<u64, HistoryError> {
-    // Recovery reads the last block, however old it is.
+    // A start reads the last block, however old it is.
     let last = blocks.next_height().saturating_sub(1);
     // Block times are monotonic, so binary search finds the first block that is recent enough.
     let (mut low, mut high) = (blocks.first_local_height(), limit.min(last));

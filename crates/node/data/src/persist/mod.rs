@@ -1,4 +1,4 @@
-//! The data directory: block log, state store, index, archive and crash recovery.
+//! The data directory: block log, state store, index and archive.
 //!
 //! The block log is the source of truth; everything else can be rebuilt from it and, if it does not
 //! start at the genesis, from the snapshot that stands in for its first blocks.
@@ -10,11 +10,11 @@ pub mod flusher;
 pub mod index_keys;
 pub mod index_pruning;
 pub mod indexer;
+pub mod open;
 pub mod operator;
 pub mod pacing;
 pub mod protocol;
 pub mod read_only;
-pub mod recovery;
 pub mod reindex;
 pub mod repair;
 pub mod snapshot;

@@ -1,7 +1,7 @@
 //! The file `protocol`, which keeps an older release out of a data directory.
 //!
 //! It holds the active protocol version, and is absent while that is the first. The
-//! ledger is the authority, and recovery checks it too. But by then, an older release would have
+//! ledger is the authority, and loading checks it too. But by then, an older release would have
 //! opened the logs and the state store, and might have repaired what it took for damage.
 //!
 //! # Invariants
@@ -44,7 +44,7 @@ pub struct ActiveProtocol {
 }
 
 impl ActiveProtocol {
-    /// Starts at the first version; [`Self::advance`] sets that of a recovered ledger.
+    /// Starts at the first version; [`Self::advance`] sets that of an opened ledger.
     pub fn new(dir: &Path) -> Self {
         Self { dir: dir.to_owned(), version: AtomicU8::new(protocol::FIRST) }
     }

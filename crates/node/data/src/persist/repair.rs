@@ -32,7 +32,7 @@ pub enum Damage {
     /// A log does not open, or ends too early.
     #[error("a log is damaged")]
     Logs,
-    /// The state cannot be recovered without this block.
+    /// The state cannot be loaded without this block.
     #[error("block {0} is damaged")]
     Block(u64),
     /// The snapshot that replaces the first blocks is missing or damaged.

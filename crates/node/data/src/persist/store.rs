@@ -33,7 +33,7 @@ pub struct BlockStore {
 }
 
 impl BlockStore {
-    /// Combines the files of a recovered ledger, whose newest final block is `tip`.
+    /// Combines the files of an opened ledger, whose newest final block is `tip`.
     pub fn new(
         log: BlockReader,
         index: Arc<Index>,

@@ -13,9 +13,9 @@ use kanjo_node_data::persist::archive::Archiver;
 use kanjo_node_data::persist::data::{self, DataError, disk_free};
 use kanjo_node_data::persist::flusher::Flusher;
 use kanjo_node_data::persist::indexer::Indexer;
+use kanjo_node_data::persist::open::{OpenLedgerError, OpenedLedger};
 use kanjo_node_data::persist::pacing::{Pacing, Unpaced};
 use kanjo_node_data::persist::protocol::ActiveProtocol;
-use kanjo_node_data::persist::recovery::{OpenLedgerError, RecoveredLedger};
 use kanjo_node_data::persist::snapshot::{SnapshotFiles, window};
 use kanjo_node_data::persist::store::BlockStore;
 use kanjo_node_data::persist::timelines;
@@ -94,7 +94,7 @@ impl NodeBuilder {
     pub(super) fn new(
         config: Config,
         clock: Arc<dyn Clock>,
-        opened: RecoveredLedger,
+        opened: OpenedLedger,
         cluster: Option<Arc<ClusterState>>,
         certify_mode: CertifyMode,
         next: NextStage,
@@ -105,8 +105,7 @@ impl NodeBuilder {
         let protocol = Arc::new(ActiveProtocol::new(&config.data));
         let active = protocol.advance(opened.membership.protocol);
         active.map_err(|error| OpenLedgerError::Data(error.into()))?;
-        let RecoveredLedger { genesis, mut ledger, trees, history, blocks, index, tip, .. } =
-            opened;
+        let OpenedLedger { genesis, mut ledger, trees, history, blocks, index, tip, .. } = opened;
         if cluster.as_ref().is_some_and(|cluster| !cluster.is_witness) {
             ledger.state_mut().enable_undo(tip.height);
         }

@@ -14,7 +14,7 @@ use kanjo_node_data::clock::Clock;
 use kanjo_node_data::config::Config;
 use kanjo_node_data::persist::blocks::UnpersistedCertificates;
 use kanjo_node_data::persist::data;
-use kanjo_node_data::persist::recovery::{self, MemberWriteLogs, RecoveredLedger};
+use kanjo_node_data::persist::open::{self, MemberWriteLogs, OpenedLedger};
 use kanjo_node_data::persist::watermark::WatermarkFile;
 use kanjo_node_engine::cluster::commit::block_verifier::BlockVerifier;
 use kanjo_node_engine::cluster::commit::certificate_writer::CertificateWriter;
@@ -114,7 +114,7 @@ pub(crate) fn start_member(
         let provided = provided.unwrap_or_else(|| Arc::new(Membership::from_genesis(genesis)));
         find(&provided, &vote_key).is_some_and(|(_, me)| !me.executes())
     };
-    let (opened, logs) = recovery::open_member(
+    let (opened, logs) = open::open_member(
         &config,
         disk.clone(),
         unpersisted.clone(),
@@ -192,14 +192,14 @@ pub(super) fn mesh_config(
     config: &Config,
     options: &MemberOptions,
     genesis: &Genesis,
-    recovered: &Arc<Membership>,
+    loaded: &Arc<Membership>,
     vote_key: [u8; 32],
 ) -> Result<(MeshConfig, Arc<Membership>), StartError> {
     // Used for connections and proposal signatures only; the ledger alone decides which votes
     // count.
     let newest = match &options.membership {
-        Some(provided) if provided.epoch > recovered.epoch => provided.clone(),
-        _ => recovered.clone(),
+        Some(provided) if provided.epoch > loaded.epoch => provided.clone(),
+        _ => loaded.clone(),
     };
     let (me, own) =
         find(&newest, &vote_key).ok_or_else(|| StartError::NoMember(hex::encode(vote_key)))?;
@@ -227,7 +227,7 @@ fn start_transport(
     config: &Config,
     options: &MemberOptions,
     signer: &mut dyn Signer,
-    opened: &RecoveredLedger,
+    opened: &OpenedLedger,
     unpersisted: UnpersistedCertificates,
     manager: mpsc::UnboundedSender<ToManager>,
 ) -> Result<(Transport, Arc<ClusterState>), StartError> {
@@ -271,7 +271,7 @@ async fn start_bus(
 
 /// Returns the state in which the finality state machine resumes.
 fn initial_state(
-    opened: &RecoveredLedger,
+    opened: &OpenedLedger,
     cluster: &ClusterState,
     void: BTreeSet<(u64, Hash)>,
 ) -> InitialState {

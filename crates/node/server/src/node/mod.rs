@@ -22,7 +22,7 @@ use kanjo_integrity::client::SignerError;
 use kanjo_node_data::binary_hash::measurement;
 use kanjo_node_data::clock::{Clock, SystemClock};
 use kanjo_node_data::config::Config;
-use kanjo_node_data::persist::recovery::{self, OpenLedgerError};
+use kanjo_node_data::persist::open::{self, OpenLedgerError};
 use kanjo_node_data::persist::snapshot::SnapshotFiles;
 use kanjo_node_data::persist::watermark;
 use kanjo_node_engine::pipeline::publish::WriteBehind;
@@ -158,7 +158,7 @@ pub fn start_with(
 ) -> Result<RunningNode, StartError> {
     let listener = bind(&config)?;
     let again = (config.clone(), disk.clone(), clock.clone());
-    let (opened, log, voter) = recovery::open(&config, disk.clone())?;
+    let (opened, log, voter) = open::open(&config, disk.clone())?;
     let files = SnapshotFiles::new(&config, disk, opened.genesis.chain_id());
     let height = opened.tip.height;
     let watermark = watermark::open_original(&config.data, height);

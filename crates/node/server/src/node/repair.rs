@@ -1,4 +1,4 @@
-//! Repair before a start: a member whose state cannot be recovered from its disk connects to its
+//! Repair before a start: a member whose state cannot be loaded from its disk connects to its
 //! peers without Raft, and fetches what it lacks.
 //!
 //! # Invariants
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use kanjo_node_data::config::Config;
 use kanjo_node_data::persist::blocks::{BlockReader, ClusterLogs, HeaderHashes};
 use kanjo_node_data::persist::data;
-use kanjo_node_data::persist::recovery::{self, OpenLedgerError};
+use kanjo_node_data::persist::open::{self, OpenLedgerError};
 use kanjo_node_data::persist::repair::{self, Damage};
 use kanjo_node_data::persist::snapshot::build::{Backlog, Compaction};
 use kanjo_node_data::persist::snapshot::{Snapshot, SnapshotError, SnapshotFiles, remove_dir};
@@ -105,7 +105,7 @@ impl Repair<'_> {
         let indexed = Index::open(&data::index_path(dir)).ok().and_then(|it| it.indexed_height());
         let newest = data::flushed_height(dir, chain).max(indexed);
         let (options, final_below) =
-            ((chain.0.0, recovery::log_options(config)), newest.map_or(0, |it| it + 1));
+            ((chain.0.0, open::log_options(config)), newest.map_or(0, |it| it + 1));
         let logs =
             salvage::open_logs(disk, dir, options, final_below, &mut || repair::record_loss(dir));
         let Some(logs) = logs.map_err(failed)? else { return Ok(None) };
@@ -115,10 +115,8 @@ impl Repair<'_> {
         if let Some(Err(error)) = config.archive().map(|to| entries.relocate_archive(&to)) {
             tracing::warn!(%error, "the archive can't be used");
         }
-        let logs = ClusterLogs::new(
-            certificates.reader(),
-            recovery::open_genesis_log(config, disk, genesis)?,
-        );
+        let logs =
+            ClusterLogs::new(certificates.reader(), open::open_genesis_log(config, disk, genesis)?);
         let blocks = BlockReader::new(chain, entries.reader(), Some(logs));
         let history = blocks.open_history(disk, dir, config.archive(), genesis).map_err(failed)?;
         history.update_memberships();

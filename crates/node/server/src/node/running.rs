@@ -6,14 +6,14 @@ use crate::node::{StartError, StopError};
 use crossbeam_channel::Receiver;
 use kanjo_ledger::Ledger;
 use kanjo_node_data::health::{Health, HealthMonitor};
-use kanjo_node_data::persist::recovery::RetainedState;
+use kanjo_node_data::persist::open::RetainedState;
 use kanjo_node_data::query::reader::Reader;
 use kanjo_node_engine::cluster::{ClusterState, LeaveError};
 use kanjo_node_engine::pipeline::PipelineHandle;
 use kanjo_node_engine::pipeline::sequencer::ToSequencer;
 use kanjo_proof::state::StateTree;
 use kanjo_replica::departure::Departure;
-use kanjo_replica::storage::restore;
+use kanjo_replica::storage::load;
 use kanjo_types::membership::Membership;
 use kanjo_types::{ChainId, Genesis, Hash};
 use std::net::{SocketAddr, TcpListener};
@@ -208,7 +208,7 @@ impl RunningNode {
         let state = trees.try_recv().ok().map(|trees| {
             let empty = Ledger::new(&reader.genesis);
             let ledger = std::mem::replace(&mut *reader.ledger.write(), empty);
-            let state = restore::RetainedState { ledger, trees, tip: reader.tip() };
+            let state = load::RetainedState { ledger, trees, tip: reader.tip() };
             RetainedState {
                 state,
                 store: reader.store.state.clone(),

@@ -6,7 +6,7 @@ use crate::node::threads::Group;
 use crate::node::{Carryover, StartError};
 use kanjo_node_data::config::Config;
 use kanjo_node_data::persist::data;
-use kanjo_node_data::persist::recovery::{MemberWriteLogs, OpenLedgerError};
+use kanjo_node_data::persist::open::{MemberWriteLogs, OpenLedgerError};
 use kanjo_node_data::persist::snapshot::{Snapshot, SnapshotFiles};
 use kanjo_node_engine::cluster::ClusterState;
 use kanjo_node_engine::cluster::history::{BusPeers, Maintenance};
@@ -38,7 +38,7 @@ impl SnapshotStartup {
             carryover.state = None;
             files.install()?;
         }
-        // Recovery refuses to start if the log needs it.
+        // Opening the ledger fails if the log needs it.
         let newest = files.newest_or_warn();
         Ok(Self { files, newest })
     }

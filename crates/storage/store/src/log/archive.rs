@@ -28,7 +28,7 @@ use crate::disk::{Disk, DiskFile, DiskLock, create_dir_durably};
 use crate::log::error::{ArchiveError, ReadError, ScanError};
 use crate::log::prepare::Preparer;
 use crate::log::read::{OpenSegment, SealedSegment, Shared, Tier};
-use crate::log::recover::Scan;
+use crate::log::scan::Scan;
 use crate::log::segment::{SEGMENT_HEADER_BYTES, SegmentHeader, segment_name, sidecar_name};
 use crate::log::sidecar::{self, read_whole};
 use crate::log::table::{FrameTable, Position};

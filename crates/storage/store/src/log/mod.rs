@@ -9,8 +9,8 @@
 //!
 //! A *frame* is a group of blocks, appended with one write and one fsync (`frame.rs`). A *segment*
 //! is a preallocated file of frames (`segment.rs`). A sealed segment has a *sidecar* file with its
-//! frame table and header hashes (`sidecar.rs`). Sector tags let recovery distinguish a torn write
-//! from corruption (`sector.rs`, `recover.rs`). Old segments can be moved to an archive
+//! frame table and header hashes (`sidecar.rs`). Sector tags let a scan distinguish a torn write
+//! from corruption (`sector.rs`, `scan.rs`). Old segments can be moved to an archive
 //! (`archive.rs`). A replica replaces damaged blocks by its peers' (`repair.rs`, `salvage.rs`).
 //!
 //! # Guarantees
@@ -31,10 +31,10 @@ mod open;
 mod page_cache;
 mod prepare;
 mod read;
-mod recover;
 mod repair;
 mod rewrite;
 mod salvage;
+mod scan;
 mod sector;
 mod segment;
 mod sidecar;

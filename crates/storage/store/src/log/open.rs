@@ -1,4 +1,4 @@
-//! Opening a log: validates the chain of segments, then recovers the tail and makes it durable.
+//! Opening a log: validates the chain of segments, then scans the tail and makes it durable.
 
 use crate::ChainId;
 use crate::disk::{Disk, DiskFile, DiskLock, SECTOR_BYTES, create_dir_durably};
@@ -7,7 +7,7 @@ use crate::log::archive::{ArchiveStub, stub_name};
 use crate::log::error::OpenError;
 use crate::log::prepare::Preparer;
 use crate::log::read::{ActiveSegment, LogIndex, SealedSegment, Shared, Tier};
-use crate::log::recover::Scan;
+use crate::log::scan::Scan;
 use crate::log::segment::{
     SEGMENT_HEADER_BYTES, SEGMENT_VERSION, SegmentHeader, SegmentHeaderError, parse_name,
     segment_name, sidecar_name,
@@ -22,7 +22,7 @@ const LOCK_NAME: &str = "LOCK";
 /// Maximum segment size: the size of the largest frame, and within 32-bit sector numbers.
 pub(crate) const SEGMENT_BYTES_MAX: u64 = 8 << 30;
 
-/// A summary of the recovery performed by `open`.
+/// A summary of what `open` found and changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OpenReport {
     /// Number of segments in the log.
@@ -72,9 +72,7 @@ pub(crate) fn open(
     check_chain_of_segments(dir, &segments)?;
     report.segments = segments.len();
     let active = match segments.pop() {
-        Some((header, _, Some(file))) => {
-            Some(recover_last_segment(dir, header, file, &mut report)?)
-        }
+        Some((header, _, Some(file))) => Some(resume_last_segment(dir, header, file, &mut report)?),
         Some((header, _, None)) => {
             let (dir, found) = (dir.to_owned(), header.start.height);
             return Err(OpenError::MissingLastSegment { dir, found });
@@ -213,7 +211,7 @@ fn pair_with_ends(segments: &Segments, active: Option<&ActiveSegment>) -> Vec<Se
 }
 
 /// Scans the last segment, discards a torn write, and makes the last frame durable.
-fn recover_last_segment(
+fn resume_last_segment(
     dir: &Path,
     header: SegmentHeader,
     file: Arc<dyn DiskFile>,

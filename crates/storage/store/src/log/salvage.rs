@@ -12,8 +12,8 @@ use crate::log::archive::{ArchiveStub, stub_name};
 use crate::log::error::OpenError;
 use crate::log::frame::{FrameError, decode_frame};
 use crate::log::open::take_lock;
-use crate::log::recover::Scan;
 use crate::log::rewrite::{Rewrite, UNKNOWN_HASH, keep_damaged, listed_blocks, read_leniently};
+use crate::log::scan::Scan;
 use crate::log::sector::is_blank;
 use crate::log::segment::{
     SEGMENT_VERSION, SegmentHeader, SegmentHeaderError, parse_name, segment_name,

@@ -1,4 +1,4 @@
-//! Sector tags, which let recovery distinguish a torn write from corruption.
+//! Sector tags, which let a scan distinguish a torn write from corruption.
 //!
 //! Every sector of a frame starts with an 8-byte tag. A written sector is therefore never blank,
 //! whatever the payload. A payload also cannot imitate the start of a frame, because it never

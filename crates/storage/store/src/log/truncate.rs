@@ -28,7 +28,7 @@
 use crate::log::append::BlockLog;
 use crate::log::error::{ReadError, ScanError, TruncateError};
 use crate::log::read::{ActiveSegment, SealedSegment, Tier};
-use crate::log::recover::Scan;
+use crate::log::scan::Scan;
 use crate::log::segment::{segment_name, sidecar_name};
 use crate::log::table::{FrameTable, Position};
 use std::io;

@@ -1,4 +1,4 @@
-//! The slot file format, and recovery of the newest of its two records.
+//! The slot file format, and the choice of the newest of its two records.
 //!
 //! ```text
 //! byte 0                 4,608        8,192                12,800       16,384

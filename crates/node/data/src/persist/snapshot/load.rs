@@ -7,7 +7,7 @@ use crate::persist::{HistoryError, index_keys};
 use kanjo_cache::{Cache, Flush, Kind, Shard as _, Storage};
 use kanjo_ledger::Ledger;
 use kanjo_replica::history::Absence;
-use kanjo_replica::storage::restore::Base;
+use kanjo_replica::storage::load::Base;
 use kanjo_store::index::Index;
 use kanjo_store::state::TemporaryStore;
 use kanjo_types::invariant::narrow;

@@ -1,7 +1,7 @@
-//! Rollback and crash recovery: the ways to the state at the last certified block.
+//! Loading the state at the last certified block, by the fastest way that is possible.
 //!
-//! A rollback undoes the blocks that are not final in memory. Recovery opens the state store and
-//! redoes the blocks after its last flush. A rebuild empties the store, and fills it from a
+//! A rollback undoes the blocks that are not final in memory. A resumption opens the state store
+//! and redoes the blocks after its last flush. A rebuild empties the store, and fills it from a
 //! snapshot and the log, or from the log alone.
 //!
 //! # Invariants
@@ -29,12 +29,12 @@ use std::sync::Arc;
 
 /// The number of header hashes that are read, and flushed, at a time.
 const HASHES_PER_READ: u64 = 1 << 15;
-/// The number of transactions after which a long recovery reports its progress.
+/// The number of transactions after which a long redo reports its progress.
 const PROGRESS_TRANSACTIONS: u64 = 1 << 19;
 
-/// The state cannot be recovered from the disk. `E` is the [reader's error](FinalBlocks::Error).
+/// The state cannot be loaded from the disk. `E` is the [reader's error](FinalBlocks::Error).
 #[derive(Debug, thiserror::Error)]
-pub enum RestoreError<E> {
+pub enum LoadError<E> {
     /// A block could not be read.
     #[error(transparent)]
     Block(E),
@@ -47,7 +47,7 @@ pub enum RestoreError<E> {
     /// The state store cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The state recovered from the log does not match the last header.
+    /// The state loaded from the log does not match the last header.
     #[error(
         "the state root after block {height} is {found}, but its header has {expected}; \
             the data is damaged: run 'kanjo verify', then restore this directory from a \
@@ -56,7 +56,7 @@ pub enum RestoreError<E> {
     StateMismatch {
         /// Height of the last block.
         height: u64,
-        /// The root of the recovered state.
+        /// The root of the loaded state.
         found: Hash,
         /// The root in the header.
         expected: Hash,
@@ -77,7 +77,7 @@ pub enum RestoreError<E> {
     },
 }
 
-/// The threads on which recovery works. The default method uses only the caller's.
+/// The threads on which loading works. The default method uses only the caller's.
 pub trait Workers {
     /// Reads `heights` and passes the results to `consume` on this thread, in order. Stops at the
     /// first error, and returns it.
@@ -118,7 +118,7 @@ pub struct RetainedState {
     pub tip: Tip,
 }
 
-/// The way in which a state was recovered.
+/// The way in which a state was loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
     /// By a rollback in memory.
@@ -133,7 +133,7 @@ pub enum Source {
 }
 
 /// The state at the last certified block.
-pub struct RecoveredState {
+pub struct LoadedState {
     /// The storage of the ledger and the trees, or of a witness's state.
     pub storage: Arc<Storage>,
     /// The ledger. On a witness it stays at the genesis, in memory.
@@ -148,14 +148,14 @@ pub struct RecoveredState {
     pub tip: Tip,
     /// Its header. It has no votes if not even the genesis is certified yet.
     pub last: SignedHeader,
-    /// The way in which the state was recovered.
+    /// The way in which the state was loaded.
     pub source: Source,
 }
 
-type Restored<T, B> = Result<T, RestoreError<<B as FinalBlocks>::Error>>;
+type Loaded<T, B> = Result<T, LoadError<<B as FinalBlocks>::Error>>;
 
-/// What a state is recovered from.
-pub struct Recovery<'a, B: FinalBlocks, W> {
+/// What a state is loaded from.
+pub struct Loader<'a, B: FinalBlocks, W> {
     /// The genesis.
     pub genesis: &'a Genesis,
     /// The final blocks.
@@ -172,20 +172,20 @@ pub struct Recovery<'a, B: FinalBlocks, W> {
     pub workers: &'a W,
 }
 
-impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
-    /// Recovers an executor's state: by rolling back `retained` if that is possible, or else from
+impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
+    /// Loads an executor's state: by rolling back `retained` if that is possible, or else from
     /// the disk.
     ///
     /// # Errors
-    /// Returns [`RestoreError`] if the log cannot be read or does not lead to the last header.
-    pub fn executor(&self, retained: Option<RetainedState>) -> Restored<RecoveredState, B> {
+    /// Returns [`LoadError`] if the log cannot be read or does not lead to the last header.
+    pub fn executor(&self, retained: Option<RetainedState>) -> Loaded<LoadedState, B> {
         let mut wrong = None;
         let retained = retained.filter(|it| it.ledger.backing().failure().is_none());
         if let Some(retained) = retained {
             let storage = retained.ledger.backing().clone();
             match storage.guard(|| self.roll_back(retained)) {
                 Ok(Ok(Some(state))) => return Ok(state),
-                Ok(Err(error @ RestoreError::StateMismatch { .. })) => {
+                Ok(Err(error @ LoadError::StateMismatch { .. })) => {
                     tracing::error!(%error, "the in-memory rollback gave the wrong state root");
                     wrong = Some("the rollback");
                 }
@@ -193,7 +193,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             }
         }
         let resumed = match self.attempt(|storage| self.resume(storage)) {
-            Err(RestoreError::StateMismatch { .. }) => {
+            Err(LoadError::StateMismatch { .. }) => {
                 tracing::warn!("the state store does not match the log; rebuilding it");
                 wrong = Some("the state store");
                 None
@@ -204,14 +204,14 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             Some(state) => state,
             None => self.with_empty_store(|storage| self.rebuild(storage))?,
         };
-        Ok(RecoveredState { source: wrong.map_or(state.source, Source::Fallback), ..state })
+        Ok(LoadedState { source: wrong.map_or(state.source, Source::Fallback), ..state })
     }
 
-    /// Recovers a witness's state, which is only the membership and a transaction count.
+    /// Loads a witness's state, which is only the membership and a transaction count.
     ///
     /// # Errors
-    /// Returns [`RestoreError`] if the log cannot be read.
-    pub fn witness(&self) -> Restored<RecoveredState, B> {
+    /// Returns [`LoadError`] if the log cannot be read.
+    pub fn witness(&self) -> Loaded<LoadedState, B> {
         let resume = |storage: &Arc<Storage>| {
             let stored = storage.record_of::<(Tip, Membership)>(Kind::Witness);
             let Some((tip, membership)) = stored else { return Ok(None) };
@@ -219,7 +219,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             self.continues(&tip)?.then(follow).transpose()
         };
         let rebuild = |storage: &Arc<Storage>| {
-            let base = (self.base)().map_err(RestoreError::Block)?;
+            let base = (self.base)().map_err(LoadError::Block)?;
             let membership = base.as_ref().and_then(|base| base.membership());
             let membership = membership.unwrap_or_else(|| Membership::from_genesis(self.genesis));
             let tip = base.map_or_else(|| Tip::at(&self.genesis_header(), 0), |base| base.tip());
@@ -228,29 +228,29 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         self.attempt(resume)?.map_or_else(|| self.with_empty_store(rebuild), Ok)
     }
 
-    /// Runs `recover` on the store as it is. Returns `None` if the store turns out to be damaged.
+    /// Runs `load` on the store as it is. Returns `None` if the store turns out to be damaged.
     fn attempt(
         &self,
-        recover: impl FnOnce(&Arc<Storage>) -> Restored<Option<RecoveredState>, B>,
-    ) -> Restored<Option<RecoveredState>, B> {
+        load: impl FnOnce(&Arc<Storage>) -> Loaded<Option<LoadedState>, B>,
+    ) -> Loaded<Option<LoadedState>, B> {
         let storage = Storage::new(self.store.clone(), self.budget);
-        match storage.guard(|| recover(&storage)) {
+        match storage.guard(|| load(&storage)) {
             Err(error @ StoreError::Damaged(_)) => {
                 tracing::warn!(%error, "rebuilding the state store");
                 Ok(None)
             }
-            recovered => recovered?,
+            loaded => loaded?,
         }
     }
 
-    /// Empties the store, and runs `recover`.
+    /// Empties the store, and runs `load`.
     fn with_empty_store(
         &self,
-        recover: impl FnOnce(&Arc<Storage>) -> Restored<RecoveredState, B>,
-    ) -> Restored<RecoveredState, B> {
+        load: impl FnOnce(&Arc<Storage>) -> Loaded<LoadedState, B>,
+    ) -> Loaded<LoadedState, B> {
         self.store.clear()?;
         let storage = Storage::new(self.store.clone(), self.budget);
-        storage.guard(|| recover(&storage))?
+        storage.guard(|| load(&storage))?
     }
 
     fn genesis_header(&self) -> Header {
@@ -258,25 +258,25 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
     }
 
     /// Returns the last final header, or that of the genesis if not even that is certified.
-    fn last(&self) -> Restored<SignedHeader, B> {
+    fn last(&self) -> Loaded<SignedHeader, B> {
         let Some(height) = self.blocks.next_height().checked_sub(1) else {
             let Block { header, certificate, .. } = genesis_block(self.genesis).0;
             return Ok(SignedHeader { header, certificate });
         };
-        self.blocks.signed_header(height).map_err(RestoreError::Block)
+        self.blocks.signed_header(height).map_err(LoadError::Block)
     }
 
     /// Returns whether `tip` is a block of this log, which holds all later ones.
-    fn continues(&self, tip: &Tip) -> Restored<bool, B> {
+    fn continues(&self, tip: &Tip) -> Loaded<bool, B> {
         if tip.height + 1 < self.first_height || tip.height >= self.blocks.next_height() {
             return Ok(false);
         }
         let logged = self.blocks.header_hashes(tip.height..tip.height + 1);
-        Ok(logged.map_err(RestoreError::Block)? == [tip.header_hash.0])
+        Ok(logged.map_err(LoadError::Block)? == [tip.header_hash.0])
     }
 
     /// Undoes the blocks that are not final. Returns `None` if that is impossible.
-    fn roll_back(&self, retained: RetainedState) -> Restored<Option<RecoveredState>, B> {
+    fn roll_back(&self, retained: RetainedState) -> Loaded<Option<LoadedState>, B> {
         let RetainedState { mut ledger, mut trees, tip } = retained;
         if tip.height + 1 != self.blocks.next_height() {
             tracing::info!(in_memory = tip.height, "reading the ledger from disk");
@@ -289,22 +289,22 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
     }
 
     /// Continues from the store's last flush. Returns `None` if it has none that the log continues.
-    fn resume(&self, storage: &Arc<Storage>) -> Restored<Option<RecoveredState>, B> {
+    fn resume(&self, storage: &Arc<Storage>) -> Loaded<Option<LoadedState>, B> {
         let Some(tip) = storage.record_of::<Tip>(Kind::Tip) else { return Ok(None) };
         let state = || (Ledger::open(self.genesis, storage), StateTree::open(storage));
         self.continues(&tip)?.then(|| self.redo(state(), tip, Source::Store)).transpose()
     }
 
-    fn rebuild(&self, storage: &Arc<Storage>) -> Restored<RecoveredState, B> {
+    fn rebuild(&self, storage: &Arc<Storage>) -> Loaded<LoadedState, B> {
         let (mut ledger, mut trees) =
             (Ledger::open(self.genesis, storage), StateTree::open(storage));
-        let tip = match (self.base)().map_err(RestoreError::Block)? {
+        let tip = match (self.base)().map_err(LoadError::Block)? {
             Some(base) => {
                 base.membership().map_or(Ok(()), |it| protocol::check(it.protocol))?;
                 let mut settle = |ledger: &mut Ledger| {
                     settle(ledger, &mut trees, None, None).unwrap_or_else(|it| storage.fail(it));
                 };
-                base.load(&mut ledger, &mut settle).map_err(RestoreError::Block)?;
+                base.load(&mut ledger, &mut settle).map_err(LoadError::Block)?;
                 base.tip()
             }
             None => {
@@ -323,14 +323,14 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         (mut ledger, mut trees): (Ledger, StateTree),
         mut tip: Tip,
         source: Source,
-    ) -> Restored<RecoveredState, B> {
+    ) -> Loaded<LoadedState, B> {
         let (heights, blocks) = (tip.height + 1..self.blocks.next_height(), self.blocks);
         tracing::info!(from = heights.start, to = heights.end, ?source, "redoing the log");
         let mut can_flush = true;
         let read = |height| read_and_cache_keys(blocks, height);
         self.workers.read_ahead(heights.clone(), &read, |height, block| {
             protocol::check(ledger.membership().protocol)?;
-            let (block, before) = (block.map_err(RestoreError::Block)?, tip.transactions);
+            let (block, before) = (block.map_err(LoadError::Block)?, tip.transactions);
             ledger.state_mut().redo(&block);
             tip.advance(&block.header, block.header.hash());
             if before / PROGRESS_TRANSACTIONS != tip.transactions / PROGRESS_TRANSACTIONS {
@@ -349,7 +349,7 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
                     trees.trim();
                 }
             }
-            Ok::<(), RestoreError<B::Error>>(())
+            Ok::<(), LoadError<B::Error>>(())
         })?;
         trees.update(&ledger.state_mut().take_leaves());
         self.finish(ledger, trees, tip.transactions, source)
@@ -362,16 +362,16 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         trees: StateTree,
         transactions: u64,
         source: Source,
-    ) -> Restored<RecoveredState, B> {
+    ) -> Loaded<LoadedState, B> {
         protocol::check(ledger.membership().protocol)?;
         let (last, storage) = (self.last()?, ledger.backing().clone());
         let (height, found, expected) = (last.header.height, trees.root(), last.header.state_root);
         if found != expected {
-            return Err(RestoreError::StateMismatch { height, found, expected });
+            return Err(LoadError::StateMismatch { height, found, expected });
         }
         let history = self.history(&storage, &last.header)?;
         let (membership, tip) = (ledger.membership().clone(), Tip::at(&last.header, transactions));
-        Ok(RecoveredState { storage, ledger, trees, history, membership, tip, last, source })
+        Ok(LoadedState { storage, ledger, trees, history, membership, tip, last, source })
     }
 
     /// Brings a witness's state up to the last block.
@@ -381,11 +381,11 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         Tip { height, mut transactions, .. }: Tip,
         membership: Membership,
         source: Source,
-    ) -> Restored<RecoveredState, B> {
+    ) -> Loaded<LoadedState, B> {
         let mut membership = Arc::new(membership);
         protocol::check(membership.protocol)?;
         for height in height + 1..self.blocks.next_height() {
-            let block = self.blocks.read(height).map_err(RestoreError::Block)?;
+            let block = self.blocks.read(height).map_err(LoadError::Block)?;
             transactions += u64::from(block.header.transactions);
             membership = membership_created_by(&block)?.unwrap_or(membership);
             protocol::check(membership.protocol)?;
@@ -394,18 +394,18 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
         let (history, tip) =
             (self.history(storage, &last.header)?, Tip::at(&last.header, transactions));
         let storage = storage.clone();
-        Ok(RecoveredState { storage, ledger, trees, history, membership, tip, last, source })
+        Ok(LoadedState { storage, ledger, trees, history, membership, tip, last, source })
     }
 
     /// Completes the stored history tree from the header hashes in the log's sidecars, and verifies
     /// it against the last header.
-    fn history(&self, storage: &Arc<Storage>, last: &Header) -> Restored<HistoryTree, B> {
+    fn history(&self, storage: &Arc<Storage>, last: &Header) -> Loaded<HistoryTree, B> {
         let (height, expected) = (last.height, last.history_root);
         let complete = |len_max| {
             let mut history = HistoryTree::open(storage, len_max);
             for from in (history.len()..height).step_by(HASHES_PER_READ as usize) {
                 let to = height.min(from + HASHES_PER_READ);
-                let hashes = self.blocks.header_hashes(from..to).map_err(RestoreError::Block)?;
+                let hashes = self.blocks.header_hashes(from..to).map_err(LoadError::Block)?;
                 hashes.into_iter().for_each(|hash| history.push(Hash(hash)));
                 if to < height {
                     let mut flush = Flush::new(storage, None);
@@ -415,11 +415,11 @@ impl<B: FinalBlocks, W: Workers> Recovery<'_, B, W> {
             }
             match history.root() {
                 found if found == expected => Ok(history),
-                found => Err(RestoreError::HistoryMismatch { height, found, expected }),
+                found => Err(LoadError::HistoryMismatch { height, found, expected }),
             }
         };
         let mut history = match complete(height) {
-            Err(RestoreError::HistoryMismatch { .. }) => complete(0),
+            Err(LoadError::HistoryMismatch { .. }) => complete(0),
             completed => completed,
         }?;
         history.push(last.hash());

@@ -1,5 +1,5 @@
-//! Crash recovery: opens the logs, state store and index of a data directory, and
-//! [restores](kanjo_replica::storage::restore) the state from them.
+//! Opening a data directory: opens its logs, state store and index, and
+//! [loads](kanjo_replica::storage::load) the state from them.
 
 use crate::binary_hash::measurement;
 use crate::config::Config;
@@ -20,7 +20,7 @@ use kanjo_proof::HistoryTree;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::state::StateTree;
 use kanjo_replica::history::{History, salvage};
-use kanjo_replica::storage::restore::{self, FoundBase, RecoveredState, Recovery, RestoreError};
+use kanjo_replica::storage::load::{self, FoundBase, LoadError, LoadedState, Loader};
 use kanjo_runtime::files::Readers;
 use kanjo_store::BlockRef;
 use kanjo_store::disk::Disk;
@@ -61,9 +61,9 @@ pub enum OpenLedgerError {
     /// A snapshot could not be installed or loaded.
     #[error("snapshot: {0}")]
     Snapshot(#[from] SnapshotError),
-    /// The state could not be restored from the state store and the log.
+    /// The state could not be loaded from the state store and the log.
     #[error(transparent)]
-    Restore(#[from] RestoreError<HistoryError>),
+    Load(#[from] LoadError<HistoryError>),
     /// The log ends below a height that was already final.
     #[error(
         "the block log has {blocks} blocks, but {evidence} was written at height {height}, after \
@@ -111,20 +111,18 @@ impl OpenLedgerError {
             Self::Read(error)
             | Self::History(HistoryError::Read(error))
             | Self::Snapshot(History(HistoryError::Read(error)))
-            | Self::Restore(RestoreError::Block(HistoryError::Read(error))) => {
+            | Self::Load(LoadError::Block(HistoryError::Read(error))) => {
                 error.damaged_height().map(Damage::Block)
             }
             Self::Snapshot(error) => of_snapshot(error),
             Self::History(HistoryError::Snapshot(error))
-            | Self::Restore(RestoreError::Block(HistoryError::Snapshot(error))) => {
-                of_snapshot(error)
-            }
+            | Self::Load(LoadError::Block(HistoryError::Snapshot(error))) => of_snapshot(error),
             Self::Data(_)
             | Self::Append(_)
             | Self::History(_)
             | Self::Store(_)
             | Self::Index(_)
-            | Self::Restore(_)
+            | Self::Load(_)
             | Self::LostBlocks { .. }
             | Self::Repair(_)
             | Self::Ranges(_)
@@ -133,9 +131,9 @@ impl OpenLedgerError {
     }
 }
 
-/// A recovered ledger.
+/// An opened ledger, with its state loaded.
 #[expect(missing_docs, reason = "names and types describe the rest")]
-pub struct RecoveredLedger {
+pub struct OpenedLedger {
     pub genesis: Genesis,
     pub ledger: Ledger,
     pub trees: StateTree,
@@ -163,7 +161,7 @@ pub struct MemberWriteLogs {
 /// The state that a member retains across a rollback.
 #[expect(missing_docs, reason = "names and types describe the rest")]
 pub struct RetainedState {
-    pub state: restore::RetainedState,
+    pub state: load::RetainedState,
     pub store: Arc<DiskStore>,
     pub index: Arc<Index>,
 }
@@ -195,7 +193,7 @@ fn open_log(
 pub fn open(
     config: &Config,
     disk: Arc<dyn Disk>,
-) -> Result<(RecoveredLedger, BlockLog, Voter), OpenLedgerError> {
+) -> Result<(OpenedLedger, BlockLog, Voter), OpenLedgerError> {
     let dir = &config.data;
     let genesis = data::load_genesis(dir)?;
     if genesis.voters.len() != 1 {
@@ -215,19 +213,19 @@ pub fn open(
     let (blocks, store) =
         (files.standalone_blocks(&genesis, log.reader())?, open_store(config, chain)?);
     let base = || base_of(files.standalone(&genesis, &blocks)?, &files, &genesis, &blocks);
-    let restore = |base| restore(config, &genesis, &blocks, &store, base, Role::Executor(None));
-    let state = match restore(&base) {
+    let load = |base| load_state(config, &genesis, &blocks, &store, base, Role::Executor(None));
+    let state = match load(&base) {
         // A complete log does not need the snapshot.
-        Err(RestoreError::Block(HistoryError::Snapshot(error))) if blocks.first_held() == 0 => {
+        Err(LoadError::Block(HistoryError::Snapshot(error))) if blocks.first_held() == 0 => {
             tracing::warn!(%error, "rebuilding the state from the log alone");
-            restore(&|| Ok(None))
+            load(&|| Ok(None))
         }
-        restored => restored,
+        loaded => loaded,
     }?;
     Ok((opened(genesis, state, blocks, index, store), log, voter))
 }
 
-/// Opens a cluster member's ledger and recovers the state up to the last certified height. Later
+/// Opens a cluster member's ledger and loads the state up to the last certified height. Later
 /// entries in the Raft log are executed once Raft reports them as committed. A witness gets only
 /// the genesis state.
 pub fn open_member(
@@ -237,7 +235,7 @@ pub fn open_member(
     is_witness: impl FnOnce(&Genesis) -> bool,
     retained: Option<RetainedState>,
     snapshot: Option<&Snapshot>,
-) -> Result<(RecoveredLedger, MemberWriteLogs), OpenLedgerError> {
+) -> Result<(OpenedLedger, MemberWriteLogs), OpenLedgerError> {
     let dir = &config.data;
     let genesis = data::load_genesis(dir)?;
     let chain = genesis.chain_id();
@@ -282,14 +280,14 @@ pub fn open_member(
     );
     let base = || base_of(base, &files, &genesis, &blocks);
     let role = if is_witness(&genesis) { Role::Witness } else { Role::Executor(retained) };
-    let state = restore(config, &genesis, &blocks, &store, &base, role)?;
+    let state = load_state(config, &genesis, &blocks, &store, &base, role)?;
     let history = blocks
         .open_history(&disk, dir, config.archive(), &genesis)
         .map_err(OpenLedgerError::Ranges)?;
     history.add_memberships(snapshot.map_or(&[], |it| &it.manifest.memberships));
-    let mut recovered = opened(genesis, state, blocks, index, store);
-    recovered.blocks = recovered.blocks.with_history(history.clone());
-    Ok((recovered, MemberWriteLogs { log, certificates, history }))
+    let mut ledger = opened(genesis, state, blocks, index, store);
+    ledger.blocks = ledger.blocks.with_history(history.clone());
+    Ok((ledger, MemberWriteLogs { log, certificates, history }))
 }
 
 /// Opens the log that holds a member's block 0, and writes it if it is missing or damaged.
@@ -336,37 +334,37 @@ fn base_of<'a>(
 
 /// What a node keeps of the state. An executor may have one to roll back.
 enum Role {
-    Executor(Option<restore::RetainedState>),
+    Executor(Option<load::RetainedState>),
     Witness,
 }
 
-fn restore<'a>(
+fn load_state<'a>(
     config: &Config,
     genesis: &'a Genesis,
     blocks: &'a BlockReader,
     store: &Arc<DiskStore>,
     base: &'a (dyn Fn() -> FoundBase<'a, HistoryError> + Sync),
     role: Role,
-) -> Result<RecoveredState, RestoreError<HistoryError>> {
+) -> Result<LoadedState, LoadError<HistoryError>> {
     let (first_height, budget) = (blocks.first_held(), config.cache_shares().state);
     run_at_low_priority(|| {
         let (store, workers) = (store.clone(), &AllCores);
-        let recovery = Recovery { genesis, blocks, first_height, store, budget, base, workers };
+        let loader = Loader { genesis, blocks, first_height, store, budget, base, workers };
         match role {
-            Role::Executor(retained) => recovery.executor(retained),
-            Role::Witness => recovery.witness(),
+            Role::Executor(retained) => loader.executor(retained),
+            Role::Witness => loader.witness(),
         }
     })
 }
 
 fn opened(
     genesis: Genesis,
-    RecoveredState { storage, ledger, trees, history, membership, tip, last, .. }: RecoveredState,
+    LoadedState { storage, ledger, trees, history, membership, tip, last, .. }: LoadedState,
     blocks: BlockReader,
     index: Arc<Index>,
     store: Arc<DiskStore>,
-) -> RecoveredLedger {
-    RecoveredLedger {
+) -> OpenedLedger {
+    OpenedLedger {
         genesis,
         ledger,
         trees,
@@ -430,7 +428,7 @@ pub(crate) fn check_nothing_lost(
     indexed: Option<u64>,
 ) -> Result<(), OpenLedgerError> {
     let flushed = data::flushed_height(dir, chain);
-    let lost = restore::evidence_of_lost_blocks(next_height, flushed, indexed);
+    let lost = load::evidence_of_lost_blocks(next_height, flushed, indexed);
     let Some((evidence, height)) = lost else { return Ok(()) };
     Err(OpenLedgerError::LostBlocks { blocks: next_height, evidence, height })
 }

@@ -1,4 +1,4 @@
-//! Crash recovery: finds the valid frames of a segment, and decides whether what follows is a torn
+//! Segment scan: finds the valid frames of a segment, and decides whether what follows is a torn
 //! write or corruption.
 //!
 //! Frame N+1 is written only after frame N has been synced, so only the log's last frame can be
