@@ -18,7 +18,7 @@ use kanjo_cli_kit::say;
 use kanjo_integrity::client::Signer;
 use kanjo_node::audit::Progress;
 use kanjo_node::backup;
-use kanjo_node::disaster::{self, DisasterError, RecoveryPlan, RecoveryRequest};
+use kanjo_node::disaster::{self, DisasterError, DisasterPlan, DisasterRequest};
 use kanjo_types::governors::Governors;
 use kanjo_types::membership::{CertificateError, MemberStatus};
 use kanjo_types::quorum::Quorum;
@@ -144,7 +144,7 @@ impl Survivor {
     }
 }
 
-fn read_plan(path: &Path) -> CliResult<RecoveryPlan> {
+fn read_plan(path: &Path) -> CliResult<DisasterPlan> {
     let text = read_text(path, DOCUMENT_BYTES_MAX)?;
     serde_json::from_str(&text).map_err(|error| CliError::file(path, error))
 }
@@ -198,7 +198,7 @@ fn prepare(ctx: &Context, args: &PrepareArgs) -> CliResult {
     }
     let admit = args.add.iter().map(|path| read_certificate(path)).collect::<CliResult<_>>()?;
     let (floor, reason) = (args.alone.then_some(Quorum::ONE), args.reason.clone());
-    let (request, data) = (RecoveryRequest { admit, floor, reason }, &args.survivor.data);
+    let (request, data) = (DisasterRequest { admit, floor, reason }, &args.survivor.data);
     let survivor = &args.survivor;
     let plan = survivor.run(ctx, |signer, bar| disaster::prepare(data, signer, request, bar))?;
     if !args.ignore_backup {
@@ -214,7 +214,7 @@ fn prepare(ctx: &Context, args: &PrepareArgs) -> CliResult {
 }
 
 /// Fails if the survivor's backup has blocks that `plan` would lose.
-fn check_backup(data: &Path, plan: &RecoveryPlan, genesis: &Genesis) -> CliResult {
+fn check_backup(data: &Path, plan: &DisasterPlan, genesis: &Genesis) -> CliResult {
     let tip = configured_tip(data, genesis.chain_id()).map_err(|error| {
         error.hint("the backup may have later payments; if it is gone, pass --ignore-backup")
     })?;
@@ -233,7 +233,7 @@ fn check_backup(data: &Path, plan: &RecoveryPlan, genesis: &Genesis) -> CliResul
 
 /// Fails if `plan` has enough signatures for the ledger, but not for verifiers. None can be added
 /// once it is applied.
-fn check_floor(plan: &RecoveryPlan, genesis: &Genesis) -> CliResult {
+fn check_floor(plan: &DisasterPlan, genesis: &Genesis) -> CliResult {
     let floor = Membership::from_genesis(genesis).rules.floor.signers;
     if plan.check_signatures(genesis).is_err() || plan.signed_by(genesis).len() >= floor.into() {
         return Ok(());
@@ -244,7 +244,7 @@ fn check_floor(plan: &RecoveryPlan, genesis: &Genesis) -> CliResult {
 }
 
 /// Prints what the plan's headers commit to, and then `next`.
-fn show(ctx: &Context, plan: &RecoveryPlan, genesis: &Genesis, next: &str) -> CliResult {
+fn show(ctx: &Context, plan: &DisasterPlan, genesis: &Genesis, next: &str) -> CliResult {
     let [first, last] = plan.check(genesis).map_err(disaster_error)?.map(|signed| &signed.header);
     let Membership { epoch, members, rules, .. } = &plan.membership;
     let voters: Vec<_> = plan.membership.voters().map(|(_, it)| &it.certificate).collect();

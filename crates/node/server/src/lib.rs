@@ -14,7 +14,7 @@
 //! | `messaging` | the consumer of a broker's transaction queue | `Consumer` |
 //! | `node` | wiring, startup and shutdown | [`RunningNode`] |
 //! | `member` | a member's directory, discovery, restart after a rollback | `Supervisor` |
-//! | `disaster` | recovery from one survivor, signed by the governors | `RecoveryPlan` |
+//! | `disaster` | recovery from one survivor, signed by the governors | `DisasterPlan` |
 //! | `backup` | backup, restore, continuous backup | `ContinuousBackup` |
 //!
 //! # Invariants

@@ -151,7 +151,7 @@ impl Platform for Helm<'_> {
         self.set_previous(None)
     }
 
-    fn restore(&self, target: &Target) -> CliResult {
+    fn downgrade(&self, target: &Target) -> CliResult {
         self.install(target)
     }
 

@@ -41,8 +41,8 @@ pub(super) struct Hosts<'a> {
 }
 
 impl Hosts<'_> {
-    fn archive(&self) -> CliResult<Stdio> {
-        let path = self.release.archive();
+    fn tarball(&self) -> CliResult<Stdio> {
+        let path = self.release.tarball();
         Ok(File::open(&path).map_err(|error| CliError::file(&path, error))?.into())
     }
 
@@ -80,7 +80,7 @@ impl Platform for Hosts<'_> {
 
     fn stage(&self, target: &Target) -> CliResult {
         note(&format!("copying the release to {}", target.name));
-        self.step("stage", target, self.archive()?).map(drop)
+        self.step("stage", target, self.tarball()?).map(drop)
     }
 
     fn install(&self, target: &Target) -> CliResult {
@@ -88,7 +88,7 @@ impl Platform for Hosts<'_> {
     }
 
     fn install_services(&self, target: &Target) -> CliResult {
-        let output = self.step("services", target, self.archive()?)?;
+        let output = self.step("services", target, self.tarball()?)?;
         for name in output.lines().filter_map(|line| line.strip_prefix("replaced ")) {
             note(&format!("replaced {name} on {}: restart the services there", target.name));
         }
@@ -100,7 +100,7 @@ impl Platform for Hosts<'_> {
         Ok(Some(protocol_in(&manifest).unwrap_or(kanjo_types::protocol::FIRST)))
     }
 
-    fn restore(&self, target: &Target) -> CliResult {
+    fn downgrade(&self, target: &Target) -> CliResult {
         self.step("restore", target, Stdio::null()).map(drop)
     }
 }

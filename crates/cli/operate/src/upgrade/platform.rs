@@ -68,19 +68,19 @@ pub(super) trait Platform {
         Ok(())
     }
 
-    /// Returns the newest protocol version of the release that [`Self::restore`] would start, if
+    /// Returns the newest protocol version of the release that [`Self::downgrade`] would start, if
     /// the platform knows it.
     fn previous_protocol(&self, _target: &Target) -> CliResult<Option<u8>> {
         Ok(None)
     }
 
-    /// Prepares for [`Self::restore`], without restarting a member.
+    /// Prepares for [`Self::downgrade`], without restarting a member.
     fn revert(&self) -> CliResult {
         Ok(())
     }
 
     /// Restarts a member with its previous release.
-    fn restore(&self, target: &Target) -> CliResult;
+    fn downgrade(&self, target: &Target) -> CliResult;
 
     /// Returns to normal operation, once all members run one release.
     fn finish(&self) -> CliResult {

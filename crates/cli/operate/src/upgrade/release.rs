@@ -16,7 +16,7 @@ use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 
-const ARCHIVE: &str = "release.tar.gz";
+const TARBALL: &str = "release.tar.gz";
 const ROOT: &str = "release";
 const UNPACK_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -52,7 +52,7 @@ fn signed_checksums(dir: &Path, key_file: &Path) -> CliResult<String> {
 }
 
 /// Parses a line `HASH  kanjo-VERSION-linux-ARCH.tar.gz`, if it is for the wanted architecture.
-fn archive_entry<'a>(line: &'a str, wanted: Option<&str>) -> Option<(Hash, &'a str, Version)> {
+fn tarball_entry<'a>(line: &'a str, wanted: Option<&str>) -> Option<(Hash, &'a str, Version)> {
     let (hash, name) = line.split_once("  ").filter(|(_, name)| is_word(name))?;
     let stem = name.strip_prefix("kanjo-")?.strip_suffix(".tar.gz")?;
     let (version, arch) = stem.rsplit_once("-linux-")?;
@@ -77,7 +77,7 @@ impl Release {
     /// Verifies and unpacks the release in `source`.
     pub(super) fn open(source: &Path, key_file: &Path, arch: Option<&str>) -> CliResult<Self> {
         let checksums = signed_checksums(source, key_file)?;
-        let entries: Vec<_> = checksums.lines().filter_map(|it| archive_entry(it, arch)).collect();
+        let entries: Vec<_> = checksums.lines().filter_map(|it| tarball_entry(it, arch)).collect();
         let [(archive_hash, name, version)] = entries.try_into().map_err(|all: Vec<_>| {
             CliError::usage(format!("SHA256SUMS lists {} matching archives, not one", all.len()))
                 .hint("--arch selects kanjo-VERSION-linux-ARCH.tar.gz")
@@ -85,7 +85,7 @@ impl Release {
         let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
         let dir = dir.map_err(|error| CliError::file(&std::env::temp_dir(), error))?;
         let (original, copy, root) =
-            (source.join(name), dir.path().join(ARCHIVE), dir.path().join(ROOT));
+            (source.join(name), dir.path().join(TARBALL), dir.path().join(ROOT));
         let hash = |path: &Path| hash_binary(path).map_err(|error| CliError::file(path, error));
         fs::copy(&original, &copy).map_err(|error| CliError::file(&original, error))?;
         if hash(&copy)? != archive_hash {
@@ -110,8 +110,8 @@ impl Release {
         Ok(Self { version, archive_hash, binary_hash, sentinel_hash, protocol, entries, dir })
     }
 
-    pub(super) fn archive(&self) -> PathBuf {
-        self.dir.path().join(ARCHIVE)
+    pub(super) fn tarball(&self) -> PathBuf {
+        self.dir.path().join(TARBALL)
     }
 
     /// Returns the directory of the unpacked archive.

@@ -71,7 +71,7 @@ impl Rollout<'_> {
         let restore = |target: &Target| {
             check_lock()?;
             note(&format!("restoring {}", target.name));
-            self.platform.restore(target)
+            self.platform.downgrade(target)
         };
         check_lock()?;
         self.platform.revert()?;

@@ -385,7 +385,7 @@ impl<R: AsyncRuntime> Log<R> {
         });
         let mut backend = Backend { log, vote, shared: shared.clone() };
         let reader = LogReader { shared };
-        let is_purged = reader.restore_purged::<R>()?;
+        let is_purged = reader.find_purge_point::<R>()?;
         if let Some(genesis) = genesis.filter(|_| !is_purged) {
             ensure_genesis(&mut backend, &reader, genesis)?;
         }

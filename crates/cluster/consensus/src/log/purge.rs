@@ -17,7 +17,7 @@ const FAILED_READS_MAX: u64 = 4;
 
 impl LogReader {
     /// Sets the purge point of a log that was just opened, and returns whether it has one.
-    pub(super) fn restore_purged<R: AsyncRuntime>(&self) -> io::Result<bool> {
+    pub(super) fn find_purge_point<R: AsyncRuntime>(&self) -> io::Result<bool> {
         let mut first = self.shared.disk.first_held();
         // Raft reads its oldest entries when it starts, and stops if that fails.
         if let Err(error @ ReadError::ArchiveUnavailable { .. }) = self.shared.disk.location(first)

@@ -180,7 +180,7 @@ impl<H: Host> Manager<H> {
         self.check_disk(&raft).await;
         self.update_failure_detector(&raft);
         self.fail_over(&raft).await;
-        self.recover_votes(&raft).await;
+        self.retry_stalled_votes(&raft).await;
         self.scan_log_for_members(&raft).await;
         self.check_uncommitted(&raft);
         if raft.role == Role::Leader && self.state().is_witness {
@@ -280,7 +280,7 @@ impl<H: Host> Manager<H> {
 
     // ---- Lost votes ----
 
-    async fn recover_votes(&mut self, raft: &RaftStatus) {
+    async fn retry_stalled_votes(&mut self, raft: &RaftStatus) {
         let tip = self.host.next_final();
         if tip != self.tip.0 {
             self.tip = (tip, self.now());

@@ -270,7 +270,7 @@ pub fn open_member(
     let first = (blocks.first_held(), certificates.reader().first_held());
     if first != (0, 0) {
         let completed = Snapshot::complete_log(snapshot, &genesis, blocks, first)?;
-        repair::restore_voters(&disk, dir, completed.0, &completed.1)?;
+        repair::rebuild_voters(&disk, dir, completed.0, &completed.1)?;
         (base, blocks) = (Some(completed.0), completed.1);
     }
     let (retained, store) = retained.unzip();

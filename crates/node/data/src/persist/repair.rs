@@ -85,7 +85,7 @@ pub(crate) fn remove_damaged_slots(disk: &Arc<dyn Disk>, dir: &Path) -> io::Resu
 
 /// Writes the list of Raft's voters if it is missing. Raft finds them by itself only in a log that
 /// starts at the genesis.
-pub(crate) fn restore_voters(
+pub(crate) fn rebuild_voters(
     disk: &Arc<dyn Disk>,
     dir: &Path,
     base: &Snapshot,

@@ -5,7 +5,7 @@
 //!                               └──── the governors sign each of these headers ──┘
 //! ```
 //! [`prepare`] computes those headers from the stopped survivor's directory, governors
-//! [sign](RecoveryPlan::sign) them anywhere, and [`apply`] appends the entries and certificates.
+//! [sign](DisasterPlan::sign) them anywhere, and [`apply`] appends the entries and certificates.
 //! The survivor then leads Raft alone, and promotes each new member once it has the log.
 //!
 //! # Invariants
@@ -18,8 +18,8 @@
 mod plan;
 mod survivor;
 
-pub use plan::RecoveryPlan;
-pub use survivor::{RecoveryRequest, apply, check_stopped, prepare};
+pub use plan::DisasterPlan;
+pub use survivor::{DisasterRequest, apply, check_stopped, prepare};
 
 use crate::member::MemberError;
 use kanjo_integrity::client::SignerError;

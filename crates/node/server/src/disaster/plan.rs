@@ -14,7 +14,7 @@ pub(super) const PLAN_VERSION: u8 = 1;
 /// The headers that a recovery adds to the survivor's history, with the signatures so far.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct RecoveryPlan {
+pub struct DisasterPlan {
     /// The format: 1.
     pub kanjo_recovery: u8,
     /// The [`Notice::Recover`] that the last block records.
@@ -25,7 +25,7 @@ pub struct RecoveryPlan {
     pub headers: Vec<SignedHeader>,
 }
 
-impl RecoveryPlan {
+impl DisasterPlan {
     /// Checks that the headers are a chain of this ledger that ends in the plan's membership, and
     /// returns the first and the last.
     ///

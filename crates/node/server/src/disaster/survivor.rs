@@ -1,7 +1,7 @@
 //! The survivor's side of a recovery: computes the plan from its logs, and appends the signed one.
 
 use crate::disaster::plan::PLAN_VERSION;
-use crate::disaster::{DisasterError, RecoveryPlan, storage};
+use crate::disaster::{DisasterError, DisasterPlan, storage};
 use crate::member::{self, MemberError};
 use kanjo_consensus::entry::{Content, Entry};
 use kanjo_consensus::log::{begin_term, reset_voters};
@@ -38,7 +38,7 @@ const PADDING_MAX: u64 = 1_024;
 
 /// The operator's parameters for a recovery.
 #[derive(Debug, Clone)]
-pub struct RecoveryRequest {
+pub struct DisasterRequest {
     /// The members that replace the lost ones.
     pub admit: Vec<NodeCertificate>,
     /// The new quorum floor, if the present one is out of reach.
@@ -81,9 +81,9 @@ pub fn check_stopped(dir: &Path) -> Result<(), DisasterError> {
 pub fn prepare(
     dir: &Path,
     signer: &mut dyn Signer,
-    request: RecoveryRequest,
+    request: DisasterRequest,
     progress: &mut dyn FnMut(Progress),
-) -> Result<RecoveryPlan, DisasterError> {
+) -> Result<DisasterPlan, DisasterError> {
     let survivor = Survivor::open(dir)?;
     let governors = Governors::of(&survivor.genesis);
     if governors.signers(|_| true).signed_by.len() < governors.threshold() {
@@ -95,7 +95,7 @@ pub fn prepare(
     }
     let Continuation { headers, notice, membership, .. } =
         survivor.continue_to(voted.max(next + 1), request, progress)?;
-    Ok(RecoveryPlan { kanjo_recovery: PLAN_VERSION, notice, membership, headers })
+    Ok(DisasterPlan { kanjo_recovery: PLAN_VERSION, notice, membership, headers })
 }
 
 /// Appends a signed plan to the logs of the stopped member in `dir`, whose sentinel is `signer`.
@@ -106,7 +106,7 @@ pub fn prepare(
 pub fn apply(
     dir: &Path,
     signer: &mut dyn Signer,
-    plan: &RecoveryPlan,
+    plan: &DisasterPlan,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<(), DisasterError> {
     let mut survivor = Survivor::open(dir)?;
@@ -135,7 +135,7 @@ pub fn apply(
         return Err(DisasterError::OtherHistory(height));
     }
     let computed =
-        survivor.continue_to(height, RecoveryRequest { admit, floor, reason }, progress)?;
+        survivor.continue_to(height, DisasterRequest { admit, floor, reason }, progress)?;
     let signed: Vec<_> = plan.headers.iter().filter(|it| it.header.height >= next).collect();
     let differs = |(ours, theirs): &(&SignedHeader, &&SignedHeader)| {
         (&ours.header, ours.certificate.epoch) != (&theirs.header, theirs.certificate.epoch)
@@ -182,7 +182,7 @@ impl<'a> Survivor<'a> {
     fn continue_to(
         &self,
         height: u64,
-        request: RecoveryRequest,
+        request: DisasterRequest,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Continuation, DisasterError> {
         let (id, disk) = (self.genesis.chain_id(), Arc::new(ReadOnlyDisk) as Arc<dyn Disk>);
@@ -223,7 +223,7 @@ impl<'a> Survivor<'a> {
             checked.map_err(|it| DisasterError::Invalid(Finding { height: Some(index), ..it }))?;
             headers.push(SignedHeader { header, certificate });
         }
-        let RecoveryRequest { admit, floor, reason } = request;
+        let DisasterRequest { admit, floor, reason } = request;
         let notice = Notice::Recover { keep: vec![number], admit, floor, reason };
         let certificate = unsigned(&auditor);
         let (block, membership) = match auditor

@@ -74,7 +74,7 @@ impl Fence {
                 std::thread::scope(|scope| {
                     for (api, peer) in peers.iter_mut().filter(|it| apis.contains(it.0)) {
                         scope.spawn(move || {
-                            if let Some(proof) = this.find_recovery(api, peer) {
+                            if let Some(proof) = this.find_disaster_recovery(api, peer) {
                                 this.stop(cluster, &proof);
                             }
                         });
@@ -86,7 +86,7 @@ impl Fence {
     }
 
     /// Advances the history of the node at `api`, and returns a recovery that left this member out.
-    fn find_recovery(&self, api: &str, peer: &mut Peer) -> Option<MembershipProof> {
+    fn find_disaster_recovery(&self, api: &str, peer: &mut Peer) -> Option<MembershipProof> {
         let mut advanced = peer.history.clone();
         let fetched = fetch_from_peer(api, &self.auth, &mut advanced);
         if fetched.as_ref().is_err_and(is_refused) && !peer.has_refused {

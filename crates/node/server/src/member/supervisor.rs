@@ -154,7 +154,7 @@ impl Supervisor {
     /// `on_restart` receives each node that replaces it after a rollback.
     ///
     /// # Errors
-    /// See [`Self::recover`].
+    /// See [`Self::restart_if_needed`].
     pub fn supervise(
         &mut self,
         mut node: RunningNode,
@@ -165,7 +165,7 @@ impl Supervisor {
         let should_stop = || should_stop.borrow_mut()();
         while !should_stop() {
             if node.stop_reason().is_some() {
-                node = self.recover_unless(node, &should_stop)?;
+                node = self.restart_unless(node, &should_stop)?;
                 on_restart(&node);
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -180,11 +180,11 @@ impl Supervisor {
     /// # Errors
     /// Returns [`MemberError`] if the node has failed or was removed, rolls back too often or
     /// cannot be restarted. It is stopped then.
-    pub fn recover(&mut self, node: RunningNode) -> Result<RunningNode, MemberError> {
-        self.recover_unless(node, &repair_deadline())
+    pub fn restart_if_needed(&mut self, node: RunningNode) -> Result<RunningNode, MemberError> {
+        self.restart_unless(node, &repair_deadline())
     }
 
-    fn recover_unless(
+    fn restart_unless(
         &mut self,
         node: RunningNode,
         should_stop: &dyn Fn() -> bool,

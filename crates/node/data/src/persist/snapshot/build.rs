@@ -184,7 +184,7 @@ impl Compaction<'_> {
             for (number, _) in chunks_of(previous, (partition, table)) {
                 self.check_running()?;
                 let versions = previous.linked_versions(number)?;
-                versions.into_iter().for_each(|(version, next)| rows.restore(version, next));
+                versions.into_iter().for_each(|(version, next)| rows.carry_over(version, next));
             }
         }
         let path = changes_path(dir, partition.into());

@@ -102,7 +102,7 @@ impl TreeRows {
     }
 
     /// Adds the next row of the previous snapshot, whose leaf names the key `next`.
-    pub(super) fn restore(&mut self, Version { record, transaction }: Version, next: RowKey) {
+    pub(super) fn carry_over(&mut self, Version { record, transaction }: Version, next: RowKey) {
         let (slot, next) = (self.leaves(), Some(next.0.0).filter(|_| next != RowKey::MAX));
         self.slots.restore(key_of(&record).1.0.0, next, slot);
         self.set(slot, record, transaction.as_deref());

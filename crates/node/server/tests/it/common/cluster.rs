@@ -400,7 +400,7 @@ impl Cluster {
     pub fn supervise(&mut self) {
         for (n, member) in (1..).zip(&mut self.members) {
             if let (Some(supervisor), Some(node)) = (&mut member.supervisor, member.node.take()) {
-                let node = supervisor.recover(node);
+                let node = supervisor.restart_if_needed(node);
                 member.node = Some(node.unwrap_or_else(|error| panic!("node-{n}: {error}")));
             }
         }
