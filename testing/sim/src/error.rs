@@ -1,6 +1,7 @@
 //! Errors of a simulated member. They end up in the trace or in a violation.
 
 use kanjo_replica::control::manager::ManagerError;
+use kanjo_replica::storage::start::RepairReason;
 use kanjo_transport::bus::Topic;
 
 /// The underlying error, where one step can fail in several libraries.
@@ -18,22 +19,9 @@ pub enum StartError {
     /// The block at this height is not the one that was certified.
     #[error("the log holds a different block at height {0}")]
     DifferentBlock(u64),
-    /// There are certificates for blocks that the log lacks.
-    #[error("the log ends below height {entries}, but certificates go up to {certificates}")]
-    LogTooShort {
-        /// Number of entries in the log.
-        entries: u64,
-        /// Number of certificates.
-        certificates: u64,
-    },
-    /// Data on disk covers a height whose certificate is not there.
-    #[error("{evidence} of height {height} is ahead of the certificates")]
-    AheadOfCertificates {
-        /// The kind of data.
-        evidence: &'static str,
-        /// Its height.
-        height: u64,
-    },
+    /// The logs have lost final blocks, which no simulated fault excuses.
+    #[error(transparent)]
+    NeedsRepair(RepairReason),
     /// The sentinel cannot load its key or state.
     #[error("cannot open the sentinel: {0}")]
     Sentinel(Cause),

@@ -9,7 +9,7 @@
 //! | `watchdog` | when a leader steps down, and whether a member is ready |
 //! | `production` | whether this replica produces blocks |
 //! | `pipeline` | how transactions become blocks, and how committed blocks are checked |
-//! | `storage` | flushes and loading of the state, on a disk that the driver provides |
+//! | `storage` | flushes, how a member starts, and loading, on a disk that the driver provides |
 //! | `history` | which member holds which old blocks; scrubbing, repair and backfill |
 //! | `finality` | how a committed Raft entry becomes a final block |
 //! | `effective_membership` | which members are in the log but not yet in the ledger |

@@ -17,6 +17,7 @@ use kanjo_replica::history::CertifiedEntry;
 use kanjo_replica::storage::blocks::{FinalBlocks, certified_block};
 use kanjo_replica::storage::flush::FlushJob;
 use kanjo_replica::storage::load::{self, LoadError, LoadedState, Loader, Source, Workers};
+use kanjo_replica::storage::start::{Contents, DiskState, Start, decide};
 use kanjo_replica::storage::{Tip, layout};
 use kanjo_store::HeaderHash;
 use kanjo_store::disk::Disk;
@@ -139,12 +140,15 @@ pub(super) fn open(
             Arc::new(FaultyStore::open(sim, me, disk, cache_bytes).map_err(StartError::Log)?)
         }
     };
-    let (entries, end) = (log.next_height(), certificates.next_height());
-    if entries < end {
-        return Err(StartError::LogTooShort { entries, certificates: end });
-    }
-    if let Some((evidence, height)) = load::evidence_of_lost_blocks(end, store.height(), None) {
-        return Err(StartError::AheadOfCertificates { evidence, height });
+    let found = DiskState::Open(Contents {
+        is_salvaging: false,
+        entries: 0..log.next_height(),
+        certificates: 0..certificates.next_height(),
+        flushed: store.height(),
+        indexed: None,
+    });
+    if let Start::Repair(reason) = decide(&found) {
+        return Err(StartError::NeedsRepair(reason));
     }
     let blocks =
         Logs { genesis: &sim.genesis, log: log.reader(), certificates: certificates.reader() };

@@ -427,20 +427,6 @@ impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
     }
 }
 
-/// Returns the data that shows that the log has lost its tail, and the height of that data. The
-/// state store and the index are written after finality, so neither can otherwise cover a block at
-/// or above the log's `next_height`.
-#[must_use]
-pub fn evidence_of_lost_blocks(
-    next_height: u64,
-    flushed: Option<u64>,
-    indexed: Option<u64>,
-) -> Option<(&'static str, u64)> {
-    [("the state store", flushed), ("the index", indexed)].into_iter().find_map(
-        |(evidence, known)| Some((evidence, known.filter(|height| *height >= next_height)?)),
-    )
-}
-
 /// Reads a block and decompresses its new users' keys before their rows are created; see
 /// [`KeyHint`](kanjo_types::signature::KeyHint).
 fn read_and_cache_keys<B: FinalBlocks>(blocks: &B, height: u64) -> Result<Block, B::Error> {

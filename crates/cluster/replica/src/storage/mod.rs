@@ -1,4 +1,4 @@
-//! Durable state: flushes, and loading after a rollback or a restart.
+//! Durable state: flushes, the decision how a member starts, and loading.
 //!
 //! These modules reach files only through the stores that they are given, and start no threads. The
 //! node passes stores on the real disk, the simulator stores on a faulty one.
@@ -7,6 +7,7 @@ pub mod blocks;
 pub mod flush;
 pub mod layout;
 pub mod load;
+pub mod start;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::{Hash, Header};

@@ -57,7 +57,7 @@ impl MemberLogs {
         let mut wrong = |error: SnapshotError| auditor.snapshot_finding(&error);
         let (newest, first) = (files.newest().map_err(&mut wrong)?, self.first_heights());
         let (base, blocks) =
-            Snapshot::complete_log(newest.as_ref(), genesis, self.blocks().clone(), first)
+            Snapshot::complete_log(newest.as_ref(), genesis, self.blocks().clone(), first.1)
                 .map_err(wrong)?;
         let disk: Arc<dyn Disk> = Arc::new(ReadOnlyDisk);
         let history = blocks.open_history(&disk, &files.data, None, genesis);

@@ -21,6 +21,7 @@ use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::state::StateTree;
 use kanjo_replica::history::{History, salvage};
 use kanjo_replica::storage::load::{self, FoundBase, LoadError, LoadedState, Loader};
+use kanjo_replica::storage::start::{self, Contents, DiskState, Evidence, Start};
 use kanjo_runtime::files::Readers;
 use kanjo_store::BlockRef;
 use kanjo_store::disk::Disk;
@@ -210,8 +211,8 @@ pub fn open(
         append_block(&mut log, &block)?;
     }
     let files = SnapshotFiles::new(config, disk, chain);
-    let (blocks, store) =
-        (files.standalone_blocks(&genesis, log.reader())?, open_store(config, chain)?);
+    let blocks = files.standalone_blocks(&genesis, log.reader())?;
+    let store = open_store(config, chain)?;
     let base = || base_of(files.standalone(&genesis, &blocks)?, &files, &genesis, &blocks);
     let load = |base| load_state(config, &genesis, &blocks, &store, base, Role::Executor(None));
     let state = match load(&base) {
@@ -225,9 +226,47 @@ pub fn open(
     Ok((opened(genesis, state, blocks, index, store), log, voter))
 }
 
+/// The files from which a member's start is decided.
+struct MemberFiles {
+    log: BlockLog,
+    certificates: BlockLog,
+    index: Arc<Index>,
+}
+
+impl MemberFiles {
+    fn open(
+        config: &Config,
+        disk: &Arc<dyn Disk>,
+        chain: ChainId,
+        retained_index: Option<Arc<Index>>,
+    ) -> Result<Self, OpenLedgerError> {
+        let dir = &config.data;
+        let log = open_log(config, disk, chain, &data::log_path(dir))?;
+        let certificates = open_log(config, disk, chain, &data::certificates_path(dir))?;
+        // The index holds only final blocks, which a rollback never undoes.
+        let index = retained_index.filter(|_| !reindex::is_pending(dir));
+        reindex::install(dir)?;
+        let index = index.map_or_else(|| open_index(config), Ok)?;
+        Ok(Self { log, certificates, index })
+    }
+
+    fn describe(&self, dir: &Path, chain: ChainId) -> DiskState {
+        let heights = |log: &BlockLog| log.reader().first_held()..log.next_height();
+        DiskState::Open(Contents {
+            is_salvaging: repair::marker_path(dir).exists(),
+            entries: heights(&self.log),
+            certificates: heights(&self.certificates),
+            flushed: data::flushed_height(dir, chain),
+            indexed: self.index.indexed_height(),
+        })
+    }
+}
+
 /// Opens a cluster member's ledger and loads the state up to the last certified height. Later
 /// entries in the Raft log are executed once Raft reports them as committed. A witness gets only
 /// the genesis state.
+///
+/// If [`start::decide`] asks for a repair, the error has a [damage](OpenLedgerError::damage).
 pub fn open_member(
     config: &Config,
     disk: Arc<dyn Disk>,
@@ -240,44 +279,36 @@ pub fn open_member(
     let genesis = data::load_genesis(dir)?;
     let chain = genesis.chain_id();
     repair::remove_damaged_slots(&disk, dir).map_err(OpenLedgerError::Repair)?;
-    let lost_blocks = || Err(OpenLedgerError::MemberLostBlocks(dir.clone()));
-    if repair::is_setting_aside(dir) {
-        return lost_blocks();
-    }
-    let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
-    let certificates = open_log(config, &disk, chain, &data::certificates_path(dir))?;
-    let certified = certificates.next_height();
     let retained = retained.filter(|it| it.state.ledger.backing().failure().is_none());
     let (retained, index) = retained.map(|it| ((it.state, it.store), it.index)).unzip();
-    // The index holds only final blocks, which a rollback never undoes.
-    let index = index.filter(|_| !reindex::is_pending(dir));
-    reindex::install(dir)?;
-    let index = index.map_or_else(|| open_index(config), Ok)?;
-    if log.next_height() < certified
-        || check_nothing_lost(dir, chain, certified, index.indexed_height()).is_err()
-        || repair::marker_path(dir).exists()
-    {
-        return lost_blocks();
-    }
+    let open_files = || MemberFiles::open(config, &disk, chain, index);
+    let files = (!repair::is_setting_aside(dir)).then(open_files).transpose()?;
+    let found = files.as_ref().map_or(DiskState::SettingAside, |it| it.describe(dir, chain));
+    let (Start::Load { needs_snapshot }, Some(files)) = (start::decide(&found), files) else {
+        return Err(OpenLedgerError::MemberLostBlocks(dir.clone()));
+    };
+    let MemberFiles { mut log, certificates, index } = files;
+    let certified = certificates.next_height();
     salvage::truncate_damaged_tail(&mut log, certified, &mut || repair::record_loss(dir))
         .map_err(OpenLedgerError::Repair)?;
     let mut logs =
         ClusterLogs::new(certificates.reader(), open_genesis_log(config, &disk, &genesis)?);
     logs.unpersisted = unpersisted;
-    let (mut blocks, mut base) = (BlockReader::new(chain, log.reader(), Some(logs)), None);
+    let mut blocks = BlockReader::new(chain, log.reader(), Some(logs));
     // Raft cannot start without the entry that was applied last.
     certified.checked_sub(1).map(|tip| blocks.entry(tip)).transpose()?;
-    let first = (blocks.first_held(), certificates.reader().first_held());
-    if first != (0, 0) {
-        let completed = Snapshot::complete_log(snapshot, &genesis, blocks, first)?;
-        repair::rebuild_voters(&disk, dir, completed.0, &completed.1)?;
-        (base, blocks) = (Some(completed.0), completed.1);
+    let mut base = None;
+    if needs_snapshot {
+        let first_certified = certificates.reader().first_held();
+        let (snapshot, completed) =
+            Snapshot::complete_log(snapshot, &genesis, blocks, first_certified)?;
+        repair::rebuild_voters(&disk, dir, snapshot, &completed)?;
+        base = Some(snapshot);
+        blocks = completed;
     }
     let (retained, store) = retained.unzip();
-    let (files, store) = (
-        SnapshotFiles::new(config, disk.clone(), chain),
-        store.map_or_else(|| open_store(config, chain), Ok)?,
-    );
+    let files = SnapshotFiles::new(config, disk.clone(), chain);
+    let store = store.map_or_else(|| open_store(config, chain), Ok)?;
     let base = || base_of(base, &files, &genesis, &blocks);
     let role = if is_witness(&genesis) { Role::Witness } else { Role::Executor(retained) };
     let state = load_state(config, &genesis, &blocks, &store, &base, role)?;
@@ -346,9 +377,11 @@ fn load_state<'a>(
     base: &'a (dyn Fn() -> FoundBase<'a, HistoryError> + Sync),
     role: Role,
 ) -> Result<LoadedState, LoadError<HistoryError>> {
-    let (first_height, budget) = (blocks.first_held(), config.cache_shares().state);
+    let first_height = blocks.first_held();
+    let budget = config.cache_shares().state;
     run_at_low_priority(|| {
-        let (store, workers) = (store.clone(), &AllCores);
+        let store = store.clone();
+        let workers = &AllCores;
         let loader = Loader { genesis, blocks, first_height, store, budget, base, workers };
         match role {
             Role::Executor(retained) => loader.executor(retained),
@@ -380,7 +413,7 @@ fn opened(
 }
 
 fn open_store(config: &Config, chain: ChainId) -> Result<Arc<DiskStore>, StoreError> {
-    let (path, cache_bytes) = (data::state_path(&config.data), config.cache_shares().store_blocks);
+    let path = data::state_path(&config.data);
     if !data::has_state_of(&config.data, chain) {
         let claim = || {
             // The directory itself may be a mount point.
@@ -401,7 +434,7 @@ fn open_store(config: &Config, chain: ChainId) -> Result<Arc<DiskStore>, StoreEr
         };
         claim().map_err(|error| StoreError::unavailable(format!("{}: {error}", path.display())))?;
     }
-    let (store, damage) = DiskStore::open(&path, cache_bytes)?;
+    let (store, damage) = DiskStore::open(&path, config.cache_shares().store_blocks)?;
     damage.inspect(|error| tracing::warn!(%error, "rebuilding the state store"));
     Ok(Arc::new(store))
 }
@@ -428,7 +461,7 @@ pub(crate) fn check_nothing_lost(
     indexed: Option<u64>,
 ) -> Result<(), OpenLedgerError> {
     let flushed = data::flushed_height(dir, chain);
-    let lost = load::evidence_of_lost_blocks(next_height, flushed, indexed);
-    let Some((evidence, height)) = lost else { return Ok(()) };
-    Err(OpenLedgerError::LostBlocks { blocks: next_height, evidence, height })
+    let lost = start::evidence_of_lost_blocks(next_height, flushed, indexed);
+    let Some(Evidence { source, height }) = lost else { return Ok(()) };
+    Err(OpenLedgerError::LostBlocks { blocks: next_height, evidence: source, height })
 }

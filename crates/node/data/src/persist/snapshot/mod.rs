@@ -394,14 +394,15 @@ impl Snapshot {
         })
     }
 
-    /// Completes `blocks`, whose log starts at height `first_held` and whose certificates start at
-    /// `first_certified`, with `snapshot`, which it returns too.
+    /// Completes `blocks`, whose certificates start at height `first_certified`, with `snapshot`,
+    /// which it returns too.
     pub(crate) fn complete_log<'a>(
         snapshot: Option<&'a Self>,
         genesis: &Genesis,
         blocks: BlockReader,
-        (first_held, first_certified): (u64, u64),
+        first_certified: u64,
     ) -> Result<(&'a Self, BlockReader), SnapshotError> {
+        let first_held = blocks.first_held();
         let tip_ms = blocks.tip_time_ms()?;
         let is_usable = |it: &&Self| {
             it.height() >= first_held.max(first_certified)
