@@ -109,9 +109,10 @@ async fn send(
     let Some(to) = leader(sim, rng).or_else(|| any_member(sim, rng)) else {
         return Event::NotSent;
     };
+    let (id, raw) = sent;
     let answer = timeout(
         ms(rng.between(RESPONSE_TIMEOUT_MS / 2, RESPONSE_TIMEOUT_MS)),
-        request_member(sim, to, sent),
+        request_member(sim, to, id, raw),
     )
     .await;
     let Some(outcome) = answer.flatten() else { return Event::Lost };
@@ -135,7 +136,8 @@ async fn send(
 async fn request_member(
     sim: &SimContext,
     to: u16,
-    (id, raw): (TransactionId, Bytes),
+    id: TransactionId,
+    raw: Bytes,
 ) -> Option<Outcome> {
     if !sim.net.client_hop().await {
         return std::future::pending().await;

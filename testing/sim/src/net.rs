@@ -238,7 +238,8 @@ impl Net {
     /// Fails like [`kanjo_transport::bus::Bus::call`].
     pub async fn call(
         self: Arc<Self>,
-        (from, to): (u16, u16),
+        from: u16,
+        to: u16,
         topic: Topic,
         body: Bytes,
         ttl: Duration,

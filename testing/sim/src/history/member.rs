@@ -75,7 +75,7 @@ impl Process {
         };
         let [mut entries, certificates] = match intact {
             Some(logs) => logs.into(),
-            None => salvage::open_logs(&disk, data, (id, options), 0, &mut record_loss)?
+            None => salvage::open_logs(&disk, data, id, options, 0, &mut record_loss)?
                 .ok_or("too little is left of the logs")?,
         };
         let logs = Logs { entries: entries.reader(), certificates: certificates.reader() };

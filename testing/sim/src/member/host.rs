@@ -127,7 +127,7 @@ impl Bus for Member {
         if !self.is_alive() {
             return Box::pin(async { Err(BusError::Closed) });
         }
-        Box::pin(self.sim.net.clone().call((self.me, to), topic, body, ttl))
+        Box::pin(self.sim.net.clone().call(self.me, to, topic, body, ttl))
     }
 
     fn send(&self, to: u16, topic: Topic, body: Bytes) {

@@ -238,7 +238,7 @@ impl Member {
         if !self.is_alive() {
             return Err(kanjo_transport::bus::BusError::Closed);
         }
-        self.sim.net.clone().call((self.me, to), topic, body, ttl).await
+        self.sim.net.clone().call(self.me, to, topic, body, ttl).await
     }
 
     pub(crate) fn publish(&self, topic: Topic, body: &Bytes) {

@@ -12,7 +12,8 @@ const SEEDS: u64 = 12;
 /// Returns the outcomes of the runs in which the attack was carried out, or did harm.
 fn attacks(
     finality: FinalityMode,
-    (liars, executors): (u16, u16),
+    liars: u16,
+    executors: u16,
     attack: Attack,
 ) -> impl Iterator<Item = Outcome> {
     let scenario = Collusion { finality, executors, liars, attack };
@@ -22,14 +23,18 @@ fn attacks(
 
 #[test]
 fn f_liars_of_3f_plus_1_certify_neither_a_second_history_nor_a_wrong_result() {
-    for cluster in [(1, 4), (2, 7)] {
+    for (liars, executors) in [(1, 4), (2, 7)] {
         for attack in [SecondHistory, WrongResult] {
             let outcomes: Vec<Outcome> =
-                attacks(Byzantine, cluster, attack).take(ATTACKS).collect();
-            assert_eq!(outcomes.len(), ATTACKS, "{cluster:?} never carried out {attack:?}");
+                attacks(Byzantine, liars, executors, attack).take(ATTACKS).collect();
+            assert_eq!(
+                outcomes.len(),
+                ATTACKS,
+                "{liars} of {executors} never carried out {attack:?}"
+            );
             for outcome in outcomes {
                 let harm = (outcome.second_histories, outcome.wrong_results);
-                assert_eq!(harm, (0, 0), "{cluster:?}, {attack:?}");
+                assert_eq!(harm, (0, 0), "{liars} of {executors}, {attack:?}");
             }
         }
     }
@@ -37,18 +42,21 @@ fn f_liars_of_3f_plus_1_certify_neither_a_second_history_nor_a_wrong_result() {
 
 #[test]
 fn a_second_history_takes_f_plus_1_liars_or_majority_finality() {
-    for (finality, cluster) in [(Byzantine, (2, 4)), (Byzantine, (3, 7)), (Majority, (2, 7))] {
-        let mut outcomes = attacks(finality, cluster, SecondHistory);
-        assert!(outcomes.any(|outcome| outcome.second_histories > 0), "{finality:?}, {cluster:?}");
+    for (finality, liars, executors) in [(Byzantine, 2, 4), (Byzantine, 3, 7), (Majority, 2, 7)] {
+        let mut outcomes = attacks(finality, liars, executors, SecondHistory);
+        assert!(
+            outcomes.any(|outcome| outcome.second_histories > 0),
+            "{finality:?}, {liars} of {executors}"
+        );
     }
 }
 
 #[test]
 fn a_wrong_result_takes_a_whole_quorum_of_liars() {
-    let wrong_results = |finality, cluster| {
-        attacks(finality, cluster, WrongResult).next().expect("an attack").wrong_results
+    let wrong_results = |finality, liars, executors| {
+        attacks(finality, liars, executors, WrongResult).next().expect("an attack").wrong_results
     };
-    assert!(wrong_results(Majority, (4, 7)) > 0);
-    assert_eq!(wrong_results(Byzantine, (4, 7)), 0);
-    assert!(wrong_results(Byzantine, (5, 7)) > 0);
+    assert!(wrong_results(Majority, 4, 7) > 0);
+    assert_eq!(wrong_results(Byzantine, 4, 7), 0);
+    assert!(wrong_results(Byzantine, 5, 7) > 0);
 }

@@ -394,7 +394,8 @@ impl<R: AsyncRuntime> Log<R> {
         reader.shared.state.lock().last = last.map(|entry| entry.id());
         let writer = Writer::start(backend, write_mode)?;
         let write_budget = Arc::new(Semaphore::new(UNFLUSHED_BYTES_MAX));
-        let history = VoterHistory::open(open("voters.slot")?)?;
+        let (slot, stored) = open("voters.slot")?;
+        let history = VoterHistory::open(slot, stored)?;
         Ok((Self { id, reader, writer, write_budget, signer }, history))
     }
 

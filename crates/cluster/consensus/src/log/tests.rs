@@ -222,8 +222,9 @@ impl<R: AsyncRuntime> StoreBuilder<Types<R>, AnyStartLog<R>, SigningMachine<R>> 
     ) -> Result<((), AnyStartLog<R>, SigningMachine<R>), StorageError<Types<R>>> {
         let store = AnyStartLog::<R>::new(self.0);
         let disk = FaultyDisk::new(2);
-        let slot = SlotFile::open(Arc::new(disk), Path::new("/node/voters.slot")).unwrap();
-        let history = VoterHistory::open(slot).unwrap();
+        let (slot, stored) =
+            SlotFile::open(Arc::new(disk), Path::new("/node/voters.slot")).unwrap();
+        let history = VoterHistory::open(slot, stored).unwrap();
         let (machine, _) =
             StateMachine::new(&store.reader(), history, None, Arc::new(NullSink)).unwrap();
         Ok(((), store, SigningMachine(machine)))

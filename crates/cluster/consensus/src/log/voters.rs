@@ -32,7 +32,7 @@ struct Inner {
 }
 
 impl VoterHistory {
-    pub(super) fn open((slot, stored): (SlotFile, Option<Vec<u8>>)) -> io::Result<Self> {
+    pub(super) fn open(slot: SlotFile, stored: Option<Vec<u8>>) -> io::Result<Self> {
         let changes = match stored {
             Some(bytes) => decode(bytes).map_err(io::Error::other)?,
             None => Vec::new(),

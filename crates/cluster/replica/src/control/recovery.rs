@@ -226,7 +226,8 @@ impl<H: Host, I: RecoveryIo> RecoveryTask<H, I> {
                 if self.host.is_stopping() {
                     return;
                 }
-                if let Some(kept) = self.machine.abandoned_after(self.host.tip(), &reports) {
+                let (height, time_ms) = self.host.tip();
+                if let Some(kept) = self.machine.abandoned_after(height, time_ms, &reports) {
                     return self.host.perform(Effect::Fail(format!(
                         "the other members were restored to block {kept}, and this copy has later \
                         blocks from before that. Restore it again with --height {kept}, or from \

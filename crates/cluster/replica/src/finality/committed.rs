@@ -115,7 +115,9 @@ pub fn assign_header(
             Ok((header, _)) if !void.is_empty() && void.contains(&(entry.index, header.hash())) => {
                 (None, Some("local execution gave a different result"))
             }
-            Ok(head) if is_false_recovery(chain, governors, &head, bytes) => {
+            Ok((header, certificate))
+                if is_false_recovery(chain, governors, &header, &certificate, bytes) =>
+            {
                 (None, Some("it is not a recovery that the governors have certified"))
             }
             Ok(head) => (Some(head), None),
@@ -140,7 +142,8 @@ pub fn assign_header(
 fn is_false_recovery(
     chain: &Chain,
     governors: &Governors,
-    (header, certificate): &(Header, Certificate),
+    header: &Header,
+    certificate: &Certificate,
     bytes: &[u8],
 ) -> bool {
     if certificate.is_recovery() {

@@ -29,7 +29,8 @@ const MISSING_MAX: u64 = 1 << 18;
 pub fn open_logs(
     disk: &Arc<dyn Disk>,
     data: &Path,
-    (chain, options): (ChainId, LogOptions),
+    chain: ChainId,
+    options: LogOptions,
     final_below: u64,
     record_loss: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<Option<[BlockLog; 2]>> {

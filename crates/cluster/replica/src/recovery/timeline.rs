@@ -32,7 +32,7 @@ impl Recovery {
     /// Returns the last block that this member may keep, if it is recovering and its peers know a
     /// restore that has abandoned its newest block. It must then not [step](Self::step).
     #[must_use]
-    pub fn abandoned_after(&self, (height, time_ms): (u64, u64), reports: &Reports) -> Option<u64> {
+    pub fn abandoned_after(&self, height: u64, time_ms: u64, reports: &Reports) -> Option<u64> {
         self.watermark.loss?;
         let unknown = reports.values().flat_map(|it| it.timelines.0.difference(&self.timelines.0));
         unknown.filter(|it| it.abandons(height, time_ms)).map(|it| it.height).min()

@@ -291,8 +291,11 @@ impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
     /// Continues from the store's last flush. Returns `None` if it has none that the log continues.
     fn resume(&self, storage: &Arc<Storage>) -> Loaded<Option<LoadedState>, B> {
         let Some(tip) = storage.record_of::<Tip>(Kind::Tip) else { return Ok(None) };
-        let state = || (Ledger::open(self.genesis, storage), StateTree::open(storage));
-        self.continues(&tip)?.then(|| self.redo(state(), tip, Source::Store)).transpose()
+        if !self.continues(&tip)? {
+            return Ok(None);
+        }
+        let ledger = Ledger::open(self.genesis, storage);
+        self.redo(ledger, StateTree::open(storage), tip, Source::Store).map(Some)
     }
 
     fn rebuild(&self, storage: &Arc<Storage>) -> Loaded<LoadedState, B> {
@@ -314,13 +317,14 @@ impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
             }
         };
         ledger.state_mut().recovered_to(tip.height, tip.time_ms);
-        self.redo((ledger, trees), tip, Source::Rebuilt)
+        self.redo(ledger, trees, tip, Source::Rebuilt)
     }
 
     /// Redoes the blocks after `tip`.
     fn redo(
         &self,
-        (mut ledger, mut trees): (Ledger, StateTree),
+        mut ledger: Ledger,
+        mut trees: StateTree,
         mut tip: Tip,
         source: Source,
     ) -> Loaded<LoadedState, B> {
@@ -390,7 +394,8 @@ impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
             membership = membership_created_by(&block)?.unwrap_or(membership);
             protocol::check(membership.protocol)?;
         }
-        let (last, (_, ledger, trees)) = (self.last()?, genesis_block(self.genesis));
+        let last = self.last()?;
+        let (_, ledger, trees) = genesis_block(self.genesis);
         let (history, tip) =
             (self.history(storage, &last.header)?, Tip::at(&last.header, transactions));
         let storage = storage.clone();

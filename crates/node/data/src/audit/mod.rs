@@ -503,7 +503,7 @@ fn check_blocks(
     if reader.first_held() > 0 && auditor.next_height() == 0 {
         let blocks = BlockReader::new(chain, reader.clone(), None);
         let (base, start) = (files.standalone(genesis, &blocks), |base| {
-            window::check((files, genesis, &blocks), &base)?;
+            window::check(files, genesis, &blocks, &base)?;
             auditor.start_from(&base, genesis, progress)
         });
         match base.and_then(|base| base.map(start).transpose()) {

@@ -212,7 +212,8 @@ fn row_version(key: RowKey, version: u64) -> Subject {
 /// Returns the location of an indexed version of a row.
 pub(crate) fn find_version(
     index: &Index,
-    (table, key): (Table, RowKey),
+    table: Table,
+    key: RowKey,
     version: u64,
 ) -> Result<Option<Location>, IndexError> {
     let subject = if table == Table::WalletStates {

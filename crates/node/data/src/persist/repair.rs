@@ -146,8 +146,7 @@ pub fn replaced_logs(dir: &Path) -> BTreeSet<PathBuf> {
 
 /// Opens what is intact of the logs in such a directory.
 pub fn open_replaced_logs(disk: &Arc<dyn Disk>, dir: &Path, chain: ChainId) -> Option<Logs> {
-    let opened =
-        salvage::open_logs(disk, dir, (chain.0.0, LogOptions::default()), 0, &mut || Ok(()));
+    let opened = salvage::open_logs(disk, dir, chain.0.0, LogOptions::default(), 0, &mut || Ok(()));
     let [entries, certificates] = opened.ok()??.map(|log| log.reader());
     Some(Logs { entries, certificates })
 }

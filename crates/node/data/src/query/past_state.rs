@@ -144,7 +144,7 @@ impl LogArchive {
         let index = &self.reader.store.index;
         while low + 1 < high {
             let stride = high.saturating_sub(step).max(low.midpoint(high));
-            match find_version(index, (link.table, link.key), stride * VERSION_STRIDE)? {
+            match find_version(index, link.table, link.key, stride * VERSION_STRIDE)? {
                 Some(at) if at >= bound => (high, found) = (stride, Some(at)),
                 // The index lacks the newest versions, and those of pruned blocks.
                 None if found.is_none() => high = stride,

@@ -200,8 +200,8 @@ impl Handler for Router {
                 respond(async move { credentials.answer(from, &body).await })
             }
             Topic::PayeeNames => {
-                let parts = (routes.cluster.clone(), routes.payee_names.clone());
-                respond(payee_names::answer(parts, from, body))
+                let names = routes.payee_names.clone();
+                respond(payee_names::answer(routes.cluster.clone(), names, from, body))
             }
             Topic::Attestation => {
                 let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());

@@ -30,7 +30,8 @@ struct Request {
 
 /// Serves a peer's request.
 pub(crate) async fn answer(
-    (cluster, names): (Arc<ClusterState>, Arc<PayeeNames>),
+    cluster: Arc<ClusterState>,
+    names: Arc<PayeeNames>,
     from: u16,
     body: Bytes,
 ) -> Result<Bytes, RequestError> {

@@ -143,7 +143,7 @@ pub fn new(
     endpoints: &Endpoints,
     sentinel_settings: &Settings,
 ) -> Result<NewMember, MemberError> {
-    new_with_sentinel(dir, name, kind, endpoints, (PathBuf::from("sentinel"), sentinel_settings))
+    new_with_sentinel(dir, name, kind, endpoints, PathBuf::from("sentinel"), sentinel_settings)
 }
 
 /// Works like [`new`], with the sentinel in a given directory. A relative one starts at `dir`.
@@ -152,7 +152,8 @@ pub(super) fn new_with_sentinel(
     name: &str,
     kind: MemberKind,
     endpoints: &Endpoints,
-    (sentinel_dir, sentinel_settings): (PathBuf, &Settings),
+    sentinel_dir: PathBuf,
+    sentinel_settings: &Settings,
 ) -> Result<NewMember, MemberError> {
     private_dir(dir)?;
     let socket = sentinel_dir.join("node.sock");

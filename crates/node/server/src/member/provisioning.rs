@@ -34,8 +34,15 @@ pub fn prepare(
     } else if data::genesis_path(dir).exists() {
         return Err(DataError::AlreadyExists(dir.to_owned()).into());
     }
-    let sentinel = (sentinel_dir.to_owned(), settings);
-    let new = directory::new_with_sentinel(dir, name, MemberKind::Executor, endpoints, sentinel)?;
+    let sentinel = sentinel_dir.to_owned();
+    let new = directory::new_with_sentinel(
+        dir,
+        name,
+        MemberKind::Executor,
+        endpoints,
+        sentinel,
+        settings,
+    )?;
     let public = hex::encode(new.link.public());
     write_private(&dir.join(sentinel_dir).join("node.pub"), public.as_bytes())?;
     new.link.write_new(&data::transport_key_path(dir))?;

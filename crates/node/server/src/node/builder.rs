@@ -332,7 +332,8 @@ impl NodeBuilder {
         let reader = self.reader.clone();
         self.threads.spawn(Group::Background, "window", move || {
             lower_priority();
-            if let Err(error) = window::check((&files, &reader.genesis, &reader.store.log), &snapshot) {
+            let checked = window::check(&files, &reader.genesis, &reader.store.log, &snapshot);
+            if let Err(error) = checked {
                 tracing::warn!(%error, "this node could not recover from the loss of its state store");
             }
         })

@@ -96,18 +96,20 @@ impl Repair<'_> {
         genesis: &Genesis,
         damage: Damage,
     ) -> Result<Option<Salvaged>, OpenLedgerError> {
-        let (config, disk, chain) = (self.config, self.disk, genesis.chain_id());
-        let (dir, failed) = (&config.data, OpenLedgerError::Repair);
+        let Self { config, disk, .. } = *self;
+        let chain = genesis.chain_id();
+        let dir = &config.data;
+        let failed = OpenLedgerError::Repair;
         if repair::is_setting_aside(dir) {
             return Ok(None);
         }
         replace_durably(&**disk, &repair::marker_path(dir), &[]).map_err(failed)?;
         let indexed = Index::open(&data::index_path(dir)).ok().and_then(|it| it.indexed_height());
         let newest = data::flushed_height(dir, chain).max(indexed);
-        let (options, final_below) =
-            ((chain.0.0, open::log_options(config)), newest.map_or(0, |it| it + 1));
-        let logs =
-            salvage::open_logs(disk, dir, options, final_below, &mut || repair::record_loss(dir));
+        let final_below = newest.map_or(0, |it| it + 1);
+        let options = open::log_options(config);
+        let record_loss = &mut || repair::record_loss(dir);
+        let logs = salvage::open_logs(disk, dir, chain.0.0, options, final_below, record_loss);
         let Some(logs) = logs.map_err(failed)? else { return Ok(None) };
         let [entries, certificates] = logs.each_ref().map(BlockLog::preparer);
         // Salvage may have rewritten the stub of an archived segment without the archive's

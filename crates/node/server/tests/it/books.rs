@@ -125,7 +125,7 @@ impl Books {
     }
 
     /// Returns the accruals of some wallets at 10%.
-    fn accruals(&self, wallets: &[usize], (from, to): (&str, &str), rest: &str) -> AccrualPage {
+    fn accruals(&self, wallets: &[usize], from: &str, to: &str, rest: &str) -> AccrualPage {
         let wallets: Vec<_> =
             wallets.iter().map(|it| self.bank.ledger.wallets[*it].to_string()).collect();
         let query = format!("wallets={}&from={from}&to={to}&rate_ppm=100000", wallets.join(","));
@@ -133,7 +133,12 @@ impl Books {
     }
 
     fn interest(&self, wallets: &[usize], period: (&str, &str), day_count: &str) -> Vec<u128> {
-        let page = self.accruals(wallets, period, &format!("rounding=down&day_count={day_count}"));
+        let page = self.accruals(
+            wallets,
+            period.0,
+            period.1,
+            &format!("rounding=down&day_count={day_count}"),
+        );
         page.accruals.iter().map(|it| it.amount.0).collect()
     }
 
@@ -382,7 +387,7 @@ fn interest_accrues_on_the_balances_at_local_midnight_across_a_leap_day_and_a_cl
     );
 
     // Interest that is dated into its period earns nothing there, and does from the next day on.
-    let page = it.accruals(&[1], february, "rounding=half_up&day_count=act_365");
+    let page = it.accruals(&[1], february.0, february.1, "rounding=half_up&day_count=act_365");
     let AccrualPage { token, side, terms, height, .. } = page;
     let (wallet, amount) = (page.accruals[0].wallet, page.accruals[0].amount);
     let counterparty = it.bank.ledger.wallets[0];
@@ -396,7 +401,8 @@ fn interest_accrues_on_the_balances_at_local_midnight_across_a_leap_day_and_a_cl
         height,
     });
     it.run(0, [dated(february.1), paying]);
-    let again = &it.accruals(&[1], february, "rounding=up&day_count=act_365").accruals[0];
+    let again =
+        &it.accruals(&[1], february.0, february.1, "rounding=up&day_count=act_365").accruals[0];
     assert_eq!((again.amount, again.accrued_through), (amount, Some(terms.period.last)));
     assert_eq!(it.interest(&[1], march, "act_365"), [expected[0] + 2_900 * 31 / 3_650]);
 }

@@ -11,7 +11,8 @@ use kanjo_types::{Amount, Operation, PaymentId, PendingId};
 
 /// Returns the result or the refusal of a dry run, and the kind, amount and fee of its movements.
 fn dry_run(
-    (it, client): (&Scene, &Client),
+    it: &Scene,
+    client: &Client,
     author: usize,
     operations: impl Into<Vec<Operation>>,
 ) -> String {
@@ -30,20 +31,21 @@ fn dry_run(
 fn a_dry_run_has_the_fee_and_the_outcome_of_the_transaction_and_records_nothing() {
     let mut it = Scene::start(|_| {});
     let [payer, payee] = [1, 2].map(|user| it.customer(user));
-    let (all, payment) = ((&it, &it.bank.admin), [it.pay(1, 2, 1_000), order(0, "order")]);
-    assert_eq!(dry_run(all, 1, payment.clone()), "ok, payment 1000+11");
-    assert_eq!(dry_run((&it, &payer), 1, payment.clone()), "ok?, payment 1000+11");
+    let all = &it.bank.admin;
+    let payment = [it.pay(1, 2, 1_000), order(0, "order")];
+    assert_eq!(dry_run(&it, all, 1, payment.clone()), "ok, payment 1000+11");
+    assert_eq!(dry_run(&it, &payer, 1, payment.clone()), "ok?, payment 1000+11");
     assert_eq!(
-        dry_run(all, 1, [it.pay(1, 2, 5_000), it.pay(1, 3, 4_940)]),
+        dry_run(&it, all, 1, [it.pay(1, 2, 5_000), it.pay(1, 3, 4_940)]),
         "insufficient_funds, payment 5000+51, payment 4940+50"
     );
     assert_eq!(it.bank.node.height(), it.after.height);
     let transaction = it.run(1, payment.clone());
-    assert_eq!(dry_run(all, 1, payment), "external_id_taken, payment 1000+11");
+    assert_eq!(dry_run(&it, all, 1, payment), "external_id_taken, payment 1000+11");
 
     let refund = |amount| [it.refund(PaymentId { transaction, posting: 0 }, amount)];
-    assert_eq!(dry_run((&it, &payee), 2, refund(400)), "ok?, refund 400+0");
-    assert_eq!(dry_run((&it, &payee), 2, refund(1_001)), "refund_exceeds_payment");
+    assert_eq!(dry_run(&it, &payee, 2, refund(400)), "ok?, refund 400+0");
+    assert_eq!(dry_run(&it, &payee, 2, refund(1_001)), "refund_exceeds_payment");
     it.check(&["payment.succeeded order 1000 w1 w2", "fee.charged order 11 w1 w0"]);
 }
 
@@ -60,7 +62,7 @@ fn a_customers_dry_run_does_not_depend_on_the_balance_freezes_or_terms_of_others
     let hold = PendingId::derive(it.run(2, [hold]), 0, 0);
     let customer = it.customer(1);
     let attempts = [it.pay(1, 2, FUNDS), capture(hold, 150, false)];
-    let results = |client| attempts.clone().map(|operation| dry_run((&it, client), 1, [operation]));
+    let results = |client| attempts.clone().map(|operation| dry_run(&it, client, 1, [operation]));
     let own = results(&customer);
     assert_eq!(own, ["ok?, payment 10000+0", "ok?, capture 150+0"]);
 
@@ -86,12 +88,11 @@ fn a_customers_dry_run_does_not_depend_on_the_balance_freezes_or_terms_of_others
 fn a_dry_run_is_refused_for_other_users_and_for_conditions_on_them() {
     let it = Scene::start(|_| {});
     let (customer, ledger) = (it.customer(1), &it.bank.ledger);
-    let customer = (&it, &customer);
     let parties = Operation::Parties { users: vec![ledger.users[2]] };
-    assert_eq!(dry_run(customer, 2, [it.pay(2, 1, 1)]), "forbidden");
-    assert_eq!(dry_run(customer, 1, [parties, it.pay(2, 1, 1)]), "forbidden");
+    assert_eq!(dry_run(&it, &customer, 2, [it.pay(2, 1, 1)]), "forbidden");
+    assert_eq!(dry_run(&it, &customer, 1, [parties, it.pay(2, 1, 1)]), "forbidden");
     for amount in [1, FUNDS + 1] {
-        assert_eq!(dry_run(customer, 1, [it.pay(2, 1, amount)]), "not_wallet_owner");
+        assert_eq!(dry_run(&it, &customer, 1, [it.pay(2, 1, amount)]), "not_wallet_owner");
     }
     for (owner, is_forbidden) in [(1, false), (2, true)] {
         let (wallet, token, amount) = (ledger.wallets[owner], EUR, Amount(1));
@@ -100,12 +101,12 @@ fn a_dry_run_is_refused_for_other_users_and_for_conditions_on_them() {
             Condition::Approved { wallet, token },
             Condition::UserIs { user: ledger.users[owner], version: 1 },
         ] {
-            let result = dry_run(customer, 1, [Operation::Require { condition }]);
+            let result = dry_run(&it, &customer, 1, [Operation::Require { condition }]);
             assert_eq!(result == "forbidden", is_forbidden, "{result}");
         }
     }
     let close = Operation::CloseWallet { wallet: ledger.wallets[1] };
-    assert_eq!(dry_run(customer, 1, [close]), "no_dry_run");
+    assert_eq!(dry_run(&it, &customer, 1, [close]), "no_dry_run");
     let many = vec![it.pay(1, 2, 1); DRY_RUN_OPERATIONS_MAX + 1];
-    assert_eq!(dry_run(customer, 1, many), "bad_request");
+    assert_eq!(dry_run(&it, &customer, 1, many), "bad_request");
 }

@@ -22,23 +22,28 @@ const AFTERWARDS: u64 = NOON + 3 * 86_400_000;
 /// So many new rows that every partition gets one.
 pub const MANY: usize = 800;
 
-fn try_run(
-    (ledger, client): (&TestLedger, &Client),
-    (author, now_ms): (usize, u64),
-    operations: Vec<Operation>,
-) -> (ResultCode, TransactionId) {
-    let draft = ledger.draft(author).at(now_ms).operations(operations);
-    send(client, &draft.sign(&key(author as u64)).unwrap())
+/// A ledger, and the client through which its users send transactions.
+struct Sender<'a> {
+    ledger: &'a TestLedger,
+    client: &'a Client,
 }
 
-fn run(
-    node: (&TestLedger, &Client),
-    by: (usize, u64),
-    operations: Vec<Operation>,
-) -> TransactionId {
-    let (result, id) = try_run(node, by, operations);
-    assert_eq!(result, ResultCode::Ok);
-    id
+impl Sender<'_> {
+    fn try_run(
+        &self,
+        author: usize,
+        now_ms: u64,
+        operations: Vec<Operation>,
+    ) -> (ResultCode, TransactionId) {
+        let draft = self.ledger.draft(author).at(now_ms).operations(operations);
+        send(self.client, &draft.sign(&key(author as u64)).unwrap())
+    }
+
+    fn run(&self, author: usize, now_ms: u64, operations: Vec<Operation>) -> TransactionId {
+        let (result, id) = self.try_run(author, now_ms, operations);
+        assert_eq!(result, ResultCode::Ok);
+        id
+    }
 }
 
 /// Asserts that a hold of 7, which was posted, is retired, and that its end is read and proven.
@@ -59,16 +64,16 @@ pub fn assert_retired(genesis: &kanjo_types::Genesis, client: &Client, hold: Pen
 fn a_retired_hold_is_read_and_proven_by_its_parties_also_after_a_restart() {
     let (ledger, clock, node) = start(4);
     let mut bank = Bank { admin: admin(&ledger.data()), ledger, node };
-    let on = (&bank.ledger, &bank.admin);
-    let placed = run(on, (1, NOON), vec![reserve(on.0, VSM, 1, 2, 7, LATER)]);
+    let on = Sender { ledger: &bank.ledger, client: &bank.admin };
+    let placed = on.run(1, NOON, vec![reserve(on.ledger, VSM, 1, 2, 7, LATER)]);
     let hold = PendingId::derive(placed, 0, 0);
     let post = || vec![Operation::Post { pending: hold, amount: None, keep_rest: false }];
-    let posted = run(on, (2, NOON), post());
+    let posted = on.run(2, NOON, post());
     clock.set(AFTERWARDS);
-    run(on, (0, AFTERWARDS), vec![reserve(on.0, VSM, 0, 3, 1, AFTERWARDS + 9); MANY]);
+    on.run(0, AFTERWARDS, vec![reserve(on.ledger, VSM, 0, 3, 1, AFTERWARDS + 9); MANY]);
     assert_eq!(bank.admin.status().unwrap().rows.auxiliary["pending_payments"], MANY as u64);
     assert_retired(&bank.ledger.genesis, &bank.admin, hold);
-    assert_eq!(try_run(on, (2, AFTERWARDS), post()).0, ResultCode::UnknownPending);
+    assert_eq!(on.try_run(2, AFTERWARDS, post()).0, ResultCode::UnknownPending);
 
     // The open version is provable too, but a client does not take it for the current one.
     let (address, path) = (bank.node.address(), format!("/v1/records/pending_payments/{hold}"));
@@ -113,22 +118,22 @@ fn a_retired_hold_is_read_and_proven_by_its_parties_also_after_a_restart() {
 fn a_reversal_stays_provable_and_final_while_other_actions_are_retired() {
     let (ledger, clock, node) = start(3);
     let (client, address) = (client(&node), node.address());
-    let on = (&ledger, &client);
+    let on = Sender { ledger: &ledger, client: &client };
     let mut policy = policy(&ledger);
     policy.reversal.as_mut().unwrap().window_ms = 30 * 86_400_000;
     create_token(&ledger, &client, policy, Vec::new());
-    let paid = run(on, (1, NOON), vec![pay(&ledger, EUR, 1, 2, 100)]);
+    let paid = on.run(1, NOON, vec![pay(&ledger, EUR, 1, 2, 100)]);
     let reverse = AdminAction::Reverse { token: EUR, originals: vec![paid], trail: Vec::new() };
     let reverse = action(reverse, vec![evidence(address, paid)]);
     let issue = AdminAction::Issue { token: EUR, to: ledger.wallets[1], amount: Amount(1) };
     let issue = action(issue, Vec::new());
-    run(on, (0, NOON), vec![reverse.clone(), issue.clone()]);
+    on.run(0, NOON, vec![reverse.clone(), issue.clone()]);
     clock.set(AFTERWARDS);
-    run(on, (0, AFTERWARDS), vec![issue; MANY]);
+    on.run(0, AFTERWARDS, vec![issue; MANY]);
     assert_eq!(client.status().unwrap().rows.auxiliary["actions"], MANY as u64 + 1);
     let fact = proven(&ledger, address, &format!("/v1/proofs/reversals/{paid}?token=EUR"));
     assert!(matches!(fact, Fact::Reversal { .. }));
-    assert_eq!(try_run(on, (0, AFTERWARDS), vec![reverse]).0, ResultCode::AlreadyReversed);
+    assert_eq!(on.try_run(0, AFTERWARDS, vec![reverse]).0, ResultCode::AlreadyReversed);
     stop_and_audit(&ledger, node);
 }
 
@@ -136,19 +141,19 @@ fn a_reversal_stays_provable_and_final_while_other_actions_are_retired() {
 fn a_retired_payment_request_is_read_as_before_and_cannot_be_paid_again() {
     let (ledger, clock, node) = start(4);
     let bank = Bank { admin: admin(&ledger.data()), ledger, node };
-    let on = (&bank.ledger, &bank.admin);
-    create_token(on.0, on.1, policy(on.0), Vec::new());
-    let created = run(on, (2, NOON), vec![request_payment(on.0, 2, 7, LATER)]);
+    let on = Sender { ledger: &bank.ledger, client: &bank.admin };
+    create_token(on.ledger, on.client, policy(on.ledger), Vec::new());
+    let created = on.run(2, NOON, vec![request_payment(on.ledger, 2, 7, LATER)]);
     let request = PaymentRequestId::derive(created, 0, 0);
-    let pay = || vec![pay_request(on.0, request, 1, 2, 7)];
-    run(on, (1, NOON), pay());
+    let pay = || vec![pay_request(on.ledger, request, 1, 2, 7)];
+    on.run(1, NOON, pay());
     let clients = [1, 2, 3]
         .map(|user| bank.client(Some(&bank.key(&format!("u{user}"), &[Scope::ReadOwn], user))));
     let views = || clients.each_ref().map(|it| it.payment_request(request).unwrap());
     let before = views();
     clock.set(AFTERWARDS);
-    run(on, (0, AFTERWARDS), vec![request_payment(on.0, 0, 1, AFTERWARDS + 9); MANY]);
+    on.run(0, AFTERWARDS, vec![request_payment(on.ledger, 0, 1, AFTERWARDS + 9); MANY]);
     assert_eq!(bank.admin.status().unwrap().rows.auxiliary["payment_requests"], MANY as u64);
     assert_eq!(views(), before);
-    assert_eq!(try_run(on, (1, AFTERWARDS), pay()).0, ResultCode::UnknownPaymentRequest);
+    assert_eq!(on.try_run(1, AFTERWARDS, pay()).0, ResultCode::UnknownPaymentRequest);
 }

@@ -44,8 +44,25 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// that it retired.
 type Change = (Option<TransactionRecord>, Vec<(Record, Option<RowKey>)>);
 
-/// Trees, each as its partition and its table.
-type Trees = BTreeSet<(u16, Table)>;
+/// The state tree of one table in one partition. They sort by partition, as in a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TreeId {
+    partition: u16,
+    table: Table,
+}
+
+impl TreeId {
+    fn of(range: &ChunkRange) -> Self {
+        Self { partition: range.partition, table: range.table }
+    }
+
+    /// Returns its position among the roots of a manifest.
+    fn index(self) -> usize {
+        tree_index(self.table, self.partition)
+    }
+}
+
+type Trees = BTreeSet<TreeId>;
 
 /// How far the blocks after the newest snapshot have been counted.
 pub struct Backlog {
@@ -140,8 +157,7 @@ impl Compaction<'_> {
             writer.push(hashes.concat())?;
         }
         let earlier = self.previous.iter().flat_map(|it| &it.manifest.ranges);
-        let trees: Trees =
-            earlier.map(|it| (it.partition, it.table)).chain(changed.clone()).collect();
+        let trees: Trees = earlier.map(TreeId::of).chain(changed.clone()).collect();
         let mut report_at = Instant::now() + PROGRESS_INTERVAL;
         for (done, tree) in trees.iter().enumerate() {
             self.check_running()?;
@@ -177,21 +193,25 @@ impl Compaction<'_> {
     fn rows_of(
         &self,
         dir: &Path,
-        (partition, table): (u16, Table),
+        tree: TreeId,
         mut rows: TreeRows,
     ) -> Result<TreeRows, SnapshotError> {
         if let Some(previous) = self.previous {
-            for (number, _) in chunks_of(previous, (partition, table)) {
+            for (number, _) in chunks_of(previous, tree) {
                 self.check_running()?;
                 let versions = previous.linked_versions(number)?;
                 versions.into_iter().for_each(|(version, next)| rows.carry_over(version, next));
             }
         }
-        let path = changes_path(dir, partition.into());
+        let path = changes_path(dir, tree.partition.into());
         let mut file = BufReader::new(File::open(&path).map_err(io_error(&path))?);
-        while let Some((by, records)) = read_change(&mut file, table).map_err(io_error(&path))? {
+        while let Some((by, records)) =
+            read_change(&mut file, tree.table).map_err(io_error(&path))?
+        {
             self.check_running()?;
-            records.into_iter().for_each(|record| rows.put(record, by.as_ref()));
+            for (record, retired) in records {
+                rows.put(record, retired, by.as_ref());
+            }
         }
         Ok(rows)
     }
@@ -240,8 +260,8 @@ fn changes_path(dir: &Path, partition: usize) -> std::path::PathBuf {
 }
 
 /// Returns the chunks of one tree, with their numbers.
-fn chunks_of(snapshot: &Snapshot, tree: (u16, Table)) -> impl Iterator<Item = (u64, &ChunkRange)> {
-    snapshot.manifest.numbered_ranges().filter(move |(_, it)| (it.partition, it.table) == tree)
+fn chunks_of(snapshot: &Snapshot, tree: TreeId) -> impl Iterator<Item = (u64, &ChunkRange)> {
+    snapshot.manifest.numbered_ranges().filter(move |(_, it)| TreeId::of(it) == tree)
 }
 
 /// The files of changes, by partition, and the trees that they concern.
@@ -260,7 +280,7 @@ impl Changes {
             by_tree.entry((key.partition(), table)).or_default().push(change);
         }
         for ((partition, table), records) in by_tree {
-            self.trees.insert((partition, table));
+            self.trees.insert(TreeId { partition, table });
             let file = self.files.get_mut(usize::from(partition));
             let (file, bytes) = (
                 guaranteed(file, "a partition has six bits"),
@@ -307,17 +327,15 @@ impl ChunkWriter {
         append_chunks(&mut self.log, &std::mem::take(&mut self.pending))
     }
 
-    fn set_root(&mut self, (partition, table): (u16, Table), new: Option<Hash>) {
-        if let Some((root, new)) =
-            self.manifest.roots.get_mut(tree_index(table, partition)).zip(new)
-        {
+    fn set_root(&mut self, tree: TreeId, new: Option<Hash>) {
+        if let Some((root, new)) = self.manifest.roots.get_mut(tree.index()).zip(new) {
             *root = new;
         }
     }
 
     /// Copies a tree that has not changed.
-    fn copy_tree(&mut self, previous: &Snapshot, tree: (u16, Table)) -> Result<(), SnapshotError> {
-        self.set_root(tree, previous.manifest.roots.get(tree_index(tree.1, tree.0)).copied());
+    fn copy_tree(&mut self, previous: &Snapshot, tree: TreeId) -> Result<(), SnapshotError> {
+        self.set_root(tree, previous.manifest.roots.get(tree.index()).copied());
         for (number, range) in chunks_of(previous, tree) {
             self.manifest.ranges.push(*range);
             self.push(previous.chunk(number)?)?;
@@ -327,12 +345,13 @@ impl ChunkWriter {
 
     fn write_tree(
         &mut self,
-        (partition, table): (u16, Table),
+        tree: TreeId,
         mut rows: TreeRows,
         is_stopping: &dyn Fn() -> bool,
     ) -> Result<(), SnapshotError> {
+        let TreeId { partition, table } = tree;
         rows.hash(table, partition);
-        self.set_root((partition, table), rows.trees.partition_root(table, partition));
+        self.set_root(tree, rows.trees.partition_root(table, partition));
         let mut first = 0;
         while first < rows.leaves() {
             if is_stopping() {

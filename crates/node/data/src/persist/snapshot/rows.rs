@@ -112,7 +112,8 @@ impl TreeRows {
     /// the next one.
     pub(super) fn put(
         &mut self,
-        (record, retired): (Record, Option<RowKey>),
+        record: Record,
+        retired: Option<RowKey>,
         transaction: Option<&TransactionRecord>,
     ) {
         let key = key_of(&record).1.0.0;

@@ -76,7 +76,9 @@ impl Recent<'_> {
 
 /// Checks that a state could be rebuilt from `snapshot` with all the ids and keys that still count.
 pub fn check(
-    (files, genesis, blocks): (&SnapshotFiles, &Genesis, &BlockReader),
+    files: &SnapshotFiles,
+    genesis: &Genesis,
+    blocks: &BlockReader,
     snapshot: &Snapshot,
 ) -> Result<(), SnapshotError> {
     Recent { files, genesis, blocks, time_ms: blocks.tip_time_ms()? }
