@@ -86,7 +86,10 @@ fn to_result(verdict: Verdict, answered: Option<Outcome>) -> GatewayResult {
         Verdict::RelayResponse => answered.map_or(GatewayResult::Unknown, GatewayResult::Completed),
         Verdict::Outcomes(outcomes) => match outcomes.first() {
             Some(SubmitOutcome::Recorded { id, height, position, result, .. }) => {
-                let (id, height, position, result) = (*id, *height, *position, *result);
+                let id = *id;
+                let height = *height;
+                let position = *position;
+                let result = *result;
                 GatewayResult::Completed(Outcome::Recorded { id, height, position, result })
             }
             Some(SubmitOutcome::Refused { refusal, .. }) => {

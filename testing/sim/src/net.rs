@@ -260,8 +260,9 @@ impl Net {
             };
             if self.is_duplicated() {
                 self.count_fault(append.as_ref(), |counts| &mut counts.duplicated);
-                let (again, member, body) =
-                    (self.rng.micros(10, 5_000), member.clone(), body.clone());
+                let again = self.rng.micros(10, 5_000);
+                let member = member.clone();
+                let body = body.clone();
                 spawn(async move {
                     sleep(again).await;
                     // The response to the duplicate is discarded.
@@ -284,7 +285,8 @@ impl Net {
         let times = if self.is_duplicated() { 2 } else { 1 };
         for _ in 0..times {
             let Some(delay) = self.delay(from, to) else { continue };
-            let (net, body) = (self.clone(), body.clone());
+            let net = self.clone();
+            let body = body.clone();
             spawn(async move {
                 sleep(delay).await;
                 if let Some(member) = net.member(to) {

@@ -60,15 +60,17 @@ impl Process {
         disk: &FaultyDisk,
         first_height: u64,
     ) -> Outcome<(Self, bool)> {
-        let (disk, data, chain) =
-            (Arc::new(disk.clone()) as Arc<dyn Disk>, Path::new(DATA), world.chain);
-        let (id, options) =
-            (chain.genesis.chain_id().0.0, LogOptions { segment_bytes: FILE_BYTES, first_height });
+        let disk = Arc::new(disk.clone()) as Arc<dyn Disk>;
+        let data = Path::new(DATA);
+        let chain = world.chain;
+        let id = chain.genesis.chain_id().0.0;
+        let options = LogOptions { segment_bytes: FILE_BYTES, first_height };
         let open = |dir: &Path| BlockLog::open(disk.clone(), dir, id, options).ok().map(|it| it.0);
         let intact = open(&log_path(data)).zip(open(&certificates_path(data)));
         let intact =
             intact.filter(|(entries, signed)| entries.next_height() >= signed.next_height());
-        let (is_salvaged, has_loss) = (intact.is_none(), std::cell::Cell::new(false));
+        let is_salvaged = intact.is_none();
+        let has_loss = std::cell::Cell::new(false);
         let mut record_loss = || {
             has_loss.set(true);
             Ok(())
@@ -124,7 +126,8 @@ impl Process {
             entry.sign(0, [1; 64]);
             entry
         };
-        let (blocks, kept) = (chain.at(heights.clone()), heights.start.checked_sub(1));
+        let blocks = chain.at(heights.clone());
+        let kept = heights.start.checked_sub(1);
         let deposed: Vec<Entry> =
             heights.filter(|_| is_contested && kept.is_some()).map(deposed).collect();
         for entries in [deposed, blocks.iter().map(|block| block.entry.clone()).collect()] {

@@ -60,7 +60,8 @@ pub async fn start(
     let DataDirectory { log, certificates, store, state } =
         storage::open(sim, me, disk, settings, retained)?;
     let LoadedState { storage, ledger, trees, history, membership, tip, last, .. } = state;
-    let (frontier, history) = (history.edge().clone(), Arc::new(RwLock::new(history)));
+    let frontier = history.edge().clone();
+    let history = Arc::new(RwLock::new(history));
     let mut sentinel = Sentinel::open(sim, me, disk, settings)?;
     let marks = sentinel.stored_status()?.into();
     let (finality_in, finality_out) = unbounded_channel();
@@ -201,7 +202,8 @@ struct FinalitySink {
 
 impl Sink for FinalitySink {
     fn committed(&self, entry: CommittedEntry) -> BoxFuture<'static, ()> {
-        let (member, permits) = (self.member.clone(), self.permits.clone());
+        let member = self.member.clone();
+        let permits = self.permits.clone();
         Box::pin(async move {
             // The semaphore is never closed.
             if let Ok(permit) = permits.acquire_owned().await

@@ -123,7 +123,8 @@ pub(super) fn open(
     settings: NodeSettings,
     retained: Option<RetainedState>,
 ) -> Result<DataDirectory, StartError> {
-    let (dir, chain) = (Path::new("/node"), sim.chain.0.0);
+    let dir = Path::new("/node");
+    let chain = sim.chain.0.0;
     let open_log = |path: PathBuf| {
         let options = LogOptions { segment_bytes: SEGMENT_BYTES, first_height: 0 };
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -165,7 +166,8 @@ fn load_state(
     store: &Arc<FaultyStore>,
     mut retained: Option<load::RetainedState>,
 ) -> Result<LoadedState, StartError> {
-    let (is_damaged, is_empty) = (store.is_damaged(), store.height().is_none());
+    let is_damaged = store.is_damaged();
+    let is_empty = store.height().is_none();
     let stale = retained.take_if(|_| sim.injected_bug == Some(InjectedBug::NoRollback));
     let loader = Loader {
         genesis: &sim.genesis,
@@ -188,7 +190,9 @@ fn load_state(
         state.storage = stale.ledger.backing().clone();
         (state.ledger, state.trees) = (stale.ledger, stale.trees);
     }
-    let (height, source, bytes) = (state.tip.height, state.source, store.cache_bytes);
+    let height = state.tip.height;
+    let source = state.source;
+    let bytes = store.cache_bytes;
     sim.trace.record(format!("n{me} recovers height {height}: {source:?}, cache of {bytes} bytes"));
     match source {
         Source::Memory => sim.storage.lock().rollbacks += 1,

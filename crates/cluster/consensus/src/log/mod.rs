@@ -234,7 +234,8 @@ impl LogReader {
 
     /// Reads entries in `start..end` totalling at most `bytes_max`, but at least one if it exists.
     fn entries(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        let (mut entries, mut bytes) = (Vec::new(), 0usize);
+        let mut entries = Vec::new();
+        let mut bytes = 0usize;
         for index in start.max(self.shared.disk.first_height())..end {
             let entry = match self.entry(index) {
                 Ok(Some(entry)) => entry,
@@ -443,7 +444,8 @@ pub fn begin_term(disk: Arc<dyn Disk>, dir: &Path, id: u16, after: u64) -> io::R
     let (mut slot, stored) = opened.map_err(io::Error::other)?;
     let stored = stored.map(|bytes| take_vote(&mut Cursor::new("election vote", &bytes)));
     let voted = stored.transpose().map_err(io::Error::other)?.map(|vote| vote.leader_id().term());
-    let (term, mut bytes) = (after.max(voted.unwrap_or(0)).saturating_add(1), Vec::new());
+    let term = after.max(voted.unwrap_or(0)).saturating_add(1);
+    let mut bytes = Vec::new();
     append_vote(&LeaderVote::new(term, u64::from(id)), &mut bytes);
     slot.write(&bytes).map_err(io::Error::other)?;
     Ok(term)
@@ -508,7 +510,8 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
         {
             let mut state = self.reader.shared.state.lock();
             for entry in &entries {
-                let (expected, found) = (state.next, entry.index());
+                let expected = state.next;
+                let found = entry.index();
                 if found != expected {
                     let text = format!("entry {found} where {expected} comes next");
                     return Err(io::Error::other(text));

@@ -46,7 +46,8 @@ impl Sink for NullSink {
 }
 
 fn parts(disk: &FaultyDisk, first_height: u64) -> LogParts {
-    let (disk, dir) = (Arc::new(disk.clone()), Path::new("/node"));
+    let disk = Arc::new(disk.clone());
+    let dir = Path::new("/node");
     let options = LogOptions { segment_bytes: 1 << 20, first_height };
     let (log, _) = BlockLog::open(disk.clone(), &dir.join("log"), [7; 32], options).unwrap();
     LogParts { log, dir: dir.to_owned(), disk }
@@ -323,7 +324,8 @@ fn a_log_of_another_genesis_is_refused() {
     let disk = FaultyDisk::new(4);
     let open = |voters| {
         let genesis = Entry::genesis(voters);
-        let (parts, signer) = (parts(&disk, 0), Arc::new(StubSigner));
+        let parts = parts(&disk, 0);
+        let signer = Arc::new(StubSigner);
         SimRuntime::with_seed(1).block_on(async {
             let (mut log, _) =
                 Log::<SimRuntime>::open(0, parts, Some(&genesis), signer, WriteMode::Task)?;

@@ -116,7 +116,8 @@ fn decode(bytes: Vec<u8>) -> Result<Vec<StoredVoters>, DecodeError> {
     let mut input = Cursor::new("membership history", &bytes);
     let mut changes = Vec::new();
     while input.end().is_err() && changes.len() < HISTORY_MAX {
-        let (term, index) = (input.u64()?, input.u64()?);
+        let term = input.u64()?;
+        let index = input.u64()?;
         let length = usize::from(input.u16()?);
         let voters = decode_voters(input.take(length)?.to_vec().into())?;
         changes.push(StoredVoters::new(Some(entry_id(term, index)), voters));

@@ -235,7 +235,8 @@ impl<H: Host> Manager<H> {
     }
 
     fn update_failure_detector(&mut self, raft: &RaftStatus) {
-        let (mut reachable, now) = (self.host.reachable(), self.now());
+        let mut reachable = self.host.reachable();
+        let now = self.now();
         if let Some(leader) = raft.leader
             && self.state().is_silent_for(leader, SILENT_AFTER)
             && reachable.remove(&leader)
@@ -249,7 +250,8 @@ impl<H: Host> Manager<H> {
     /// broken or silent. Waiting for Raft's election timeout would take seconds.
     async fn fail_over(&self, raft: &RaftStatus) {
         let Some(leader) = raft.leader.filter(|_| raft.role == Role::Follower) else { return };
-        let (membership, now) = (self.state().membership(), self.now());
+        let membership = self.state().membership();
+        let now = self.now();
         let candidate = failover::next_candidate(&membership, leader, &self.detector, now);
         let may_lead =
             !self.leaving && !self.state().is_sentinel_unreachable() && !self.raft.is_disk_full();
@@ -267,7 +269,8 @@ impl<H: Host> Manager<H> {
     /// Rolls back if a proposed block stays uncommitted although a quorum is reachable or this node
     /// no longer leads. The block is lost, and so is everything executed on top of it.
     fn check_uncommitted(&self, raft: &RaftStatus) {
-        let (membership, reachable) = (self.state().membership(), self.host.reachable());
+        let membership = self.state().membership();
+        let reachable = self.host.reachable();
         let has_quorum = failover::is_quorum_reachable(&membership, self.state().me, &reachable);
         // Raft commits nothing while it waits for the sentinel, and a restart would have to wait as
         // well.
@@ -328,7 +331,8 @@ impl<H: Host> Manager<H> {
             return;
         }
         self.next_log_scan = self.now() + self.timeouts.request;
-        let (log, chain) = (self.raft.log(), self.host.chain());
+        let log = self.raft.log();
+        let chain = self.host.chain();
         let executed = self.state().membership();
         let scan = move || effective_membership::read_effective_membership(&log, chain, &executed);
         match H::run_blocking(scan).await {
@@ -421,7 +425,8 @@ impl<H: Host> Manager<H> {
             return;
         }
         self.next_attempt = self.now() + self.timeouts.request;
-        let (epoch, notice) = (membership.epoch, Notice::Eject { members: members.clone() });
+        let epoch = membership.epoch;
+        let notice = Notice::Eject { members: members.clone() };
         let mut statements = BTreeMap::new();
         match self.sign(epoch, &notice).await {
             Ok(own) => statements.insert(own.member, own),

@@ -112,7 +112,8 @@ pub fn describe(waiting: &Waiting, membership: &Membership) -> String {
 
 impl<R: AsyncRuntime> ControlState<R> {
     fn local_state(&self, raft: &RaftNode<R>) -> io::Result<LocalState> {
-        let (log, status) = (raft.log().hard_state()?, raft.status());
+        let log = raft.log().hard_state()?;
+        let status = raft.status();
         Ok(LocalState {
             log,
             sentinel: *self.recovery.sentinel.lock(),
@@ -215,7 +216,8 @@ impl<H: Host, I: RecoveryIo> RecoveryTask<H, I> {
 
     /// Runs until the member stops. `interval` is [`Timeouts::survey`](super::Timeouts::survey).
     pub async fn run(mut self, interval: Duration) {
-        let (mut next_round, mut next_write) = (Duration::ZERO, Duration::ZERO);
+        let mut next_round = Duration::ZERO;
+        let mut next_write = Duration::ZERO;
         while !self.host.is_stopping() {
             let request = self.io.operator_request();
             let is_settled =
@@ -269,7 +271,8 @@ impl<H: Host, I: RecoveryIo> RecoveryTask<H, I> {
         reports: &Reports,
         request: Option<OperatorRequest>,
     ) -> io::Result<()> {
-        let (local, mut next) = (self.state().local_state(&self.raft)?, self.machine.clone());
+        let local = self.state().local_state(&self.raft)?;
+        let mut next = self.machine.clone();
         next.step(&local, reports, self.state().since(self.started_at));
         let now_ms = || self.host.with_clock(|clock| clock.reading().wall_ms);
         let answer = request.map(|request| next.request(request, &local, reports, now_ms()));

@@ -16,7 +16,8 @@ use std::collections::BTreeSet;
 
 impl<B: Batch, P> Finality<B, P> {
     pub(super) fn on_committed(&mut self, entry: Box<CommittedEntry>, permit: P) {
-        let (height, last) = (entry.index, self.chain.height());
+        let height = entry.index;
+        let last = self.chain.height();
         if height == 0 && last == 0 {
             return self.on_genesis_committed(&entry, permit);
         }
@@ -40,7 +41,8 @@ impl<B: Batch, P> Finality<B, P> {
             Content::Block(bytes) if assigned.header.transactions > 0 => Some(bytes.clone()),
             _ => None,
         };
-        let (chain, term) = (assigned.header.chain, entry.term);
+        let chain = assigned.header.chain;
+        let term = entry.term;
         let is_own = entry.proposer == self.me;
         let is_block = matches!(entry.content, Content::Block(_));
         let is_blank = matches!(entry.content, Content::Blank);
@@ -75,7 +77,8 @@ impl<B: Batch, P> Finality<B, P> {
         if self.next_release > 0 {
             return self.release_permit(Some(permit));
         }
-        let (header, hash) = (self.chain.last().clone(), self.chain.last_hash());
+        let header = self.chain.last().clone();
+        let hash = self.chain.last_hash();
         let challenge = challenge(&Hash::ZERO, &entry.signature);
         let assigned = CommittedHeader { header, hash, challenge, void: None };
         let empty = self.is_witness.then_some(hash);

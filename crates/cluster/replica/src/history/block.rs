@@ -85,7 +85,8 @@ impl CertifiedEntry {
     /// # Errors
     /// Also fails if `light_client` does not know the block's epoch.
     pub fn verify(&self, light_client: &LightClient) -> Result<(), InvalidBlock> {
-        let (header, epoch) = (&self.signed.header, self.signed.certificate.epoch);
+        let header = &self.signed.header;
+        let epoch = self.signed.certificate.epoch;
         let checked = light_client.check(&self.signed);
         checked.map_err(|error| invalid("certificate", format!("is refused: {error}")))?;
         let voters =
@@ -144,7 +145,8 @@ pub fn check_answers(
     }
     let parent = signed.header.parents.first().copied().unwrap_or_default();
     let proposal = entry.signature().copied().unwrap_or([0; 64]);
-    let (challenge, header) = (challenge(&parent, &proposal), signed.header.hash());
+    let challenge = challenge(&parent, &proposal);
+    let header = signed.header.hash();
     for vote in &signed.certificate.votes {
         let Some(member) = membership.member(vote.voter) else { continue };
         let certificate = member.certificate.hash(signed.header.chain);

@@ -238,7 +238,9 @@ impl Keeper {
     /// Returns a height below which all blocks are dated before `before_ms`, from `known` on.
     fn first_younger(&self, mut known: u64, before_ms: u64) -> u64 {
         let history = &self.history;
-        let (mut low, mut high, mut step) = (known, history.logs.heights().end, 0);
+        let mut low = known;
+        let mut high = history.logs.heights().end;
+        let mut step = 0;
         while low < high {
             // The answer is usually near the last one, so the steps start small.
             let height = low.midpoint(high).min(low.saturating_add(step));
@@ -266,7 +268,8 @@ impl Keeper {
         let from =
             |age: &Option<u64>| age.and_then(|it| self.expired.get(&it).copied()).unwrap_or(0);
         let retained_from: Vec<u64> = ages.iter().map(from).collect();
-        let (mut files, mut sizes) = (Heights::default(), [0; PARTITIONS]);
+        let mut files = Heights::default();
+        let mut sizes = [0; PARTITIONS];
         self.history.ranges.for_each(|file| {
             files.insert(file.heights.clone());
             sizes
@@ -323,8 +326,8 @@ impl Keeper {
         let mut view = self.history.view.lock();
         view.peers.retain(|peer, _| round.peers.contains(peer));
         for number in &round.peers {
-            let (peer, held) =
-                (self.peers.entry(*number).or_default(), view.peers.entry(*number).or_default());
+            let peer = self.peers.entry(*number).or_default();
+            let held = view.peers.entry(*number).or_default();
             if let Some(status) = responses.remove(number) {
                 held.clone_from(&status.held);
                 *peer = Peer { status: Some(status), silent_since: None };
@@ -376,8 +379,8 @@ impl Keeper {
             self.live(round).chain([(self.me, &own.status)]).collect();
         let levels = Heights::coverage(live.values().map(|it| &it.held), live.len());
         let held = levels.first().cloned().unwrap_or_default();
-        let (unheld, is_complete) =
-            (counted.without(&held), self.responses().count() == round.peers.len());
+        let unheld = counted.without(&held);
+        let is_complete = self.responses().count() == round.peers.len();
         // A block is lost only if two rounds in a row find no copy. Members answer at different
         // moments, so one poll can miss a block that is moving between them.
         let confirmed = if is_complete { self.unheld.clone() } else { Heights::default() };
@@ -484,7 +487,8 @@ impl Keeper {
             replaced.extract_if(.., |_, (_, held)| held.intersection(protected).is_empty());
         self.released_logs.extend(released.map(|(dir, _)| dir));
         drop(replaced);
-        let (mut surplus, mut is_done) = (Vec::new(), true);
+        let mut surplus = Vec::new();
+        let mut is_done = true;
         self.history.ranges.for_each(|file| {
             if !own.wanted.overlaps(&file.heights) {
                 is_done = false;
@@ -507,7 +511,8 @@ impl Keeper {
             Some(_) => runs.flat_map(ranges_in).map(|it| it.0).take(FILES_PER_ROUND_MAX).collect(),
             None => runs.take(FILES_PER_ROUND_MAX).collect(),
         };
-        let (mut bytes, mut misses) = (0, 0);
+        let mut bytes = 0;
+        let mut misses = 0;
         for heights in files {
             let blocks = self.history.collect(heights.clone(), round.file_bytes);
             let blocks: Vec<Vec<u8>> = blocks.iter().map(CertifiedEntry::encode).collect();

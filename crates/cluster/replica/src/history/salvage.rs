@@ -81,7 +81,8 @@ pub fn discard_unconfirmed(
     let heights = history.logs.entries.first_local_height()..history.logs.heights().end;
     scrubber.suspect(heights.end.saturating_sub(1));
     scrubber.examine(history);
-    let (gaps, known) = (scrubber.damaged_in(&[Store::Entries]), history.memberships());
+    let gaps = scrubber.damaged_in(&[Store::Entries]);
+    let known = history.memberships();
     // By Raft's log matching, a confirmed entry vouches for all entries before it.
     let is_confirmed = |height: &u64| {
         let block =

@@ -299,8 +299,8 @@ impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
     }
 
     fn rebuild(&self, storage: &Arc<Storage>) -> Loaded<LoadedState, B> {
-        let (mut ledger, mut trees) =
-            (Ledger::open(self.genesis, storage), StateTree::open(storage));
+        let mut ledger = Ledger::open(self.genesis, storage);
+        let mut trees = StateTree::open(storage);
         let tip = match (self.base)().map_err(LoadError::Block)? {
             Some(base) => {
                 base.membership().map_or(Ok(()), |it| protocol::check(it.protocol))?;
@@ -328,13 +328,15 @@ impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
         mut tip: Tip,
         source: Source,
     ) -> Loaded<LoadedState, B> {
-        let (heights, blocks) = (tip.height + 1..self.blocks.next_height(), self.blocks);
+        let heights = tip.height + 1..self.blocks.next_height();
+        let blocks = self.blocks;
         tracing::info!(from = heights.start, to = heights.end, ?source, "redoing the log");
         let mut can_flush = true;
         let read = |height| read_and_cache_keys(blocks, height);
         self.workers.read_ahead(heights.clone(), &read, |height, block| {
             protocol::check(ledger.membership().protocol)?;
-            let (block, before) = (block.map_err(LoadError::Block)?, tip.transactions);
+            let block = block.map_err(LoadError::Block)?;
+            let before = tip.transactions;
             ledger.state_mut().redo(&block);
             tip.advance(&block.header, block.header.hash());
             if before / PROGRESS_TRANSACTIONS != tip.transactions / PROGRESS_TRANSACTIONS {
@@ -368,13 +370,17 @@ impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
         source: Source,
     ) -> Loaded<LoadedState, B> {
         protocol::check(ledger.membership().protocol)?;
-        let (last, storage) = (self.last()?, ledger.backing().clone());
-        let (height, found, expected) = (last.header.height, trees.root(), last.header.state_root);
+        let last = self.last()?;
+        let storage = ledger.backing().clone();
+        let height = last.header.height;
+        let found = trees.root();
+        let expected = last.header.state_root;
         if found != expected {
             return Err(LoadError::StateMismatch { height, found, expected });
         }
         let history = self.history(&storage, &last.header)?;
-        let (membership, tip) = (ledger.membership().clone(), Tip::at(&last.header, transactions));
+        let membership = ledger.membership().clone();
+        let tip = Tip::at(&last.header, transactions);
         Ok(LoadedState { storage, ledger, trees, history, membership, tip, last, source })
     }
 
@@ -396,8 +402,8 @@ impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
         }
         let last = self.last()?;
         let (_, ledger, trees) = genesis_block(self.genesis);
-        let (history, tip) =
-            (self.history(storage, &last.header)?, Tip::at(&last.header, transactions));
+        let history = self.history(storage, &last.header)?;
+        let tip = Tip::at(&last.header, transactions);
         let storage = storage.clone();
         Ok(LoadedState { storage, ledger, trees, history, membership, tip, last, source })
     }
@@ -405,7 +411,8 @@ impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
     /// Completes the stored history tree from the header hashes in the log's sidecars, and verifies
     /// it against the last header.
     fn history(&self, storage: &Arc<Storage>, last: &Header) -> Loaded<HistoryTree, B> {
-        let (height, expected) = (last.height, last.history_root);
+        let height = last.height;
+        let expected = last.history_root;
         let complete = |len_max| {
             let mut history = HistoryTree::open(storage, len_max);
             for from in (history.len()..height).step_by(HASHES_PER_READ as usize) {

@@ -29,7 +29,8 @@ impl Tip {
     /// Returns the tip at `header`, up to which there are `transactions`.
     #[must_use]
     pub fn at(header: &Header, transactions: u64) -> Self {
-        let (height, time_ms) = (header.height, header.time_ms);
+        let height = header.height;
+        let time_ms = header.time_ms;
         Self { height, header_hash: header.hash(), time_ms, transactions }
     }
 

@@ -109,7 +109,8 @@ pub fn archive(
         true => Some(MemberLogs::open(dir, &disk, chain, log.reader())?),
         false => None,
     };
-    let (config, snapshots) = (Config::new(dir), Snapshots::default());
+    let config = Config::new(dir);
+    let snapshots = Snapshots::default();
     let files = SnapshotFiles::new(&config, disk, chain);
     let blocks = match &member {
         Some(member) => member.blocks().clone(),
@@ -154,7 +155,8 @@ pub fn older_below(blocks: &BlockReader, limit: u64, before_ms: u64) -> Result<u
     // A start reads the last block, however old it is.
     let last = blocks.next_height().saturating_sub(1);
     // Block times are monotonic, so binary search finds the first block that is recent enough.
-    let (mut low, mut high) = (blocks.first_local_height(), limit.min(last));
+    let mut low = blocks.first_local_height();
+    let mut high = limit.min(last);
     while low < high {
         let middle = low + (high - low) / 2;
         if blocks.signed_header(middle)?.header.time_ms < before_ms {
@@ -251,7 +253,8 @@ impl Archiver {
         match self.snapshot_up_to(chain, below, is_stopping) {
             Ok(()) if self.policy.to.is_some() => Ok(remove()?),
             Ok(()) => {
-                let (report, below) = (remove()?, chain.blocks.first_held());
+                let report = remove()?;
+                let below = chain.blocks.first_held();
                 prune_index(chain.index, chain.snapshots, below, is_stopping.clone())?;
                 Ok(report)
             }

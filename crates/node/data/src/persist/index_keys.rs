@@ -151,7 +151,9 @@ pub fn proposals(token: Option<TokenId>) -> Subject {
 /// Returns the entry that marks the last block of a gap: a run of blocks that the index lacks,
 /// because they were not held when it was built or have been pruned since.
 pub(crate) fn gap_entry() -> IndexEntry {
-    let (subject, table, key) = (subject(GAP, &[]), 0, [0; 32]);
+    let subject = subject(GAP, &[]);
+    let table = 0;
+    let key = [0; 32];
     IndexEntry::RowOfSubject { subject, table, key, position: 0, row: 0, may_repeat: false }
 }
 
@@ -197,9 +199,11 @@ pub(crate) fn state_version_entry(
     by: &TransactionRecord,
 ) -> Option<IndexEntry> {
     state.version.is_multiple_of(VERSION_STRIDE).then(|| {
-        let (subject, mut key) = (state_version(state.key(), state.version), [0; 32]);
+        let subject = state_version(state.key(), state.version);
+        let mut key = [0; 32];
         key.iter_mut().zip(by.time_ms.to_be_bytes()).for_each(|(to, from)| *to = from);
-        let (table, position) = (Table::WalletStates as u8, by.position);
+        let table = Table::WalletStates as u8;
+        let position = by.position;
         IndexEntry::RowOfSubject { subject, table, key, position, row: 0, may_repeat: false }
     })
 }
@@ -241,7 +245,9 @@ pub(crate) fn schedule_id_items(rows: &[Row], position: u32, index_items: &mut V
             && let Some(id) = schedules.get(&ScheduleId::derive(transaction, operation, 0))
         {
             let key = RowKey::external_id(LabelKind::Payment, &it.external_id, it.namespace).0.0;
-            let (subject, table, may_repeat) = (subject(SCHEDULE_ID, &id.0), 0, false);
+            let subject = subject(SCHEDULE_ID, &id.0);
+            let table = 0;
+            let may_repeat = false;
             let entry = IndexEntry::RowOfSubject { subject, table, key, position, row, may_repeat };
             index_items.push(entry);
         }
@@ -281,7 +287,9 @@ fn reference(text: &str) -> Subject {
 /// Returns the index entry of a posting's reference, unless that is empty.
 pub(crate) fn reference_entry(text: &str, position: u32, operation: u32) -> Option<IndexEntry> {
     (!text.is_empty()).then(|| {
-        let (subject, table, key) = (reference(text), 0, [0; 32]);
+        let subject = reference(text);
+        let table = 0;
+        let key = [0; 32];
         IndexEntry::RowOfSubject {
             subject,
             table,
@@ -337,9 +345,13 @@ pub(crate) fn failure_items(entry: &Entry, index_items: &mut Vec<IndexEntry>) {
         }
         _ => return,
     };
-    let (table, key, position) = (0, entry.record.id.0.0, entry.record.position);
+    let table = 0;
+    let key = entry.record.id.0.0;
+    let position = entry.record.position;
     for payer in payers.into_iter().map(Some).chain([None]) {
-        let (subject, row, may_repeat) = (failures(payer), 0, false);
+        let subject = failures(payer);
+        let row = 0;
+        let may_repeat = false;
         index_items.push(IndexEntry::RowOfSubject {
             subject,
             table,
@@ -364,7 +376,9 @@ fn return_items(record: &Record, position: u32, row: u32, index_items: &mut Vec<
         Record::Reversal(it) => (it.original, it.moves.iter().map(|it| it.wallet).collect()),
         _ => return,
     };
-    let (table, key, may_repeat) = (0, original.0.0, true);
+    let table = 0;
+    let key = original.0.0;
+    let may_repeat = true;
     for subject in wallets.into_iter().map(Some).chain([None]).map(returns) {
         index_items.push(IndexEntry::RowOfSubject {
             subject,
@@ -404,7 +418,8 @@ fn order_items(record: &Record, position: u32, row: u32, index_items: &mut Vec<I
         _ => return,
     };
     let Some(id) = order_payload(packet).map(|order| order.id) else { return };
-    let (table, mut key) = (table as u8, [0; 32]);
+    let table = table as u8;
+    let mut key = [0; 32];
     key.iter_mut().zip(id.0).for_each(|(to, from)| *to = from);
     let entry = |subject| IndexEntry::RowOfSubject {
         subject,
@@ -527,7 +542,9 @@ fn version_items(
     return_items(record, position, row, index_items);
     let Some((table, key)) = record.table_and_key() else { return };
     if record.version().is_multiple_of(VERSION_STRIDE) && !table.retires_rows() && !is_first_seen {
-        let (subject, table, key) = (row_version(key, record.version()), table as u8, [0; 32]);
+        let subject = row_version(key, record.version());
+        let table = table as u8;
+        let key = [0; 32];
         index_items.push(IndexEntry::RowOfSubject {
             subject,
             table,
@@ -545,7 +562,8 @@ fn version_items(
     let mut list = |mut subjects: Vec<Subject>, may_repeat| {
         subjects.sort_unstable();
         subjects.dedup();
-        let (table, key) = (table as u8, key.0.0);
+        let table = table as u8;
+        let key = key.0.0;
         let entry =
             |subject| IndexEntry::RowOfSubject { subject, table, key, position, row, may_repeat };
         index_items.extend(subjects.into_iter().map(entry));

@@ -110,7 +110,8 @@ pub(crate) fn rebuild_voters(
 /// Moves the member's data out of the way, so that it starts like one whose disk was wiped. Its
 /// range files stay.
 pub fn set_aside(files: &SnapshotFiles) -> Result<(), SnapshotError> {
-    let (dir, staging) = (&files.data, files.data.join(SETTING_ASIDE));
+    let dir = &files.data;
+    let staging = files.data.join(SETTING_ASIDE);
     record_loss(dir).map_err(io_error(dir))?;
     for name in ["log", "certificates", "snapshots", "state", "engine"] {
         if dir.join(name).exists() {

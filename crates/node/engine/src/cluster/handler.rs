@@ -61,8 +61,8 @@ impl Routes {
         signer: Sender<ToSign>,
         credentials: Arc<CredentialSync>,
     ) -> Self {
-        let (store, readers) =
-            (Arc::downgrade(&reader.store), Arc::new(Semaphore::new(READERS_MAX)));
+        let store = Arc::downgrade(&reader.store);
+        let readers = Arc::new(Semaphore::new(READERS_MAX));
         Self {
             store,
             cluster,
@@ -91,7 +91,9 @@ impl Routes {
         if let Some(tip) = tip.filter(|tip| tip.height == announcement.height)
             && tip.header_hash != announcement.header
         {
-            let (height, theirs, ours) = (tip.height, announcement.header, tip.header_hash);
+            let height = tip.height;
+            let theirs = announcement.header;
+            let ours = tip.header_hash;
             let why =
                 format!("announced {theirs} as final at height {height}, but this node has {ours}");
             tracing::error!(from, why, "two headers at one height");
@@ -171,7 +173,8 @@ impl Handler for Router {
                 }))
             }
             Topic::Recovery => {
-                let (store, cluster) = (routes.store.clone(), routes.cluster.clone());
+                let store = routes.store.clone();
+                let cluster = routes.cluster.clone();
                 respond(read(&routes.readers, move || match store.upgrade() {
                     Some(store) => recovery::answer(&cluster, &store, from, &body),
                     None => Err(RequestError::Starting),
@@ -204,7 +207,8 @@ impl Handler for Router {
                 respond(payee_names::answer(routes.cluster.clone(), names, from, body))
             }
             Topic::Attestation => {
-                let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());
+                let cluster = routes.cluster.clone();
+                let signer = routes.signer.clone();
                 respond(attestation::answer(cluster, signer, from, body))
             }
             Topic::Votes

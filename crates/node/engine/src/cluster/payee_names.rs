@@ -56,10 +56,12 @@ pub async fn exchange(
     published: Option<PayeeNameOpening>,
 ) -> Vec<(String, Option<PayeeNameOpening>)> {
     let body = Bytes::from(serde_json::to_vec(&Request { user, published }).unwrap_or_default());
-    let (membership, mut calls) = (cluster.membership(), Vec::new());
+    let membership = cluster.membership();
+    let mut calls = Vec::new();
     for (number, member) in membership.numbered() {
         if number != cluster.me && member.executes() && !is_removed(member) {
-            let (name, body) = (member.certificate.name.clone(), body.clone());
+            let name = member.certificate.name.clone();
+            let body = body.clone();
             calls.push(async move {
                 let answer = cluster.bus.call(number, Topic::PayeeNames, body, TIMEOUT).await;
                 (name, answer.ok().and_then(|it| serde_json::from_slice(&it).ok()))

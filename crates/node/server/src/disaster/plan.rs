@@ -44,7 +44,8 @@ impl DisasterPlan {
             return Err(DisasterError::OtherLedger { expected, found });
         }
         let follows = |parent: &SignedHeader, child: &SignedHeader| {
-            let (parent, child) = (&parent.header, &child.header);
+            let parent = &parent.header;
+            let child = &child.header;
             child.is_linked_to(parent, parent.hash())
                 && parent.height.checked_add(1) == Some(child.height)
         };
@@ -65,7 +66,8 @@ impl DisasterPlan {
     /// Returns [`DisasterError::NotGovernor`] or an error of [`Self::check`], and changes nothing.
     pub fn sign(&mut self, genesis: &Genesis, key: &SecretKey) -> Result<(), DisasterError> {
         self.check(genesis)?;
-        let (governors, public) = (Governors::of(genesis), key.public());
+        let governors = Governors::of(genesis);
+        let public = key.public();
         let own = governors.keys().filter(|(_, _, key)| **key == public);
         let voters: Vec<u16> = own.map(|(voter, ..)| voter).collect();
         if voters.is_empty() {
@@ -73,8 +75,9 @@ impl DisasterPlan {
         }
         for SignedHeader { header, certificate } in &mut self.headers {
             let digest = recovery_digest(certificate.epoch, header.height, &header.hash());
-            let (answer, signature, votes) =
-                (Hash::ZERO, key.sign(&digest), &mut certificate.votes);
+            let answer = Hash::ZERO;
+            let signature = key.sign(&digest);
+            let votes = &mut certificate.votes;
             votes.retain(|vote| !voters.contains(&vote.voter));
             votes.extend(voters.iter().map(|voter| Vote { voter: *voter, answer, signature }));
             votes.sort_by_key(|vote| vote.voter);
@@ -106,7 +109,8 @@ impl DisasterPlan {
     pub fn check_signatures(&self, genesis: &Genesis) -> Result<(), DisasterError> {
         let governors = Governors::of(genesis);
         for SignedHeader { header, certificate } in &self.headers {
-            let (height, hash) = (header.height, header.hash());
+            let height = header.height;
+            let hash = header.hash();
             let signers = governors.check(height, &hash, certificate);
             signers.map_err(|source| DisasterError::Signatures { height, source })?;
         }

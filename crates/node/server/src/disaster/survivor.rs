@@ -89,7 +89,8 @@ pub fn prepare(
     if governors.signers(|_| true).signed_by.len() < governors.threshold() {
         return Err(DisasterError::NoGovernors);
     }
-    let (next, voted) = (survivor.log.next_height(), signer.status()?.highest_vote.unwrap_or(0));
+    let next = survivor.log.next_height();
+    let voted = signer.status()?.highest_vote.unwrap_or(0);
     if voted > next.saturating_add(PADDING_MAX) {
         return Err(DisasterError::SentinelAhead { voted, available: next.saturating_sub(1) });
     }
@@ -120,7 +121,8 @@ pub fn apply(
     if *named != survivor.certificate {
         return Err(DisasterError::OtherSurvivor(named.name.clone()));
     }
-    let (next, height) = (survivor.certificates.next_height(), last.header.height);
+    let next = survivor.certificates.next_height();
+    let height = last.header.height;
     if next > height {
         let found = survivor.certificates.reader().header_hashes(height..height + 1);
         return Err(match found.is_ok_and(|found| found == [last.header.hash().0]) {
@@ -165,7 +167,8 @@ impl<'a> Survivor<'a> {
             return Err(DisasterError::NotExecutor);
         }
         check_stopped(dir)?;
-        let (chain, options) = (genesis.chain_id().0.0, LogOptions::default());
+        let chain = genesis.chain_id().0.0;
+        let options = LogOptions::default();
         let open = |path: &Path| BlockLog::open(Arc::new(RealDisk), path, chain, options);
         let (log, _) = open(&data::log_path(dir)).map_err(storage)?;
         let (certificates, _) = open(&data::certificates_path(dir)).map_err(storage)?;
@@ -185,15 +188,18 @@ impl<'a> Survivor<'a> {
         request: DisasterRequest,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Continuation, DisasterError> {
-        let (id, disk) = (self.genesis.chain_id(), Arc::new(ReadOnlyDisk) as Arc<dyn Disk>);
+        let id = self.genesis.chain_id();
+        let disk = Arc::new(ReadOnlyDisk) as Arc<dyn Disk>;
         let logs = MemberLogs::open(self.dir, &disk, id, self.log.reader()).map_err(storage)?;
-        let (data, segment_bytes) = (self.dir.to_owned(), LogOptions::default().segment_bytes);
+        let data = self.dir.to_owned();
+        let segment_bytes = LogOptions::default().segment_bytes;
         let files = SnapshotFiles { disk, data, chain: id, segment_bytes, memory_bytes: 0 };
         let audited = Auditor::at_last_certificate(&logs, &files, &self.genesis, progress);
         let (mut auditor, mut chain) = audited.map_err(DisasterError::Invalid)?;
         let own = auditor.membership().numbered().find(|it| it.1.certificate == self.certificate);
         let (number, _) = own.ok_or(DisasterError::NotExecutor)?;
-        let (governors, mut headers) = (Governors::of(&self.genesis), Vec::new());
+        let governors = Governors::of(&self.genesis);
+        let mut headers = Vec::new();
         let unsigned = |auditor: &Auditor| Certificate {
             epoch: auditor.membership().epoch,
             votes: Vec::new(),
@@ -206,7 +212,8 @@ impl<'a> Survivor<'a> {
             // The term and the signature do not affect the header.
             let entry = CommittedEntry { index, term: 0, proposer, signature: [0; 64], content };
             let (assigned, _) = assign_header(&mut chain, &BTreeSet::new(), &governors, &entry);
-            let (header, certificate) = (assigned.header, unsigned(&auditor));
+            let header = assigned.header;
+            let certificate = unsigned(&auditor);
             let checked = match (&entry.content, assigned.void) {
                 (Content::Block(bytes), None) => {
                     let block = decode_block(bytes, id).map_err(storage)?;
@@ -246,7 +253,8 @@ impl<'a> Survivor<'a> {
         proposed_term: u64,
         block: &Block,
     ) -> Result<(), DisasterError> {
-        let (height, next) = (block.header.height, self.log.next_height());
+        let height = block.header.height;
+        let next = self.log.next_height();
         let is_block = |entry: &Entry| {
             let Content::Block(bytes) = entry.content() else { return false };
             decode_block(bytes, block.header.chain).is_ok_and(|it| it.header == block.header)
@@ -256,11 +264,13 @@ impl<'a> Survivor<'a> {
         } else if self.entry(height)?.is_some_and(|entry| !is_block(&entry)) {
             return Err(DisasterError::OtherHistory(height));
         }
-        let (disk, raft) = (Arc::new(RealDisk), data::raft_path(self.dir));
+        let disk = Arc::new(RealDisk);
+        let raft = data::raft_path(self.dir);
         create_dir_durably(&*disk, &raft).map_err(storage)?;
         let last_term = self.entry(next.saturating_sub(1))?.map_or(0, |entry| entry.term());
         let term = begin_term(disk.clone(), &raft, number, last_term.max(proposed_term));
-        let (term, mut entries) = (term.map_err(storage)?, Vec::new());
+        let term = term.map_err(storage)?;
+        let mut entries = Vec::new();
         for index in next..=height {
             let content = match height - index {
                 0 => Content::Block(encode_block(block).into()),

@@ -70,7 +70,8 @@ impl Fence {
                     let new = || Peer { history: self.genesis.clone(), has_refused: false };
                     peers.entry(api.clone()).or_insert_with(new);
                 }
-                let (this, cluster) = (&self, &cluster);
+                let this = &self;
+                let cluster = &cluster;
                 std::thread::scope(|scope| {
                     for (api, peer) in peers.iter_mut().filter(|it| apis.contains(it.0)) {
                         scope.spawn(move || {
@@ -121,7 +122,8 @@ fn excludes(proof: &MembershipProof, joined: &LightClient, vote_key: &[u8; 32]) 
 
 /// Returns the APIs of the other members that this one has no connection to.
 fn unconnected_apis(cluster: &ClusterState) -> Vec<String> {
-    let (membership, connected) = (cluster.membership(), cluster.reachable());
+    let membership = cluster.membership();
+    let connected = cluster.reachable();
     let absent = membership.numbered().filter(|(number, member)| {
         *number != cluster.me
             && member.status != MemberStatus::Removed

@@ -58,7 +58,8 @@ pub fn prepare(
 /// Returns [`MemberError`] if the genesis is invalid, the directory has a ledger already, or a file
 /// cannot be written.
 pub fn install_genesis(dir: &Path, genesis: &Genesis) -> Result<bool, MemberError> {
-    let (mut file, path) = (directory::read(dir)?, data::genesis_path(dir));
+    let mut file = directory::read(dir)?;
+    let path = data::genesis_path(dir);
     genesis.check().map_err(|source| DataError::Genesis { path: path.clone(), source })?;
     if path.exists() || data::log_path(dir).exists() {
         return Err(DataError::AlreadyExists(dir.to_owned()).into());

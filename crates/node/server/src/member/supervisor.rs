@@ -86,7 +86,8 @@ impl Supervisor {
         let active = membership.as_ref().map(|it| kanjo_types::protocol::check(it.protocol));
         active.transpose().map_err(data::DataError::from)?;
         let options = MemberOptions { membership, ..MemberOptions::default() };
-        let (chain, contact) = (genesis.chain_id(), file.contact.clone());
+        let chain = genesis.chain_id();
+        let contact = file.contact.clone();
         let environment = Environment {
             signer: Box::new(move || file.signer(&dir, chain)),
             disk: Arc::new(WithObjectStore::new(RealDisk)),
@@ -135,14 +136,17 @@ impl Supervisor {
                 return Err(MemberError::Fenced(fencing::reason(&self.config.data)));
             }
             let signer = (self.environment.signer)()?;
-            let (vote_key, started) = (signer.vote_key(), self.start_from(carryover, signer));
+            let vote_key = signer.vote_key();
+            let started = self.start_from(carryover, signer);
             let Err(MemberError::Start { dir, source }) = &started else { return started };
             let StartError::Open(error) = &**source else { return started };
             let is_new =
                 |damage: &_| repaired.iter().filter(|it| *it == damage).count() < REPAIRS_MAX;
             let Some(damage) = error.damage().filter(is_new) else { return started };
             tracing::warn!(cause = %error, "repairing this member's data from the other members");
-            let (config, options, disk) = (&self.config, &self.options, &self.environment.disk);
+            let config = &self.config;
+            let options = &self.options;
+            let disk = &self.environment.disk;
             Repair { config, options, disk, vote_key, should_stop }
                 .run(damage)
                 .map_err(|source| MemberError::Start { dir: dir.clone(), source: source.into() })?;
@@ -231,9 +235,11 @@ impl Supervisor {
         signer: Box<dyn Signer>,
     ) -> Result<RunningNode, MemberError> {
         let Environment { disk, clock, contact, .. } = &self.environment;
-        let (vote_key, dir) = (signer.vote_key(), &self.config.data);
+        let vote_key = signer.vote_key();
+        let dir = &self.config.data;
         let auth = ClientAuth::service(&AuthDir::of(dir))?;
-        let (config, void) = (self.config.clone(), self.void.clone());
+        let config = self.config.clone();
+        let void = self.void.clone();
         let node = start_member(
             config,
             &self.options,
@@ -256,8 +262,10 @@ impl Supervisor {
         if let (Some((discovery, genesis)), Some(cluster)) =
             (discovery.zip(genesis), node.cluster())
         {
-            let (joined, health) = (discovery.light_client.clone(), node.health.clone());
-            let (own_vote_key, data) = (vote_key, dir.clone());
+            let joined = discovery.light_client.clone();
+            let health = node.health.clone();
+            let own_vote_key = vote_key;
+            let data = dir.clone();
             let fence = Fence { joined, genesis, own_vote_key, auth, data, health };
             fence.watch(Arc::downgrade(cluster));
             discovery.watch(Arc::downgrade(cluster));
@@ -296,7 +304,8 @@ mod tests {
 
     #[test]
     fn rollbacks_are_limited_within_a_sliding_window() {
-        let (mut limiter, start) = (RollbackLimiter::default(), Instant::now());
+        let mut limiter = RollbackLimiter::default();
+        let start = Instant::now();
         assert!((0..ROLLBACKS_MAX).all(|_| limiter.admit(start)));
         assert!(!limiter.admit(start + ROLLBACK_WINDOW / 2));
         assert!(limiter.admit(start + ROLLBACK_WINDOW));

@@ -136,7 +136,8 @@ impl NodeBuilder {
             clock,
             memberships: MembershipProofCache::default(),
         });
-        let (health, admission) = (HealthMonitor::default(), Arc::<Admission>::default());
+        let health = HealthMonitor::default();
+        let admission = Arc::<Admission>::default();
         let (sequencer, messages) = bounded(SEQUENCER_QUEUE);
         let (to_sealer, batches) = bounded(STAGE_QUEUE);
         let (retain_trees, retained_trees) = bounded(1);
@@ -158,7 +159,8 @@ impl NodeBuilder {
         builder.start_disk_monitor()?;
         builder.start_admission()?;
         builder.start_sequencer(messages, to_sealer)?;
-        let (me, history) = (certify_mode.me(), builder.reader.history.clone());
+        let me = certify_mode.me();
+        let history = builder.reader.history.clone();
         let sealer =
             Sealer { me, history, trees, epoch, last: opened.last, transactions: tip.transactions };
         let thread = SealerThread {
@@ -180,8 +182,10 @@ impl NodeBuilder {
     /// Starts the thread that compares the free disk space with the reserve for operators. A member
     /// reports the result to its peers, and takes theirs into account.
     fn start_disk_monitor(&mut self) -> Result<(), StartError> {
-        let (dir, reserve_bytes) = (self.config.data.clone(), self.config.disk_reserve());
-        let (cluster, clock) = (self.cluster.clone(), self.reader.clock.clone());
+        let dir = self.config.data.clone();
+        let reserve_bytes = self.config.disk_reserve();
+        let cluster = self.cluster.clone();
+        let clock = self.reader.clock.clone();
         let measure = move || {
             let is_low = disk_free(&dir).is_some_and(|free| free < reserve_bytes);
             let Some(cluster) = &cluster else { return is_low };
@@ -191,7 +195,8 @@ impl NodeBuilder {
             watchdog.set_disk_low(is_low);
             is_low || watchdog.needs_low_disk(&membership, cluster.me, now_ms)
         };
-        let (reserve, health) = (self.pipeline.reserve.clone(), self.health.clone());
+        let reserve = self.pipeline.reserve.clone();
+        let health = self.health.clone();
         self.threads.spawn(Group::Background, "disk", move || reserve.monitor(&health, measure))
     }
 
@@ -225,7 +230,8 @@ impl NodeBuilder {
         messages: Receiver<ToSequencer>,
         sealer: Sender<Batch>,
     ) -> Result<(), StartError> {
-        let (store, health) = (&self.reader.store, &self.health);
+        let store = &self.reader.store;
+        let health = &self.health;
         let pending = self.pending_headers.clone();
         let split = self.config.split_policy();
         let pool = SubChainPool::new(split.sub_chains_max, self.metrics.clone());
@@ -319,7 +325,8 @@ impl NodeBuilder {
                 files,
                 backup: self.config.backup.clone(),
             };
-            let (reader, health) = (self.reader.clone(), self.health.clone());
+            let reader = self.reader.clone();
+            let health = self.health.clone();
             let work = move || archiver.run(&reader.genesis, &reader.store, &reader.clock, &health);
             self.threads.spawn(Group::Background, "archive", work)?;
         }
@@ -340,7 +347,8 @@ impl NodeBuilder {
     }
 
     fn start_clock_monitor(&mut self) -> Result<(), StartError> {
-        let (reader, health) = (self.reader.clone(), self.health.clone());
+        let reader = self.reader.clone();
+        let health = self.health.clone();
         let dir = self.config.data.clone();
         self.threads.spawn(Group::Background, "clock", move || {
             reader.clock.monitor(&dir, || (!health.stopping()).then(|| reader.tip().time_ms));
@@ -350,7 +358,8 @@ impl NodeBuilder {
     /// Starts a thread that keeps a standalone node's watermark current. A log that is later
     /// replaced by an older one is then behind it.
     pub(super) fn start_watermark(&mut self, mut file: WatermarkFile) -> Result<(), StartError> {
-        let (store, health) = (self.reader.store.clone(), self.health.clone());
+        let store = self.reader.store.clone();
+        let health = self.health.clone();
         self.threads.spawn(Group::Background, "watermark", move || {
             let mut due = Instant::now();
             while !health.stopping() {
@@ -369,8 +378,10 @@ impl NodeBuilder {
     pub(super) fn announce_protocol(&mut self) -> Result<(), StartError> {
         let voter = data::load_voter(&self.config.data, &self.reader.genesis);
         let voter = voter.map_err(OpenLedgerError::from)?;
-        let (member, protocol) = (voter.position, protocol::newest());
-        let (reader, health) = (self.reader.clone(), self.health.clone());
+        let member = voter.position;
+        let protocol = protocol::newest();
+        let reader = self.reader.clone();
+        let health = self.health.clone();
         let sequencer = self.pipeline.sequencer.clone();
         self.threads.spawn(Group::Background, "protocol", move || {
             while !health.stopping() {
@@ -388,8 +399,9 @@ impl NodeBuilder {
 
     /// Starts a thread that preallocates the next segment of a log.
     pub(super) fn prepare_segments_of(&mut self, preparer: Preparer) -> Result<(), StartError> {
-        let (pacing, health, metrics) =
-            (self.pacing.clone(), self.health.clone(), self.metrics.clone());
+        let pacing = self.pacing.clone();
+        let health = self.health.clone();
+        let metrics = self.metrics.clone();
         let work = move || prepare_segments(&preparer, &*pacing, &health, &metrics);
         self.threads.spawn(Group::Background, "segments", work)
     }

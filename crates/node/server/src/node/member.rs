@@ -108,7 +108,8 @@ pub(crate) fn start_member(
     let marks = SentinelMarks::from(signer.status().map_err(StartError::Sentinel)?);
     let listener = carryover.listener.take().map_or_else(|| bind(&config), Ok)?;
     let snapshots = SnapshotStartup::open(&config, &disk, &mut carryover)?;
-    let (unpersisted, vote_key) = (UnpersistedCertificates::default(), signer.vote_key());
+    let unpersisted = UnpersistedCertificates::default();
+    let vote_key = signer.vote_key();
     let is_witness = |genesis: &Genesis| {
         let provided = options.membership.clone();
         let provided = provided.unwrap_or_else(|| Arc::new(Membership::from_genesis(genesis)));
@@ -236,7 +237,8 @@ fn start_transport(
     let me = mesh_config.me;
     // It encrypts every block once for each peer.
     let threads = (kanjo_node_data::parallel::cores() / 4).max(2);
-    let (runtime, router) = (runtime("kanjo-transport", threads)?, Arc::new(Router::default()));
+    let runtime = runtime("kanjo-transport", threads)?;
+    let router = Arc::new(Router::default());
     let (mesh, bus) = runtime.block_on(start_bus(config, mesh_config, router.clone()))?;
     let cluster = Arc::new(ClusterState::new(me, newest, unpersisted, bus, manager));
     cluster.set_transport(mesh.clone());
@@ -262,7 +264,8 @@ async fn start_bus(
         let mesh = Mesh::start(mesh, router).await.map_err(StartError::Transport)?;
         return Ok((mesh.clone(), mesh));
     };
-    let (me, handler) = (mesh.me, BrokerHandler::new(router));
+    let me = mesh.me;
+    let handler = BrokerHandler::new(router);
     let mesh = Mesh::start(mesh, handler.clone()).await.map_err(StartError::Transport)?;
     let bus = Arc::new(BrokerBus::new(me, mesh.clone(), handler, config.broker.clone()));
     tokio::spawn(bus.clone().run());
@@ -425,7 +428,8 @@ impl MemberThreads {
         cluster: &Arc<ClusterState>,
         proposals: mpsc::UnboundedReceiver<Proposal>,
     ) {
-        let (raft, finality) = (&self.raft, &self.commit.finality);
+        let raft = &self.raft;
+        let finality = &self.commit.finality;
         builder.reader.store.log.set_raft_log(&raft.log());
         self.transport.router.open(Routes::new(
             &builder.reader,
@@ -464,11 +468,13 @@ impl MemberThreads {
         };
         let key = TransportKey::read(&data::transport_key_path(&builder.config.data));
         let key = key.map_err(StartError::TransportKey)?;
-        let (store, secret) = (&builder.reader.store, key.derive("kanjo 2026 member API key v1"));
+        let store = &builder.reader.store;
+        let secret = key.derive("kanjo 2026 member API key v1");
         self.transport.runtime.spawn(self.credentials.clone().run(Arc::downgrade(store), secret));
         let secret = Hash(key.derive("kanjo 2026 recovery v1"));
         let identity = Identity { number: cluster.me, vote_key, secret };
-        let (host, raft) = (self.host.clone(), self.raft.clone());
+        let host = self.host.clone();
+        let raft = self.raft.clone();
         let task = RecoveryFiles::new(watermark, builder.reader.timelines.clone(), forks)
             .and_then(|files| RecoveryTask::new(host, raft, files, identity, marks))
             .map_err(StartError::Watermark)?;
@@ -484,14 +490,17 @@ impl MemberThreads {
         options: &MemberOptions,
         inbox: mpsc::UnboundedReceiver<ToManager>,
     ) {
-        let (runtime, store) = (&self.transport.runtime, &builder.reader.store);
-        let (mesh, chain) = (self.transport.mesh.clone(), builder.reader.chain());
+        let runtime = &self.transport.runtime;
+        let store = &builder.reader.store;
+        let mesh = self.transport.mesh.clone();
+        let chain = builder.reader.chain();
         let reachable: Arc<dyn Fn() -> BTreeSet<u16> + Send + Sync> =
             Arc::new(move || reachable(&mesh));
         let appraiser = Appraiser { chain, cluster: cluster.clone(), reachable };
         runtime.spawn(appraiser.run());
         runtime.spawn(finality_gossip::announce(store.clone(), cluster.clone()));
-        let (log, raft) = (store.log.clone(), self.raft.clone());
+        let log = store.log.clone();
+        let raft = self.raft.clone();
         let fetcher = CertificateFetcher {
             cluster: cluster.clone(),
             next_height: Arc::new(move || log.next_height()),
@@ -504,7 +513,8 @@ impl MemberThreads {
             data: builder.config.data.clone(),
         };
         runtime.spawn(capacity::run(cluster, store.clone(), resources, options.prefer_capacity));
-        let (host, raft) = (&self.host, &self.raft);
+        let host = &self.host;
+        let raft = &self.raft;
         runtime.spawn(host.clone().check_connections());
         let quorum_timeout = options.raft.quorum_timeout();
         runtime
@@ -517,7 +527,8 @@ impl MemberThreads {
     fn start_monitor(&self, builder: &NodeBuilder, cluster: Arc<ClusterState>) {
         let metrics = builder.metrics.clone();
         self.raft.log().observe_appends(move |bytes, took| metrics.record_append(bytes, took));
-        let (store, metrics) = (builder.reader.store.clone(), builder.metrics.clone());
+        let store = builder.reader.store.clone();
+        let metrics = builder.metrics.clone();
         self.transport.runtime.spawn(Monitor { cluster, store, metrics }.run());
     }
 

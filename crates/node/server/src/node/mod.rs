@@ -170,7 +170,8 @@ pub fn start_with(
     let (to_writer, sealed) = bounded(STAGE_QUEUE);
     let next = Box::new(move |batch| to_writer.send(batch).is_ok());
     let mut builder = NodeBuilder::new(config, clock, opened, None, certify_mode, next)?;
-    let (store, genesis) = (&builder.reader.store, &builder.reader.genesis);
+    let store = &builder.reader.store;
+    let genesis = &builder.reader.genesis;
     store.snapshots.open_standalone(&files, genesis, &store.log).map_err(OpenLedgerError::from)?;
     builder.check_snapshot(files.clone())?;
     let queues = builder.start_write_behind(&log, files)?;
@@ -185,7 +186,8 @@ pub fn start_with(
     };
     builder.threads.spawn(threads::Group::Stage, "writer", move || writer.run())?;
     let mut node = builder.finish(listener, gate, None)?;
-    let ((config, disk, clock), listen) = (again, node.address());
+    let (config, disk, clock) = again;
+    let listen = node.address();
     node.restart = Some(Box::new(move || start_with(Config { listen, ..config }, disk, clock)));
     Ok(node)
 }

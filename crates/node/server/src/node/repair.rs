@@ -47,8 +47,8 @@ impl Handler for BlockServer {
         topic: Topic,
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, Rejection>> {
-        let (history, turn) =
-            (self.0.upgrade().filter(|_| topic == Topic::History), self.1.clone());
+        let history = self.0.upgrade().filter(|_| topic == Topic::History);
+        let turn = self.1.clone();
         Box::pin(async move {
             let history = history.ok_or_else(|| Rejection::new("this node is being repaired"))?;
             let _turn = turn.acquire().await;
@@ -168,12 +168,13 @@ impl Repair<'_> {
         files: &SnapshotFiles,
         blocks: BlockReader,
     ) -> Result<(), SnapshotError> {
-        let (end, is_stopping) = (blocks.first_held(), self.should_stop);
+        let end = blocks.first_held();
+        let is_stopping = self.should_stop;
         tracing::warn!(height = end, "no member offers a snapshot; building it from old blocks");
         // Each step takes the hashes that the step before has not stored from the headers.
         let source = |previous: Option<&Snapshot>| -> HeaderHashes {
-            let (stored, blocks) =
-                (previous.map(|it| (it.height(), it.header_hashes())), blocks.clone());
+            let stored = previous.map(|it| (it.height(), it.header_hashes()));
+            let blocks = blocks.clone();
             Arc::new(move |heights| {
                 let split = stored.as_ref().map_or(0, |it| it.0).clamp(heights.start, heights.end);
                 let read = stored.as_ref().filter(|_| split > heights.start);
@@ -184,7 +185,8 @@ impl Repair<'_> {
                 Ok(hashes)
             })
         };
-        let (mut newest, mut height) = (None, 0);
+        let mut newest = None;
+        let mut height = 0;
         let interval = self.config.snapshots.interval_transactions.get();
         // The damaged ones stay until the end, in case a block turns out to be missing.
         let scratch = &SnapshotFiles { data: files.data.join("snapshot-rebuild"), ..files.clone() };
@@ -215,12 +217,13 @@ impl Repair<'_> {
         Salvaged { blocks, history, scrubber }: &mut Salvaged,
         damage: Damage,
     ) -> Result<bool, StartError> {
-        let (mut since, mut has_offer) = (Instant::now(), false);
+        let mut since = Instant::now();
+        let mut has_offer = false;
         loop {
             history.update_memberships();
             scrubber.repair(history);
-            let (missing, held) =
-                (scrubber.damaged_in_logs(), blocks.first_held()..blocks.next_height());
+            let missing = scrubber.damaged_in_logs();
+            let held = blocks.first_held()..blocks.next_height();
             let is_done = match damage {
                 Damage::Logs => missing.is_empty() || since.elapsed() >= OPTIONAL_WAIT,
                 Damage::Block(height) => !missing.contains(height),

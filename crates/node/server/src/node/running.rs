@@ -202,7 +202,8 @@ impl RunningNode {
     /// Stops a member that must [roll back](StopReason::Rollback), like [`RunningNode::stop`], and
     /// returns the parts that the next start reuses.
     pub(crate) fn stop_for_rollback(mut self) -> Result<Carryover, StopError> {
-        let (reader, trees) = (self.reader.clone(), self.retained_trees.clone());
+        let reader = self.reader.clone();
+        let trees = self.retained_trees.clone();
         let listener = self.listener.take().filter(|_| self.health.is_rolling_back());
         self.stop()?;
         let state = trees.try_recv().ok().map(|trees| {

@@ -52,11 +52,13 @@ impl SnapshotStartup {
         runtime: &Handle,
     ) -> Result<(), StartError> {
         let Self { files, newest } = self;
-        let (config, reader) = (&builder.config, &builder.reader);
+        let config = &builder.config;
+        let reader = &builder.reader;
         let height = newest.map(|newest| reader.store.snapshots.push(newest));
         reader.store.snapshots.raise_first_held(reader.store.log.first_held());
         files.retain(|kept| Some(kept) == height).map_err(OpenLedgerError::from)?;
-        let (bus, disk) = (cluster.bus.clone(), files.disk.clone());
+        let bus = cluster.bus.clone();
+        let disk = files.disk.clone();
         let peers =
             Arc::new(BusPeers { bus, runtime: runtime.clone(), cluster: Arc::downgrade(cluster) });
         history.connect(peers.clone(), watchdog::peers(&cluster.membership(), cluster.me));
@@ -93,8 +95,8 @@ impl SnapshotStartup {
             health: builder.health.clone(),
         };
         let scrubber = Scrubber::new(log.preparer(), certificates.preparer());
-        let (keeper, shared) =
-            (Keeper::new(cluster.me, history.clone(), scrubber), maintenance.clone());
+        let keeper = Keeper::new(cluster.me, history.clone(), scrubber);
+        let shared = maintenance.clone();
         builder
             .threads
             .spawn(Group::Background, "history", move || shared.keep_history(keeper, &disk))?;

@@ -54,9 +54,12 @@ impl Books {
         let (ledger, clock, node) = money::start(5);
         let admin = admin(&ledger.data());
         let it = Self { bank: Bank { ledger, node, admin }, clock, now_ms: NOON.into() };
-        let (symbol, name, issuer) = ("EUR".into(), "Euro".into(), it.bank.ledger.users[0]);
+        let symbol = "EUR".into();
+        let name = "Euro".into();
+        let issuer = it.bank.ledger.users[0];
         let policy = Box::new(Policy { credit: true, ..Policy::default() });
-        let (time_zone, default_category) = (time_zone.to_owned(), CUSTOMERS.to_owned());
+        let time_zone = time_zone.to_owned();
+        let default_category = CUSTOMERS.to_owned();
         it.at(now).run(
             0,
             [
@@ -112,7 +115,8 @@ impl Books {
     }
 
     fn classify(&self, wallet: usize, category: &str, since: &str) -> Operation {
-        let (wallet, since) = (self.bank.ledger.wallets[wallet], Some(date(since)));
+        let wallet = self.bank.ledger.wallets[wallet];
+        let since = Some(date(since));
         Operation::Classify { token: EUR, wallet, category: category.to_owned(), since }
     }
 
@@ -209,7 +213,8 @@ fn make_history(it: &Books) -> Vec<Change> {
     let mut changes = Vec::new();
     let label = |wallet: usize, day, category: &'static str| {
         let target = LabelTarget::Wallet(it.bank.ledger.wallets[wallet]);
-        let (external_id, metadata) = (None, BTreeMap::new());
+        let external_id = None;
+        let metadata = BTreeMap::new();
         it.run(
             wallet,
             [Operation::Label { target, external_id, category: Some(category.into()), metadata }],
@@ -241,7 +246,8 @@ fn make_history(it: &Books) -> Vec<Change> {
 fn the_trial_balance_of_every_date_and_height_is_the_sum_of_the_entries_also_after_a_restart() {
     let it = Books::start(TOKYO, "2027-01-30T09:00+09");
     let changes = make_history(&it);
-    let (entries, newest) = (all_entries(&it), it.bank.node.height());
+    let entries = all_entries(&it);
+    let newest = it.bank.node.height();
     let check = |it: &Books, heights: std::ops::RangeInclusive<u64>| {
         for height in heights {
             for day in ["2026-12-30", "2026-12-31", "2027-01-30", "2027-01-31", "2027-02-01"] {
@@ -297,7 +303,8 @@ fn a_close_commits_to_the_trial_balance_and_is_an_event() {
     let it = Books::start(TOKYO, "2027-01-30T09:00+09");
     make_history(&it);
     let close = |trial: &TrialBalance| {
-        let (through, trial_balance) = (trial.date.unwrap(), trial.digest.unwrap());
+        let through = trial.date.unwrap();
+        let trial_balance = trial.digest.unwrap();
         let action =
             AdminAction::ClosePeriod { token: EUR, through, height: trial.height, trial_balance };
         let reason = Reason { code: "MONTH_END".to_owned(), reference: String::new() };
@@ -309,8 +316,8 @@ fn a_close_commits_to_the_trial_balance_and_is_an_event() {
     let stale = it.trial("&date=2027-01-31");
     it.run(0, [dated("2027-01-31"), it.pay(0, 1, 1)]);
     assert_eq!(close(&stale), ResultCode::BooksChanged);
-    let (trial, after) =
-        (it.trial("&date=2027-01-31"), EventId::end_of_block(it.bank.node.height()));
+    let trial = it.trial("&date=2027-01-31");
+    let after = EventId::end_of_block(it.bank.node.height());
     assert_eq!((trial.is_over, trial.closed_with, close(&trial)), (true, None, ResultCode::Ok));
     let late = it.sign(0, [dated("2027-01-31"), it.pay(0, 1, 1)]);
     let (result, late) = send(&it.bank.admin, &late);
@@ -389,7 +396,8 @@ fn interest_accrues_on_the_balances_at_local_midnight_across_a_leap_day_and_a_cl
     // Interest that is dated into its period earns nothing there, and does from the next day on.
     let page = it.accruals(&[1], february.0, february.1, "rounding=half_up&day_count=act_365");
     let AccrualPage { token, side, terms, height, .. } = page;
-    let (wallet, amount) = (page.accruals[0].wallet, page.accruals[0].amount);
+    let wallet = page.accruals[0].wallet;
+    let amount = page.accruals[0].amount;
     let counterparty = it.bank.ledger.wallets[0];
     let paying = Operation::PayInterest(PayInterest {
         token,
@@ -444,7 +452,8 @@ fn a_pruned_node_answers_for_the_days_whose_blocks_it_has_and_for_no_others() {
 #[test]
 fn a_refusal_names_the_parameter_at_fault() {
     let it = Books::start(TOKYO, "2027-01-30T00:30+09");
-    let (wallet, stranger) = (it.bank.ledger.wallets[1], kanjo_types::WalletId([7; 16]));
+    let wallet = it.bank.ledger.wallets[1];
+    let stranger = kanjo_types::WalletId([7; 16]);
     let terms = "accruals?token=EUR&rate_ppm=1&day_count=act_365&rounding=up";
     let period = format!("{terms}&from=2027-01-01&to=2027-01-29");
     for (path, code, field) in [

@@ -16,7 +16,8 @@ fn dry_run(
     author: usize,
     operations: impl Into<Vec<Operation>>,
 ) -> String {
-    let (author, operations) = (it.bank.ledger.users[author], operations.into());
+    let author = it.bank.ledger.users[author];
+    let operations = operations.into();
     let outcome = match client.dry_run(&DryRunRequest { author, operations }) {
         Ok(outcome) => outcome,
         Err(error) => return error.code().unwrap().to_owned(),
@@ -54,7 +55,8 @@ fn a_customers_dry_run_does_not_depend_on_the_balance_freezes_or_terms_of_others
     let class = |max| ClassLimits { max_balance: max, max_payment: None, max_day: None };
     let classes = vec![class(None), class(Some(Amount(500)))];
     let it = Scene::start(|policy| (policy.fee, policy.classes) = (None, classes));
-    let (wallet, token) = (it.bank.ledger.wallets[2], EUR);
+    let wallet = it.bank.ledger.wallets[2];
+    let token = EUR;
     let mut hold = reserve(&it.bank.ledger, EUR, 2, 1, 100, LATER);
     if let Operation::Reserve(Reserve { tolerance, .. }) = &mut hold {
         *tolerance = Amount(50);
@@ -66,9 +68,11 @@ fn a_customers_dry_run_does_not_depend_on_the_balance_freezes_or_terms_of_others
     let own = results(&customer);
     assert_eq!(own, ["ok?, payment 10000+0", "ok?, capture 150+0"]);
 
-    let (credit, floor) = (Amount::ZERO, Amount::ZERO);
+    let credit = Amount::ZERO;
+    let floor = Amount::ZERO;
     let limited = AdminAction::SetTerms { token, wallet, approved: false, class: 1, credit, floor };
-    let (target, direction) = (FreezeTarget::Wallet(wallet), Direction::Both);
+    let target = FreezeTarget::Wallet(wallet);
+    let direction = Direction::Both;
     let frozen = AdminAction::Freeze { token, target, direction, until_ms: None };
     let mut true_results = vec![results(&it.bank.admin)];
     for (author, change) in [
@@ -87,7 +91,8 @@ fn a_customers_dry_run_does_not_depend_on_the_balance_freezes_or_terms_of_others
 #[test]
 fn a_dry_run_is_refused_for_other_users_and_for_conditions_on_them() {
     let it = Scene::start(|_| {});
-    let (customer, ledger) = (it.customer(1), &it.bank.ledger);
+    let customer = it.customer(1);
+    let ledger = &it.bank.ledger;
     let parties = Operation::Parties { users: vec![ledger.users[2]] };
     assert_eq!(dry_run(&it, &customer, 2, [it.pay(2, 1, 1)]), "forbidden");
     assert_eq!(dry_run(&it, &customer, 1, [parties, it.pay(2, 1, 1)]), "forbidden");
@@ -95,7 +100,9 @@ fn a_dry_run_is_refused_for_other_users_and_for_conditions_on_them() {
         assert_eq!(dry_run(&it, &customer, 1, [it.pay(2, 1, amount)]), "not_wallet_owner");
     }
     for (owner, is_forbidden) in [(1, false), (2, true)] {
-        let (wallet, token, amount) = (ledger.wallets[owner], EUR, Amount(1));
+        let wallet = ledger.wallets[owner];
+        let token = EUR;
+        let amount = Amount(1);
         for condition in [
             Condition::BalanceAtLeast { wallet, token, amount },
             Condition::Approved { wallet, token },

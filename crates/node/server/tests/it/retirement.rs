@@ -48,7 +48,8 @@ impl Sender<'_> {
 
 /// Asserts that a hold of 7, which was posted, is retired, and that its end is read and proven.
 pub fn assert_retired(genesis: &kanjo_types::Genesis, client: &Client, hold: PendingId) {
-    let (table, key) = (Table::PendingPayments, RowKey::item(hold.0));
+    let table = Table::PendingPayments;
+    let key = RowKey::item(hold.0);
     assert_eq!(client.proof_of_record(table, key).unwrap_err().code(), Some("retired"));
     let prover = Prover::new(client.clone(), genesis.clone(), TrustPolicy::default());
     let last = prover.record(table, key).unwrap().expect("it existed");
@@ -76,7 +77,8 @@ fn a_retired_hold_is_read_and_proven_by_its_parties_also_after_a_restart() {
     assert_eq!(on.try_run(2, AFTERWARDS, post()).0, ResultCode::UnknownPending);
 
     // The open version is provable too, but a client does not take it for the current one.
-    let (address, path) = (bank.node.address(), format!("/v1/records/pending_payments/{hold}"));
+    let address = bank.node.address();
+    let path = format!("/v1/records/pending_payments/{hold}");
     let proof = path.replace("/v1", "/v1/proofs");
     let open = proven(&bank.ledger, address, &format!("{proof}?version=1"));
     assert!(matches!(&open, Fact::Version { record, .. } if record.version() == 1));
@@ -117,7 +119,8 @@ fn a_retired_hold_is_read_and_proven_by_its_parties_also_after_a_restart() {
 #[test]
 fn a_reversal_stays_provable_and_final_while_other_actions_are_retired() {
     let (ledger, clock, node) = start(3);
-    let (client, address) = (client(&node), node.address());
+    let client = client(&node);
+    let address = node.address();
     let on = Sender { ledger: &ledger, client: &client };
     let mut policy = policy(&ledger);
     policy.reversal.as_mut().unwrap().window_ms = 30 * 86_400_000;

@@ -93,7 +93,8 @@ impl ArchiveStub {
     /// Decodes a stub. Returns `None` if it is corrupt.
     pub(crate) fn decode(bytes: &[u8], chain_id: &ChainId) -> Option<Self> {
         let mut bytes = verified_body(bytes, &MAGIC, VERSION)?;
-        let (path_len, table_len) = (bytes.u32().ok()? as usize, bytes.u32().ok()? as usize);
+        let path_len = bytes.u32().ok()? as usize;
+        let table_len = bytes.u32().ok()? as usize;
         let header = SegmentHeader::decode(bytes.take(SEGMENT_HEADER_BYTES).ok()?).ok()?;
         let end = Position {
             height: bytes.u64().ok()?,

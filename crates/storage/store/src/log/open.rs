@@ -74,7 +74,8 @@ pub(crate) fn open(
     let active = match segments.pop() {
         Some((header, _, Some(file))) => Some(resume_last_segment(dir, header, file, &mut report)?),
         Some((header, _, None)) => {
-            let (dir, found) = (dir.to_owned(), header.start.height);
+            let dir = dir.to_owned();
+            let found = header.start.height;
             return Err(OpenError::MissingLastSegment { dir, found });
         }
         None => None,
@@ -166,7 +167,8 @@ fn check_header(
         }
     };
     if header.chain_id != *expected {
-        let (expected, found) = (*expected, header.chain_id);
+        let expected = *expected;
+        let found = header.chain_id;
         return Err(OpenError::WrongChain { path, expected, found });
     }
     if header.start.height != height {

@@ -56,12 +56,14 @@ impl Shared {
             return Some(Segment::Sealed(*sealed));
         }
         let active = index.active.as_ref().filter(|_| height < index.next_height)?;
-        let (header, end_offset) = (active.header, active.end_offset);
+        let header = active.header;
+        let end_offset = active.end_offset;
         Some(Segment::Active { header, table: active.table.clone(), end_offset })
     }
 
     fn scrub_sealed(&self, sealed: &SealedSegment) -> io::Result<Condition> {
-        let (start, disk) = (sealed.header.start, &*self.disk);
+        let start = sealed.header.start;
+        let disk = &*self.disk;
         if sealed.tier != Tier::Local {
             return match read_stub(self, start.height) {
                 Ok(_) => Ok(Condition::Intact),
@@ -182,7 +184,8 @@ impl Preparer {
     /// # Errors
     /// Fails on an I/O error, and if the segment is not local or has moved meanwhile.
     pub fn repair(&self, height: u64, replacements: &[Block]) -> io::Result<()> {
-        let (shared, moved) = (self.shared(), || io::Error::from(io::ErrorKind::Interrupted));
+        let shared = self.shared();
+        let moved = || io::Error::from(io::ErrorKind::Interrupted);
         let _files = shared.file_changes.lock();
         let mut appends = Some(shared.appends.lock());
         let (header, table, end) = match shared.segment_from(height).ok_or_else(moved)? {
@@ -194,7 +197,9 @@ impl Preparer {
             }
             Segment::Sealed(_) => return Err(moved()),
         };
-        let (disk, dir, start) = (&*shared.disk, &shared.dir, header.start.height);
+        let disk = &*shared.disk;
+        let dir = &shared.dir;
+        let start = header.start.height;
         let old = read_leniently(disk, &dir.join(segment_name(start)))?;
         let mut blocks = listed_blocks(&old, &table);
         for new in replacements {

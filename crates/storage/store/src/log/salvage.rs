@@ -60,10 +60,12 @@ pub fn salvage(
     create_dir_durably(disk, dir).map_err(|error| this.failed(error))?;
     let _lock = take_lock(disk, dir)?;
     let segments = this.list()?;
-    let (mut previous_first_height, mut previous_end) = (None, None);
+    let mut previous_first_height = None;
+    let mut previous_end = None;
     for (&height, remains) in &segments {
         let first = Position { height, sequence: 0, previous_id: [0; 16] };
-        let (start, file_bytes) = (previous_end.unwrap_or(first), 0);
+        let start = previous_end.unwrap_or(first);
+        let file_bytes = 0;
         let derived = SegmentHeader {
             chain_id,
             start,
@@ -116,13 +118,15 @@ impl Salvage<'_> {
     fn examine(&self, path: &Path, height: u64) -> Result<Remains, OpenError> {
         let file = self.disk.open(path).map_err(|error| self.failed(error))?;
         let file_bytes = file.byte_len().map_err(|error| self.failed(error))?;
-        let (mut sector, path) = (vec![0; SECTOR_BYTES], path.to_owned());
+        let mut sector = vec![0; SECTOR_BYTES];
+        let path = path.to_owned();
         if file.read_exact_at(&mut sector, 0).is_err() {
             return Ok(Remains { file_bytes, ..Remains::default() });
         }
         let header = match SegmentHeader::decode(&sector) {
             Ok(header) if header.chain_id != self.chain_id => {
-                let (expected, found) = (self.chain_id, header.chain_id);
+                let expected = self.chain_id;
+                let found = header.chain_id;
                 return Err(OpenError::WrongChain { path, expected, found });
             }
             Ok(header) if header.start.height != height => {
@@ -152,7 +156,8 @@ impl Salvage<'_> {
         end: u64,
         successor: Option<SegmentHeader>,
     ) -> io::Result<Position> {
-        let (start, known_end) = (header.start, successor.map(|it| it.start).or(remains.stub_end));
+        let start = header.start;
+        let known_end = successor.map(|it| it.start).or(remains.stub_end);
         if end - start.height > SEGMENT_BLOCKS_MAX {
             return Err(io::Error::other(format!("blocks {} to {end} are missing", start.height)));
         }
@@ -214,7 +219,8 @@ impl Salvage<'_> {
 
     /// Records a segment as dropped. If it is in an archive, relocating that finds it again.
     fn replace_stub(&self, header: SegmentHeader, end: Position) -> io::Result<()> {
-        let (mut table, count) = (FrameTable::new(header.start), end.height - header.start.height);
+        let mut table = FrameTable::new(header.start);
+        let count = end.height - header.start.height;
         table.push_entry(0, 0, count as u32, end.previous_id);
         (table.next, table.hashes) = (end, vec![UNKNOWN_HASH; count as usize]);
         let bytes = ArchiveStub { header, archive: None, table }.encode(&self.chain_id);
@@ -248,7 +254,8 @@ impl FoundBlocks {
 
 /// Searches a segment for frames. Sector tags keep a payload from imitating one.
 fn find_blocks(bytes: &[u8], next: Position) -> io::Result<FoundBlocks> {
-    let (start, mut offset) = (next.height, SECTOR_BYTES);
+    let start = next.height;
+    let mut offset = SECTOR_BYTES;
     let mut found = FoundBlocks { start, blocks: vec![], next, end_offset: offset, is_cut: false };
     while let Some(rest) = bytes.get(offset..).filter(|rest| !rest.is_empty()) {
         let sector = rest.get(..SECTOR_BYTES).unwrap_or(rest);

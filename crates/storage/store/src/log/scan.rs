@@ -67,7 +67,8 @@ impl<'a> Scan<'a> {
     }
 
     fn of_bytes(bytes: Vec<u8>, path: &'a Path, header: &SegmentHeader) -> Result<Self, ScanError> {
-        let (table, is_rewritten) = (FrameTable::new(header.start), header.is_rewritten);
+        let table = FrameTable::new(header.start);
+        let is_rewritten = header.is_rewritten;
         let mut scan =
             Self { path, bytes, table, end: SEGMENT_HEADER_BYTES, stop: None, is_rewritten };
         loop {

@@ -99,12 +99,14 @@ impl BlockLog {
         let path = self.path(segment_name(header.start.height));
         if sealed.tier != Tier::Local {
             // Only final blocks are archived, and final blocks are never truncated.
-            let (offset, height) = (0, header.start.height);
+            let offset = 0;
+            let height = header.start.height;
             let what = "an archived segment cannot be truncated".to_owned();
             return Err(ScanError::Corrupt { path, offset, height, what });
         }
         let io = |source| {
-            let (path, height) = (path.clone(), header.start.height);
+            let path = path.clone();
+            let height = header.start.height;
             ScanError::Io { path, height, source }
         };
         let file = self.shared.disk.open(&path).map_err(io)?;

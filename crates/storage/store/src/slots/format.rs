@@ -127,7 +127,8 @@ impl<'a> Fragment<'a> {
             return Some(Err(SlotFault::Version(version)));
         }
         let [index, count] = bytes.array().ok()?;
-        let (sequence, length) = (bytes.u64().ok()?, bytes.u16().ok()?);
+        let sequence = bytes.u64().ok()?;
+        let length = bytes.u16().ok()?;
         bytes.take(6).ok()?;
         let record = bytes.array().ok()?;
         let data = bytes.take(SECTOR_PAYLOAD_BYTES).ok()?;

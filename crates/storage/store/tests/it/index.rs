@@ -351,7 +351,8 @@ fn retirements_are_paged_by_key_and_height_across_memory_and_disk() {
     let dir = tempfile::tempdir().unwrap();
     let index = Index::open(&dir.path().join("index")).unwrap();
     for height in 0..9u8 {
-        let (key, at) = ([height % 3; 32], (u64::from(height) * 10, 7));
+        let key = [height % 3; 32];
+        let at = (u64::from(height) * 10, 7);
         let entries = [4, 5].map(|table| IndexEntry::Retired { table, key, at });
         index.record(height.into(), &entries).unwrap();
         if height == 4 {
@@ -431,7 +432,9 @@ fn assert_searches(index: &Index, from: u64, to: u64) {
         (&[0, 7 << 60], false, 9),
         (&[0, 2], true, 99_999),
     ] {
-        let (mut found, mut rest, mut pages) = (Vec::new(), from..to + 1, 0);
+        let mut found = Vec::new();
+        let mut rest = from..to + 1;
+        let mut pages = 0;
         while !rest.is_empty() {
             let page = index
                 .search(terms, (rest.start, rest.end - 1), is_descending, examined_max)

@@ -122,7 +122,8 @@ impl Compaction<'_> {
         remove_dir(&dir)?;
         built?;
         let snapshot = self.files.open(height)?;
-        let (rows, chunks) = (snapshot.manifest.rows(), snapshot.manifest.chunks());
+        let rows = snapshot.manifest.rows();
+        let chunks = snapshot.manifest.chunks();
         tracing::info!(height, rows, chunks, "built a snapshot");
         Ok(snapshot)
     }
@@ -282,10 +283,8 @@ impl Changes {
         for ((partition, table), records) in by_tree {
             self.trees.insert(TreeId { partition, table });
             let file = self.files.get_mut(usize::from(partition));
-            let (file, bytes) = (
-                guaranteed(file, "a partition has six bits"),
-                codec::to_bytes(&(transaction, records)),
-            );
+            let file = guaranteed(file, "a partition has six bits");
+            let bytes = codec::to_bytes(&(transaction, records));
             file.write_all(&[table as u8])?;
             file.write_all(&(bytes.len() as u64).to_le_bytes())?;
             file.write_all(&bytes)?;

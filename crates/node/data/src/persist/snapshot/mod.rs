@@ -133,7 +133,8 @@ pub struct SnapshotFiles {
 impl SnapshotFiles {
     /// Describes the snapshots in the configured data directory, without reading them.
     pub fn new(config: &Config, disk: Arc<dyn Disk>, chain: ChainId) -> Self {
-        let (segment_bytes, memory_bytes) = (config.segment_bytes, config.cache_shares().snapshot);
+        let segment_bytes = config.segment_bytes;
+        let memory_bytes = config.cache_shares().snapshot;
         Self { disk, data: config.data.clone(), chain, segment_bytes, memory_bytes }
     }
 
@@ -214,7 +215,8 @@ impl SnapshotFiles {
 
     fn open(&self, height: u64) -> Result<Snapshot, SnapshotError> {
         let dir = self.path(height);
-        let (manifest, chunks) = (read_manifest(&dir)?, self.open_chunks(&dir)?.reader());
+        let manifest = read_manifest(&dir)?;
+        let chunks = self.open_chunks(&dir)?.reader();
         Ok(Snapshot { manifest, chunks })
     }
 
@@ -267,7 +269,8 @@ impl SnapshotFiles {
         snapshot: &Snapshot,
         from: u64,
     ) -> Result<Option<u64>, SnapshotError> {
-        let (dir, manifest) = (self.path(snapshot.height()), &snapshot.manifest);
+        let dir = self.path(snapshot.height());
+        let manifest = &snapshot.manifest;
         if from == 0 {
             manifest.verify(genesis)?;
             if codec::to_bytes(&read_manifest(&dir)?) != codec::to_bytes(manifest) {
@@ -310,7 +313,8 @@ pub fn remove_dir(path: &Path) -> Result<(), SnapshotError> {
 /// little.
 fn append_chunks(log: &mut BlockLog, chunks: &[Vec<u8>]) -> Result<(), SnapshotError> {
     const FRAME_BYTES_TARGET: usize = 512 << 10;
-    let (mut frame, mut bytes) = (Vec::new(), 0);
+    let mut frame = Vec::new();
+    let mut bytes = 0;
     for (height, chunk) in (log.next_height()..).zip(chunks) {
         frame.push(BlockRef { height, header_hash: [0; 32], bytes: chunk });
         bytes += chunk.len();

@@ -103,7 +103,8 @@ impl TreeRows {
 
     /// Adds the next row of the previous snapshot, whose leaf names the key `next`.
     pub(super) fn carry_over(&mut self, Version { record, transaction }: Version, next: RowKey) {
-        let (slot, next) = (self.leaves(), Some(next.0.0).filter(|_| next != RowKey::MAX));
+        let slot = self.leaves();
+        let next = Some(next.0.0).filter(|_| next != RowKey::MAX);
         self.slots.restore(key_of(&record).1.0.0, next, slot);
         self.set(slot, record, transaction.as_deref());
     }
@@ -162,7 +163,8 @@ impl TreeRows {
         let bytes_max = if slots.len() == 1 { usize::MAX } else { bytes_max };
         let (rows, next) = self.linked(slots);
         self.settle();
-        let (mut transactions, mut bytes) = (Vec::new(), 0);
+        let mut transactions = Vec::new();
+        let mut bytes = 0;
         for key in rows.iter().filter_map(|(_, key)| *key).collect::<BTreeSet<_>>() {
             let transaction = self.transactions.read(&key).0;
             bytes += codec::length(&transaction);

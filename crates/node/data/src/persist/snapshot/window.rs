@@ -103,7 +103,8 @@ impl WindowWriter {
         previous: Option<&Snapshot>,
     ) -> Result<Option<Self>, SnapshotError> {
         let log = recent.files.open_log(&dir.join("window"), OPTIONS)?;
-        let (as_of_ms, window_ms) = (recent.time_ms, window_ms(recent.genesis));
+        let as_of_ms = recent.time_ms;
+        let window_ms = window_ms(recent.genesis);
         let mut writer = Self { log, pending: Vec::new(), as_of_ms, window_ms };
         match previous.map(|it| recent.read(it, &mut |chunk| writer.extend(chunk))) {
             Some(Err(error @ SnapshotError::WindowLost(_))) => {

@@ -294,7 +294,9 @@ impl Cluster {
                 }),
             });
             let dir = temp_dir.path().join(format!("node-{}", n + 1));
-            let (node, supervisor, is_sentinel_offline) = (None, None, Arc::default());
+            let node = None;
+            let supervisor = None;
+            let is_sentinel_offline = Arc::default();
             let is_full = Arc::default();
             members.push(Member {
                 is_full,
@@ -342,8 +344,11 @@ impl Cluster {
     /// Starts member `n` on a disk that fails every rename after the first `renames`.
     pub fn try_start(&mut self, n: usize, renames: u64) -> Result<(), MemberError> {
         let member = &mut self.members[n];
-        let (dir, vote_seed, api) = (member.dir.clone(), member.vote_seed, member.api);
-        let (genesis, offline) = (self.genesis.clone(), member.is_sentinel_offline.clone());
+        let dir = member.dir.clone();
+        let vote_seed = member.vote_seed;
+        let api = member.api;
+        let genesis = self.genesis.clone();
+        let offline = member.is_sentinel_offline.clone();
         let has_started = Arc::<AtomicBool>::default();
         let is_restart = has_started.clone();
         // The supervisor calls this before each start, so after a rollback while the node is down.
@@ -364,7 +369,8 @@ impl Cluster {
         config.verify_threads = 1;
         config.sponsor = self.sponsor.clone();
         (self.configure)(&mut config);
-        let (segment_delay, is_full) = (member.segment_delay, member.is_full.clone());
+        let segment_delay = member.segment_delay;
+        let is_full = member.is_full.clone();
         let disk = SmallDisk {
             segment_delay,
             is_full,
