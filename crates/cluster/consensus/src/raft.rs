@@ -435,7 +435,7 @@ impl<R: AsyncRuntime> RaftNode<R> {
     /// Fails if the log cannot be read.
     pub fn last_uncommitted_block(&self) -> std::io::Result<Option<(u64, u64)>> {
         let RaftStatus { committed, last_log, .. } = self.status();
-        for height in (committed.map_or(0, |height| height + 1)..=last_log.unwrap_or(0)).rev() {
+        for height in uncommitted(committed, last_log).rev() {
             let entry = self.inner.reader.entry(height)?;
             if let Some(time_ms) = entry.and_then(|entry| entry.content().time_ms()) {
                 return Ok(Some((height, time_ms)));
@@ -675,5 +675,25 @@ fn status_from_metrics<R: AsyncRuntime>(metrics: &RaftMetrics<Types<R>>) -> Raft
             .filter_map(|(node, id)| Some((number(*node)?, id.map(|id| id.index))))
             .collect(),
         stopped,
+    }
+}
+
+/// Returns the heights after `committed`, up to `last_log`. Raft reports neither until its first
+/// round, and the log may no longer hold entry 0 then.
+fn uncommitted(committed: Option<u64>, last_log: Option<u64>) -> std::ops::Range<u64> {
+    let after = |height: Option<u64>| height.map_or(0, |height| height + 1);
+    after(committed)..after(last_log)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_entry_is_uncommitted_before_raft_has_reported_its_log() {
+        assert!(uncommitted(None, None).is_empty());
+        assert!(uncommitted(Some(7), Some(7)).is_empty());
+        assert_eq!(uncommitted(None, Some(0)), 0..1);
+        assert_eq!(uncommitted(Some(4), Some(7)), 5..8);
     }
 }
