@@ -256,7 +256,7 @@ fn bind(address: SocketAddr, option: &str) -> CliResult<TcpListener> {
 fn start(config: Config, listener: TcpListener) -> CliResult<Server> {
     Server::start(config, listener).map_err(|error| match error {
         StartError::Files(error) => error.into(),
-        StartError::WrongChain { .. } => CliError::new("wrong_chain", error).hint("check --node"),
+        StartError::Node(error) => error.into(),
         StartError::Locked(_) | StartError::Io(_) => CliError::new("start", error),
     })
 }

@@ -9,7 +9,7 @@ use kanjo_api::{
     outcomes_path,
 };
 use kanjo_auth::ClientAuth;
-use kanjo_types::{Genesis, TokenId, TransactionId, UserId, WalletId};
+use kanjo_types::{ChainId, Genesis, TokenId, TransactionId, UserId, WalletId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -71,8 +71,15 @@ impl Client {
     /// [`ClientError::BadUrl`] if a URL is invalid, or would carry the key unencrypted to another
     /// machine; [`ClientError::Tls`] if a certificate or its key is unusable.
     pub fn with_auth(url: &str, limits: Limits, auth: &ClientAuth) -> Result<Self, ClientError> {
-        let transport = Transport::new(Server::Ledger, url, limits, auth)?;
+        let transport = Transport::new(Server::Ledger(None), url, limits, auth)?;
         Ok(Self { transport, coalescer: Arc::default() })
+    }
+
+    /// Returns a client whose requests fail with [`ClientError::WrongChain`] at a node of another
+    /// ledger than `chain`. Such a node would otherwise answer that nothing exists.
+    #[must_use]
+    pub fn bound_to(&self, chain: ChainId) -> Self {
+        Self { transport: self.transport.bound_to(chain), coalescer: Arc::default() }
     }
 
     /// Returns the URL currently in use.

@@ -2,7 +2,7 @@
 
 use kanjo_api::ErrorBody;
 use kanjo_api::events::EventId;
-use kanjo_types::TransactionId;
+use kanjo_types::{ChainId, TransactionId};
 
 /// An error from a request to a node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -51,6 +51,17 @@ pub enum ClientError {
     /// The node runs a ledger of another build, whose formats may differ.
     #[error(transparent)]
     Genesis(#[from] kanjo_types::genesis::UnsupportedGenesis),
+    /// The node serves another ledger than the one that the client is
+    /// [bound to](crate::Client::bound_to).
+    #[error("{url} serves the ledger {found}, not {expected}")]
+    WrongChain {
+        /// URL of the node.
+        url: String,
+        /// The client's ledger.
+        expected: ChainId,
+        /// The node's ledger.
+        found: ChainId,
+    },
     /// TLS cannot be set up, or the server is not the one that it claims to be. Nothing was sent.
     #[error("no TLS connection to {url}: {problem}")]
     Tls {
@@ -137,6 +148,7 @@ impl ClientError {
             Self::Refused { status, .. } => matches!(status, 429 | 503 | 507),
             Self::BadResponse { .. }
             | Self::Genesis(_)
+            | Self::WrongChain { .. }
             | Self::Tls { .. }
             | Self::BadUrl { .. } => false,
         }

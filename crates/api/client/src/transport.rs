@@ -3,7 +3,8 @@
 //!
 //! # Invariants
 //! - Before any other request to an address, a ledger's client asks for the status there, and
-//!   refuses a node of another build. It asks again after the address was unreachable.
+//!   refuses a node of another build, or of another ledger than the one that it is bound to. It
+//!   asks again after the address was unreachable.
 
 use crate::error::ClientError;
 use crate::tls::TlsConnector;
@@ -12,6 +13,7 @@ use kanjo_api::timeline::{LEDGER_RESTORED, TIMELINE_HEADER};
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
 use kanjo_auth::{ClientAuth, is_safe_for_secrets};
 use kanjo_runtime::backoff::Backoff;
+use kanjo_types::ChainId;
 use kanjo_types::genesis::{self, GENESIS_VERSION, UnsupportedGenesis};
 use kanjo_types::invariant::guaranteed;
 use parking_lot::Mutex;
@@ -121,8 +123,8 @@ pub(crate) const STATUS_PATH: &str = "/v1/status";
 /// The kind of server that a transport connects to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Server {
-    /// A node or a gateway.
-    Ledger,
+    /// A node or a gateway, of this ledger or else of any.
+    Ledger(Option<ChainId>),
     /// A service beside the ledger, which has no genesis version.
     Service,
 }
@@ -132,7 +134,7 @@ pub(crate) enum Server {
 struct Address {
     /// The URL without a path.
     base: String,
-    /// Whether the server is known to have this build's genesis version.
+    /// Whether the server has passed [`Transport::check_status`].
     is_checked: Arc<AtomicBool>,
 }
 
@@ -260,6 +262,14 @@ impl Transport {
         })
     }
 
+    /// Returns a transport that accepts only nodes of the ledger `chain`.
+    pub(crate) fn bound_to(&self, chain: ChainId) -> Self {
+        let unchecked =
+            |it: &Address| Address { base: it.base.clone(), is_checked: Arc::default() };
+        let addresses = self.addresses.iter().map(unchecked).collect();
+        Self { server: Server::Ledger(Some(chain)), addresses, ..self.clone() }
+    }
+
     /// Returns whether there is more than one address.
     pub(crate) fn has_alternatives(&self) -> bool {
         self.addresses.len() > 1
@@ -333,8 +343,8 @@ impl Transport {
         }
     }
 
-    /// Fails if the node at `address` runs the ledger of another build, whose formats may differ.
-    fn check_build(&self, address: &Address) -> Result<(), TransportError> {
+    /// Checks the status of the node at `address`, unless it has passed already.
+    fn check_node(&self, address: &Address) -> Result<(), TransportError> {
         if self.server == Server::Service || address.is_checked.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -347,31 +357,41 @@ impl Transport {
         }
     }
 
-    /// Checks the genesis version in a status, whose other fields may differ between builds.
+    /// Checks the genesis version and the ledger in a status. Its other fields may differ between
+    /// builds.
     fn check_status(&self, address: &Address, status: &[u8]) -> Result<(), TransportError> {
-        #[derive(serde::Deserialize)]
-        struct Versioned {
-            genesis_version: u8,
+        #[derive(Default, serde::Deserialize)]
+        struct Identity {
+            genesis_version: Option<u8>,
+            chain: Option<ChainId>,
         }
-        let checked = match serde_json::from_slice(status) {
-            Ok(Versioned { genesis_version: GENESIS_VERSION }) => Ok(()),
-            Ok(Versioned { genesis_version: version }) => Err(UnsupportedGenesis { version }),
+        let identity: Identity = serde_json::from_slice(status).unwrap_or_default();
+        let version = match identity.genesis_version {
+            Some(GENESIS_VERSION) => Ok(()),
+            Some(version) => Err(UnsupportedGenesis { version }),
             // The first builds state their version only in the genesis, which can be large.
-            Err(_) => genesis::check_version(&self.call(self.plain_query(address, "/v1/genesis"))?),
+            None => genesis::check_version(&self.call(self.plain_query(address, "/v1/genesis"))?),
         };
-        address.is_checked.store(checked.is_ok(), Ordering::Relaxed);
-        checked.map_err(|error| TransportError::Final(error.into()))
+        let error = match (version, self.server, identity.chain) {
+            (Err(error), ..) => Some(error.into()),
+            (Ok(()), Server::Ledger(Some(expected)), Some(found)) if found != expected => {
+                Some(ClientError::WrongChain { url: address.base.clone(), expected, found })
+            }
+            (Ok(()), ..) => None,
+        };
+        address.is_checked.store(error.is_none(), Ordering::Relaxed);
+        error.map_or(Ok(()), |error| Err(TransportError::Final(error)))
     }
 
     /// Sends a GET request, without retries.
     pub(crate) fn get_once(&self, path: &str) -> Result<Vec<u8>, TransportError> {
         self.skipping_witnesses(|address| {
             // Most commands begin with the status, and so need no further round trip for the check.
-            if self.server == Server::Ledger && path == STATUS_PATH {
+            if self.server != Server::Service && path == STATUS_PATH {
                 let status = self.call(self.query(address, path))?;
                 return self.check_status(address, &status).map(|()| status);
             }
-            self.check_build(address)?;
+            self.check_node(address)?;
             self.call(self.query(address, path))
         })
     }
@@ -395,7 +415,7 @@ impl Transport {
             Accept::Binary => BINARY_MEDIA_TYPE,
         };
         self.skipping_witnesses(|address| {
-            self.check_build(address).map_err(|failure| match failure {
+            self.check_node(address).map_err(|failure| match failure {
                 // Only the request for the status may have been received.
                 TransportError::Unknown(error) => TransportError::NotSent(error),
                 failure => failure,
@@ -445,7 +465,7 @@ impl Transport {
         last_id: Option<EventId>,
     ) -> Result<ureq::BodyReader<'static>, ClientError> {
         let open = |address: &Address| {
-            self.check_build(address)?;
+            self.check_node(address)?;
             let mut request = self.query(address, path).header("accept", "text/event-stream");
             if let Some(id) = last_id {
                 request = request.header(LAST_EVENT_ID_HEADER, id.to_string());
@@ -670,7 +690,8 @@ mod tests {
     fn a_key_never_leaves_the_machine_unencrypted() {
         let api_key = Some(kanjo_auth::ApiKey::generate().expect("a key"));
         let auth = ClientAuth { api_key, ..ClientAuth::default() };
-        let accepts = |url| Transport::new(Server::Ledger, url, Limits::default(), &auth).is_ok();
+        let accepts =
+            |url| Transport::new(Server::Ledger(None), url, Limits::default(), &auth).is_ok();
         for url in ["https://node:1", "http://127.0.0.2:1", "http://localhost:1", "http://[::1]:1"]
         {
             assert!(accepts(url), "{url}");
@@ -691,7 +712,7 @@ mod tests {
     #[test]
     fn a_port_where_nothing_listens_is_reported_at_once() {
         let transport = Transport::new(
-            Server::Ledger,
+            Server::Ledger(None),
             "http://127.0.0.1:1",
             Limits::default(),
             &ClientAuth::default(),

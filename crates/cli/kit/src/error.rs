@@ -182,6 +182,9 @@ impl From<ClientError> for CliError {
             ClientError::BadResponse { .. } => Self::new("bad_response", message)
                 .hint("check --node URL; it must be the address of a Kanjo node"),
             ClientError::Genesis(error) => error.into(),
+            ClientError::WrongChain { .. } => {
+                Self::new("wrong_chain", message).hint("check --node")
+            }
             ClientError::Tls { .. } => Self::new("tls", message).hint(
                 "pass the node's certificate authority with --tls-ca FILE, and check that the URL \
                  has the right scheme and a name from the node's certificate",

@@ -52,6 +52,7 @@ impl Manager {
         let genesis = keyring.directory.genesis()?;
         let (chain, rules, valid_for) = (genesis.chain_id(), &genesis.rules, valid_for(&genesis));
         let (user, audit) = (keyring.snapshot()?.settings.user(chain), keyring.directory.audit());
+        let client = client.bound_to(chain);
         // The margin covers the validity, and the ledger's time lagging by as much again.
         let margin_ms = u64::try_from(2 * valid_for.as_millis()).unwrap_or(u64::MAX);
         let repeat_window_ms = rules.idempotency_window_ms.saturating_sub(margin_ms);

@@ -5,11 +5,11 @@ use crate::http;
 use crate::keyring::Keyring;
 use crate::manager::Manager;
 use kanjo_auth::{AccessConfig, AuthError, Gate};
-use kanjo_client::Client;
+use kanjo_client::{Client, ClientError};
 use kanjo_http::server::HttpService;
 use kanjo_limits::{Limiter, Limits, raise_descriptor_limit};
 use kanjo_proof::TrustPolicy;
-use kanjo_types::{ChainId, UserId};
+use kanjo_types::UserId;
 use std::fs::File;
 use std::io;
 use std::net::TcpListener;
@@ -48,14 +48,9 @@ pub enum StartError {
         "another Wallets Manager is using {0}; give each process its own copy of the directory"
     )]
     Locked(PathBuf),
-    /// The manager would find none of its customers there.
-    #[error("the node serves ledger {found}, but this Wallets Manager belongs to {expected}")]
-    WrongChain {
-        /// The ledger of the directory's genesis.
-        expected: ChainId,
-        /// The node's ledger.
-        found: ChainId,
-    },
+    /// The node serves another ledger, or one of another build.
+    #[error(transparent)]
+    Node(ClientError),
     /// The operating system refused a thread, a socket or a lock.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -85,9 +80,7 @@ impl Server {
         let gate = Arc::new(Gate::for_service(path, address, &access, http::ROUTES)?);
         let limiter = Limiter::new(limits.within_descriptors(raise_descriptor_limit()));
         let manager = Manager::open(keyring, client, policy)?;
-        if let Some(found) = served_chain(&manager.client).filter(|it| *it != manager.chain) {
-            return Err(StartError::WrongChain { expected: manager.chain, found });
-        }
+        check_node(&manager.client)?;
         let user = manager.user;
         let router = http::router(manager, gate.clone(), limiter.clone());
         let service = HttpService::start("kanjo-wallets", listener, router, gate, limiter)?;
@@ -107,11 +100,17 @@ impl Server {
     }
 }
 
-/// Returns the ledger that the node serves, if it says so in time. The client's own retries would
-/// take much longer.
-fn served_chain(client: &Client) -> Option<ChainId> {
+/// Fails if the node answers in time, and is the wrong one. If it answers only later, every request
+/// to it fails instead.
+fn check_node(client: &Client) -> Result<(), StartError> {
     let (sender, receiver) = mpsc::channel();
     let client = client.clone();
-    std::thread::spawn(move || sender.send(client.status().ok().map(|status| status.chain)));
-    receiver.recv_timeout(PROBE_TIMEOUT).ok()?
+    // The client's own timeouts and retries would take much longer.
+    std::thread::spawn(move || sender.send(client.status().err()));
+    match receiver.recv_timeout(PROBE_TIMEOUT) {
+        Ok(Some(error @ (ClientError::WrongChain { .. } | ClientError::Genesis(_)))) => {
+            Err(StartError::Node(error))
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
 }

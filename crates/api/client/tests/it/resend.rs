@@ -10,7 +10,7 @@ use kanjo_types::genesis::{GENESIS_VERSION, UnsupportedGenesis};
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::SignedTransaction;
-use kanjo_types::{ChainId, Operation, UserId, codec};
+use kanjo_types::{ChainId, Hash, Operation, UserId, codec};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread::JoinHandle;
@@ -464,4 +464,23 @@ fn a_lost_status_is_neither_a_passed_check_nor_an_unknown_outcome() {
     let error = client(&url).submit(&payment()).expect_err("no status");
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
     assert_eq!(paths(node), ["/v1/status"]);
+}
+
+#[test]
+fn a_bound_client_sends_nothing_to_a_node_of_another_ledger() {
+    let expected = ChainId::default();
+    let found = ChainId(Hash([7; 32]));
+    let status = || {
+        let status = serde_json::json!({ "genesis_version": GENESIS_VERSION, "chain": found });
+        Step::Respond(200, json(&status))
+    };
+    let no_tokens = || Step::Respond(200, b"[]".to_vec());
+    let steps = vec![status(), no_tokens(), status(), status(), no_tokens()];
+    let (url, node) = server_with_status(None, steps);
+    let client = client(&url);
+    client.tokens().expect("any ledger will do");
+    let refusal = ClientError::WrongChain { url, expected, found };
+    assert_eq!(client.bound_to(expected).tokens().err(), Some(refusal));
+    client.bound_to(found).tokens().expect("the right ledger");
+    assert_eq!(paths(node), ["/v1/status", "/v1/tokens", "/v1/status", "/v1/status", "/v1/tokens"]);
 }

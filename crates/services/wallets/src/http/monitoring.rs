@@ -7,6 +7,7 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use kanjo_auth::audit::writer::AuditLog;
+use kanjo_client::ClientError;
 use kanjo_http::monitor::{metrics_response, readiness_response};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -53,10 +54,10 @@ impl Manager {
             tracing::warn!(%error, "not ready");
             "ledger_unavailable"
         };
-        let status = self.client.status().map_err(unavailable)?;
-        if status.chain != self.chain {
-            return Err("wrong_chain");
-        }
+        match self.client.status() {
+            Err(ClientError::WrongChain { .. }) => Err("wrong_chain"),
+            status => status.map(drop).map_err(unavailable),
+        }?;
         match self.client.wallet_page(self.treasury, Default::default()) {
             Err(error) if error.is_not_found() => Err("not_registered"),
             found => found.map(drop).map_err(unavailable),
