@@ -15,7 +15,7 @@ use kanjo_cli_kit::output::text::{bold, parse_duration};
 use kanjo_cli_kit::parse::millis;
 use kanjo_cli_kit::policy::PolicyArgs;
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::print_sent;
+use kanjo_cli_kit::submit::{ApprovalRule, print_sent};
 use kanjo_ethereum::contracts::IBridge;
 use kanjo_evm_abi::IKanjoToken;
 use kanjo_evm_abi::bridge::Domain;
@@ -211,7 +211,7 @@ impl GuestArgs {
             return Err(CliError::new("policy_forbids", message));
         }
         if !policy.is_plain() {
-            let (mut holders, threshold) = governors_or_operators(session)?;
+            let ApprovalRule { users: mut holders, threshold } = governors_or_operators(session)?;
             holders.sort_unstable();
             for role in Role::TOKEN_ROLES.into_iter().filter(|role| *role != Role::Issuer) {
                 if grants.iter().all(|grant| grant.role != role) {

@@ -8,7 +8,8 @@ use crate::output::text::say;
 use crate::output::text::{bold, dim, parse_duration, utc};
 use crate::parse::millis;
 use crate::submit::{
-    SendOutcome, SignArgs, earlier_operations, operation_number, pick_signers, send_cosigned,
+    ApprovalRule, SendOutcome, SignArgs, earlier_operations, operation_number, pick_signers,
+    send_cosigned,
 };
 use clap::Args;
 use kanjo_client::now_ms;
@@ -53,19 +54,6 @@ pub struct ActionOutcome {
     pub record: Option<ActionRecord>,
 }
 
-/// Users, and how many of them must approve.
-struct ApprovalRule {
-    users: Vec<UserId>,
-    threshold: u8,
-}
-
-impl ApprovalRule {
-    fn missing(&self, agreed: &[UserId]) -> usize {
-        let count = self.users.iter().filter(|user| agreed.contains(user)).count();
-        usize::from(self.threshold).saturating_sub(count)
-    }
-}
-
 /// The rules that an action must all meet: that of its role, followed by one for each affected role
 /// that has a higher threshold. They only predict what the ledger decides.
 pub struct Approvers(Vec<ApprovalRule>);
@@ -77,7 +65,7 @@ impl Approvers {
             Scope::Token(token) => session.client.token(token)?,
             Scope::User(user) => return Ok(Self(vec![guardians_of(session, user)?])),
         };
-        let (users, threshold) = crate::roles::holders(&token, action.role());
+        let ApprovalRule { users, threshold } = crate::roles::holders(&token, action.role());
         let mut rules = vec![ApprovalRule { users: users.clone(), threshold }];
         for affected in &token.authorities {
             if action.affected_roles().contains(&affected.role) && affected.threshold > threshold {
@@ -144,7 +132,8 @@ pub fn earlier_action(
         return Ok(None);
     }
     let holders = Approvers::of(session, action)?.all();
-    let signers = pick_signers(ctx, session, (holders, 1), &args.signers, &args.sign)?;
+    let signers =
+        pick_signers(ctx, session, ApprovalRule::any_of(holders), &args.signers, &args.sign)?;
     let Some(&author) = signers.first() else { return Ok(None) };
     Ok(earlier_operations(session, author, &args.sign)?.into_iter().find_map(|it| match it {
         Operation::Action { request, .. } => Some(request.action),
@@ -168,7 +157,13 @@ pub fn order(
     })?;
     let reason = Reason { code: code.to_owned(), reference: args.reference.clone() };
     let approvers = Approvers::of(session, &action)?;
-    let signers = pick_signers(ctx, session, (approvers.all(), 1), &args.signers, &args.sign)?;
+    let signers = pick_signers(
+        ctx,
+        session,
+        ApprovalRule::any_of(approvers.all()),
+        &args.signers,
+        &args.sign,
+    )?;
     // The ledger accepts inclusion proofs only with the approval that executes a reversal.
     let evidence = if approvers.missing(&signers) == 0 { evidence } else { Vec::new() };
     let expires_in = millis(args.expires_in);
@@ -202,7 +197,13 @@ pub fn advance_proposal(
     args: &ApprovalArgs,
     operation: impl FnOnce(&[UserId]) -> CliResult<Operation>,
 ) -> CliResult<ActionOutcome> {
-    let signers = pick_signers(ctx, session, (candidates.to_vec(), 1), &args.signers, &args.sign)?;
+    let signers = pick_signers(
+        ctx,
+        session,
+        ApprovalRule::any_of(candidates.to_vec()),
+        &args.signers,
+        &args.sign,
+    )?;
     let operations = vec![operation(&signers)?];
     let sent = send_cosigned(ctx, session, &signers, operations, &args.sign)?;
     fetch_outcome(session, sent, args.action)

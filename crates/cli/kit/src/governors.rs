@@ -2,7 +2,7 @@
 
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
-use crate::submit::{SendOutcome, SignArgs, pick_signers, send_cosigned};
+use crate::submit::{ApprovalRule, SendOutcome, SignArgs, pick_signers, send_cosigned};
 use clap::Args;
 use kanjo_types::{Operation, UserId};
 
@@ -35,7 +35,7 @@ impl GovernArgs {
         &self,
         ctx: &Context,
         session: &Session,
-        candidates: (Vec<kanjo_types::UserId>, u8),
+        candidates: ApprovalRule,
         operation: Operation,
     ) -> CliResult<SendOutcome> {
         let signers = pick_signers(ctx, session, candidates, &self.signers, &self.sign)?;
@@ -44,17 +44,17 @@ impl GovernArgs {
 }
 
 /// Returns the governors, or the operators if there are none, and how many of them must sign.
-pub fn governors_or_operators(session: &Session) -> CliResult<(Vec<UserId>, u8)> {
+pub fn governors_or_operators(session: &Session) -> CliResult<ApprovalRule> {
     let genesis = session.proven.genesis()?;
     if genesis.cluster.governors.is_empty() {
         let operators = genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name));
-        return Ok((operators.collect(), 1));
+        return Ok(ApprovalRule::any_of(operators.collect()));
     }
     governors(session)
 }
 
 /// Returns the governors named in the genesis and their signature threshold.
-pub fn governors(session: &Session) -> CliResult<(Vec<UserId>, u8)> {
+pub fn governors(session: &Session) -> CliResult<ApprovalRule> {
     let genesis = session.client.genesis()?;
     let cluster = &genesis.cluster;
     let users: Vec<UserId> =
@@ -65,5 +65,5 @@ pub fn governors(session: &Session) -> CliResult<(Vec<UserId>, u8)> {
             "the genesis names no governors, so nobody can authorise this change",
         ));
     }
-    Ok((users, cluster.threshold))
+    Ok(ApprovalRule { users, threshold: cluster.threshold })
 }

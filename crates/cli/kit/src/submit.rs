@@ -288,20 +288,42 @@ pub fn pick_signer(
     .hint("set the home directory with --home DIR, or write a draft with --draft FILE"))
 }
 
-/// Returns the users named with `--as`, or else as many of `candidates` as `threshold` requires,
+/// Users, and how many of them must sign.
+pub struct ApprovalRule {
+    /// The users who can sign.
+    pub users: Vec<UserId>,
+    /// The number of signatures that are needed.
+    pub threshold: u8,
+}
+
+impl ApprovalRule {
+    /// Returns the rule that one of `users` meets alone.
+    pub fn any_of(users: Vec<UserId>) -> Self {
+        Self { users, threshold: 1 }
+    }
+
+    /// Returns the number of signatures that are still needed once `agreed` have signed.
+    pub fn missing(&self, agreed: &[UserId]) -> usize {
+        let count = self.users.iter().filter(|user| agreed.contains(user)).count();
+        usize::from(self.threshold).saturating_sub(count)
+    }
+}
+
+/// Returns the users named with `--as`, or else as many of its users as `rule` requires,
 /// each chosen like [`pick_signer`].
 pub fn pick_signers(
     ctx: &Context,
     session: &Session,
-    (mut candidates, threshold): (Vec<UserId>, u8),
+    rule: ApprovalRule,
     named: &[String],
     sign: &SignArgs,
 ) -> CliResult<Vec<UserId>> {
     if !named.is_empty() {
         return named.iter().map(|user| session.book.user(user)).collect();
     }
+    let mut candidates = rule.users;
     let mut signers = Vec::new();
-    for _ in 0..threshold.max(1) {
+    for _ in 0..rule.threshold.max(1) {
         let next = pick_signer(ctx, session, &candidates, None, sign)?;
         candidates.retain(|user| *user != next);
         signers.push(next);

@@ -7,7 +7,7 @@ use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits};
 use kanjo_cli_kit::parse::ArgError;
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signers, send_cosigned};
+use kanjo_cli_kit::submit::{ApprovalRule, SendOutcome, SignArgs, pick_signers, send_cosigned};
 use kanjo_client::Optional as _;
 use kanjo_types::money::Reason;
 use kanjo_types::quota::{QUOTA_MAX, Resource};
@@ -97,7 +97,13 @@ fn send_as_operator(
     by: &OperatorArgs,
     operations: Vec<Operation>,
 ) -> CliResult<SendOutcome> {
-    let signers = pick_signers(ctx, session, (operators(session)?, 1), &by.signers, &by.sign)?;
+    let signers = pick_signers(
+        ctx,
+        session,
+        ApprovalRule::any_of(operators(session)?),
+        &by.signers,
+        &by.sign,
+    )?;
     send_cosigned(ctx, session, &signers, operations, &by.sign)
 }
 

@@ -13,7 +13,9 @@ use kanjo_cli_kit::output::text::{Align, Table, bold, dim};
 use kanjo_cli_kit::proven::untrusted;
 use kanjo_cli_kit::roles::{add_holders, holders};
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signers, print_sent, send_cosigned};
+use kanjo_cli_kit::submit::{
+    ApprovalRule, SendOutcome, SignArgs, pick_signers, print_sent, send_cosigned,
+};
 use kanjo_types::books::lineage;
 use kanjo_types::journal::Side;
 use kanjo_types::money::{AdminAction, Condition, Direction, Role};
@@ -176,7 +178,7 @@ pub(crate) fn signers_for(
     sign: &SignArgs,
 ) -> CliResult<Vec<UserId>> {
     let mut signers = names.iter().map(|it| session.book.user(it)).collect::<CliResult<_>>()?;
-    add_holders(ctx, session, (token, roles), &mut signers, sign).map(|()| signers)
+    add_holders(ctx, session, token, roles, &mut signers, sign).map(|()| signers)
 }
 
 /// Returns an operation that does nothing. An idle ledger needs one to see that a day has ended.
@@ -341,7 +343,7 @@ fn close(ctx: &Context, session: &Session, args: &CloseArgs) -> CliResult {
     let (mut trial, mut digest) = closing_balance(session, token.id, through)?;
     if !trial.is_over && args.order.sign.draft.is_none() {
         let sign = SignArgs { idempotency_key: None, ..args.order.sign.clone() };
-        let holders = (holders(&token, Role::Accountant).0, 1);
+        let holders = ApprovalRule::any_of(holders(&token, Role::Accountant).users);
         let signers = pick_signers(ctx, session, holders, &args.order.signers, &sign)?;
         send_cosigned(ctx, session, &signers, no_operation(), &sign)?;
         ctx.progress.end(None);

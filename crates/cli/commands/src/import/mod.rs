@@ -108,7 +108,7 @@ fn is_signed_for_token(plan: &Plan, wallet: WalletId, id: &str) -> CliResult<boo
             _ => {}
         }
     }
-    let holds = |role| holders(&plan.token, role).0.iter().any(|user| signers.contains(user));
+    let holds = |role| holders(&plan.token, role).users.iter().any(|user| signers.contains(user));
     Ok(is_labelled && (holds(Role::Issuer) || holds(Role::Accountant)))
 }
 

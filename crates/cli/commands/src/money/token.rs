@@ -15,11 +15,13 @@ use kanjo_cli_kit::parse::{millis, parse_amount};
 use kanjo_cli_kit::policy::PolicyArgs;
 use kanjo_cli_kit::roles::{self, add_holders};
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, print_sent, send_cosigned};
+use kanjo_cli_kit::submit::{
+    ApprovalRule, SendOutcome, SignArgs, pick_signer, print_sent, send_cosigned,
+};
 use kanjo_types::money::{AdminAction, Role};
 use kanjo_types::policy::Policy;
 use kanjo_types::transaction::CreateToken;
-use kanjo_types::{Amount, Operation, UserId};
+use kanjo_types::{Amount, Operation};
 use serde_json::json;
 use std::time::Duration;
 
@@ -224,7 +226,7 @@ fn policy_summary(token: &TokenView) -> String {
 }
 
 /// Returns the holders of the issuer role and their approval threshold.
-pub fn issuers(token: &TokenView) -> (Vec<UserId>, u8) {
+pub fn issuers(token: &TokenView) -> ApprovalRule {
     roles::holders(token, Role::Issuer)
 }
 
@@ -233,7 +235,7 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
     let token = session.token(&args.token)?;
     let wallet = session.book.wallet(&args.wallet)?;
     let amount = parse_amount(&args.amount, token.decimals)?;
-    let (holders, threshold) = issuers(&token);
+    let ApprovalRule { users: holders, threshold } = issuers(&token);
     let shown = group_digits(&amount.to_decimal(token.decimals));
     let shown = bold(&format!("{shown} {}", token.symbol));
     let label = session.wallet_label(wallet) + &args.date.text();
@@ -284,7 +286,7 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
         for name in args.order.signers.iter().skip(1) {
             signers.push(session.book.user(name)?);
         }
-        add_holders(ctx, &session, (&token, &[Role::Issuer]), &mut signers, sign)?;
+        add_holders(ctx, &session, &token, &[Role::Issuer], &mut signers, sign)?;
     }
     let signers = args.date.signers(ctx, &session, &token, signers, sign, &args.mode)?;
     let operations = args.date.operation().into_iter().chain([operation]).collect();

@@ -40,10 +40,10 @@ impl ValueDateArgs {
             return Ok(signers);
         }
         if mode.dry_run {
-            let (users, threshold) = holders(token, Role::Accountant);
-            signers.extend(users.into_iter().take(threshold.into()));
+            let rule = holders(token, Role::Accountant);
+            signers.extend(rule.users.into_iter().take(rule.threshold.into()));
         } else {
-            add_holders(ctx, session, (token, &[Role::Accountant]), &mut signers, sign)?;
+            add_holders(ctx, session, token, &[Role::Accountant], &mut signers, sign)?;
         }
         Ok(signers)
     }
