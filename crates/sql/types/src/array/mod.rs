@@ -47,19 +47,6 @@ impl Array {
         Self::new((lower..=upper).map(|index| self.get(index)).collect())
     }
 
-    /// Returns the array after `array[index] = value`, extended with NULLs as necessary.
-    ///
-    /// # Errors
-    /// Fails if the result is too large.
-    pub fn with_element(&self, index: i32, value: &Datum, env: &dyn Environment) -> Result<Datum> {
-        let (lower, upper) = match self.elements.is_empty() {
-            true => (index, index.into()),
-            false => (self.lower.min(index), self.upper().max(index.into())),
-        };
-        let element = |at| if at == i64::from(index) { value.clone() } else { self.get(at) };
-        build(lower, (lower.into()..=upper).map(element), env)
-    }
-
     /// Converts each element, and keeps the bounds.
     ///
     /// # Errors

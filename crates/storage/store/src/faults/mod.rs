@@ -55,19 +55,6 @@ pub enum Fault {
     FlipOnRead,
 }
 
-/// Rates of random faults, in parts per million of operations.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct FaultRates {
-    /// Writes that fail.
-    pub fail_write_ppm: u32,
-    /// Writes that are short.
-    pub short_write_ppm: u32,
-    /// File syncs that fail.
-    pub fail_sync_ppm: u32,
-    /// Reads that return a flipped bit.
-    pub flip_read_ppm: u32,
-}
-
 struct Write {
     offset: u64,
     data: Vec<u8>,
@@ -126,7 +113,6 @@ struct State {
     unsynced_names: Vec<NameChange>,
     locks: BTreeSet<PathBuf>,
     scheduled: Vec<ScheduledFault>,
-    rates: FaultRates,
     space_left: Option<u64>,
     changes: u64,
     evictions: Vec<(u64, u64)>,
@@ -181,7 +167,6 @@ impl State {
             unsynced_names: Vec::new(),
             locks: BTreeSet::new(),
             scheduled: Vec::new(),
-            rates: FaultRates::default(),
             space_left: None,
             changes: 0,
             evictions: Vec::new(),
@@ -221,10 +206,8 @@ impl State {
     fn write(&mut self, inode: u64, data: &[u8], offset: u64) -> io::Result<usize> {
         self.check_alive()?;
         let path = self.inodes.get(&inode).map(|i| i.path.clone()).unwrap_or_default();
-        let fails =
-            self.fault_fires(Fault::FailWrite, &path) || self.rng.hits(self.rates.fail_write_ppm);
-        let short =
-            self.fault_fires(Fault::ShortWrite, &path) || self.rng.hits(self.rates.short_write_ppm);
+        let fails = self.fault_fires(Fault::FailWrite, &path);
+        let short = self.fault_fires(Fault::ShortWrite, &path);
         let crashes = self.crashes_now();
         let mut len = data.len();
         if fails || short || crashes {
@@ -259,8 +242,7 @@ impl State {
     fn sync(&mut self, inode: u64) -> io::Result<()> {
         self.check_alive()?;
         let path = self.inodes.get(&inode).map(|i| i.path.clone()).unwrap_or_default();
-        let fails =
-            self.fault_fires(Fault::FailSync, &path) || self.rng.hits(self.rates.fail_sync_ppm);
+        let fails = self.fault_fires(Fault::FailSync, &path);
         let crashes = self.crashes_now();
         let Some(file) = self.inodes.get_mut(&inode) else { return Err(os_error(EIO)) };
         if fails {
@@ -338,11 +320,6 @@ impl FaultyDisk {
     /// Schedules a fault like [`inject`](Self::inject), but only for paths that end in `suffix`.
     pub fn inject_on(&self, fault: Fault, suffix: &str, skip: u64) {
         self.state.lock().scheduled.push(ScheduledFault { fault, suffix: suffix.to_owned(), skip });
-    }
-
-    /// Sets the rates of random faults.
-    pub fn set_rates(&self, rates: FaultRates) {
-        self.state.lock().rates = rates;
     }
 
     /// Sets the free space in bytes, or `None` for unlimited. Removing a file frees its space.
@@ -507,8 +484,7 @@ impl DiskFile for FaultyFile {
         if state.fault_fires(Fault::FailRead, &path) {
             return Err(os_error(EIO));
         }
-        let rate = state.rates.flip_read_ppm;
-        let flips = state.fault_fires(Fault::FlipOnRead, &path) || state.rng.hits(rate);
+        let flips = state.fault_fires(Fault::FlipOnRead, &path);
         let bit = state.rng.next_u64();
         let Some(file) = state.inodes.get(&self.inode) else { return Err(os_error(EIO)) };
         let rest = file.visible.get(offset as usize..).unwrap_or_default();
