@@ -205,8 +205,7 @@ impl Ledger {
         self.sign(0, vec![Operation::Issue { token: TOKEN, to, amount }, redeem])
     }
 
-    /// Picks a load thread's next request: one transaction (sent as JSON) or several (sent as
-    /// frames).
+    /// Picks a load thread's next request: one transaction or several.
     fn next_request(&self, rng: &mut SeededRng) -> Vec<SignedTransaction> {
         match rng.below(12) {
             0..=3 => vec![self.payment(rng, 500)],

@@ -315,7 +315,8 @@ pub fn on_threads<T: Send>(
     Ok(all.into_iter().map(|(_, results)| results).collect())
 }
 
-/// Submits one transaction as JSON, or several as frames, so that fault tests cover both endpoints.
+/// Submits one transaction with [`Client::submit`], which may join it with those of other threads,
+/// or several as one request, so that fault tests cover both ways.
 ///
 /// # Errors
 /// Fails if the request gets no response, or is refused as a whole.
