@@ -138,10 +138,10 @@ impl HealthMonitor {
         self.stop_threads();
     }
 
-    /// Stops the node so that it is started again, because its state store has failed.
-    pub fn request_restart(&self, failure: &kanjo_cache::StoreError) {
+    /// Stops the node so that it is started again, because its state store or its index has failed.
+    pub fn request_restart(&self, reason: &str) {
         if self.current() != Health::Stopping {
-            self.request_rollback(&failure.to_string(), None);
+            self.request_rollback(reason, None);
         }
         self.stop_threads();
     }

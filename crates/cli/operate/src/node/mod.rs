@@ -326,7 +326,7 @@ pub fn with_sql(node: RunningNode, sql: &mut Sql) -> CliResult<RunningNode> {
 }
 
 /// Runs the node until shutdown is requested or the node fails. Stops SQL before the node. A node
-/// whose state store has failed is started again, and passed to `on_restart`.
+/// whose state store or index has failed is started again, and passed to `on_restart`.
 pub fn run_until_shutdown(
     mut node: RunningNode,
     sql: Sql,

@@ -43,7 +43,7 @@ impl Flusher {
             // A reader on any thread may have found the failure.
             if let Some(failure) = self.storage.failure().filter(|_| !has_failed) {
                 has_failed = true;
-                self.health.request_restart(failure);
+                self.health.request_restart(&failure.to_string());
             }
             cpu.lap();
         }

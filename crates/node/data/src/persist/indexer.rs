@@ -3,12 +3,14 @@
 //! # Invariants
 //! - Blocks are indexed in order and without gaps, and only once they are final.
 //! - Finality never waits for the index.
+//! - A standalone node whose index turns out to be damaged is restarted, and builds a new one.
 
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{CpuMeter, Metrics, Stage};
 use crate::persist::blocks::{BlockReader, HistoryError};
 use crate::persist::index_keys;
 use crate::persist::pacing::Pacing;
+use crate::persist::reindex;
 use crate::persist::snapshot::SnapshotError;
 use crate::persist::snapshot::load::seed_index;
 use crate::persist::store::BlockStore;
@@ -22,6 +24,7 @@ use kanjo_store::log::ReadError;
 use kanjo_types::Operation;
 use kanjo_types::journal::PostingKind;
 use kanjo_types::stored::{Entry, Row};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -163,6 +166,9 @@ const INDEX_SHARE_CATCH_UP: u32 = 100;
 #[expect(missing_docs, reason = "names and types describe the rest")]
 pub struct Indexer {
     pub is_witness: bool,
+    /// The data directory of a standalone node. A member replaces a damaged index by itself,
+    /// because it must first hand over its leadership.
+    pub standalone_dir: Option<PathBuf>,
     pub lost_rows: Box<LostRows<'static>>,
     pub store: Arc<BlockStore>,
     pub pacing: Arc<dyn Pacing>,
@@ -216,6 +222,11 @@ impl Indexer {
         }
         let mut next = self.store.index.next_height().unwrap_or(0);
         loop {
+            if let Some(dir) = self.standalone_dir.as_ref().filter(|_| store.index.is_damaged()) {
+                reindex::mark_damaged(dir)?;
+                self.health.request_restart("the index is damaged");
+                return Ok(());
+            }
             let (received, ready) =
                 next_block(&self.store, blocks, INDEX_POLL, |block| block.height);
             let is_closed = matches!(received, Err(RecvTimeoutError::Disconnected));

@@ -203,6 +203,7 @@ pub fn open(
     let voter = data::load_voter(dir, &genesis)?;
     let chain = genesis.chain_id();
     let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
+    reindex::install(dir)?;
     let index = open_index(config)?;
     check_nothing_lost(dir, chain, log.next_height(), index.indexed_height())?;
     if log.next_height() == 0 {
@@ -445,7 +446,7 @@ fn open_index(config: &Config) -> Result<Arc<Index>, OpenLedgerError> {
     // The index's compaction thread inherits the priority of the thread that opens it.
     let opened = run_at_low_priority(|| {
         open().or_else(|error| {
-            tracing::warn!(%error, "the index is damaged; rebuilding it");
+            tracing::warn!(%error, "rebuilding the index");
             drop(Index::rebuild(&path)?);
             open()
         })

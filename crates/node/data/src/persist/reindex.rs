@@ -1,4 +1,4 @@
-//! Replacing a member's index: one that is damaged, or one that was built without the blocks below
+//! Replacing an index: one that is damaged, or a member's that was built without the blocks below
 //! a snapshot. The replacement is built in the background, and installed at the next start.
 //!
 //! ```text

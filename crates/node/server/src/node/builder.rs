@@ -294,6 +294,7 @@ impl NodeBuilder {
         let indexer = Indexer {
             lost_rows: Box::new(move |index, at| lost_rows::index_entries(&reader, index, at)),
             is_witness: self.is_witness(),
+            standalone_dir: self.cluster.is_none().then(|| self.config.data.clone()),
             store: self.reader.store.clone(),
             pacing: self.pacing.clone(),
             health: self.health.clone(),

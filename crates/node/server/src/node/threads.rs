@@ -48,7 +48,7 @@ impl Threads {
             let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
             match outcome.map_err(|_| storage.failure()) {
                 Ok(()) => {}
-                Err(Some(failure)) => health.request_restart(failure),
+                Err(Some(failure)) => health.request_restart(&failure.to_string()),
                 // An invariant is broken, so nothing more may be built on this state.
                 Err(None) => health.fail(format!("the {name} thread panicked")),
             }

@@ -245,6 +245,31 @@ fn a_store_that_is_damaged_while_the_node_runs_denies_no_row_and_is_rebuilt() {
 }
 
 #[test]
+fn an_index_that_is_damaged_while_the_node_runs_is_rebuilt() {
+    let ledger = TestLedger::new(4);
+    let listen = ([127, 0, 0, 1], kanjo_testing::free_port()).into();
+    let start = || kanjo_node::start(Config { listen, ..uncached(&ledger) }).unwrap();
+    let node = start();
+    let mut model = load(&ledger, &node, 2, 400);
+    // Stopping writes the index to disk, and the next start reads only its first block.
+    node.stop().unwrap();
+    let node = start();
+    for table in fs::read_dir(ledger.data().join("index/tree/tables")).unwrap() {
+        let path = table.unwrap().path();
+        let inverted: Vec<u8> = fs::read(&path).unwrap().iter().map(|byte| !byte).collect();
+        fs::write(path, inverted).unwrap();
+    }
+    let reader = client(&node);
+    let mut ids = model.acknowledged.iter().map(|(transaction, _)| transaction.body.id());
+    let error = ids.find_map(|id| reader.transaction(id).err()).expect("a read meets the damage");
+    assert_eq!(error.code(), Some("index_error"));
+    wait_until("the node stops for a restart", || node.has_stopped());
+    let node = node.restart().expect("it is standalone").expect("it starts");
+    model.check(&ledger, &client(&node));
+    node.stop().unwrap();
+}
+
+#[test]
 fn a_store_that_is_rebuilt_after_pruning_remembers_recent_transactions_and_keys() {
     let ledger = TestLedger::new(4);
     let draft = || {
