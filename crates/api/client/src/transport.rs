@@ -4,7 +4,7 @@
 //! # Invariants
 //! - Before any other request to an address, a ledger's client asks for the status there, and
 //!   refuses a node of another build, or of another ledger than the one that it is bound to. It
-//!   asks again after the address was unreachable.
+//!   asks again after the node was unreachable or behind.
 
 use crate::error::ClientError;
 use crate::tls::TlsConnector;
@@ -85,6 +85,16 @@ pub(crate) enum TransportError {
 }
 
 impl TransportError {
+    /// Returns whether another node may take, or may have taken, the place of the one that was
+    /// checked: it is down, or lacks blocks that this client has seen.
+    fn may_be_another_node(&self) -> bool {
+        match self {
+            Self::NotSent(_) => true,
+            Self::Final(error) => error.code() == Some("behind"),
+            Self::Unknown(_) | Self::Throttled(..) => false,
+        }
+    }
+
     pub(crate) fn into_error(self) -> ClientError {
         match self {
             Self::NotSent(error) | Self::Unknown(error) | Self::Final(error) => error,
@@ -333,8 +343,7 @@ impl Transport {
                     others -= 1;
                     self.fail_over_from(&address.base);
                 }
-                Err(failure @ TransportError::NotSent(_)) => {
-                    // The server is down, and another build may start in its place.
+                Err(failure) if failure.may_be_another_node() => {
                     address.is_checked.store(false, Ordering::Relaxed);
                     return Err(failure);
                 }
@@ -386,13 +395,16 @@ impl Transport {
     /// Sends a GET request, without retries.
     pub(crate) fn get_once(&self, path: &str) -> Result<Vec<u8>, TransportError> {
         self.skipping_witnesses(|address| {
+            let is_status = self.server != Server::Service && path == STATUS_PATH;
             // Most commands begin with the status, and so need no further round trip for the check.
-            if self.server != Server::Service && path == STATUS_PATH {
-                let status = self.call(self.query(address, path))?;
-                return self.check_status(address, &status).map(|()| status);
+            if !is_status || self.seen.lock().height > 0 {
+                self.check_node(address)?;
             }
-            self.check_node(address)?;
-            self.call(self.query(address, path))
+            let body = self.call(self.query(address, path))?;
+            if is_status {
+                self.check_status(address, &body)?;
+            }
+            Ok(body)
         })
     }
 

@@ -466,14 +466,27 @@ fn a_lost_status_is_neither_a_passed_check_nor_an_unknown_outcome() {
     assert_eq!(paths(node), ["/v1/status"]);
 }
 
+fn status_of(chain: ChainId) -> Step {
+    let status = serde_json::json!({ "genesis_version": GENESIS_VERSION, "chain": chain });
+    Step::Respond(200, json(&status))
+}
+
+#[test]
+fn a_node_that_is_behind_is_checked_again() {
+    let expected = ChainId::default();
+    let found = ChainId(Hash([7; 32]));
+    let steps = vec![status_of(expected), error(503, "behind"), status_of(found)];
+    let (url, _node) = server_with_status(None, steps);
+    let client = client(&url).bound_to(expected);
+    client.require_height(9);
+    assert_eq!(client.status().err(), Some(ClientError::WrongChain { url, expected, found }));
+}
+
 #[test]
 fn a_bound_client_sends_nothing_to_a_node_of_another_ledger() {
     let expected = ChainId::default();
     let found = ChainId(Hash([7; 32]));
-    let status = || {
-        let status = serde_json::json!({ "genesis_version": GENESIS_VERSION, "chain": found });
-        Step::Respond(200, json(&status))
-    };
+    let status = || status_of(found);
     let no_tokens = || Step::Respond(200, b"[]".to_vec());
     let steps = vec![status(), no_tokens(), status(), status(), no_tokens()];
     let (url, node) = server_with_status(None, steps);
