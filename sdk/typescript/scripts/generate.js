@@ -192,7 +192,7 @@ function builderMethod(builder) {
   const value = `{\n      type: ${json(variant)},\n${fields.join("")}    }`;
   const operation = wrapper ? `{ type: ${json(wrapper)}, operation: ${value} }` : value;
   return `${methodHead(builder, parameters.map(binding), `args.${pascal(name)}`)}: this {
-    return this.${can_be_labelled ? "labelled" : "strict"}(rest, async () => (${operation}));
+    return this.${can_be_labelled ? "labelled" : "strict"}(rest, async () => withExactUnits(${operation}));
   }\n`;
 }
 
@@ -213,7 +213,7 @@ const operationsText = `${HEAD}import type * as args from "./arguments.js";
 import type { TransactionBuilder } from "./builder.js";
 import { digitsOf } from "./contract.js";
 import { refuseSurplusArguments } from "./errors.js";
-import { milliseconds, Steps } from "./steps.js";
+import { milliseconds, Steps, withExactUnits } from "./steps.js";
 import type { Receipt } from "./transaction.js";
 
 /** The methods of {@link TransactionBuilder} that only put their arguments into an operation. */

@@ -1744,7 +1744,7 @@ export const StatementVersion: c.Codec<StatementVersion> = c.struct({ state: Wal
 export type StatementProof = { wallet: WalletId; token: TokenId; from_ms: number; to_ms: number; after: number | null; anchor: StatementAnchor; versions: StatementVersion[] };
 export const StatementProof: c.Codec<StatementProof> = c.struct({ wallet: WalletId, token: TokenId, from_ms: c.u64, to_ms: c.u64, after: c.option(c.u64), anchor: StatementAnchor, versions: c.list(StatementVersion) });
 
-/** A proof that can be verified from a genesis and the memberships derived from it. The binary format is `ProofBundle`, and the file format is `crate::ProofFile`. */
+/** A proof that can be verified from a genesis and the memberships derived from it. The binary format is `ProofBundle`, and the file format is `ProofFile`. */
 export type Proof =
   | ({ kind: "state" } & StateProof)
   | ({ kind: "absence" } & AbsenceProof)

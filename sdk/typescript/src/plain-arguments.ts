@@ -91,7 +91,7 @@ export interface SetAttribute {
   user: ledger.UserId;
   /** Name, such as `legal_name`: `a`-`z`, `0`-`9`, `_`. */
   name: string;
-  /** `crate::money::attribute_commitment`. */
+  /** `money::attribute_commitment`. */
   commitment: ledger.Hash;
 }
 
@@ -159,7 +159,7 @@ export interface CreateNetting {
   token: TokenInput;
   /** Digest of the members' off-ledger agreement. */
   context: ledger.Hash;
-  /** 2 … `crate::netting::MEMBERS_MAX` members, with distinct users. */
+  /** 2 … `netting::MEMBERS_MAX` members, with distinct users. */
   members: ledger.NettingMember[];
   /** Time limits of each round. */
   timeouts: ledger.NettingTimeouts;
@@ -203,7 +203,7 @@ export interface PostToNetting {
   member: number;
   /** Number of the round. */
   round: number;
-  /** At most `crate::netting::MESSAGE_BYTES_MAX` bytes. */
+  /** At most `netting::MESSAGE_BYTES_MAX` bytes. */
   message: BytesInput;
 }
 
@@ -219,7 +219,7 @@ export interface SettleNetting {
 export interface NetPayments {
   /** The token. */
   token: TokenInput;
-  /** 1 … `crate::netting::NETTED_MAX` payments, in ascending order. */
+  /** 1 … `netting::NETTED_MAX` payments, in ascending order. */
   schedules: ledger.ScheduleId[];
 }
 
@@ -239,7 +239,7 @@ export interface SetQuota {
   user: ledger.UserId;
   /** The resource. */
   resource: ledger.Resource;
-  /** The limit, at most `crate::quota::QUOTA_MAX`; absent for the default of the genesis. */
+  /** The limit, at most `quota::QUOTA_MAX`; absent for the default of the genesis. */
   limit?: number;
 }
 

@@ -4,14 +4,14 @@ import type * as args from "./arguments.js";
 import type { TransactionBuilder } from "./builder.js";
 import { digitsOf } from "./contract.js";
 import { refuseSurplusArguments } from "./errors.js";
-import { milliseconds, Steps } from "./steps.js";
+import { milliseconds, Steps, withExactUnits } from "./steps.js";
 import type { Receipt } from "./transaction.js";
 
 /** The methods of {@link TransactionBuilder} that only put their arguments into an operation. */
 export abstract class PlainBuilder extends Steps {
   /** Creates a token. */
   createToken({ symbol, name, decimals, issuer = this.author.user, policy, grants, ...rest }: args.CreateToken): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "create_token",
       symbol: symbol,
       name: name,
@@ -24,7 +24,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Mints new money. Signed by the issuer. */
   issue({ token, to, amount, ...rest }: args.Issue): this {
-    return this.labelled(rest, async () => ({
+    return this.labelled(rest, async () => withExactUnits({
       type: "issue",
       token: await this.tokenNumber(token),
       to: to,
@@ -34,7 +34,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Burns money. Signed by the issuer, who must own the wallet. */
   redeem({ token, from = this.author.wallet, amount, ...rest }: args.Redeem): this {
-    return this.labelled(rest, async () => ({
+    return this.labelled(rest, async () => withExactUnits({
       type: "redeem",
       token: await this.tokenNumber(token),
       from: from,
@@ -44,7 +44,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Replaces a user's keys. Signed by that user with its current keys. */
   rotateKeys({ user, access, ...rest }: args.RotateKeys): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "rotate_keys",
       user: user,
       access: access,
@@ -53,7 +53,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Creates a hold, which sets the funds aside. Signed by the owner of the paying wallet. */
   hold({ token, from = this.author.wallet, to, amount, expiresAt, agent, linked = false, reference = "", tolerance = "0", ...rest }: args.Hold): this {
-    return this.labelled(rest, async () => ({
+    return this.labelled(rest, async () => withExactUnits({
       type: "reserve",
       token: await this.tokenNumber(token),
       from: from,
@@ -69,7 +69,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Releases a hold and its whole chain. Signed by its agent. */
   release({ hold, ...rest }: args.Release): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "void",
       pending: hold,
     }));
@@ -77,7 +77,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Agrees to a bundle; the last agreement executes it. Signed by a party. */
   agreeBundle({ bundle, ...rest }: args.AgreeBundle): this {
-    return this.labelled(rest, async () => ({
+    return this.labelled(rest, async () => withExactUnits({
       type: "agree_bundle",
       bundle: bundle,
     }));
@@ -85,7 +85,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Declines an open bundle. Signed by a party. */
   declineBundle({ bundle, ...rest }: args.DeclineBundle): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "decline_bundle",
       bundle: bundle,
     }));
@@ -93,7 +93,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Cancels a scheduled payment. Signed by the payer, the payee or an operator. */
   cancelSchedule({ schedule, ...rest }: args.CancelSchedule): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "cancel_schedule",
       schedule: schedule,
     }));
@@ -101,7 +101,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Commits to a personal attribute that is stored off the ledger. Signed by the user or its sponsor. */
   setAttribute({ user, name, commitment, ...rest }: args.SetAttribute): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "set_attribute",
       user: user,
       name: name,
@@ -111,7 +111,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Declares that an attribute was erased from its off-ledger storage. Signed by the user or by the custodian who committed to it. */
   eraseAttribute({ user, name, ...rest }: args.EraseAttribute): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "erase_attribute",
       user: user,
       name: name,
@@ -120,7 +120,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Requests an administrative action. Signed by holders of its role. The action executes immediately if enough of them sign; otherwise it becomes a proposal for the others to approve. */
   action({ request, evidence, ...rest }: args.Action): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "action",
       request: request,
       evidence: evidence,
@@ -129,7 +129,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Approves a proposed action, which executes once it has enough approvals. Signed by a holder of its role. */
   approveAction({ action, evidence, ...rest }: args.ApproveAction): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "approve_action",
       action: action,
       evidence: evidence,
@@ -138,7 +138,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace. */
   rejectAction({ action, ...rest }: args.RejectAction): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "reject_action",
       action: action,
     }));
@@ -146,7 +146,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Executes an action whose delay has passed. Anyone may submit this. */
   finishAction({ action, ...rest }: args.FinishAction): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "finish_action",
       action: action,
     }));
@@ -154,7 +154,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Pays a claim from the debtor's current balance. Anyone may submit this. */
   settleClaim({ claim, ...rest }: args.SettleClaim): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "settle_claim",
       claim: claim,
     }));
@@ -162,7 +162,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Changes the cluster membership. Signed by as many governors as the genesis requires. */
   changeMembership({ change, ...rest }: args.ChangeMembership): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "change_membership",
       change: change,
     }));
@@ -170,7 +170,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Creates or alters a relation. Only its owner may alter it. Operators may create one, as may any user if token creation is open. */
   define({ relation, expected, change, ...rest }: args.Define): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "define",
       relation: relation,
       expected: expected,
@@ -180,7 +180,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Changes rows of a user-defined table. Requires the corresponding permissions. */
   write({ relation, definition, changes, ...rest }: args.Write): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "write",
       relation: relation,
       definition: definition,
@@ -190,7 +190,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Creates a netting among banks in one token (`docs/concepts/netting.md`). Signed by the token's issuer. */
   createNetting({ token, context, members, timeouts, ...rest }: args.CreateNetting): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "create_netting",
       token: await this.tokenNumber(token),
       context: context,
@@ -201,7 +201,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Deposits into a member's confidential balance. Signed by the member. */
   payIntoNetting({ netting, member, from = this.author.wallet, amountUnits, ...rest }: args.PayIntoNetting): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "pay_into_netting",
       netting: netting,
       member: member,
@@ -212,7 +212,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Withdraws from a member's confidential balance. Signed by the member. */
   payOutOfNetting({ netting, member, to, amountUnits, proof, ...rest }: args.PayOutOfNetting): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "pay_out_of_netting",
       netting: netting,
       member: member,
@@ -224,7 +224,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Opens the next round of a netting. Signed by a member. */
   openNettingRound({ netting, member, ...rest }: args.OpenNettingRound): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "open_netting_round",
       netting: netting,
       member: member,
@@ -233,7 +233,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Broadcasts a message to all members in a netting round. Signed by a member. */
   postToNetting({ netting, member, round, message, ...rest }: args.PostToNetting): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "post_to_netting",
       netting: netting,
       member: member,
@@ -244,7 +244,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Settles a round atomically for all members in the settlement. Signed by any member. */
   settleNetting({ netting, member, settlement, ...rest }: args.SettleNetting): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "settle_netting",
       netting: netting,
       member: member,
@@ -254,7 +254,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Settles as many of these queued payments as the payers' funds and netting limits allow, moving only each wallet's net amount. Every node computes the same subset (Bech and Soramäki 2001). Payments that are no longer queued are skipped. Anyone may submit this. */
   netPayments({ token, schedules, ...rest }: args.NetPayments): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "net_payments",
       token: await this.tokenNumber(token),
       schedules: schedules,
@@ -263,7 +263,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Caps a wallet's net outflow through the netting of queued payments from now on. Signed by its owner. */
   limitNetting({ token, from = this.author.wallet, to, maxAmount, ...rest }: args.LimitNetting): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "limit_netting",
       token: await this.tokenNumber(token),
       from: from,
@@ -274,7 +274,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Sets one of a user's limits. Signed by an operator. */
   setQuota({ user, resource, limit, ...rest }: args.SetQuota): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "set_quota",
       user: user,
       resource: resource,
@@ -284,7 +284,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Suspends a user, who can then sign no transaction. Signed by an operator. */
   suspendUser({ user, reason, ...rest }: args.SuspendUser): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "suspend_user",
       user: user,
       reason: reason,
@@ -293,16 +293,16 @@ export abstract class PlainBuilder extends Steps {
 
   /** Ends the suspension of a user. Signed by an operator. */
   resumeUser({ user, reason, ...rest }: args.ResumeUser): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "resume_user",
       user: user,
       reason: reason,
     }));
   }
 
-  /** Cancels the active and waiting schedules of one payer, at most `crate::money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator. */
+  /** Cancels the active and waiting schedules of one payer, at most `money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator. */
   cancelSchedules({ payer, ...rest }: args.CancelSchedules): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "cancel_schedules",
       payer: payer,
     }));
@@ -310,7 +310,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Fails the whole transaction if, above `height` and before this transaction, a table's record or one of the selected rows changed. A row is selected by its key or by its latest values. */
   requireUnchanged({ relation, height, rows, ...rest }: args.RequireUnchanged): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "require_unchanged",
       relation: relation,
       height: height,
@@ -320,7 +320,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** A step of a change that is too large for one transaction. A transaction has at most one. Unless it publishes, the other operations can only be `parties` and conditions. */
   stage({ step, ...rest }: args.Stage): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "stage",
       step: step,
     }));
@@ -328,7 +328,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Closes a wallet that is empty in all tokens. Signed by its owner. */
   closeWallet({ wallet = this.author.wallet, ...rest }: args.CloseWallet = {}): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "close_wallet",
       wallet: wallet,
     }));
@@ -336,7 +336,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Creates the light client of another zone, whose id follows from the two chain ids. Signed by as many governors as the genesis requires, or by an operator if there are no governors. */
   registerZone({ name, peer, trust, slots, ...rest }: args.RegisterZone): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "register_zone",
       name: name,
       peer: peer,
@@ -347,7 +347,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Replaces what a client trusts, and makes it active if it is frozen or expired. Its packets are unaffected. Signed like `register_zone`. */
   reviveZone({ client, trust, ...rest }: args.ReviveZone): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "revive_zone",
       client: client,
       trust: trust,
@@ -356,7 +356,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Advances a client, and receives, acknowledges or times out the packets that the evidence decides. Anyone may submit this, as the first operation of a transaction. */
   relayPackets({ client, evidence, ...rest }: args.RelayPackets): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "relay_packets",
       client: client,
       evidence: digitsOf("evidence", evidence),
@@ -365,7 +365,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Freezes a client whose peer has certified two headers of one height. Anyone may submit this, as the first operation of a transaction. */
   reportMisbehaviour({ client, evidence, ...rest }: args.ReportMisbehaviour): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "report_misbehaviour",
       client: client,
       evidence: digitsOf("evidence", evidence),
@@ -374,7 +374,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Deploys a contract. Signed by the owner of the wallet. */
   deployContract({ from = this.author.wallet, code, ...rest }: args.DeployContract): this {
-    return this.strict(rest, async () => ({ type: "contract", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "contract", operation: {
       type: "deploy",
       from: from,
       code: digitsOf("code", code),
@@ -383,7 +383,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Calls a contract. A revert fails the whole transaction. Signed by the owner of the wallet. */
   callContract({ from = this.author.wallet, to, input, ...rest }: args.CallContract): this {
-    return this.strict(rest, async () => ({ type: "contract", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "contract", operation: {
       type: "call",
       from: from,
       to: to,
@@ -393,7 +393,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Creates the user and the wallet of an address, unless they exist. Anyone may do so for a contract, and those who may register users for any address. */
   contractRegister({ address, ...rest }: args.ContractRegister): this {
-    return this.strict(rest, async () => ({ type: "contract", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "contract", operation: {
       type: "register",
       address: address,
     } }));
@@ -401,7 +401,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Creates a bridge. Signed by as many governors as the genesis requires, or by an operator if there are no governors. */
   bridgeRegister({ name, chainId, contract, signers, ...rest }: args.BridgeRegister): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "register",
       name: name,
       chain_id: chainId,
@@ -412,7 +412,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Replaces the signers. Signed like `register`. */
   bridgeSetSigners({ bridge, signers, ...rest }: args.BridgeSetSigners): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "set_signers",
       bridge: bridge,
       signers: signers,
@@ -421,7 +421,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Lets a token cross, or changes its limits. Signed by its issuer; for a guest token, like `register`. */
   bridgeAllow({ bridge, token, limits, ...rest }: args.BridgeAllow): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "allow",
       bridge: bridge,
       token: await this.tokenNumber(token),
@@ -431,7 +431,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Creates the token that stands for a foreign ERC-20 or ERC-223 token. Only the bridge issues and redeems it. Signed like `register`. */
   bridgeListGuest({ bridge, contract, symbol, name, decimals, limits, policy, grants, ...rest }: args.BridgeListGuest): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "list_guest",
       bridge: bridge,
       contract: contract,
@@ -446,7 +446,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Moves money into the escrow and sends it to the foreign chain. Signed by the owner of the wallet. */
   bridgeSend({ bridge, token, from = this.author.wallet, to, amount, timeoutS = 21600, ...rest }: args.BridgeSend): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "send",
       bridge: bridge,
       token: await this.tokenNumber(token),
@@ -459,7 +459,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Records a final block of the foreign chain, and handles its packets and acknowledgements. Anyone may submit this, as the only operation of a transaction. */
   bridgeRelay({ bridge, batch, signatures, ...rest }: args.BridgeRelay): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "relay",
       bridge: bridge,
       batch: digitsOf("batch", batch),
@@ -469,7 +469,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Stops all transfers, as a fork of the foreign chain does. Signed like `register`. */
   bridgeHalt({ bridge, ...rest }: args.BridgeHalt): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "halt",
       bridge: bridge,
     } }));
@@ -477,7 +477,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Lowers the counters of a halted bridge to the history that both sides share, by at most 128 each. Later deposits count as erased, and later acknowledgements are awaited again. Signed like `register`. */
   bridgeRewind({ bridge, received, finished, ...rest }: args.BridgeRewind): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "rewind",
       bridge: bridge,
       received: received,
@@ -487,7 +487,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Ends a halt. Signed like `register`. */
   bridgeResume({ bridge, head, ...rest }: args.BridgeResume): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "resume",
       bridge: bridge,
       head: head,
@@ -496,7 +496,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Makes good a shortfall: pays into the escrow, or redeems a guest token. Signed by the owner of the wallet, who gets nothing in return. */
   bridgeCover({ bridge, token, from = this.author.wallet, amount, ...rest }: args.BridgeCover): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "cover",
       bridge: bridge,
       token: await this.tokenNumber(token),
@@ -507,7 +507,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Pays the unclaimed refund of an outbound transfer to its sender. Anyone may submit this. */
   bridgeClaim({ bridge, sequence, ...rest }: args.BridgeClaim): this {
-    return this.strict(rest, async () => ({ type: "bridge", operation: {
+    return this.strict(rest, async () => withExactUnits({ type: "bridge", operation: {
       type: "claim",
       bridge: bridge,
       sequence: sequence,
@@ -516,7 +516,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Ends all standing authority that a user has given so far: its schedules, allowances, guardians, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs. */
   revokeAuthority({ user, ...rest }: args.RevokeAuthority): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "revoke_authority",
       user: user,
     }));
@@ -524,15 +524,15 @@ export abstract class PlainBuilder extends Steps {
 
   /** Ends a netting's rounds and deposits for good, so that its accounts can be closed. Signed by the token's issuer. */
   windDownNetting({ netting, ...rest }: args.WindDownNetting): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "wind_down_netting",
       netting: netting,
     }));
   }
 
-  /** Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `crate::netting::CLOSING_PERIOD_MS`. */
+  /** Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `netting::CLOSING_PERIOD_MS`. */
   closeNettingAccount({ netting, member, amountUnits, blinding, ...rest }: args.CloseNettingAccount): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "close_netting_account",
       netting: netting,
       member: member,
@@ -543,7 +543,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Postpones the expiry of an open hold and its whole chain. Signed by the owners of the paying wallets. */
   extendHold({ hold, expiresAt, ...rest }: args.ExtendHold): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "extend_hold",
       pending: hold,
       expires_ms: milliseconds("expiresAt", expiresAt),
@@ -552,7 +552,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Creates a payment request, which anyone who knows its id can pay once. Signed by the owner of the receiving wallet. */
   requestPayment({ token, to = this.author.wallet, amount, expiresAt, reference = "", ...rest }: args.RequestPayment): this {
-    return this.labelled(rest, async () => ({
+    return this.labelled(rest, async () => withExactUnits({
       type: "request_payment",
       token: await this.tokenNumber(token),
       to: to,
@@ -564,7 +564,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Cancels an open payment request. Signed by the owner of the receiving wallet. */
   cancelRequest({ request, ...rest }: args.CancelRequest): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "cancel_request",
       request: request,
     }));
@@ -572,7 +572,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Opens the books of a token (`docs/concepts/books.md`). Signed by its accountant. */
   openBooks({ token, timeZone, defaultCategory, ...rest }: args.OpenBooks): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "open_books",
       token: await this.tokenNumber(token),
       time_zone: await this.kanjo.timeZoneRule(timeZone, { signal: this.signal }),
@@ -582,7 +582,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Adds a category to a token's chart, for good. Signed by the accountant. */
   defineCategory({ token, category, normalSide, ...rest }: args.DefineCategory): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "define_category",
       token: await this.tokenNumber(token),
       category: category,
@@ -592,7 +592,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Puts a wallet into a category of the chart. Signed by the accountant. If the normal side is debit, the wallet can pay without having funds, so the token's approver must sign too. */
   classify({ token, wallet, category, since, ...rest }: args.Classify): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "classify",
       token: await this.tokenNumber(token),
       wallet: wallet,
@@ -603,7 +603,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Runs a netting round among a bank and all that have agreed with it on netting in one token. Each pays or receives only its net amount. Signed by the owner of its settlement wallet. */
   netInterbank({ token, settlementToken, ...rest }: args.NetInterbank): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "net_interbank",
       token: await this.tokenNumber(token),
       settlement_token: await this.tokenNumber(settlementToken),
@@ -612,7 +612,7 @@ export abstract class PlainBuilder extends Steps {
 
   /** Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet. */
   confirmSettlement({ token, other, settled, ...rest }: args.ConfirmSettlement): this {
-    return this.strict(rest, async () => ({
+    return this.strict(rest, async () => withExactUnits({
       type: "confirm_settlement",
       token: await this.tokenNumber(token),
       other: await this.tokenNumber(other),
@@ -775,7 +775,7 @@ export abstract class PlainShortcuts {
     return this.transaction({ idempotencyKey, signal }).resumeUser(rest).submit();
   }
 
-  /** Cancels the active and waiting schedules of one payer, at most `crate::money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator. */
+  /** Cancels the active and waiting schedules of one payer, at most `money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator. */
   cancelSchedules({ idempotencyKey, signal, ...rest }: args.Submit<args.CancelSchedules>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).cancelSchedules(rest).submit();
   }
@@ -895,7 +895,7 @@ export abstract class PlainShortcuts {
     return this.transaction({ idempotencyKey, signal }).windDownNetting(rest).submit();
   }
 
-  /** Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `crate::netting::CLOSING_PERIOD_MS`. */
+  /** Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `netting::CLOSING_PERIOD_MS`. */
   closeNettingAccount({ idempotencyKey, signal, ...rest }: args.Submit<args.CloseNettingAccount>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).closeNettingAccount(rest).submit();
   }

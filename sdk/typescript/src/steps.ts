@@ -4,8 +4,8 @@ import type { Account } from "./account.js";
 import type { Label, Time } from "./arguments.js";
 import type { Kanjo } from "./client.js";
 import { parseField, u64 } from "./codec.js";
-import { refuseUnknown } from "./errors.js";
-import type { LabelTarget, Operation } from "./ledger.js";
+import { InvalidArgumentError, refuseUnknown } from "./errors.js";
+import { Operation, type LabelTarget } from "./ledger.js";
 import type { AmountInput, TokenInput } from "./money.js";
 
 /**
@@ -17,6 +17,26 @@ type Build = () => Operation | Promise<Operation>;
 /** Returns the argument `name` as the ledger counts time. */
 export const milliseconds = (name: string, time: Time) =>
   parseField(name, u64, time instanceof Date ? time.getTime() : time);
+
+/** Throws if `given` has text in a place where its `parsed` form has a `bigint`. */
+function refuseText(given: unknown, parsed: unknown, path: string[]): void {
+  if (typeof given === "string" && typeof parsed === "bigint") {
+    throw new InvalidArgumentError(path.join("."), `expected a bigint in smallest units, such as ${parsed}n`);
+  }
+  if (!given || !parsed || typeof given !== "object") return;
+  for (const [key, value] of Object.entries(given)) {
+    refuseText(value, (parsed as Record<string, unknown>)[key], [...path, key]);
+  }
+}
+
+/**
+ * Refuses text for an amount inside a value of the ledger, such as an action. The codec would read
+ * `"5"` as 0.05 USD there, whereas it means 5.00 USD as the argument of a builder.
+ */
+export function withExactUnits(operation: Operation): Operation {
+  refuseText(operation, Operation.parse(operation), []);
+  return operation;
+}
 
 /** Returns a `label` operation, unless the label is empty. */
 export function labelOf(target: LabelTarget, { externalId, category, metadata, ...rest }: Label): Operation[] {

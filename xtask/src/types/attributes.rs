@@ -69,10 +69,12 @@ pub fn doc(attributes: &[Attribute]) -> String {
         _ => None,
     });
     let mut text = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join(" ");
-    while let Some((before, rest)) = text.split_once("`](") {
-        text = format!("{before}`{}", rest.split_once(')').map_or(rest, |(_, after)| after));
+    // The readers of other languages can follow neither a link of rustdoc's nor a path of Rust's.
+    while let Some((before, rest)) = text.split_once("](") {
+        let (start, label) = before.rsplit_once('[').unwrap_or(("", before));
+        text = format!("{start}{label}{}", rest.split_once(')').map_or(rest, |(_, after)| after));
     }
-    text.replace("[`", "`").replace("`]", "`")
+    text.replace("[`", "`").replace("`]", "`").replace("`crate::", "`")
 }
 
 /// Returns the last segment of a path: `Hash` for `crate::hash::Hash`.

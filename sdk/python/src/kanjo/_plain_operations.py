@@ -229,7 +229,7 @@ class PlainOperations(Operations[R]):
         Args:
             user: The user.
             name: Name, such as `legal_name`: `a`-`z`, `0`-`9`, `_`.
-            commitment: `crate::money::attribute_commitment`.
+            commitment: `money::attribute_commitment`.
         """
         operation = t.OperationSetAttribute(
             user=user,
@@ -417,7 +417,7 @@ class PlainOperations(Operations[R]):
         Args:
             token: The token.
             context: Digest of the members' off-ledger agreement.
-            members: 2 … `crate::netting::MEMBERS_MAX` members, with distinct users.
+            members: 2 … `netting::MEMBERS_MAX` members, with distinct users.
             timeouts: Time limits of each round.
         """
         operation = t.OperationCreateNetting(
@@ -515,7 +515,7 @@ class PlainOperations(Operations[R]):
             netting: The netting.
             member: Number of the member.
             round: Number of the round.
-            message: At most `crate::netting::MESSAGE_BYTES_MAX` bytes.
+            message: At most `netting::MESSAGE_BYTES_MAX` bytes.
         """
         operation = t.OperationPostToNetting(
             netting=netting,
@@ -558,7 +558,7 @@ class PlainOperations(Operations[R]):
 
         Args:
             token: The token.
-            schedules: 1 … `crate::netting::NETTED_MAX` payments, in ascending order.
+            schedules: 1 … `netting::NETTED_MAX` payments, in ascending order.
         """
         operation = t.OperationNetPayments(
             token=self.kanjo.token(token).id,
@@ -604,7 +604,7 @@ class PlainOperations(Operations[R]):
         Args:
             user: The user.
             resource: The resource.
-            limit: The limit, at most `crate::quota::QUOTA_MAX`; absent for the default of the genesis.
+            limit: The limit, at most `quota::QUOTA_MAX`; absent for the default of the genesis.
         """
         operation = t.OperationSetQuota(
             user=user,
@@ -657,7 +657,7 @@ class PlainOperations(Operations[R]):
         payer: t.UserId,
         **options: Unpack[Options],
     ) -> R:
-        """Cancels the active and waiting schedules of one payer, at most `crate::money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator.
+        """Cancels the active and waiting schedules of one payer, at most `money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator.
 
         Args:
             payer: The owner of the paying wallets.
@@ -1158,7 +1158,7 @@ class PlainOperations(Operations[R]):
         blinding: t.Hash | None = None,
         **options: Unpack[Options],
     ) -> R:
-        """Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `crate::netting::CLOSING_PERIOD_MS`.
+        """Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `netting::CLOSING_PERIOD_MS`.
 
         Args:
             netting: The netting.

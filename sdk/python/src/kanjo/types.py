@@ -373,7 +373,7 @@ class Header:
     receipts_root: Hash  # RFC 6962 root over the hashes of the receipts.
     state_root: Hash  # State root over all tables and partitions after the block.
     history_root: Hash  # RFC 6962 root over the hashes of all earlier headers, heights 0 … height − 1.
-    membership_hash: Hash  # [Hash](crate::Membership::hash) of the membership that certifies the next block. It lets a light client start from this header instead of the genesis.
+    membership_hash: Hash  # Hash of the membership that certifies the next block. It lets a light client start from this header instead of the genesis.
     fees: List[TokenAmount]  # Fees collected in the block.
     supply: List[SupplyChange]  # The token supplies that the block changed, in ascending order of token id.
     sub_blocks: List[SubBlock]  # The blocks of the sub-chains in order of their partitions; none unless the chain is split.
@@ -392,8 +392,8 @@ class TransactionRecord:
     height: int  # Block height.
     position: int  # Zero-based position in the block.
     time_ms: int  # Ledger time, milliseconds since 1970-01-01 UTC.
-    author_record: Hash  # Hash of the author's record, whose keys the signatures were verified against. Zero for self-registration and for system transactions. With several signers, it is the `crate::hash::TAG_SIGNERS` digest of all their record hashes, the author's first.
-    spent: List[SpentState]  # The spent states: first those that the operations pay from, in order of first payment, then the other changed states in row order (`crate::stored::spent_states`). Empty for a failed transaction.
+    author_record: Hash  # Hash of the author's record, whose keys the signatures were verified against. Zero for self-registration and for system transactions. With several signers, it is the `hash::TAG_SIGNERS` digest of all their record hashes, the author's first.
+    spent: List[SpentState]  # The spent states: first those that the operations pay from, in order of first payment, then the other changed states in row order (`stored::spent_states`). Empty for a failed transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Receipt:
@@ -682,7 +682,7 @@ class AttributeRecord:
     user: UserId  # The user.
     name: str  # Name, such as `legal_name`.
     links: Links  # Version and hash links.
-    commitment: Hash  # `crate::money::attribute_commitment`.
+    commitment: Hash  # `money::attribute_commitment`.
     custodian: UserId  # The user who stores the attribute and reports its erasure.
     erased_ms: int | None = None  # Ledger time at which the custodian declared the attribute erased.
 
@@ -1040,7 +1040,7 @@ class Index:
 class Definition:
     "The schema of a table."
     columns: List[Column]  # Columns, 1 … `COLUMNS_MAX`.
-    key: List[int]  # The columns from which `row_key` derives a row's key: those of the primary key, or a [row id](Column::row_id).
+    key: List[int]  # The columns from which `row_key` derives a row's key: those of the primary key, or a row id.
     constraints: List[Constraint] = ()  # Constraints, at most `CONSTRAINTS_MAX`.
     indexes: List[Index] = ()  # Indexes, at most `CONSTRAINTS_MAX`.
 
@@ -1165,7 +1165,7 @@ class ReplacedRow:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RowOriginStaged:
     "Under a lease. It takes effect if and when that is published."
-    tag: int  # The lease's [tag](crate::relation::Lease::tag).
+    tag: int  # The lease's tag.
     replaced: ReplacedRow | None = None  # The live row that it replaces.
 
 RowOrigin: TypeAlias = Literal["direct", "confirmed", "restored"] | RowOriginStaged  # How a row version came about.
@@ -1737,7 +1737,7 @@ class CloseRecord:
     token: TokenId  # The token.
     through: Date  # The last date of the period.
     links: Links  # Version and hash links.
-    trial_balance: Hash  # The [digest](ClosingBalances::digest) of the trial balance as of that date.
+    trial_balance: Hash  # The digest of the trial balance as of that date.
     action: ActionId  # The action that closed it.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1930,7 +1930,7 @@ class MembershipChangeDisallow:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MembershipChangeSetFloor:
-    "Sets the [quorum floor](crate::quorum)."
+    "Sets the quorum floor."
     floor: Quorum | None = None  # The new floor. `None` restores the rule of the genesis.
     reason: str  # The reason for the change.
 
@@ -2491,7 +2491,7 @@ class OperationSetAttribute:
     "Commits to a personal attribute that is stored off the ledger. Signed by the user or its sponsor."
     user: UserId  # The user.
     name: str  # Name, such as `legal_name`: `a`-`z`, `0`-`9`, `_`.
-    commitment: Hash  # `crate::money::attribute_commitment`.
+    commitment: Hash  # `money::attribute_commitment`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationEraseAttribute:
@@ -2502,7 +2502,7 @@ class OperationEraseAttribute:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationSetGuardians:
     "Appoints the guardians who can replace the author's keys."
-    grant: Grant  # The holders and threshold of the role `crate::money::Role::Guardian`.
+    grant: Grant  # The holders and threshold of the role `money::Role::Guardian`.
     delay_ms: int  # Length of the user's veto period, in milliseconds.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2584,7 +2584,7 @@ class OperationCreateNetting:
     "Creates a netting among banks in one token (`docs/concepts/netting.md`). Signed by the token's issuer."
     token: TokenId  # The token.
     context: Hash  # Digest of the members' off-ledger agreement.
-    members: List[NettingMember]  # 2 … `crate::netting::MEMBERS_MAX` members, with distinct users.
+    members: List[NettingMember]  # 2 … `netting::MEMBERS_MAX` members, with distinct users.
     timeouts: NettingTimeouts  # Time limits of each round.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2616,7 +2616,7 @@ class OperationPostToNetting:
     netting: NettingId  # The netting.
     member: int  # Number of the member.
     round: int  # Number of the round.
-    message: bytes  # At most `crate::netting::MESSAGE_BYTES_MAX` bytes. JSON form: hexadecimal digits.
+    message: bytes  # At most `netting::MESSAGE_BYTES_MAX` bytes. JSON form: hexadecimal digits.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationSettleNetting:
@@ -2629,7 +2629,7 @@ class OperationSettleNetting:
 class OperationNetPayments:
     "Settles as many of these queued payments as the payers' funds and netting limits allow, moving only each wallet's net amount. Every node computes the same subset (Bech and Soramäki 2001). Payments that are no longer queued are skipped. Anyone may submit this."
     token: TokenId  # The token.
-    schedules: List[ScheduleId]  # 1 … `crate::netting::NETTED_MAX` payments, in ascending order.
+    schedules: List[ScheduleId]  # 1 … `netting::NETTED_MAX` payments, in ascending order.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationLimitNetting:
@@ -2644,7 +2644,7 @@ class OperationSetQuota:
     "Sets one of a user's limits. Signed by an operator."
     user: UserId  # The user.
     resource: Resource  # The resource.
-    limit: int | None = None  # The limit, at most `crate::quota::QUOTA_MAX`; absent for the default of the genesis.
+    limit: int | None = None  # The limit, at most `quota::QUOTA_MAX`; absent for the default of the genesis.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationSuspendUser:
@@ -2660,7 +2660,7 @@ class OperationResumeUser:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationCancelSchedules:
-    "Cancels the active and waiting schedules of one payer, at most `crate::money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator."
+    "Cancels the active and waiting schedules of one payer, at most `money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator."
     payer: UserId  # The owner of the paying wallets.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2758,7 +2758,7 @@ class OperationWindDownNetting:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationCloseNettingAccount:
-    "Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `crate::netting::CLOSING_PERIOD_MS`."
+    "Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `netting::CLOSING_PERIOD_MS`."
     netting: NettingId  # The netting.
     member: int  # Number of the member.
     amount: Amount  # The member's balance, which can be zero.
@@ -2789,7 +2789,7 @@ class OperationSplit:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     amount: Amount | None = None  # The total, without fees. If absent, it is all that the wallet has above its floor, less the fees. That never uses a credit line.
-    parts: List[SplitPart]  # 1 … `crate::split::PARTS_MAX` payees. A part that comes to zero is left out.
+    parts: List[SplitPart]  # 1 … `split::PARTS_MAX` payees. A part that comes to zero is left out.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2852,7 +2852,7 @@ class OperationImportEntries:
     "Books a wallet's entries from another ledger against the issuance account, without fees or limits on payments. Signed by the issuer and the accountant. If the debits exceed the credits, the wallet's owner must sign too."
     token: TokenId  # The token, which must have books.
     wallet: WalletId  # The wallet.
-    entries: List[ImportedEntry]  # 1 … `crate::books::IMPORTED_ENTRIES_MAX` entries.
+    entries: List[ImportedEntry]  # 1 … `books::IMPORTED_ENTRIES_MAX` entries.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationSetInterbankTerms:
@@ -2962,7 +2962,7 @@ class Cluster:
     threshold: int = 0  # Number of governors who must sign a change: from 1 to the number of governors.
     measurements: List[Measurement] = ()  # The binaries that nodes may run. If empty, binaries are not checked.
     finality: FinalityMode = 'majority'  # The fault model of certificates.
-    floor: Quorum | None = None  # The [quorum floor](crate::quorum), if it is not the default for the finality mode.
+    floor: Quorum | None = None  # The quorum floor, if it is not the default for the finality mode.
     copies: int | None = None  # The number of members that hold each old block: at least half of them, and more if the cluster grows. Without it, every member holds every block.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -3203,7 +3203,7 @@ class StatementProof:
     anchor: StatementAnchor  # The proof of the last of `versions`.
     versions: List[StatementVersion]  # Consecutive versions, oldest first: the one before the page if there is one, those of the page, and the first one after the range if the page reaches it.
 
-Proof: TypeAlias = StateProof | AbsenceProof | RangeProof | WalletProof | VersionProof | TransactionProof | BlockProof | ExtendsProof | ReversalProof | RangesProof | StatementProof  # A proof that can be verified from a genesis and the memberships derived from it. The binary format is `ProofBundle`, and the file format is `crate::ProofFile`.
+Proof: TypeAlias = StateProof | AbsenceProof | RangeProof | WalletProof | VersionProof | TransactionProof | BlockProof | ExtendsProof | ReversalProof | RangesProof | StatementProof  # A proof that can be verified from a genesis and the memberships derived from it. The binary format is `ProofBundle`, and the file format is `ProofFile`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ProofBundle:
