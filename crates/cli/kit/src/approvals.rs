@@ -12,11 +12,11 @@ use crate::submit::{
     send_cosigned,
 };
 use clap::Args;
-use kanjo_client::now_ms;
+use kanjo_client::{Optional as _, now_ms};
 use kanjo_types::money::{ActionRequest, AdminAction, Reason, ReversalEvidence, Role, Scope};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{ActionId, Operation, Record, UserId};
+use kanjo_types::{ActionId, Amount, Operation, Record, UserId};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -55,7 +55,8 @@ pub struct ActionOutcome {
 }
 
 /// The rules that an action must all meet: that of its role, followed by one for each affected role
-/// that has a higher threshold. They only predict what the ledger decides.
+/// that has a higher threshold, for each further role, and for the owner of a debited wallet. They
+/// only predict what the ledger decides.
 pub struct Approvers(Vec<ApprovalRule>);
 
 impl Approvers {
@@ -74,6 +75,11 @@ impl Approvers {
                 let users = users.iter().chain(others).copied().collect();
                 rules.push(ApprovalRule { users, threshold: affected.threshold });
             }
+        }
+        let further = action.required_further_roles(&token.policy, credit_limit(session, action)?);
+        rules.extend(further.iter().map(|role| crate::roles::holders(&token, *role)));
+        if let Some(wallet) = action.consenting_wallet() {
+            rules.push(ApprovalRule::any_of(vec![session.client.wallet(wallet)?.owner]));
         }
         Ok(Self(rules))
     }
@@ -101,6 +107,17 @@ impl Approvers {
     pub fn missing(&self, agreed: &[UserId]) -> usize {
         self.0.iter().map(|rule| rule.missing(agreed)).max().unwrap_or(0)
     }
+}
+
+/// Returns the present credit limit of the wallet whose terms an action sets.
+fn credit_limit(session: &Session, action: &AdminAction) -> CliResult<Amount> {
+    let &AdminAction::SetTerms { token, wallet, .. } = action else { return Ok(Amount::ZERO) };
+    let row =
+        session.client.record(Table::Terms, RowKey::wallet_state(wallet, token)).optional()?;
+    Ok(match row.map(|it| it.record) {
+        Some(Record::Terms(terms)) => terms.credit,
+        _ => Amount::ZERO,
+    })
 }
 
 fn guardians_of(session: &Session, user: UserId) -> CliResult<ApprovalRule> {

@@ -423,7 +423,7 @@ pub enum AdminAction {
         /// The amount.
         amount: Amount,
     },
-    /// Burns money from a wallet owned by one of the approving holders. Requires the issuer role.
+    /// Burns money. Requires the issuer role, and the approval of the wallet's owner.
     Redeem {
         /// The token.
         token: TokenId,
@@ -451,7 +451,8 @@ pub enum AdminAction {
         /// The target to unfreeze.
         target: FreezeTarget,
     },
-    /// Sets the terms of one wallet. Requires the approver role.
+    /// Sets the terms of one wallet. Requires the approver role, and to raise the credit limit also
+    /// the issuer role.
     SetTerms {
         /// The token.
         token: TokenId,
@@ -480,7 +481,8 @@ pub enum AdminAction {
         #[serde(default)]
         trail: Vec<TransactionId>,
     },
-    /// Changes the policy within the limits of the charter. Requires the governor role.
+    /// Changes the policy within the limits of the charter. Requires the governor role, and to
+    /// raise the supply cap or enable credit also the issuer role.
     SetPolicy {
         /// The token.
         token: TokenId,
@@ -629,6 +631,46 @@ impl AdminAction {
             | Self::ClosePeriod { .. }
             | Self::ReversePart { .. } => &[],
         }
+    }
+
+    /// Returns the roles that can have to approve besides the action's own, each with its full
+    /// threshold: the issuer for what can create money, and the accountant for a value date.
+    #[must_use]
+    pub fn further_roles(&self) -> &'static [Role] {
+        match self {
+            Self::SetTerms { credit, .. } if *credit > Amount::ZERO => &[Role::Issuer],
+            Self::SetPolicy { .. } => &[Role::Issuer],
+            Self::Reverse { .. } | Self::ReversePart { .. } => &[],
+            Self::Issue { .. }
+            | Self::Redeem { .. }
+            | Self::Freeze { .. }
+            | Self::Unfreeze { .. }
+            | Self::SetTerms { .. }
+            | Self::SetRole { .. }
+            | Self::Recover { .. }
+            | Self::Audit { .. }
+            | Self::Seize { .. }
+            | Self::ClosePeriod { .. } => &[],
+        }
+    }
+
+    /// Returns those of the [further roles](Self::further_roles) that must approve now. Terms and
+    /// policies need the issuer only if they permit more money than `policy`, the one in force, or
+    /// than `credit`, the present credit limit of the wallet whose terms are set.
+    #[must_use]
+    pub fn required_further_roles(&self, policy: &Policy, credit: Amount) -> &'static [Role] {
+        let is_required = match self {
+            Self::SetTerms { credit: new, .. } => *new > credit,
+            Self::SetPolicy { policy: new, .. } => new.permits_more_money_than(policy),
+            _ => true,
+        };
+        if is_required { self.further_roles() } else { &[] }
+    }
+
+    /// Returns the wallet that the action debits with its owner's approval.
+    #[must_use]
+    pub fn consenting_wallet(&self) -> Option<WalletId> {
+        if let Self::Redeem { from, .. } = self { Some(*from) } else { None }
     }
 
     /// Returns the transactions that the action reverses or follows, in the order in which the

@@ -222,6 +222,13 @@ impl Policy {
         self.classes.get(usize::from(class)).copied().unwrap_or_default()
     }
 
+    /// Returns whether this policy has a higher supply cap than `other`, or enables credit.
+    #[must_use]
+    pub fn permits_more_money_than(&self, other: &Self) -> bool {
+        let is_higher = |old| self.supply_cap.is_none_or(|new| new > old);
+        other.supply_cap.is_some_and(is_higher) || (self.credit && !other.credit)
+    }
+
     /// Returns the first field in which this policy is stricter for holders than `other`, or `None`
     /// if there is none.
     ///

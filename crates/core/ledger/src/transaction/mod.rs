@@ -73,6 +73,8 @@ pub(crate) struct Transaction<'a> {
     deferred_limit: Option<DeferredLimit>,
     /// The value date of the postings from now on.
     pub value_date: Option<Date>,
+    /// Whether the accountant has approved the value date as part of an action.
+    is_date_approved: bool,
     /// The first day whose interest the dated postings so far have changed.
     pub first_backdated_day: Option<Date>,
     /// The first operation whose outcome depends on the funds of a user who did not sign.
@@ -99,6 +101,7 @@ impl<'a> Transaction<'a> {
             defers_funds_check: false,
             deferred_limit: None,
             value_date: None,
+            is_date_approved: false,
             first_backdated_day: None,
             first_with_hidden_funds: None,
             dry_run: None,

@@ -24,6 +24,12 @@ pub(crate) struct Terms {
     pub floor: Amount,
 }
 
+impl Terms {
+    /// Terms under which no debit lacks funds.
+    pub(crate) const UNLIMITED: Self =
+        Self { approved: false, class: 0, credit: Amount(u128::MAX), floor: Amount::ZERO };
+}
+
 impl Transaction<'_> {
     /// Returns the terms that the approver set for a wallet.
     pub(crate) fn terms(&self, wallet: WalletId, token: TokenId) -> Terms {

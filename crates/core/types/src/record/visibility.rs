@@ -110,11 +110,14 @@ impl ActionRecord {
             | AdminAction::ClosePeriod { .. }
             | AdminAction::Audit { .. } => false,
         };
+        let holds = |role: &Role| who.holds(self.action.scope(), *role);
         is_affected
             || who.is(self.maker)
             || who.is_any(&self.approved_by)
             || who.holds(self.action.scope(), self.action.role())
-            || self.action.affected_roles().iter().any(|role| who.holds(self.action.scope(), *role))
+            || self.action.affected_roles().iter().any(holds)
+            || self.action.further_roles().iter().any(holds)
+            || self.action.consenting_wallet().is_some_and(|wallet| who.owns(wallet))
     }
 }
 

@@ -130,11 +130,6 @@ pub(crate) fn execute_action(
             tx.move_money(Movement::new(MoveReason::Issue, posting)).map(drop)
         }
         AdminAction::Redeem { token, from, amount } => {
-            let owner = tx.wallet_owner(*from, *token);
-            let owner = owner.ok_or(ResultCode::UnknownSourceWallet)?;
-            if !record.approved_by.contains(&owner) {
-                return Err(ResultCode::NotWalletOwner);
-            }
             let accounts = AccountPair { from: Account::Balance(*from), to: Account::Issuance };
             let posting = Posting::new(PostingKind::Redeem, *token, accounts, *amount);
             let posting = posting.with_item(Item::Action(record.id));

@@ -16,19 +16,20 @@
 //! # Invariants
 //! - Where several approvals are needed, no two approvers have a key in common.
 //! - No action weakens a role with fewer approvals than that role needs itself.
+//! - No action creates money or credit without the issuer's full threshold.
 
 use crate::ops::governance::admin::{check_permitted, check_references, execute_action};
 use crate::ops::governance::suspension::check_could_veto;
 use crate::ops::zone::mirror::check_not_mirror_user;
 use crate::state::table::Row as _;
-use crate::transaction::roles::role_assignment;
+use crate::transaction::roles::{RoleAssignment, role_assignment};
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::money::{ActionRequest, AdminAction, Grant, ReversalEvidence, Scope};
+use kanjo_types::money::{ActionRequest, AdminAction, Grant, ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::policy::DURATION_MAX_MS;
+use kanjo_types::policy::{DURATION_MAX_MS, Policy};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, AuthorityRecord, Links};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{ActionId, Hash, Operation, UserId};
+use kanjo_types::{ActionId, Amount, Hash, Operation, UserId};
 
 /// Users, and how many of them must approve.
 struct ApprovalRule {
@@ -40,30 +41,34 @@ struct ApprovalRule {
 struct RoleHolders {
     /// The rule of the action's role.
     own: ApprovalRule,
-    /// For each [affected role](AdminAction::affected_roles) with a higher threshold, that
-    /// threshold. Its holders and the governors both count, so that a governor and the remaining
-    /// holder of a 2-of-2 role can replace a holder who has lost its key.
-    affected: Vec<ApprovalRule>,
+    /// The rules that must be met too.
+    others: Vec<ApprovalRule>,
     delay_ms: u64,
 }
 
 impl RoleHolders {
     fn of(tx: &Transaction<'_>, action: &AdminAction) -> Option<Self> {
-        let own = role_assignment(tx, action.scope(), action.role())?;
-        let roles = action.affected_roles().iter();
-        let affected = roles.filter_map(|role| role_assignment(tx, action.scope(), *role));
+        let assignment = |role: &Role| role_assignment(tx, action.scope(), *role);
+        let rule = |role: RoleAssignment<'_>| ApprovalRule {
+            users: role.users.to_vec(),
+            threshold: role.threshold,
+        };
+        let own = assignment(&action.role())?;
+        // The holders of an affected role and the governors both count, so that a governor and the
+        // remaining holder of a 2-of-2 role can replace a holder who has lost its key.
+        let affected = action.affected_roles().iter().filter_map(assignment);
         let affected = affected.filter(|role| role.threshold > own.threshold).map(|role| {
             ApprovalRule { users: [role.users, own.users].concat(), threshold: role.threshold }
         });
-        Some(Self {
-            affected: affected.collect(),
-            own: ApprovalRule { users: own.users.to_vec(), threshold: own.threshold },
-            delay_ms: own.delay_ms,
-        })
+        let further = further_roles(tx, action).iter().filter_map(assignment).map(rule);
+        let owner = action.consenting_wallet().and_then(|wallet| tx.owner_of(wallet));
+        let owner = owner.map(|owner| ApprovalRule { users: vec![owner], threshold: 1 });
+        let others = affected.chain(further).chain(owner).collect();
+        Some(Self { others, delay_ms: own.delay_ms, own: rule(own) })
     }
 
     fn rules(&self) -> impl Iterator<Item = &ApprovalRule> {
-        std::iter::once(&self.own).chain(&self.affected)
+        std::iter::once(&self.own).chain(&self.others)
     }
 
     fn contains(&self, user: &UserId) -> bool {
@@ -90,12 +95,24 @@ impl RoleHolders {
         earlier: &[UserId],
         signing: &[UserId],
     ) -> OperationResult {
-        if self.rules().all(|rule| rule.threshold == 1) {
-            return Ok(());
-        }
-        let earlier: Vec<_> = earlier.iter().copied().filter(|user| self.contains(user)).collect();
-        tx.check_separate_keys(&earlier, signing)
+        self.rules().filter(|rule| rule.threshold > 1).try_for_each(|rule| {
+            let holding = |users: &[UserId]| -> Vec<_> {
+                users.iter().copied().filter(|user| rule.users.contains(user)).collect()
+            };
+            tx.check_separate_keys(&holding(earlier), &holding(signing))
+        })
     }
+}
+
+/// Returns the roles that must approve an action besides its own, in the present state.
+fn further_roles(tx: &Transaction<'_>, action: &AdminAction) -> &'static [Role] {
+    let Scope::Token(token) = action.scope() else { return &[] };
+    let credit = match action {
+        AdminAction::SetTerms { wallet, .. } => tx.terms(*wallet, token).credit,
+        _ => Amount::ZERO,
+    };
+    let plain = Policy::default();
+    action.required_further_roles(tx.policy(token, tx.time_ms()).unwrap_or(&plain), credit)
 }
 
 pub(crate) fn set_guardians(

@@ -224,8 +224,7 @@ impl Transaction<'_> {
     ) -> OperationResult {
         match account {
             Account::Balance(wallet) => {
-                let unlimited = Terms { credit: Amount(u128::MAX), ..Terms::default() };
-                let terms = if self.defers_funds_check { unlimited } else { terms };
+                let terms = if self.defers_funds_check { Terms::UNLIMITED } else { terms };
                 self.stage_state(wallet, token).take(amount, terms)
             }
             Account::Reserved(wallet) => {

@@ -86,6 +86,9 @@ pub(crate) struct Movement {
     pub part: Option<Box<Part>>,
     /// The token in which the payee is paid, if it is another bank's.
     pub payee_token: Option<TokenId>,
+    /// Whether the payer may be overdrawn beyond its credit limit, if the policy permits credit.
+    /// That creates money, so the rule must have the issuer's approval.
+    pub overdraws: bool,
 }
 
 /// A payer or payee.
@@ -112,6 +115,7 @@ impl Movement {
             expected: Amount::ZERO,
             part: None,
             payee_token: None,
+            overdraws: false,
         }
     }
 
@@ -199,7 +203,9 @@ impl Transaction<'_> {
         // A hold sets its fee aside with the amount. The receiver gets it only at the capture.
         let is_hold = movement.beneficiary.is_some();
         let (amount, paid_fee) = if is_hold { (total, Amount::ZERO) } else { (amount, fee.amount) };
-        self.debit(from, token, total, terms.unwrap_or_default())?;
+        let overdraws = movement.overdraws && policy.is_some_and(|policy| policy.credit);
+        let terms = if overdraws { Terms::UNLIMITED } else { terms.unwrap_or_default() };
+        self.debit(from, token, total, terms)?;
         self.credit(to, token, amount, rules.payee_open)?;
         if let Some(payee) = movement.payee_under(rules.balance_limit).filter(|_| is_limited) {
             self.check_balance_limit(payee, &movement.posting, movement.expected)?;

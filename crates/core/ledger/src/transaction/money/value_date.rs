@@ -18,6 +18,17 @@ impl Transaction<'_> {
         Ok(Date::at(self.time_ms(), &self.books(token)?.zone()))
     }
 
+    /// Runs the movements of an action with a value date. The action must have the accountant among
+    /// its [further roles](kanjo_types::money::AdminAction::further_roles) if there is a date.
+    pub(crate) fn dated<T>(&mut self, date: Option<Date>, rule: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = std::mem::replace(&mut self.value_date, date);
+        self.is_date_approved = true;
+        let result = rule(self);
+        self.is_date_approved = false;
+        self.value_date = outer;
+        result
+    }
+
     /// Checks that something may be dated `date`. If that is before today, notes in the books that
     /// what was computed from them so far is out of date.
     pub(crate) fn use_date(&mut self, token: TokenId, date: Date) -> OperationResult {
@@ -25,7 +36,9 @@ impl Transaction<'_> {
         if date >= today {
             return if date == today { Ok(()) } else { Err(ResultCode::FutureDate) };
         }
-        self.check_role(token, Role::Accountant)?;
+        if !self.is_date_approved {
+            self.check_role(token, Role::Accountant)?;
+        }
         if books.closed_through >= Some(date) {
             return Err(ResultCode::PeriodClosed);
         }
