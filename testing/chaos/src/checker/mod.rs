@@ -148,11 +148,9 @@ impl<'a> Checker<'a> {
         let acknowledged = payments.iter().filter(|it| it.is_acknowledged());
         let mut violations = Vec::new();
         for Payment { id, .. } in acknowledged.step_by(payments.len() / PROOFS + 1) {
-            let proof = self.read(|| match node.proof_of_transaction(*id) {
-                // A lost payment has no proof, and must still be reported as lost.
-                Err(error) if error.is_not_found() => Ok(None),
-                proof => proof.map(Some),
-            })?;
+            // A lost payment has no proof, and must still be reported as lost.
+            let proof =
+                self.read(|| kanjo_client::Optional::optional(node.proof_of_transaction(*id)))?;
             let file = proof.and_then(|json| ProofFile::from_json(&json).ok());
             if file.is_none_or(|file| file.check(genesis).is_err()) {
                 violations.push(Violation::new(Kind::Proof, format!("{id} has no valid proof")));
