@@ -410,6 +410,11 @@ pub struct TokenView {
     /// holds minus overdrafts.
     #[schema(value_type = schema::Amount)]
     pub supply: Amount,
+    /// The credit outstanding: for each wallet, the greater of its credit limit and its overdraft.
+    /// It counts towards the supply cap.
+    #[schema(value_type = schema::Amount)]
+    #[serde(default)]
+    pub credit: Amount,
     /// The policy currently in force.
     #[schema(value_type = schema::Policy)]
     #[serde(default)]

@@ -463,7 +463,7 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             since.map_or_else(|| "today".to_owned(), |date| date.to_string())
         ),
         Operation::ValueDate { date } => format!("give what follows the value date {date}"),
-        Operation::ImportEntries { token, wallet, entries } => {
+        Operation::ImportEntries { token, wallet, entries, .. } => {
             banking::import_text(*wallet, *token, entries, labels)
         }
         Operation::SetInterbankTerms { token, other, terms } => {
@@ -928,6 +928,12 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
             "close the books of {} through {through} for good, with the trial balance {trial_balance}",
             labels.symbol(*token)
         ),
+        AdminAction::Book { token, from, to, amount, value_date } => {
+            let (from, to) = (labels.wallet_short(*from), labels.wallet_short(*to));
+            let date = value_date.map(|date| format!(" with the value date {date}"));
+            let money = labels.money(*token, *amount);
+            format!("book {money} from {from} to {to}{}", date.unwrap_or_default())
+        }
         AdminAction::Seize { token, from, to, amount } => {
             let (from, to) = (labels.wallet_short(*from), labels.wallet_short(*to));
             format!("seize {} from {from} for {to}", labels.money(*token, *amount))

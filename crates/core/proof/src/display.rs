@@ -187,6 +187,7 @@ impl Display for PolicyLine<'_> {
             when(policy.floors, "floors"),
             (classes > 0).then(|| format!("{classes} wallet classes")),
             when(policy.limits_per_user, "limits per user"),
+            policy.max_interest_ppm.map(|ppm| format!("interest of at most {ppm} ppm")),
         ];
         let mut phrases = phrases.iter().flatten();
         write!(f, "{}", phrases.next().map_or("plain", String::as_str))?;
@@ -389,6 +390,11 @@ impl Display for ActionLine<'_> {
             }
             AdminAction::ClosePeriod { token, through, trial_balance, .. } => {
                 write!(f, "close token {token} through {through}, trial balance {trial_balance}")
+            }
+            AdminAction::Book { token, from, to, amount, value_date } => {
+                write!(f, "book ")?;
+                write_payment(f, *amount, *token, *from, *to)?;
+                value_date.map_or(Ok(()), |date| write!(f, " with the value date {date}"))
             }
             AdminAction::Seize { token, from, to, amount } => {
                 write!(f, "seize ")?;

@@ -6,10 +6,11 @@
 //! who has the blocks can compute it again.
 //!
 //! # Invariants
-//! - Nothing is dated into the future, into a closed period, or into the days for which a wallet's
-//!   interest was paid.
+//! - Nothing is dated into the future or into a closed period. Only a correction that the
+//!   accountant has approved is dated into the days for which a wallet's interest was paid.
 //! - A close and an interest payment name the height at which they were computed, and fail if
-//!   something was back-dated since.
+//!   something that they depend on was back-dated since.
+//! - No two imports cover the same day of a wallet.
 
 use crate::amount::Amount;
 use crate::calendar::parse_time_zone;
@@ -36,10 +37,12 @@ pub const CATEGORY_PATH_BYTES_MAX: usize = 128;
 pub const CATEGORY_DEPTH_MAX: usize = 8;
 /// Maximum number of categories in a chart.
 pub const CATEGORIES_MAX: u32 = 10_000;
-/// Maximum debit balance of a wallet whose normal side is debit.
-pub const DEBIT_BALANCE_MAX: Amount = Amount(1 << 112);
 /// Maximum number of entries that one operation imports.
 pub const IMPORTED_ENTRIES_MAX: usize = 20_000;
+/// The reference of an imported entry that is an opening balance. It stands for all earlier days.
+pub const OPENING_REFERENCE: &str = "opening balance";
+/// Maximum number of imports that a wallet's record tells apart. Older ones are merged.
+const IMPORTS_MAX: usize = 4;
 
 /// The books of a token.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
@@ -99,7 +102,57 @@ pub struct ClassificationRecord {
     pub since: Date,
 }
 
-/// How far interest has accrued on a wallet.
+/// The days on which a wallet can have been overdrawn, and by how much. This bounds the interest
+/// that can be charged without the owner's signature.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+pub struct OverdraftSpan {
+    /// The highest overdraft, without the interest that was charged after it.
+    pub peak: Amount,
+    /// The first day.
+    pub first: Date,
+    /// The last day; absent while the wallet is overdrawn.
+    pub last: Option<Date>,
+}
+
+/// The days of a wallet that an import has covered. Both are included.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+pub struct ImportedDays {
+    /// The number of the import, or 0 if nothing can be added to it.
+    pub import: u64,
+    /// The first day.
+    pub first: Date,
+    /// The last day.
+    pub last: Date,
+}
+
+impl ImportedDays {
+    /// Returns the days from the earliest of `entries` to the latest, or `None` if there are none.
+    #[must_use]
+    pub fn of<'a>(import: u64, entries: impl Iterator<Item = &'a ImportedEntry>) -> Option<Self> {
+        let days = entries.map(|entry| match entry.reference.as_str() {
+            OPENING_REFERENCE => {
+                let last = entry.date.plus_days(-1).unwrap_or(Date::MIN);
+                Self { import, first: Date::MIN, last }
+            }
+            _ => Self { import, first: entry.date, last: entry.date },
+        });
+        days.reduce(Self::joined)
+    }
+
+    fn joined(self, other: Self) -> Self {
+        Self { first: self.first.min(other.first), last: self.last.max(other.last), ..self }
+    }
+
+    fn is_continued_by(self, other: Self) -> bool {
+        self.import != 0 && self.import == other.import
+    }
+}
+
+/// What the ledger knows of a wallet's past in one token: its interest, debts and imports.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct AccrualRecord {
     /// The wallet.
@@ -112,9 +165,50 @@ pub struct AccrualRecord {
     pub paid_through: Option<Date>,
     /// The last day for which its debit balance was charged interest.
     pub charged_through: Option<Date>,
+    /// Height of the last block in which one of its entries was back-dated; 0 if there is none.
+    pub backdated_height: u64,
+    /// When it was overdrawn. Absent if it never was.
+    pub overdrawn: Option<OverdraftSpan>,
+    /// The days that imports have covered, oldest import first.
+    pub imports: Vec<ImportedDays>,
 }
 
 impl AccrualRecord {
+    /// Returns the record of a wallet that has none yet.
+    #[must_use]
+    pub fn new(wallet: WalletId, token: TokenId) -> Self {
+        Self {
+            wallet,
+            token,
+            links: Links::default(),
+            paid_through: None,
+            charged_through: None,
+            backdated_height: 0,
+            overdrawn: None,
+            imports: Vec::new(),
+        }
+    }
+
+    /// Returns the days of another import that `days` overlap.
+    #[must_use]
+    pub fn overlapped_import(&self, days: ImportedDays) -> Option<ImportedDays> {
+        let mut others = self.imports.iter().filter(|it| !it.is_continued_by(days));
+        others.find(|it| it.first <= days.last && days.first <= it.last).copied()
+    }
+
+    /// Adds the days of an import.
+    pub fn add_import(&mut self, days: ImportedDays) {
+        match self.imports.iter_mut().find(|it| it.is_continued_by(days)) {
+            Some(earlier) => *earlier = earlier.joined(days),
+            None => self.imports.push(days),
+        }
+        if self.imports.len() > IMPORTS_MAX {
+            let oldest = self.imports.remove(0);
+            let next = guaranteed(self.imports.first_mut(), "several imports remain");
+            *next = ImportedDays { import: 0, ..next.joined(oldest) };
+        }
+    }
+
     /// Returns the last day for which interest has accrued on the balances of one side.
     #[must_use]
     pub fn through(&self, side: Side) -> Option<Date> {

@@ -29,6 +29,12 @@ impl Date {
     /// The last date.
     pub const MAX: Self = Self(civil::date(9998, 12, 31));
 
+    /// Like [`Date::at`], in UTC.
+    #[must_use]
+    pub fn in_utc(time_ms: u64) -> Self {
+        Self::at(time_ms, &TimeZone::UTC)
+    }
+
     /// Returns the last date that has started in `zone` by a time in milliseconds since 1970-01-01
     /// UTC, or [`Date::MAX`]. A day that has ended does not return when the clocks are set back
     /// across midnight, because its period may have been closed meanwhile.

@@ -245,7 +245,7 @@ pub enum OnInsufficientFunds {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Issues and redeems the token, and pays interest.
+    /// Issues and redeems the token, grants credit, and makes bookings such as loans and interest.
     Issuer,
     /// Freezes and unfreezes.
     Freezer,
@@ -556,6 +556,22 @@ pub enum AdminAction {
         /// The digest of the trial balance as of that date.
         trial_balance: Hash,
     },
+    /// Makes an entry of the bank's own, such as a loan, a write-off or a correction. It has no fee
+    /// or limits, and can overdraw the debited wallet if the policy permits credit. Requires the
+    /// issuer role, the approval of that wallet's owner, and for a value date the accountant role.
+    Book {
+        /// The token.
+        token: TokenId,
+        /// The wallet that is debited.
+        from: WalletId,
+        /// The wallet that is credited.
+        to: WalletId,
+        /// The amount.
+        amount: Amount,
+        /// The date for which it counts in the books. If absent, the day on which it is executed.
+        #[serde(default)]
+        value_date: Option<Date>,
+    },
 }
 
 crate::compiled_once!(AdminAction);
@@ -577,7 +593,7 @@ impl AdminAction {
     #[must_use]
     pub fn role(&self) -> Role {
         match self {
-            Self::Issue { .. } | Self::Redeem { .. } => Role::Issuer,
+            Self::Issue { .. } | Self::Redeem { .. } | Self::Book { .. } => Role::Issuer,
             Self::Freeze { .. } | Self::Unfreeze { .. } => Role::Freezer,
             Self::SetTerms { .. } => Role::Approver,
             Self::Reverse { .. } | Self::ReversePart { .. } | Self::Seize { .. } => Role::Reverser,
@@ -603,6 +619,7 @@ impl AdminAction {
             | Self::SetPolicy { token, .. }
             | Self::SetRole { token, .. }
             | Self::ClosePeriod { token, .. }
+            | Self::Book { token, .. }
             | Self::Audit { token, .. } => Scope::Token(*token),
             Self::Recover { user, .. } => Scope::User(*user),
         }
@@ -629,6 +646,7 @@ impl AdminAction {
             | Self::Audit { .. }
             | Self::Seize { .. }
             | Self::ClosePeriod { .. }
+            | Self::Book { .. }
             | Self::ReversePart { .. } => &[],
         }
     }
@@ -640,6 +658,7 @@ impl AdminAction {
         match self {
             Self::SetTerms { credit, .. } if *credit > Amount::ZERO => &[Role::Issuer],
             Self::SetPolicy { .. } => &[Role::Issuer],
+            Self::Book { value_date: Some(_), .. } => &[Role::Accountant],
             Self::Reverse { .. } | Self::ReversePart { .. } => &[],
             Self::Issue { .. }
             | Self::Redeem { .. }
@@ -650,6 +669,7 @@ impl AdminAction {
             | Self::Recover { .. }
             | Self::Audit { .. }
             | Self::Seize { .. }
+            | Self::Book { .. }
             | Self::ClosePeriod { .. } => &[],
         }
     }
@@ -670,7 +690,11 @@ impl AdminAction {
     /// Returns the wallet that the action debits with its owner's approval.
     #[must_use]
     pub fn consenting_wallet(&self) -> Option<WalletId> {
-        if let Self::Redeem { from, .. } = self { Some(*from) } else { None }
+        if let Self::Redeem { from, .. } | Self::Book { from, .. } = self {
+            Some(*from)
+        } else {
+            None
+        }
     }
 
     /// Returns the transactions that the action reverses or follows, in the order in which the
@@ -692,7 +716,9 @@ impl AdminAction {
 
     fn validate(&self) -> ValidationResult {
         match self {
-            Self::Seize { from, to, amount, .. } => Ok(check_payment(*from, *to, amount, "")?),
+            Self::Seize { from, to, amount, .. } | Self::Book { from, to, amount, .. } => {
+                Ok(check_payment(*from, *to, amount, "")?)
+            }
             Self::ReversePart { transactions, wallets, amount, .. } => {
                 check_positive(amount)?;
                 check_originals(transactions, &[]).map_err(|(code, _)| (code, "transactions"))?;

@@ -129,7 +129,7 @@ codes! {
         BelowFloor = 61, "below_floor", "The paying wallet would fall below its floor.";
         BalanceLimit = 62, "balance_limit", "A receiving wallet would exceed the balance limit of its class. If several \
             operations pay other users, the first of them is named.";
-        SupplyCap = 63, "supply_cap", "The amount in circulation would exceed the token's supply cap.";
+        SupplyCap = 63, "supply_cap", "The supply and the credit outstanding together would exceed the token's supply cap.";
         NothingIssued = 64, "nothing_issued", "The total redeemed would exceed the total issued.";
         NothingToPay = 65, "nothing_to_pay", "There is nothing to pay, because the debtor has no funds.";
         BalanceTooLow = 66, "balance_too_low", "Condition not met: the wallet's balance is too low.";
@@ -316,8 +316,8 @@ codes! {
         NoBooks = 205, "no_books", "The token has no books; its accountant must open them first.";
         BooksExist = 206, "books_exist", "The token's books are already open.";
         NotAccountant = 207, "not_accountant", "The token's accountant must sign.";
-        NotApprover = 208, "not_approver", "The token's approver must sign too, because a wallet whose normal side is debit can \
-            pay without funds.";
+        InterestTooHigh = 208, "interest_too_high", "The rate is above the token's maximum, or the amount is more than that rate \
+            can yield.";
         UnknownCategory = 209, "unknown_category", "The token's chart lacks this category, or its parent; define it first.";
         CategoryExists = 210, "category_exists", "The token's chart already has this category, which cannot be changed.";
         ChartFull = 211, "chart_full", "A chart has at most 10,000 categories.";
@@ -352,6 +352,7 @@ codes! {
         UnknownUpgrade = 230, "unknown_upgrade", "This upgrade does not hold the lock.";
         ProtocolUnavailable = 231, "protocol_unavailable", "The protocol version must be newer than the active one, and every member \
             must support it.";
+        AlreadyImported = 232, "already_imported", "Another import has covered some of these days of the wallet; leave them out.";
     }
 }
 

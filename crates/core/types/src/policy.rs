@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 pub const CLASSES_MAX: usize = 8;
 /// 100 %, in basis points.
 pub const BASIS_POINTS: u16 = 10_000;
+/// The highest annual rate of interest under a policy that names none: 100 %, in parts per million.
+pub const INTEREST_MAX_DEFAULT_PPM: u32 = 1_000_000;
 /// Maximum reversal window and maximum notice period: ten years of 366 days.
 pub const DURATION_MAX_MS: u64 = 10 * 366 * 86_400_000;
 
@@ -154,7 +156,7 @@ pub struct ClassLimits {
 )]
 #[serde(remote = "Self", deny_unknown_fields, default)]
 pub struct Policy {
-    /// Maximum amount in circulation (issued − redeemed).
+    /// Maximum of the supply (issued − redeemed) and the [credit](TokenRules::credit) together.
     pub supply_cap: Option<Amount>,
     /// Whether the freezer may freeze wallets, users and the token.
     pub freezable: bool,
@@ -164,7 +166,7 @@ pub struct Policy {
     pub fee: Option<Fee>,
     /// Whether a wallet must be approved before it can receive payments.
     pub allow_list: bool,
-    /// Whether the approver may grant overdrafts.
+    /// Whether the issuer may lend: with credit limits, and with bookings that overdraw a wallet.
     pub credit: bool,
     /// Whether the approver may set minimum balances.
     pub floors: bool,
@@ -178,6 +180,8 @@ pub struct Policy {
     /// Whether the balance limit and the daily limit of a wallet's class count all wallets of its
     /// owner together. Requires `classes`.
     pub limits_per_user: bool,
+    /// Highest annual rate of interest, paid or charged, in parts per million. If absent, 100 %.
+    pub max_interest_ppm: Option<u32>,
 }
 
 crate::compiled_once!(Policy);
@@ -222,6 +226,12 @@ impl Policy {
         self.classes.get(usize::from(class)).copied().unwrap_or_default()
     }
 
+    /// Returns the highest annual rate of interest, in parts per million.
+    #[must_use]
+    pub fn interest_limit_ppm(&self) -> u32 {
+        self.max_interest_ppm.unwrap_or(INTEREST_MAX_DEFAULT_PPM)
+    }
+
     /// Returns whether this policy has a higher supply cap than `other`, or enables credit.
     #[must_use]
     pub fn permits_more_money_than(&self, other: &Self) -> bool {
@@ -238,6 +248,7 @@ impl Policy {
     /// - a new reversal rule, a longer window or a stricter [`ClawbackPolicy`];
     /// - a higher fee, whoever receives it, or a stricter [`ContractFeePolicy`];
     /// - a lower limit for any class;
+    /// - a higher maximum rate of interest;
     /// - a different notice period.
     #[must_use]
     pub fn stricter_than(&self, other: &Self) -> Option<&'static str> {
@@ -277,6 +288,7 @@ impl Policy {
             ("classes", classes),
             ("seizable", newly(self.seizable, other.seizable)),
             ("limits_per_user", newly(self.limits_per_user, other.limits_per_user)),
+            ("max_interest_ppm", self.interest_limit_ppm() > other.interest_limit_ppm()),
             ("notice_ms", self.notice_ms != other.notice_ms),
         ];
         checks.into_iter().find(|(_, stricter)| *stricter).map(|(field, _)| field)
@@ -302,6 +314,10 @@ pub struct TokenRules {
     pub policy: Policy,
     /// An announced policy change.
     pub scheduled_policy: Option<ScheduledPolicy>,
+    /// The credit outstanding: for each wallet, the greater of its credit limit and its overdraft.
+    pub credit: Amount,
+    /// The highest that `credit` has been.
+    pub credit_peak: Amount,
 }
 
 crate::compiled_once!(TokenRules);
@@ -310,8 +326,13 @@ impl TokenRules {
     /// Returns the rules of a new token, or `None` if its charter is the default policy.
     #[must_use]
     pub fn new(charter: &Policy) -> Option<Box<Self>> {
-        let rules =
-            || Self { charter: charter.clone(), policy: charter.clone(), scheduled_policy: None };
+        let rules = || Self {
+            charter: charter.clone(),
+            policy: charter.clone(),
+            scheduled_policy: None,
+            credit: Amount::ZERO,
+            credit_peak: Amount::ZERO,
+        };
         (!charter.is_plain()).then(|| Box::new(rules()))
     }
 
@@ -366,6 +387,11 @@ mod tests {
             (classes(vec![limits(4), limits(1)]), classes(vec![limits(4)]), "classes"),
             (Policy { seizable: true, ..plain.clone() }, plain.clone(), "seizable"),
             (Policy { limits_per_user: true, ..plain.clone() }, plain.clone(), "limits_per_user"),
+            (
+                plain.clone(),
+                Policy { max_interest_ppm: Some(9), ..plain.clone() },
+                "max_interest_ppm",
+            ),
             (Policy { notice_ms: 1, ..plain.clone() }, plain.clone(), "notice_ms"),
         ];
         for (new, old, field) in stricter {

@@ -192,6 +192,8 @@ pub enum PostingKind {
     Import,
     /// A payment of what one bank owes another.
     Settlement,
+    /// An entry of the bank's own, such as a loan, a write-off or a correction.
+    Booking,
 }
 
 impl PostingKind {
@@ -241,6 +243,7 @@ impl PostingKind {
             Self::Split => "split",
             Self::Import => "import",
             Self::Settlement => "settlement",
+            Self::Booking => "booking",
         }
     }
 }

@@ -181,6 +181,7 @@ impl<'a> TrackedReader<'a> {
             issued: record.issued,
             redeemed: record.redeemed,
             supply: record.issued.checked_sub(record.redeemed).unwrap_or_default(),
+            credit: rules.map_or(Amount::ZERO, |rules| rules.credit),
             policy,
             charter: rules.map(|rules| rules.charter.clone()).unwrap_or_default(),
             scheduled_policy: scheduled.filter(|scheduled| scheduled.from_ms > self.time_ms),

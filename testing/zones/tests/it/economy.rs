@@ -97,6 +97,13 @@ pub fn action(action: AdminAction) -> Operation {
     Operation::Action { request, evidence: Vec::new() }
 }
 
+/// Returns the operation that proposes an action, with an hour for further approvals.
+pub fn proposal(chain: &Chain, action: AdminAction) -> Operation {
+    let expires_ms = chain.time_ms + 3_600_000;
+    let request = Box::new(ActionRequest { action, reason: reason(), expires_ms });
+    Operation::Action { request, evidence: Vec::new() }
+}
+
 pub fn freeze(token: TokenId, target: FreezeTarget, direction: Direction) -> Operation {
     action(AdminAction::Freeze { token, target, direction, until_ms: None })
 }
@@ -151,7 +158,12 @@ pub fn import(
 ) -> Operation {
     let (date, amount) = (yesterday(chain), Amount(amount));
     let entry = |&side| ImportedEntry { date, side, amount, reference: String::new() };
-    Operation::ImportEntries { token, wallet, entries: sides.iter().map(entry).collect() }
+    Operation::ImportEntries {
+        token,
+        wallet,
+        entries: sides.iter().map(entry).collect(),
+        import: 1,
+    }
 }
 
 pub fn interbank_transfer(

@@ -12,7 +12,8 @@
 //!
 //! Transfers with a fee are excluded. The record of each contains the hash of the fee receiver's
 //! previous state, so they form one serial chain. So are transfers under limits per user, which
-//! read the other wallets of both users.
+//! read the other wallets of both users, and those in a token with credit outstanding, which can
+//! change the record of a debt.
 //!
 //! # Invariants
 //! - The results equal those of calling [`Ledger::execute`] on the same transactions one by one,
@@ -33,7 +34,7 @@ use kanjo_types::record::RowKey;
 use kanjo_types::stored::Entry;
 use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Hash, Operation, TokenId, WalletId};
+use kanjo_types::{Amount, Hash, Operation, TokenId, WalletId};
 
 type StateKey = (WalletId, TokenId);
 
@@ -91,7 +92,7 @@ impl SubChainTask<'_> {
 
 impl Ledger {
     /// Executes the longest prefix of `transactions` that consists of single transfers between
-    /// existing balances without a fee or limits per user, up to [`PARALLEL_RUN_MAX`]. It ends
+    /// existing balances that use no other rows, up to [`PARALLEL_RUN_MAX`]. It ends
     /// early if the block becomes full, or if failures could exhaust an author's log budget.
     ///
     /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
@@ -192,8 +193,10 @@ impl State {
             return None;
         };
         let rules = self.tokens().get(token).and_then(|row| row.record.rules.as_deref());
-        let policy = rules.map(|rules| rules.at(time_ms));
-        let uses_other_rows = policy.is_some_and(|it| it.fee.is_some() || it.limits_per_user);
+        let uses_other_rows = rules.is_some_and(|rules| {
+            let policy = rules.at(time_ms);
+            policy.fee.is_some() || policy.limits_per_user || rules.credit > Amount::ZERO
+        });
         if uses_other_rows || from == to || !self.are_signers_current(transaction) {
             return None;
         }

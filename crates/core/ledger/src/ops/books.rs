@@ -1,16 +1,16 @@
 //! The books of a token: opening them, the chart, classification, imports and closing.
 //!
 //! # Invariants
-//! - A wallet gets the normal side debit, and so can pay without funds, only under a policy that
-//!   permits credit and with the signature of the approver, who grants all credit.
+//! - A category only says where a balance is reported. It gives a wallet no rights.
 //! - An import takes no money from a wallet whose owner has not signed.
 
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::OPERATION;
 use kanjo_types::books::{
     BooksRecord, CATEGORIES_MAX, CATEGORY_SEPARATOR, CategoryRecord, ClassificationRecord,
-    CloseRecord, ImportedEntry, lineage,
+    CloseRecord, ImportedDays, ImportedEntry, lineage,
 };
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind, Side};
 use kanjo_types::money::Role;
 use kanjo_types::outcome::ResultCode;
@@ -49,11 +49,6 @@ fn find_category<'t>(
     tx.get(RowKey::category(token, category)).ok_or(ResultCode::UnknownCategory)
 }
 
-fn check_side_permitted(tx: &Transaction<'_>, token: TokenId, side: Side) -> OperationResult {
-    let permits_credit = tx.policy(token, tx.time_ms()).is_some_and(|policy| policy.credit);
-    if side == Side::Credit || permits_credit { Ok(()) } else { Err(ResultCode::PolicyForbids) }
-}
-
 pub(crate) fn define_category(
     tx: &mut Transaction<'_>,
     token: TokenId,
@@ -68,7 +63,6 @@ pub(crate) fn define_category(
     if let Some((parent, _)) = category.rsplit_once(CATEGORY_SEPARATOR) {
         find_category(tx, token, parent)?;
     }
-    check_side_permitted(tx, token, normal_side)?;
     if books.categories >= CATEGORIES_MAX {
         return Err(ResultCode::ChartFull);
     }
@@ -89,12 +83,6 @@ pub(crate) fn classify(
     tx.owner_of(wallet).ok_or(ResultCode::UnknownWallet)?;
     let since = since.unwrap_or(tx.today(token)?);
     let normal_side = find_category(tx, token, category)?.normal_side;
-    if normal_side == Side::Debit {
-        tx.check_role(token, Role::Approver)?;
-        check_side_permitted(tx, token, normal_side)?;
-        tx.check_not_zone_wallet(wallet)?;
-        tx.check_not_escrow(wallet)?;
-    }
     tx.use_date(token, since)?;
     let (category, links) = (category.to_owned(), Links::default());
     tx.put(ClassificationRecord { wallet, token, links, category, normal_side, since });
@@ -106,6 +94,7 @@ pub(crate) fn import_entries(
     wallet: WalletId,
     token: TokenId,
     entries: &[ImportedEntry],
+    import: u64,
 ) -> OperationResult {
     tx.charge_work(OPERATION * entries.len())?;
     tx.check_role(token, Role::Issuer)?;
@@ -118,6 +107,13 @@ pub(crate) fn import_entries(
     if sum(Side::Debit)? > sum(Side::Credit)? && !tx.signed_by(&owner) {
         return Err(ResultCode::NotWalletOwner);
     }
+    let days = guaranteed(ImportedDays::of(import, entries.iter()), "an import has entries");
+    let mut accrual = tx.accrual(wallet, token);
+    if accrual.overlapped_import(days).is_some() {
+        return Err(ResultCode::AlreadyImported);
+    }
+    accrual.add_import(days);
+    tx.put_accrual(accrual);
     let dated = |entry: &ImportedEntry| {
         let accounts = match entry.side {
             Side::Credit => AccountPair { from: Account::Issuance, to: Account::Balance(wallet) },
@@ -129,20 +125,19 @@ pub(crate) fn import_entries(
     tx.move_imported(wallet, token, entries.iter().map(dated).collect())
 }
 
-/// Checks that `last` is over, and that earlier transactions have back-dated nothing above
-/// `height`. What was computed at that height about the days up to `last` is then still true.
+/// Checks that `last` is over, and that `height` is that of an earlier block, not below
+/// `backdated_height`. What was computed at that height about the days up to `last` is still true.
 pub(crate) fn check_computed_from(
     tx: &Transaction<'_>,
     token: TokenId,
     last: Date,
     height: u64,
+    backdated_height: u64,
 ) -> OperationResult {
     if last >= tx.today(token)? {
         return Err(ResultCode::PeriodNotOver);
     }
-    let books = tx.committed().get::<BooksRecord>(RowKey::token(token));
-    let is_current =
-        books.is_some_and(|it| (it.backdated_height..tx.block().height).contains(&height));
+    let is_current = (backdated_height..tx.block().height).contains(&height);
     if is_current { Ok(()) } else { Err(ResultCode::BooksChanged) }
 }
 
@@ -157,9 +152,7 @@ pub(crate) fn check_closable(
     if books.closed_through >= Some(through) {
         return Err(ResultCode::PeriodClosed);
     }
-    check_computed_from(tx, token, through, height)?;
-    // This transaction may have back-dated something too.
-    if books.backdated_height > height { Err(ResultCode::BooksChanged) } else { Ok(()) }
+    check_computed_from(tx, token, through, height, books.backdated_height)
 }
 
 /// Closes a period that has passed [`check_closable`].

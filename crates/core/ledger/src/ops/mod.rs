@@ -28,13 +28,13 @@ use crate::ops::governance::suspension::set_suspended;
 use crate::ops::interbank::{
     confirm_settlement, interbank_transfer, net_interbank, set_interbank_terms,
 };
+use crate::ops::money::booking::pay_interest;
 use crate::ops::money::bundle::{agree_bundle, decline_bundle, propose_bundle, require};
 use crate::ops::money::claim::settle_claim;
 use crate::ops::money::closure::close_wallet;
 use crate::ops::money::hold::{
     capture, decrease_hold, expire_hold, extend_hold, hold, increase_hold, release,
 };
-use crate::ops::money::interest::pay_interest;
 use crate::ops::money::queue::{limit_netting, net_payments};
 use crate::ops::money::refund::refund_payment;
 use crate::ops::money::request::{cancel_request, expire_request, pay_request, request_payment};
@@ -175,8 +175,8 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             classify(price(0)?, *wallet, *token, category, *since)
         }
         Operation::ValueDate { date } => price(0).map(|tx| tx.value_date = Some(*date)),
-        Operation::ImportEntries { token, wallet, entries } => {
-            import_entries(price(0)?, *wallet, *token, entries)
+        Operation::ImportEntries { token, wallet, entries, import } => {
+            import_entries(price(0)?, *wallet, *token, entries, *import)
         }
         Operation::SetInterbankTerms { token, other, terms } => {
             set_interbank_terms(price(0)?, *token, *other, *terms)

@@ -75,8 +75,6 @@ pub(crate) struct Transaction<'a> {
     pub value_date: Option<Date>,
     /// Whether the accountant has approved the value date as part of an action.
     is_date_approved: bool,
-    /// The first day whose interest the dated postings so far have changed.
-    pub first_backdated_day: Option<Date>,
     /// The first operation whose outcome depends on the funds of a user who did not sign.
     first_with_hidden_funds: Option<u32>,
     /// Present if the transaction is unsigned and will be discarded.
@@ -102,7 +100,6 @@ impl<'a> Transaction<'a> {
             deferred_limit: None,
             value_date: None,
             is_date_approved: false,
-            first_backdated_day: None,
             first_with_hidden_funds: None,
             dry_run: None,
             restriction: None,

@@ -100,6 +100,13 @@ impl Transaction<'_> {
         self.put(record);
     }
 
+    /// Opens a wallet again if it is closed.
+    pub(crate) fn reopen(&mut self, wallet: WalletId) {
+        if self.is_closed(wallet) {
+            self.stage_closure(wallet, false);
+        }
+    }
+
     /// Checks that the wallets are open to ordinary payments in `token`: none is closed or a zone
     /// wallet, and the token is no mirror.
     pub(crate) fn check_open(&self, token: TokenId, wallets: &[WalletId]) -> OperationResult {

@@ -60,7 +60,6 @@ impl Transaction<'_> {
         match (signing().count(), role) {
             (0, Role::Issuer) => Err(ResultCode::NotIssuer),
             (0, Role::Accountant) => Err(ResultCode::NotAccountant),
-            (0, Role::Approver) => Err(ResultCode::NotApprover),
             (0, _) => Err(ResultCode::NotHolder),
             (count, _) if count < held.threshold => Err(ResultCode::ApprovalNeeded),
             _ if held.threshold == 1 => Ok(()),

@@ -173,9 +173,9 @@ fn random_histories_keep_all_invariants() {
     );
     println!("{:?}\n{:?}\nretired: {:?}", coverage.done, coverage.codes, coverage.retired);
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(coverage.done.len(), 59, "every kind of operation succeeded: {:?}", coverage.done);
+    assert_eq!(coverage.done.len(), 60, "every kind of operation succeeded: {:?}", coverage.done);
     assert!(coverage.postings.len() >= 13, "most rules moved money: {:?}", coverage.postings);
-    let rare = ["pay_in", "bridge", "seizure", "import", "interest", "settlement"];
+    let rare = ["pay_in", "bridge", "seizure", "import", "interest", "settlement", "booking"];
     assert!(rare.iter().all(|kind| coverage.postings.contains(kind)));
     assert!(coverage.codes.len() > 40, "many ways to fail: {:?}", coverage.codes);
     assert!(coverage.predicted > 500, "enough outcomes were compared with a dry run");

@@ -738,7 +738,7 @@ tables! {
             retirement: Retirement::Never, is_finished: |_| false,
         }
 
-        /// How far interest has accrued, by wallet id and token number.
+        /// Interest, debts and imports of wallets, by wallet id and token number.
         Accruals = 45, "accruals", Accrual(AccrualRecord) {
             key: [wallet, token],
             key_form: KeyForm::Balance,
@@ -802,6 +802,7 @@ impl ActionRecord {
             | AdminAction::SetRole { .. }
             | AdminAction::Recover { .. }
             | AdminAction::ClosePeriod { .. }
+            | AdminAction::Book { .. }
             | AdminAction::Audit { .. } => None,
         }
     }

@@ -99,6 +99,7 @@ impl ActionRecord {
             AdminAction::Issue { to: wallet, .. }
             | AdminAction::Redeem { from: wallet, .. }
             | AdminAction::Seize { from: wallet, .. }
+            | AdminAction::Book { from: wallet, .. }
             | AdminAction::SetTerms { wallet, .. } => who.owns(wallet),
             AdminAction::Freeze { target, .. } | AdminAction::Unfreeze { target, .. } => {
                 target.concerns(who)

@@ -107,8 +107,8 @@ pub struct PayInterest {
     pub terms: InterestTerms,
     /// The interest.
     pub amount: Amount,
-    /// The height at which it was computed. The operation fails if something was back-dated
-    /// since.
+    /// The height at which it was computed. The operation fails if an entry of the wallet was
+    /// back-dated since.
     pub height: u64,
 }
 

@@ -637,7 +637,8 @@ pub enum Operation {
     },
     /// Books a wallet's entries from another ledger against the issuance account, without fees or
     /// limits on payments. Signed by the issuer and the accountant. If the debits exceed the
-    /// credits, the wallet's owner must sign too.
+    /// credits, the wallet's owner must sign too. Fails if another import has covered any day
+    /// from the first entry to the last.
     ImportEntries {
         /// The token, which must have books.
         token: TokenId,
@@ -645,6 +646,10 @@ pub enum Operation {
         wallet: WalletId,
         /// 1 … [`crate::books::IMPORTED_ENTRIES_MAX`] entries.
         entries: Vec<ImportedEntry>,
+        /// A number that the operations of one import share, so that they may have days in common.
+        /// With 0, the operation is an import by itself.
+        #[serde(default)]
+        import: u64,
     },
     /// Sets one bank's terms for payments to and from another (`docs/concepts/interbank.md`).
     /// Signed by its token's issuer, and by the owner of its settlement wallet.

@@ -625,8 +625,8 @@ operations! {
         cost: Cost::Ordinary, has_dry_run: true,
     }
 
-    Self::ImportEntries { wallet, entries, .. } => {
-        checks: [check_imported(entries)],
+    Self::ImportEntries { wallet, entries, import, .. } => {
+        checks: [check_imported(entries), check_number(*import, "import")],
         names: |who| who.owns(*wallet), discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: true,
         creates: None, keys: Keys::None, proofs: 0, volatile: [],

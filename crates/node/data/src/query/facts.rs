@@ -297,6 +297,7 @@ fn type_of(posting: &Posting, body: &TransactionBody) -> EventType {
         | PostingKind::Recall
         | PostingKind::Sync
         | PostingKind::Import
+        | PostingKind::Booking
         | PostingKind::Bridge => EventType::FundsMoved,
     }
 }

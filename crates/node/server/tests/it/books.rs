@@ -49,6 +49,21 @@ fn define(category: &str, normal_side: Side) -> Operation {
     Operation::DefineCategory { token: EUR, category: category.to_owned(), normal_side }
 }
 
+/// Returns the action that lets a wallet pay without funds.
+fn credit_line(wallet: kanjo_types::WalletId) -> Operation {
+    let action = AdminAction::SetTerms {
+        token: EUR,
+        wallet,
+        approved: false,
+        class: 0,
+        credit: Amount(1 << 40),
+        floor: Amount::ZERO,
+    };
+    let reason = Reason { code: "LINE".to_owned(), reference: String::new() };
+    let request = Box::new(ActionRequest { action, reason, expires_ms: 0 });
+    Operation::Action { request, evidence: Vec::new() }
+}
+
 impl Books {
     fn start(time_zone: &str, now: &str) -> Self {
         let (ledger, clock, node) = money::start(5);
@@ -75,6 +90,7 @@ impl Books {
                 define("assets", Side::Debit),
                 define("assets:loans", Side::Debit),
                 define("liabilities:merchants", Side::Credit),
+                credit_line(it.bank.ledger.wallets[0]),
             ],
         );
         it

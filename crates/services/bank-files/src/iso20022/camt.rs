@@ -141,7 +141,9 @@ fn transaction_code(entry: &JournalEntry) -> Markup {
         PostingKind::Settlement => ("PMNT", transfer, "FICT"),
         PostingKind::Fee => ("ACMT", other, "CHRG"),
         PostingKind::Interest => ("ACMT", other, "INTR"),
-        PostingKind::Reversal | PostingKind::Claim => ("ACMT", other, "ADJT"),
+        PostingKind::Reversal | PostingKind::Claim | PostingKind::Booking => {
+            ("ACMT", other, "ADJT")
+        }
         kind if !kind.is_payment() => ("ACMT", other, "OTHR"),
         _ if entry.counterparty_token.is_some() => ("PMNT", transfer, "DMCT"),
         _ => ("PMNT", transfer, "BOOK"),

@@ -214,7 +214,7 @@ fn try_cell(path: Path, probe: &Probe, column: &str, cell: &str) -> Option<Resul
     let mut world = World::new(probe.charter);
     let movement = path(&mut world);
     let (has_home, cell) = (cell == "both", movement.entry(column, cell));
-    let is_applied = matches!(cell, "yes" | "both" | "signer" | "refused" | "sum");
+    let is_applied = matches!(cell, "yes" | "both" | "signer" | "refused" | "sum" | "if spendable");
     if cell == "–" || (probe.is_for_home && !has_home) || !(probe.impose)(&mut world, &movement) {
         return None;
     }
@@ -327,7 +327,7 @@ fn only_the_acts_of_a_role_wait_for_its_second_approval() {
             if let Some(role) = role.filter(|_| has_roles) {
                 let holders = if movement.side == Financial { "ann" } else { MAKER };
                 // A guest token's issuer is its bridge, for good.
-                if movement.token.0 <= YEN.0 || role != Role::Issuer {
+                if !name.contains("guest") || role != Role::Issuer {
                     let scope = (movement.side, movement.token);
                     world.assign(scope, role, &[GOVERNOR, RELAYER, holders], 3);
                 }

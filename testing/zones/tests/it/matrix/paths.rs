@@ -4,8 +4,9 @@
 use super::{AMOUNT, Movement, Outcome, Party, SHOP, World, banks, bridge, netting, submit};
 use crate::contracts::orderFromCall;
 use crate::economy::{
-    Business, Economy, FEE, Financial, MAKER, Side, TICKET, YEN, action, import, interest, leg,
-    mirror_of, open_books, paid_in, partial_reversal, reason, refund, reversal, rows, transfer,
+    Business, Economy, FEE, FUNDS, Financial, MAKER, Side, TICKET, YEN, action, import, interest,
+    leg, mirror_of, open_books, paid_in, partial_reversal, proposal, refund, reversal, rows,
+    transfer,
 };
 use alloy_primitives::U256;
 use alloy_sol_types::SolCall;
@@ -13,7 +14,7 @@ use kanjo_evm_abi::IKanjoToken;
 use kanjo_evm_abi::{revert_reason, to_alloy};
 use kanjo_types::contract::ContractOperation;
 use kanjo_types::journal::Side::{Credit, Debit};
-use kanjo_types::money::{ActionRequest, AdminAction, OnInsufficientFunds, Role};
+use kanjo_types::money::{AdminAction, OnInsufficientFunds, Role};
 use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{PayRequest, RequestPayment, Reserve, Schedule, Split};
@@ -44,7 +45,8 @@ pub fn of(movement: &str) -> Vec<Path> {
             [vec![refunded_order as Path, refunded_outside], banks::legs!(banks::refunded_order)]
                 .concat()
         }
-        "Interest" => vec![paid_interest, charged_interest],
+        "Booking" => vec![booking, paid_interest, charged_interest],
+        "Interest on a debt" => vec![interest_on_debt],
         "Hold" => vec![|world| signed(world, "ann", hold(world)), increase],
         "Increase of a hold within its tolerance" => {
             vec![|world| excess(world, &["cat"]), |world| excess(world, &["cat", "ann"])]
@@ -260,6 +262,34 @@ fn seizure(world: &mut World) -> Movement {
     signed(world, GOVERNOR, action(AdminAction::Seize { token: YEN, from, to, amount: MONEY }))
 }
 
+fn book(world: &World, token: TokenId, payer: &str, payee: &str, amount: u128) -> Operation {
+    let [from, to] = [payer, payee].map(|name| world.zones.fz.wallet(name));
+    let booking = AdminAction::Book { token, from, to, amount: Amount(amount), value_date: None };
+    proposal(&world.zones.fz, booking)
+}
+
+fn booking(world: &mut World) -> Movement {
+    let booking = book(world, YEN, "ann", "bob", AMOUNT);
+    let proposal = world.zones.ok(Financial, &[GOVERNOR], booking).record.id;
+    let action = ActionId::derive(proposal, 0, 0);
+    signed(world, "ann", Operation::ApproveAction { action, evidence: Vec::new() })
+}
+
+/// Ann was overdrawn until a moment ago, in a token that permits credit.
+fn interest_on_debt(world: &mut World) -> Movement {
+    let token =
+        world.create_token(Financial, "LENT", Policy { credit: true, ..world.charter.clone() });
+    world.govern(Financial, vec![open_books(token)]);
+    for [payer, payee] in [["ann", "bob"], ["bob", "ann"]] {
+        world.zones.ok(Financial, &[GOVERNOR, payer], book(world, token, payer, payee, 10 * FUNDS));
+        // Otherwise the wallet could not be closed.
+        world.zones.ok(Financial, &[GOVERNOR, payer], book(world, YEN, payer, RELAYER, FUNDS));
+    }
+    let (from, to) = wallets(world);
+    let charge = interest(&world.zones.fz, token, (from, Debit), to, AMOUNT);
+    Movement { token, ..signed(world, GOVERNOR, charge) }
+}
+
 fn paid_interest(world: &mut World) -> Movement {
     world.govern(Financial, vec![open_books(YEN)]);
     world.assign((Financial, YEN), Role::Issuer, &["ann"], 1);
@@ -314,12 +344,8 @@ fn redemption(world: &mut World) -> Movement {
 
 fn approved_redemption(world: &mut World) -> Movement {
     world.assign((Financial, YEN), Role::Issuer, &["ann", RELAYER], 2);
-    let request = Box::new(ActionRequest {
-        action: AdminAction::Redeem { token: YEN, from: wallets(world).0, amount: MONEY },
-        reason: reason(),
-        expires_ms: world.zones.fz.time_ms + HOUR_MS,
-    });
-    let proposal = Operation::Action { request, evidence: Vec::new() };
+    let redemption = AdminAction::Redeem { token: YEN, from: wallets(world).0, amount: MONEY };
+    let proposal = proposal(&world.zones.fz, redemption);
     let action = ActionId::derive(world.zones.ok(Financial, &["ann"], proposal).record.id, 0, 0);
     let approval = Operation::ApproveAction { action, evidence: Vec::new() };
     Movement { payee: None, ..signed(world, RELAYER, approval) }

@@ -110,6 +110,7 @@ pub(crate) fn check_bridge_backing(tx: &Transaction<'_>, action: &AdminAction) -
         | AdminAction::ReversePart { .. }
         | AdminAction::Recover { .. }
         | AdminAction::ClosePeriod { .. }
+        | AdminAction::Book { .. }
         | AdminAction::Audit { .. } => false,
     };
     match action.scope() {

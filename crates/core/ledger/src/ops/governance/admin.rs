@@ -4,6 +4,7 @@
 use crate::ops::books::{check_closable, close_period};
 use crate::ops::bridge::check_bridge_backing;
 use crate::ops::governance::approval::stage_grant;
+use crate::ops::money::booking::book;
 use crate::ops::money::hold::release_to_cover;
 use crate::ops::money::reversal::{reverse, reverse_part};
 use crate::ops::money::supply::check_fee_receiver;
@@ -48,7 +49,7 @@ pub(crate) fn check_references(tx: &Transaction<'_>, action: &AdminAction) -> Op
         }
         AdminAction::SetPolicy { policy, .. } => check_fee_receiver(tx, policy),
         AdminAction::SetRole { grant, .. } => tx.check_holders(grant),
-        AdminAction::Seize { from, to, .. } => {
+        AdminAction::Seize { from, to, .. } | AdminAction::Book { from, to, .. } => {
             check_wallet(tx, *from, ResultCode::UnknownSourceWallet)?;
             check_wallet(tx, *to, ResultCode::UnknownTargetWallet)
         }
@@ -75,6 +76,9 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
         | AdminAction::Recover { .. }
         | AdminAction::Audit { .. } => true,
         AdminAction::SetRole { grant, .. } => grant.role != Role::Guardian,
+        AdminAction::Book { token, value_date, .. } => {
+            return value_date.map_or(Ok(()), |date| tx.check_date(*token, date));
+        }
         AdminAction::ClosePeriod { token, through, height, .. } => {
             return check_closable(tx, *token, *through, *height);
         }
@@ -140,9 +144,17 @@ pub(crate) fn execute_action(
             set_freeze(tx, record, *token, *target, freeze)
         }
         AdminAction::Unfreeze { token, target } => unfreeze(tx, record, *token, *target),
-        AdminAction::SetTerms { .. } => {
+        AdminAction::SetTerms { token, wallet, credit, .. } => {
+            tx.count_credit_limit(*wallet, *token, *credit)?;
             set_terms(tx, record);
             Ok(())
+        }
+        AdminAction::Book { token, from, to, amount, value_date } => {
+            let accounts = AccountPair::balances(*from, *to);
+            let posting = Posting::new(PostingKind::Booking, *token, accounts, *amount);
+            let posting = posting.with_reference(&record.reason.reference);
+            let posting = posting.with_item(Item::Action(record.id));
+            tx.dated(*value_date, |tx| book(tx, MoveReason::Booking, posting))
         }
         AdminAction::Reverse { token, originals, trail } => {
             reverse(tx, record.id, *token, originals, trail, evidence)
@@ -282,6 +294,7 @@ fn permits(policy: &Policy, action: &AdminAction) -> bool {
         | AdminAction::SetPolicy { .. }
         | AdminAction::SetRole { .. }
         | AdminAction::ClosePeriod { .. }
+        | AdminAction::Book { .. }
         | AdminAction::Recover { .. }
         | AdminAction::Audit { .. } => true,
     }

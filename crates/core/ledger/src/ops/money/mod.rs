@@ -1,11 +1,11 @@
 //! Operations that move money: transfers, splits, payment requests, supply, holds, bundles,
 //! schedules, interest, refunds, reversals, claims and closures.
 
+pub(crate) mod booking;
 pub(crate) mod bundle;
 pub(crate) mod claim;
 pub(crate) mod closure;
 pub(crate) mod hold;
-pub(crate) mod interest;
 pub(crate) mod queue;
 pub(crate) mod refund;
 pub(crate) mod request;

@@ -11,12 +11,11 @@ use crate::transaction::money::reason::Rule;
 use crate::transaction::restrictions::Terms;
 use crate::transaction::write_set::{WriteKey, WriteSet};
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::books::{ClassificationRecord, DEBIT_BALANCE_MAX};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, Balances, Posting, Side};
+use kanjo_types::journal::{Account, Balances, Posting};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Policy, TokenRules};
-use kanjo_types::record::{RowKey, StateExtra, TokenRecord};
+use kanjo_types::record::{StateExtra, TokenRecord};
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, Hash, SignedAmount, TokenId, UserId, WalletId};
 use smallvec::SmallVec;
@@ -40,6 +39,8 @@ pub(crate) struct StateWrite {
     pub before: Option<PreviousState>,
     balance: Amount,
     extra: StateExtra,
+    /// The overdraft that the token's credit includes. It lags while funds are not checked.
+    counted_overdraft: Amount,
 }
 
 impl StateWrite {
@@ -67,6 +68,7 @@ impl StateWrite {
             self.balance.checked_add(self.extra.reserved).is_some(),
             "a balance and its held funds together fit in an amount"
         );
+        assert_eq!(self.extra.overdraft, self.counted_overdraft, "every overdraft is counted");
     }
 
     /// Takes from the balance, down to the floor or into the credit line.
@@ -134,7 +136,9 @@ impl Transaction<'_> {
             at: row.at.into(),
             balances: Balances::new(row.balance, &row.extra()),
         };
-        let write = StateWrite { before: Some(before), balance: row.balance, extra: row.extra() };
+        let (balance, extra) = (row.balance, row.extra());
+        let write =
+            StateWrite { before: Some(before), balance, extra, counted_overdraft: extra.overdraft };
         self.writes.states.push(key, write);
     }
 
@@ -177,25 +181,9 @@ impl Transaction<'_> {
         Balances::new(balance, &extra).balance
     }
 
-    fn has_debit_category(&self, wallet: WalletId, token: TokenId) -> bool {
-        let classification = self.get::<ClassificationRecord>(RowKey::wallet_state(wallet, token));
-        classification.is_some_and(|it| it.normal_side == Side::Debit)
-            && !self.is_contract_wallet(wallet)
-    }
-
-    /// Returns whether a wallet's normal side is debit, under a policy that permits that.
-    pub(crate) fn is_debit_normal(&self, wallet: WalletId, token: TokenId) -> bool {
-        self.policy(token, self.time_ms()).is_some_and(|policy| policy.credit)
-            && self.has_debit_category(wallet, token)
-    }
-
-    /// Returns a wallet's terms, without the credit or floor if `policy` does not permit them. A
-    /// wallet whose normal side is debit needs no credit line.
+    /// Returns a wallet's terms, without the credit or floor if `policy` does not permit them.
     pub(super) fn terms_under(&self, policy: &Policy, wallet: WalletId, token: TokenId) -> Terms {
         let terms = self.terms(wallet, token);
-        if policy.credit && self.has_debit_category(wallet, token) {
-            return Terms { credit: DEBIT_BALANCE_MAX, floor: Amount::ZERO, ..terms };
-        }
         let credit = if policy.credit { terms.credit } else { Amount::ZERO };
         let floor = if policy.floors { terms.floor } else { Amount::ZERO };
         Terms { credit, floor, ..terms }
@@ -225,7 +213,7 @@ impl Transaction<'_> {
         match account {
             Account::Balance(wallet) => {
                 let terms = if self.defers_funds_check { Terms::UNLIMITED } else { terms };
-                self.stage_state(wallet, token).take(amount, terms)
+                self.change_balance(wallet, token, |state| state.take(amount, terms))
             }
             Account::Reserved(wallet) => {
                 let held = &mut self.stage_state(wallet, token).extra.reserved;
@@ -249,20 +237,41 @@ impl Transaction<'_> {
         amount: Amount,
         if_closed: Rule,
     ) -> OperationResult {
-        let added = match account {
+        match account {
             Account::Balance(wallet) => {
-                if if_closed == Rule::Open && self.is_closed(wallet) {
-                    self.stage_closure(wallet, false);
+                if if_closed == Rule::Open {
+                    self.reopen(wallet);
                 }
-                self.stage_state(wallet, token).add(amount)
+                self.change_balance(wallet, token, |state| {
+                    state.add(amount).ok_or(ResultCode::BalanceOverflow)
+                })
             }
-            Account::Reserved(wallet) => self.stage_state(wallet, token).add_held(amount),
+            Account::Reserved(wallet) => {
+                self.stage_state(wallet, token).add_held(amount).ok_or(ResultCode::BalanceOverflow)
+            }
             Account::Issuance
             | Account::Interbank { .. }
             | Account::Netting(_)
-            | Account::Clearing => Some(()),
-        };
-        added.ok_or(ResultCode::BalanceOverflow)
+            | Account::Clearing => Ok(()),
+        }
+    }
+
+    /// Changes a wallet's balance, and counts its overdraft unless funds are checked later.
+    pub(super) fn change_balance(
+        &mut self,
+        wallet: WalletId,
+        token: TokenId,
+        change: impl FnOnce(&mut StateWrite) -> OperationResult,
+    ) -> OperationResult {
+        let is_deferred = self.defers_funds_check;
+        let state = self.stage_state(wallet, token);
+        change(state)?;
+        let overdraft = state.extra.overdraft;
+        if overdraft == state.counted_overdraft || is_deferred {
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut state.counted_overdraft, overdraft);
+        self.count_overdraft(wallet, token, before, overdraft)
     }
 
     /// Updates the token's totals if the posting issues or redeems.
@@ -278,13 +287,15 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Checks that the supply is not negative, and optionally that it is within its cap.
+    /// Checks that the supply is not negative, and optionally that it is within its cap together
+    /// with the credit outstanding.
     pub(super) fn check_supply(&self, token: TokenId, is_capped: bool) -> OperationResult {
         let cap = self.policy(token, self.time_ms()).and_then(|policy| policy.supply_cap);
         let record = self.token_record(token).ok_or(ResultCode::UnknownToken)?;
         // With overdrafts, wallets can hold more than was issued.
         let supply = record.issued.checked_sub(record.redeemed).ok_or(ResultCode::NothingIssued)?;
-        if is_capped && cap.is_some_and(|cap| supply > cap) {
+        let is_above = |cap| supply.checked_add(self.total_credit(token)).is_none_or(|it| it > cap);
+        if is_capped && cap.is_some_and(is_above) {
             return Err(ResultCode::SupplyCap);
         }
         Ok(())
@@ -312,8 +323,9 @@ impl Transaction<'_> {
     }
 
     /// Stages the sum of the claims that a wallet owes for a change. It is no money, but stops the
-    /// wallet's payments while it is positive.
+    /// wallet's payments while it is positive. A closed wallet is reopened, so that it can be paid.
     pub(crate) fn claims_mut(&mut self, wallet: WalletId, token: TokenId) -> &mut Amount {
+        self.reopen(wallet);
         &mut self.stage_state(wallet, token).extra.claims
     }
 

@@ -38,7 +38,12 @@ impl Transaction<'_> {
         let check = |rules: Rules, wallet_of: fn(Actor) -> WalletId| {
             if policy.freezable {
                 let payer = movement.payer_under(rules.payer_freeze).map(wallet_of);
+                let is_kept = |payee: &WalletId| {
+                    rules.payee_freeze == Rule::Kept
+                        && self.check_freezes(token, Some(*payee), None, [None; 2]).is_err()
+                };
                 let payee = movement.payee_under(rules.payee_freeze).map(wallet_of);
+                let payee = payee.filter(|payee| !is_kept(payee));
                 let delegates = [movement.delegate, movement.caller];
                 let delegates = delegates.map(|it| it.filter(|_| rules.delegate.applies()));
                 self.check_freezes(token, payer, payee, delegates)?;

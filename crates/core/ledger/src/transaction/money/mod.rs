@@ -12,6 +12,7 @@
 pub(super) mod balance;
 mod checks;
 mod contracts;
+mod credit;
 pub(crate) mod dry_run;
 pub(crate) mod interbank;
 pub(super) mod limits;
@@ -28,7 +29,7 @@ use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ContractFeePolicy, Fee};
 use kanjo_types::{Amount, Date, TokenId, UserId, WalletId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A fee, and the wallet that the token's policy names as its receiver.
 #[derive(Debug, Clone, Copy, Default)]
@@ -188,7 +189,7 @@ impl Transaction<'_> {
         if tariff.is_some_and(|fee| fee.contracts == ContractFeePolicy::Refuse) {
             self.check_not_to_contract(&movement, rules.fee)?;
         }
-        let terms = policy.zip(self.payer_with_terms(&movement, rules.terms));
+        let terms = policy.zip(movement.payer_under(rules.terms));
         let terms = terms.map(|(policy, payer)| {
             let terms = self.terms_under(policy, payer.wallet, token);
             if movement.from_contract { Terms { credit: Amount::ZERO, ..terms } } else { terms }
@@ -203,8 +204,10 @@ impl Transaction<'_> {
         // A hold sets its fee aside with the amount. The receiver gets it only at the capture.
         let is_hold = movement.beneficiary.is_some();
         let (amount, paid_fee) = if is_hold { (total, Amount::ZERO) } else { (amount, fee.amount) };
-        let overdraws = movement.overdraws && policy.is_some_and(|policy| policy.credit);
-        let terms = if overdraws { Terms::UNLIMITED } else { terms.unwrap_or_default() };
+        let debtor =
+            from.wallet().filter(|it| movement.overdraws && self.can_be_overdrawn(*it, token));
+        let credit_before = debtor.map(|_| self.total_credit(token));
+        let terms = if debtor.is_some() { Terms::UNLIMITED } else { terms.unwrap_or_default() };
         self.debit(from, token, total, terms)?;
         self.credit(to, token, amount, rules.payee_open)?;
         if let Some(payee) = movement.payee_under(rules.balance_limit).filter(|_| is_limited) {
@@ -217,6 +220,8 @@ impl Transaction<'_> {
             // A reversal from another bank only returns what this one had issued before.
             let is_capped = from.changes_supply() && movement.reason != MoveReason::Reversal;
             self.check_supply(token, is_capped)?;
+        } else if credit_before.is_some_and(|before| self.total_credit(token) > before) {
+            self.check_supply(token, true)?;
         }
 
         let item = movement.posting.item;
@@ -270,7 +275,8 @@ impl Transaction<'_> {
     }
 
     /// Books a wallet's postings from another ledger, each with its date. Funds, the balance limit
-    /// and the supply cap apply to their sum, because that ledger had rules of its own.
+    /// and the supply cap apply to their sum, because that ledger had rules of its own. Like a
+    /// booking, that sum can overdraw the wallet.
     pub(crate) fn move_imported(
         &mut self,
         wallet: WalletId,
@@ -282,7 +288,8 @@ impl Transaction<'_> {
         let dated = |(posting, date)| (Movement::new(MoveReason::Import, posting), Some(date));
         self.move_unfunded(postings.into_iter().map(dated))?;
         let change = self.signed_balance(wallet, token).checked_sub(before);
-        let change = change.filter(|change| change.loss() <= spendable.0);
+        let can_be_overdrawn = self.can_be_overdrawn(wallet, token);
+        let change = change.filter(|change| can_be_overdrawn || change.loss() <= spendable.0);
         let is_gain = change.ok_or(ResultCode::InsufficientFunds)?.gain() > 0;
         if is_gain {
             // The entries are booked already, so the limit is checked with a posting of nothing.
@@ -298,23 +305,23 @@ impl Transaction<'_> {
         &mut self,
         mut movements: impl Iterator<Item = (Movement, Option<Date>)>,
     ) -> OperationResult {
+        let first = self.postings().len();
         self.defers_funds_check = true;
         let moved = movements.try_for_each(|(movement, date)| {
             self.value_date = date;
             self.move_money(movement).map(drop)
         });
-        (self.defers_funds_check, self.value_date) = (false, None);
-        moved
-    }
-
-    /// Returns the payer if its terms apply. A reversal uses no credit line, but a debit balance is
-    /// not one: undoing the repayment of a loan restores the loan.
-    fn payer_with_terms(&self, movement: &Movement, rule: Rule) -> Option<Actor> {
-        if movement.reason != MoveReason::Reversal {
-            return movement.payer_under(rule);
-        }
-        let payer = movement.payer_under(Rule::Yes);
-        payer.filter(|payer| self.is_debit_normal(payer.wallet, movement.posting.token))
+        self.defers_funds_check = false;
+        // Only the overdrafts that remain count as credit, from the earliest of the dates on.
+        let postings = || self.writes.postings.iter().skip(first);
+        let states: BTreeSet<_> = postings().flat_map(Posting::states).collect();
+        self.value_date = postings().filter_map(|posting| posting.value_date).min();
+        let counted = moved.and_then(|()| {
+            let mut states = states.into_iter();
+            states.try_for_each(|(wallet, token)| self.change_balance(wallet, token, |_| Ok(())))
+        });
+        self.value_date = None;
+        counted
     }
 
     fn fee_of(

@@ -25,13 +25,15 @@ pub(super) enum Rule {
     Deny,
     /// It applies to the sum of the operation's movements.
     Sum,
+    /// Of a frozen payee: the movement is exempt if a freeze also keeps the money from leaving.
+    Kept,
 }
 
 impl Rule {
     /// Returns whether [`move_money`](crate::transaction::Transaction::move_money) checks it.
     pub(super) fn applies(self) -> bool {
         match self {
-            Self::Yes | Self::Both => true,
+            Self::Yes | Self::Both | Self::Kept => true,
             Self::No | Self::Na | Self::Sign | Self::Held | Self::Open | Self::Deny | Self::Sum => {
                 false
             }
@@ -105,8 +107,10 @@ reasons! {
     Refund:            Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Yes  Yes;
     /// Refund of an order, between zone wallets or to one
     OrderRefund:       Sign Yes  Yes  Both Both Na   Yes  Both No   No   Yes  Yes;
-    /// Interest, paid or charged
-    Interest:          Sign Yes  Open Yes  Yes  Na   No   Yes  No   No   Yes  No;
+    /// Booking, such as a loan, a write-off, a correction or interest
+    Booking:           Yes  Yes  Open Yes  Kept Na   No   Yes  No   No   No   No;
+    /// Interest on a debt, which needs no signature of the debtor
+    DebtInterest:      No   No   Open No   Kept Na   No   No   No   No   No   No;
     /// Hold, or its increase
     Hold:              Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  No;
     /// Increase of a hold within its tolerance, for a capture above it
@@ -196,6 +200,7 @@ mod tests {
             Rule::Both => "both",
             Rule::Deny => "refused",
             Rule::Sum => "sum",
+            Rule::Kept => "if spendable",
         }
     }
 

@@ -29,37 +29,50 @@ impl Transaction<'_> {
         result
     }
 
-    /// Checks that something may be dated `date`. If that is before today, notes in the books that
-    /// what was computed from them so far is out of date.
-    pub(crate) fn use_date(&mut self, token: TokenId, date: Date) -> OperationResult {
-        let (today, books) = (self.today(token)?, self.books(token)?);
-        if date >= today {
-            return if date == today { Ok(()) } else { Err(ResultCode::FutureDate) };
+    /// Checks that a date is neither in the future nor in a closed period.
+    pub(crate) fn check_date(&self, token: TokenId, date: Date) -> OperationResult {
+        if date > self.today(token)? {
+            return Err(ResultCode::FutureDate);
         }
-        if !self.is_date_approved {
-            self.check_role(token, Role::Accountant)?;
-        }
-        if books.closed_through >= Some(date) {
-            return Err(ResultCode::PeriodClosed);
-        }
-        let backdated_height = self.block().height;
-        if books.backdated_height < backdated_height {
-            self.put(BooksRecord { backdated_height, ..books.clone() });
-        }
-        Ok(())
+        let is_closed = self.books(token)?.closed_through >= Some(date);
+        if is_closed { Err(ResultCode::PeriodClosed) } else { Ok(()) }
     }
 
-    /// Checks the current value date for a posting. Money that is dated into days whose interest
-    /// was paid would otherwise earn it again in another wallet.
+    /// Checks that something may be dated `date`, and returns whether that is before today. If so,
+    /// notes in the books that the trial balances computed so far are out of date.
+    pub(crate) fn use_date(&mut self, token: TokenId, date: Date) -> Result<bool, ResultCode> {
+        let is_past = date < self.today(token)?;
+        if is_past && !self.is_date_approved {
+            self.check_role(token, Role::Accountant)?;
+        }
+        self.check_date(token, date)?;
+        let books = self.books(token)?;
+        let backdated_height = self.block().height;
+        if is_past && books.backdated_height < backdated_height {
+            self.put(BooksRecord { backdated_height, ..books.clone() });
+        }
+        Ok(is_past)
+    }
+
+    /// Checks the current value date for a posting, and notes that the interest computed so far for
+    /// its wallets is out of date.
     #[cold]
     pub(super) fn check_value_date(&mut self, posting: &Posting, date: Date) -> OperationResult {
-        self.use_date(posting.token, date)?;
+        let is_past = self.use_date(posting.token, date)?;
         let first_day = Some(posting.bears_interest_from(date));
-        self.first_backdated_day = first_day.into_iter().chain(self.first_backdated_day).min();
-        let has_accrued = |(wallet, token)| {
-            let accrual = self.get::<AccrualRecord>(RowKey::wallet_state(wallet, token));
-            accrual.is_some_and(|it| it.paid_through.max(it.charged_through) >= first_day)
-        };
-        if posting.states().any(has_accrued) { Err(ResultCode::InterestAccrued) } else { Ok(()) }
+        for (wallet, token) in posting.states() {
+            let accrual = self.accrual(wallet, token);
+            // Money that is dated into days whose interest was paid would earn it again in another
+            // wallet. An action is exempt, or a mistake on those days could not be corrected.
+            let has_accrued = accrual.paid_through.max(accrual.charged_through) >= first_day;
+            if has_accrued && !self.is_date_approved {
+                return Err(ResultCode::InterestAccrued);
+            }
+            if is_past {
+                let backdated_height = self.block().height;
+                self.put_accrual(AccrualRecord { backdated_height, ..accrual });
+            }
+        }
+        Ok(())
     }
 }

@@ -1,5 +1,5 @@
 //! An independent check that the past does not change: nothing is dated into the future, a closed
-//! period or the days whose interest was paid.
+//! period or, unless an action corrects them, the days whose interest was paid.
 
 use kanjo_types::books::BooksRecord;
 use kanjo_types::journal::{Item, Posting};
@@ -54,6 +54,9 @@ impl Dates {
         if date < today {
             assert_eq!(books.backdated_height, entry.record.height, "{posting:?} is noted");
             self.backdated_after_close += usize::from(closed.is_some());
+        }
+        if matches!(posting.item, Some(Item::Action(_))) {
+            return;
         }
         let ends_period = matches!(posting.item, Some(Item::Period(it)) if it.last == date);
         for through in posting.states().filter_map(|key| *self.accrued_through.get(&key)?) {

@@ -8,6 +8,7 @@
 )]
 
 pub mod cluster;
+mod credit;
 mod dates;
 mod dry_run;
 pub mod failover;
@@ -213,10 +214,7 @@ pub struct Chain {
     pub books: journal::Books,
     pub freezes: freezes::Freezes,
     pub dates: dates::Dates,
-    /// Overdrafts by wallet-state key.
-    overdrafts: BTreeMap<RowKey, u128>,
-    credits: BTreeMap<RowKey, u128>,
-    debit_normal: BTreeSet<RowKey>,
+    credit: credit::Credit,
     latest: BTreeMap<(Table, RowKey), LatestVersion>,
     recorded_ids: BTreeSet<Hash>,
 }
@@ -246,9 +244,7 @@ impl Chain {
             books: journal::Books::default(),
             freezes: freezes::Freezes::default(),
             dates: dates::Dates::default(),
-            debit_normal: BTreeSet::new(),
-            overdrafts: BTreeMap::new(),
-            credits: BTreeMap::new(),
+            credit: credit::Credit::default(),
             latest: BTreeMap::new(),
             recorded_ids: BTreeSet::new(),
         };
@@ -256,6 +252,7 @@ impl Chain {
         chain.check_rows(&block.genesis_rows, link, Location::default());
         chain.books.check(&block);
         chain.freezes.note(&block.genesis_rows);
+        chain.credit.note(&block.genesis_rows);
         chain.blocks.push(block);
         chain.check_state();
         chain
@@ -473,8 +470,7 @@ impl Chain {
         let claimed: Vec<(Hash, Hash)> =
             entry.record.spent.iter().map(|spent| (spent.state, spent.transaction)).collect();
         assert_eq!(claimed, spent, "links to the spent states and their transactions");
-        self.check_overdrafts(&entry.rows);
-        self.record_overdrafts(&entry.rows);
+        self.credit.check(&transaction.body, entry);
         self.check_rows(&entry.rows, entry.hash, at);
     }
 

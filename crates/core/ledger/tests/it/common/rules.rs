@@ -1,16 +1,13 @@
 //! The money invariants that every state must satisfy, checked directly from the rows.
 
-use super::Chain;
 use kanjo_ledger::Ledger;
 use kanjo_types::interbank::{InterbankFlow, InterbankRecord};
-use kanjo_types::journal::Side;
 use kanjo_types::quota::{Quotas, Resource};
 use kanjo_types::record::auxiliary::{
     ActionStatus, BundleStatus, ClaimRecord, PaymentRequestStatus, PendingRecord, PendingStatus,
     ScheduleStatus,
 };
-use kanjo_types::record::{AuxiliaryRecord as _, RowKey, StateExtra};
-use kanjo_types::stored::Row;
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey};
 use kanjo_types::{Record, Table, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 
@@ -192,52 +189,4 @@ pub fn check(ledger: &Ledger) {
     check_chains(ledger);
     check_quotas(ledger);
     super::cluster::check(ledger);
-}
-
-impl Chain {
-    /// Asserts that no overdraft grows beyond the credit limit in force before or after the
-    /// transaction, unless the normal side is debit. Call it before [`Chain::record_overdrafts`].
-    pub fn check_overdrafts(&self, rows: &[Row]) {
-        let terms = |row: &Row| match &row.record {
-            Record::Terms(terms) => Some(((terms.wallet, terms.token), terms.credit.0)),
-            _ => None,
-        };
-        let new_terms: Sums = rows.iter().filter_map(terms).collect();
-        for row in rows {
-            let Record::WalletState(state) = &row.record else { continue };
-            let key = (state.wallet, state.token);
-            let row_key = (Table::WalletStates, RowKey::wallet_state(key.0, key.1));
-            let before = self.overdrafts.get(&row_key.1).copied().unwrap_or(0);
-            let after = state.extra.as_deref().map_or(0, |extra: &StateExtra| extra.overdraft.0);
-            let old = self.credits.get(&row_key.1).copied().unwrap_or(0);
-            let credit = new_terms.get(&key).copied().unwrap_or(0).max(old);
-            let is_classified =
-                |row: &Row| row.record.table_and_key() == Some((Table::Classifications, row_key.1));
-            if !self.debit_normal.contains(&row_key.1) && !rows.iter().any(is_classified) {
-                assert!(after <= before.max(credit), "overdrawn by {after}, allowed {credit}");
-            }
-        }
-    }
-
-    /// Records the overdrafts and credit limits that [`Chain::check_overdrafts`] compares with.
-    pub fn record_overdrafts(&mut self, rows: &[Row]) {
-        for row in rows {
-            match &row.record {
-                Record::WalletState(state) => {
-                    let key = RowKey::wallet_state(state.wallet, state.token);
-                    self.overdrafts.insert(key, state.extra().overdraft.0);
-                }
-                Record::Terms(terms) => {
-                    let key = RowKey::wallet_state(terms.wallet, terms.token);
-                    self.credits.insert(key, terms.credit.0);
-                }
-                Record::Classification(it) => {
-                    let key = RowKey::wallet_state(it.wallet, it.token);
-                    self.debit_normal.remove(&key);
-                    self.debit_normal.extend((it.normal_side == Side::Debit).then_some(key));
-                }
-                _ => {}
-            }
-        }
-    }
 }

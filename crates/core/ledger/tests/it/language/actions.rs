@@ -104,6 +104,13 @@ impl ScenarioState {
             "reverses" => return self.reversal(words),
             "freezes" | "unfreezes" => self.freeze(words),
             "sets" => self.terms(words),
+            "books" => AdminAction::Book {
+                value_date: words.clause("on").map(date),
+                from: self.wallet(words.clause("from").unwrap_or(who)),
+                to: self.wallet(words.clause("to").expect("to which wallet")),
+                amount: amount(words.0[1]),
+                token: self.token(words.0[2]),
+            },
             "closes" => AdminAction::ClosePeriod {
                 height: self.computed_height(words),
                 through: date(words.clause("through").expect("through which date")),

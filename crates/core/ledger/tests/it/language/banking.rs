@@ -3,7 +3,7 @@
 use super::state::ScenarioState;
 use super::words::{Words, amount, date};
 use crate::common::rules::records;
-use kanjo_types::books::ImportedEntry;
+use kanjo_types::books::{ImportedEntry, OPENING_REFERENCE};
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
@@ -52,6 +52,8 @@ impl ScenarioState {
         let mut words = Words::new(text);
         let category = words.clause("under").unwrap_or("customers").to_owned();
         let (since, zone) = (words.clause("since").map(date), words.clause("zone"));
+        let import = words.clause("in import").map_or(0, |it| it.parse().unwrap());
+        let is_opening = words.flag("opening");
         match words.0[..] {
             ["opens", "books", "of", symbol] => Operation::OpenBooks {
                 token: self.token(symbol),
@@ -68,11 +70,11 @@ impl ScenarioState {
                     date: date(entry[0]),
                     side: if entry[1].starts_with('-') { Side::Debit } else { Side::Credit },
                     amount: amount(&entry[1][1..]),
-                    reference: String::new(),
+                    reference: if is_opening { OPENING_REFERENCE } else { "" }.to_owned(),
                 };
                 let (token, wallet) = (self.token(symbol), self.wallet(wallet));
                 let entries = entries.chunks(2).map(entry).collect();
-                Operation::ImportEntries { token, wallet, entries }
+                Operation::ImportEntries { token, wallet, entries, import }
             }
             _ => panic!("{}: '{text}' is not understood", self.location),
         }
@@ -83,6 +85,7 @@ impl ScenarioState {
         let mut words = Words::new(text);
         let counterparty = self.wallet(words.clause("against").unwrap_or(who));
         let height = self.computed_height(&mut words);
+        let rate_ppm = 10_000 * words.clause("percent").map_or(1, |it| it.parse::<u32>().unwrap());
         let [verb, value, symbol, "interest", "to", wallet, "for", period] = words.0[..] else {
             panic!("{}: '{text}' is not understood", self.location)
         };
@@ -94,7 +97,7 @@ impl ScenarioState {
             wallet: self.wallet(wallet),
             side: if verb == "gives" { Side::Credit } else { Side::Debit },
             counterparty,
-            terms: InterestTerms { period, rate_ppm: 10_000, day_count, rounding },
+            terms: InterestTerms { period, rate_ppm, day_count, rounding },
             amount: amount(value),
             height,
         })

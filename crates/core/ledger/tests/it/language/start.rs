@@ -169,6 +169,9 @@ impl ScenarioState {
                 ["allow-list"] => policy.allow_list = true,
                 ["credit"] => policy.credit = true,
                 ["floors"] => policy.floors = true,
+                ["interest", percent, "%"] => {
+                    policy.max_interest_ppm = Some(10_000 * percent.parse::<u32>().unwrap());
+                }
                 ["cap", value] => policy.supply_cap = Some(amount(value)),
                 ["notice", time, "s"] => policy.notice_ms = seconds(time),
                 ["reversal", time, "s", clawback] => {

@@ -38,6 +38,20 @@ impl Run {
         }
     }
 
+    /// Returns everyone whose approval an action can need.
+    fn approvers_of(&self, action: &AdminAction) -> Vec<UserId> {
+        let mut users = self.holders_of(action.scope(), action.role());
+        let further = action.further_roles().iter();
+        let further = further.flat_map(|role| self.holders_of(action.scope(), *role));
+        let owner = action.consenting_wallet().and_then(|it| self.chain.ledger.wallets().get(&it));
+        for user in further.chain(owner.map(|row| row.owner)) {
+            if !users.contains(&user) {
+                users.push(user);
+            }
+        }
+        users
+    }
+
     /// Returns the holders of a token's role.
     pub fn holders(&self, token: TokenId, role: Role) -> Vec<UserId> {
         self.holders_of(Scope::Token(token), role)
@@ -53,7 +67,7 @@ impl Run {
             return self.respond_to_action(plan);
         }
         let (action, evidence) = self.action(plan, token, time_ms)?;
-        let signers = self.holders_of(action.scope(), action.role());
+        let signers = self.approvers_of(&action);
         // One signer may be too few. The action is then only proposed, without a proof, for others
         // to approve.
         let evidence = if plan.flag && signers.len() > 1 { Vec::new() } else { evidence };
@@ -112,6 +126,13 @@ impl Run {
                 let (through, height) = (days_ago(time_ms, pick % 8), self.chain.height());
                 AdminAction::ClosePeriod { token, through, height, trial_balance: Hash::ZERO }
             }
+            Kind::Book => AdminAction::Book {
+                token,
+                from: wallet,
+                to: self.wallet(to, 0),
+                amount: Amount(amount),
+                value_date: (pick % 2 == 0).then(|| days_ago(time_ms, pick % 8)),
+            },
             Kind::Recover => self.recovery(plan)?,
             Kind::Reverse => return self.reversal(plan, token),
             Kind::ReversePart => return self.partial_reversal(plan, token),
@@ -192,7 +213,7 @@ impl Run {
             .collect();
         let record = one_of(&actions, plan.pick)?;
         let action = record.id;
-        let holders = self.holders_of(record.action.scope(), record.action.role());
+        let holders = self.approvers_of(&record.action);
         let mut signers: Vec<UserId> =
             holders.into_iter().filter(|user| !record.approved_by.contains(user)).collect();
         signers.extend(one_of(&self.users, plan.from));

@@ -118,10 +118,13 @@ impl Run {
                 };
                 let second = entry(days_ago(time_ms, to), side.opposite(), 9);
                 let entries = vec![entry(date, side, amount), second];
-                Operation::ImportEntries { token, wallet, entries }
+                Operation::ImportEntries { token, wallet, entries, import: u64::from(flag) }
             }
             _ => {
-                let period = InterestPeriod { first: date, last: date };
+                let period = InterestPeriod {
+                    first: date.plus_days(-i32::from(to) * 30).unwrap(),
+                    last: date,
+                };
                 let (day_count, rounding) = (DayCount::Act365, Rounding::Down);
                 let terms = InterestTerms { period, rate_ppm: 10_000, day_count, rounding };
                 let (counterparty, amount) = (self.wallet(0, 0), Amount(amount));
@@ -137,8 +140,7 @@ impl Run {
                 })
             }
         };
-        let role = if kind == Kind::Classify { Role::Approver } else { Role::Issuer };
-        signers.extend(self.holders(token, role));
+        signers.extend(self.holders(token, Role::Issuer));
         signers.extend([self.user(0), self.user(from)]);
         (operation, signers)
     }

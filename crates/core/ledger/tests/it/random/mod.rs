@@ -87,6 +87,7 @@ pub enum Kind {
     InterbankPayment,
     NetBanks,
     Confirm,
+    Book,
 }
 
 /// The plan of an operation. Its numbers select among the objects that exist at execution time.
@@ -151,6 +152,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
         2 => Just(Kind::Classify), 4 => Just(Kind::DatedPayment), 2 => Just(Kind::Import),
         2 => Just(Kind::ClosePeriod), 2 => Just(Kind::Interest), 1 => Just(Kind::InterbankTerms),
         8 => Just(Kind::InterbankPayment), 2 => Just(Kind::NetBanks), 1 => Just(Kind::Confirm),
+        4 => Just(Kind::Book),
     ];
     prop_oneof![5 => money, 3 => actions, 1 => payments, 1 => banking]
 }

@@ -67,6 +67,7 @@ pub fn charter(run_wallet: impl Fn(u8) -> WalletId, token: u8) -> Policy {
             notice_ms: 5_000,
             seizable: true,
             limits_per_user: true,
+            max_interest_ppm: None,
         },
         3 => Policy { reversal: reversal(60_000, ClawbackPolicy::Refuse), credit: true, ..plain() },
         4 => Policy {

@@ -11,9 +11,9 @@ use proptest::sample::select;
 pub fn rules() -> impl Strategy<Value = Option<Box<TokenRules>>> {
     let scheduled_policy =
         (policy(), any::<u64>()).prop_map(|(policy, from_ms)| ScheduledPolicy { policy, from_ms });
-    let rules = (policy(), policy(), of(scheduled_policy)).prop_map(
-        |(charter, policy, scheduled_policy)| {
-            Box::new(TokenRules { charter, policy, scheduled_policy })
+    let rules = (policy(), policy(), of(scheduled_policy), amount(), amount()).prop_map(
+        |(charter, policy, scheduled_policy, credit, credit_peak)| {
+            Box::new(TokenRules { charter, policy, scheduled_policy, credit, credit_peak })
         },
     );
     of(rules)

@@ -2,7 +2,9 @@
 
 use super::auxiliary::links;
 use super::*;
-use kanjo_types::books::{AccrualRecord, BooksRecord, ClassificationRecord, ImportedEntry};
+use kanjo_types::books::{
+    AccrualRecord, BooksRecord, ClassificationRecord, ImportedDays, ImportedEntry, OverdraftSpan,
+};
 use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
@@ -80,9 +82,11 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         (token(), wallet(), text(8), of(date())).prop_map(|(token, wallet, category, since)| {
             Operation::Classify { token, wallet, category, since }
         }),
-        (token(), wallet(), vec(entry, 0..3)).prop_map(|(token, wallet, entries)| {
-            Operation::ImportEntries { token, wallet, entries }
-        }),
+        (token(), wallet(), vec(entry, 0..3), 0..9u64).prop_map(
+            |(token, wallet, entries, import)| {
+                Operation::ImportEntries { token, wallet, entries, import }
+            }
+        ),
         (token(), token(), terms())
             .prop_map(|(token, other, terms)| Operation::SetInterbankTerms { token, other, terms }),
         (token(), wallet(), token(), wallet(), amount(), text(8)).prop_map(
@@ -125,9 +129,19 @@ pub fn record() -> impl Strategy<Value = Record> {
                 ClassificationRecord { wallet, token, links, category, normal_side, since }.into()
             }
         ),
-        (wallet(), token(), links(), of(date()), of(date())).prop_map(
-            |(wallet, token, links, paid_through, charged_through)| {
-                AccrualRecord { wallet, token, links, paid_through, charged_through }.into()
+        (wallet(), token(), links(), of(date()), of(date()), amount()).prop_map(
+            |(wallet, token, links, paid_through, last, peak)| {
+                let days = paid_through.zip(last);
+                let days = days.map(|(first, last)| ImportedDays { import: 7, first, last });
+                AccrualRecord {
+                    links,
+                    paid_through,
+                    charged_through: last,
+                    overdrawn: paid_through.map(|first| OverdraftSpan { peak, first, last }),
+                    imports: days.into_iter().collect(),
+                    ..AccrualRecord::new(wallet, token)
+                }
+                .into()
             }
         ),
         (token(), token(), links(), terms(), any::<u64>(), flow(), flow()).prop_map(

@@ -62,6 +62,7 @@ pub fn policy() -> impl Strategy<Value = Policy> {
             notice_ms,
             seizable,
             limits_per_user,
+            max_interest_ppm: floors.then_some(180_000),
         }
     });
     prop_oneof![1 => Just(Policy::default()), 3 => full]
@@ -207,6 +208,11 @@ pub fn action() -> impl Strategy<Value = AdminAction> {
         (token(), banking::date(), any::<u64>(), hash()).prop_map(
             |(token, through, height, trial_balance)| {
                 AdminAction::ClosePeriod { token, through, height, trial_balance }
+            }
+        ),
+        (token(), wallet(), wallet(), amount(), of(banking::date())).prop_map(
+            |(token, from, to, amount, value_date)| {
+                AdminAction::Book { token, from, to, amount, value_date }
             }
         ),
         (token(), policy())

@@ -38,7 +38,12 @@ fn books() -> Vec<Scenario> {
     let import = |count, amount, reference: &str| {
         let (amount, reference) = (Amount(amount), reference.to_owned());
         let entry = ImportedEntry { date: date(), side: Side::Debit, amount, reference };
-        Operation::ImportEntries { token: TOKEN, wallet: ALICE, entries: vec![entry; count] }
+        Operation::ImportEntries {
+            token: TOKEN,
+            wallet: ALICE,
+            entries: vec![entry; count],
+            import: 0,
+        }
     };
     let (category, period) =
         (Some((Refusal::InvalidCategory, "category")), Some((InvalidInterest, "terms.period")));

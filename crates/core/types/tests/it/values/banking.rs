@@ -2,7 +2,8 @@
 
 use super::{filled, ids};
 use kanjo_types::books::{
-    AccrualRecord, BooksRecord, CategoryRecord, ClassificationRecord, CloseRecord, ImportedEntry,
+    AccrualRecord, BooksRecord, CategoryRecord, ClassificationRecord, CloseRecord, ImportedDays,
+    ImportedEntry, OverdraftSpan,
 };
 use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
@@ -58,7 +59,7 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
             Operation::Classify { token, wallet, category: category(), since: Some(date()) },
         ),
         ("value_date", Operation::ValueDate { date: date() }),
-        ("import_entries", Operation::ImportEntries { token, wallet, entries }),
+        ("import_entries", Operation::ImportEntries { token, wallet, entries, import: 7 }),
         ("set_interbank_terms", set_terms(SettlementMode::Netting)),
         (
             "set_interbank_terms: confidential",
@@ -101,8 +102,16 @@ pub fn records() -> Vec<(&'static str, Record)> {
         normal_side,
         since: through,
     };
-    let accrual =
-        AccrualRecord { wallet, token, links, paid_through: Some(through), charged_through: None };
+    let accrual = AccrualRecord {
+        wallet,
+        token,
+        links,
+        paid_through: Some(through),
+        charged_through: None,
+        backdated_height: 5,
+        overdrawn: Some(OverdraftSpan { peak: Amount(400), first: through, last: None }),
+        imports: vec![ImportedDays { import: 7, first: Date::MIN, last: through }],
+    };
     let (trial_balance, action) = (filled(0x7b), ActionId([0xac; 16]));
     let flow = |total, settled| InterbankFlow { total: Amount(total), settled: Amount(settled) };
     let (terms, sent, received) = (terms(SettlementMode::Immediate), flow(900, 700), flow(50, 0));

@@ -231,11 +231,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
         transaction,
         issuer_record,
     };
-    let scheduled_policy =
-        Some(ScheduledPolicy { policy: Policy::default(), from_ms: money::LATER_MS });
-    let (charter, policy) = (money::policy(), money::policy());
-    let rules = Some(Box::new(TokenRules { charter, policy, scheduled_policy }));
-    let ruled_token = TokenRecord { rules, ..token_record.clone() };
+    let ruled_token = TokenRecord { rules: Some(Box::new(token_rules())), ..token_record.clone() };
     let extra = StateExtra {
         reserved: Amount(1_250),
         overdraft: Amount::ZERO,
@@ -346,4 +342,15 @@ pub fn receipts() -> Vec<(&'static str, Receipt)> {
     };
     let genesis = genesis_receipt(ids().0, 6, filled(0xb2));
     vec![("done", good), ("failed", failed), ("genesis", genesis)]
+}
+
+fn token_rules() -> TokenRules {
+    let scheduled = ScheduledPolicy { policy: Policy::default(), from_ms: money::LATER_MS };
+    TokenRules {
+        charter: money::policy(),
+        policy: money::policy(),
+        scheduled_policy: Some(scheduled),
+        credit: Amount(50),
+        credit_peak: Amount(80),
+    }
 }

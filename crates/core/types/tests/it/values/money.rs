@@ -68,6 +68,7 @@ pub fn policy() -> Policy {
         notice_ms: 2_592_000_000,
         seizable: true,
         limits_per_user: true,
+        max_interest_ppm: Some(180_000),
     }
 }
 
@@ -141,6 +142,16 @@ pub fn actions() -> Vec<(&'static str, AdminAction)> {
                 through: banking::date(),
                 height: 7,
                 trial_balance: filled(0x7b),
+            },
+        ),
+        (
+            "action: book",
+            AdminAction::Book {
+                token,
+                from: wallet,
+                to: OTHER_WALLET,
+                amount: Amount(900),
+                value_date: Some(banking::date()),
             },
         ),
         ("action: audit", AdminAction::Audit { token, height: 7, header: header().hash() }),

@@ -417,9 +417,6 @@ fn make_available(
     token: TokenId,
     needed: Amount,
 ) -> Result<Amount, ResultCode> {
-    if tx.is_debit_normal(wallet, token) {
-        return Ok(needed);
-    }
     release_to_cover(tx, wallet, token, needed)
 }
 

@@ -300,7 +300,7 @@ public final class TransactionBuilder extends PlainOperations {
    * amounts are in smallest units.
    */
   public TransactionBuilder importEntries(Token token, WalletId wallet, List<ImportedEntry> entries) {
-    return add(new Operation.ImportEntries(token.id(), wallet, entries));
+    return add(new Operation.ImportEntries(token.id(), wallet, entries, 0));
   }
 
   /**

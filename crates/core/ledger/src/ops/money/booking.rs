@@ -1,0 +1,121 @@
+//! Bookings: the bank's own entries, such as loans, write-offs, corrections and interest.
+//!
+//! A booking needs the issuer's threshold, because it can overdraw the debited wallet and so create
+//! money. Interest depends on history, which the ledger does not keep, so a node computes it and
+//! the ledger bounds it.
+//!
+//! # Invariants
+//! - A booking takes no money from a wallet whose owner has not approved it, or that is frozen. The
+//!   one exception is interest, up to the policy's maximum rate, on a debt that the ledger has seen.
+//! - A wallet's interest periods on each side follow each other without overlap.
+
+use crate::ops::books::check_computed_from;
+use crate::ops::money::transfer::Payment;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
+use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::books::{AccrualRecord, OverdraftSpan};
+use kanjo_types::interest::{InterestTerms, Rounding};
+use kanjo_types::invariant::narrow;
+use kanjo_types::journal::{Item, Posting, PostingKind, Side};
+use kanjo_types::money::Role;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::policy::{INTEREST_MAX_DEFAULT_PPM, Policy};
+use kanjo_types::transaction::PayInterest;
+use kanjo_types::{Amount, Date, SignedAmount, TokenId};
+use std::collections::BTreeMap;
+
+/// The work of computing the interest of one day.
+const INTEREST_DAY: usize = 8;
+
+/// Makes a booking that the issuer has approved.
+pub(crate) fn book(
+    tx: &mut Transaction<'_>,
+    reason: MoveReason,
+    posting: Posting,
+) -> OperationResult {
+    // Money can be owed to a holder who has since left the allow list, but a booking admits nobody.
+    let token = posting.token;
+    let has_allow_list = tx.policy(token, tx.time_ms()).is_some_and(|policy| policy.allow_list);
+    let is_stranger =
+        |to| tx.committed().state_hash(to, token).is_none() && !tx.terms(to, token).approved;
+    if has_allow_list && posting.to.wallet().is_some_and(is_stranger) {
+        return Err(ResultCode::NotApproved);
+    }
+    tx.move_money(Movement { overdraws: true, ..Movement::new(reason, posting) }).map(drop)
+}
+
+pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &PayInterest) -> OperationResult {
+    let &PayInterest { token, wallet, side, counterparty, terms, amount, height } = operation;
+    let (from, to) =
+        if side == Side::Credit { (counterparty, wallet) } else { (wallet, counterparty) };
+    let payment = Payment::later(tx, token, from, to, amount)?;
+    tx.check_role(token, Role::Issuer)?;
+    let period = terms.period;
+    let before = tx.accrual(wallet, token);
+    if before.through(side) >= Some(period.first) {
+        return Err(ResultCode::InterestAccrued);
+    }
+    check_computed_from(tx, token, period.last, height, before.backdated_height)?;
+    if tx.value_date.is_some_and(|date| date < period.last) {
+        return Err(ResultCode::DateTooEarly);
+    }
+    let highest = highest_terms(tx, token, terms)?;
+    let reason = if side == Side::Debit && amount <= interest_on_debt(tx, &before, highest) {
+        MoveReason::DebtInterest
+    } else {
+        payment.check_signed(tx)?;
+        if amount > interest_on_all_money(tx, token, highest) {
+            return Err(ResultCode::InterestTooHigh);
+        }
+        MoveReason::Booking
+    };
+    book(tx, reason, payment.posting(PostingKind::Interest).with_item(Item::Period(period)))?;
+    let mut accrual = tx.accrual(wallet, token);
+    match side {
+        Side::Credit => accrual.paid_through = Some(period.last),
+        Side::Debit => accrual.charged_through = Some(period.last),
+    }
+    // A charge that is later reversed must not have raised the bound on the next one.
+    if let (Some(span), Some(earlier)) = (&mut accrual.overdrawn, before.overdrawn) {
+        span.peak = span.peak.min(earlier.peak);
+    }
+    tx.put_accrual(accrual);
+    Ok(())
+}
+
+/// Checks the rate of `terms`, and returns the most that the policy permits for their period.
+fn highest_terms(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    terms: InterestTerms,
+) -> Result<InterestTerms, ResultCode> {
+    let policy = tx.policy(token, tx.time_ms());
+    let rate_ppm = policy.map_or(INTEREST_MAX_DEFAULT_PPM, Policy::interest_limit_ppm);
+    if terms.rate_ppm > rate_ppm {
+        return Err(ResultCode::InterestTooHigh);
+    }
+    let days: usize = narrow(terms.period.last.days_since(terms.period.first), "it is validated");
+    tx.charge_work(INTEREST_DAY * days)?;
+    Ok(InterestTerms { rate_ppm, rounding: Rounding::Up, ..terms })
+}
+
+/// Returns the interest on the highest debt that a wallet can have had on each day.
+fn interest_on_debt(tx: &Transaction<'_>, accrual: &AccrualRecord, terms: InterestTerms) -> Amount {
+    let Some(OverdraftSpan { peak, first, last }) = accrual.overdrawn else { return Amount::ZERO };
+    let overdraft = tx.current_state(accrual.wallet, accrual.token).1.overdraft;
+    let debt = SignedAmount::from(peak.max(overdraft));
+    let repaid = last.map(|last| (last.plus_days(1).unwrap_or(Date::MAX), debt.negated()));
+    let changes = [(first, debt)].into_iter().chain(repaid).collect();
+    terms.interest(SignedAmount::default(), &changes).unwrap_or(Amount(u128::MAX))
+}
+
+/// Returns the interest on all that was ever issued or lent, which no balance can have exceeded.
+fn interest_on_all_money(tx: &Transaction<'_>, token: TokenId, terms: InterestTerms) -> Amount {
+    let money = tx.token_record(token).and_then(|record| {
+        let lent = record.rules.as_ref().map_or(Amount::ZERO, |rules| rules.credit_peak);
+        record.issued.checked_add(lent)
+    });
+    let interest = money.and_then(|money| terms.interest(money.into(), &BTreeMap::new()));
+    interest.unwrap_or(Amount(u128::MAX))
+}
