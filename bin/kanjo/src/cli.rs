@@ -7,6 +7,7 @@ use kanjo_cli_commands::accounts::balance::BalanceArgs;
 use kanjo_cli_commands::accounts::key::KeyCommand;
 use kanjo_cli_commands::accounts::user::UserCommand;
 use kanjo_cli_commands::accounts::wallet::WalletCommand;
+use kanjo_cli_commands::books::booking::BookArgs;
 use kanjo_cli_commands::books::interest::InterestCommand;
 use kanjo_cli_commands::books::trial_balance::TrialBalanceArgs;
 use kanjo_cli_commands::contract::ContractCommand;
@@ -166,6 +167,8 @@ pub enum Command {
     /// A wallet's terms for a token: approval, class, credit limit, minimum balance.
     #[command(subcommand)]
     Terms(TermsCommand),
+    /// Make an entry of the bank's own, such as a loan, a write-off or a correction.
+    Book(BookArgs),
     /// Interest on end-of-day balances: show, pay, charge.
     #[command(subcommand)]
     Interest(InterestCommand),

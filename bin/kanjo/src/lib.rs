@@ -93,6 +93,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Terms(command) => money::terms::terms(ctx, command),
         Command::Interest(command) => books::interest::interest(ctx, &command),
         Command::Reverse(args) => governance::reverse::reverse(ctx, &args),
+        Command::Book(args) => books::booking::book(ctx, &args),
         Command::Seize(args) => governance::seize::seize(ctx, &args),
         Command::Claim(command) => governance::claim::claim(ctx, command),
         Command::Attribute(command) => accounts::attribute::attribute(ctx, command),

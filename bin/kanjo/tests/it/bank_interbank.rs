@@ -194,7 +194,7 @@ fn a_file_pays_another_bank_whose_customer_redeems_and_both_links_reconcile() {
         time_zone,
         default_category: "customers".into(),
     });
-    banks.submit("bank", |_| Operation::ImportEntries { token, wallet, entries });
+    banks.submit("bank", |_| Operation::ImportEntries { token, wallet, entries, import: 0 });
     let (exit, report) = rig.bank("ops", "reconcile");
     assert_eq!((exit, &report["unexplained_on_ledger"]), (1, &json!("7")));
     assert_eq!(

@@ -60,7 +60,7 @@ fn statuses(report: &Value) -> Vec<String> {
 }
 
 #[test]
-fn interest_is_paid_once_on_daily_balances_and_goes_on_past_a_frozen_wallet() {
+fn interest_is_paid_once_on_daily_balances_and_goes_on_past_a_wallet_that_must_not_receive() {
     let fixture = with_books(&["alice", "bob", "cleo"], "");
     fixture.run_ok("books classify operator --category expenses --token EUR --since 2024-01-01");
     fixture.run_ok("token issue EUR alice 10000 --value-date 2024-02-01");
@@ -68,7 +68,7 @@ fn interest_is_paid_once_on_daily_balances_and_goes_on_past_a_frozen_wallet() {
         "split alice 4000 --token EUR --to bob=remainder --value-date 2024-02-20 --external-id s",
     );
     fixture.run_ok("token issue EUR cleo 1000000");
-    fixture.run_ok("freeze alice --token EUR --reason FRAUD");
+    fixture.run_ok("freeze alice --token EUR --reason FRAUD --direction incoming");
     let pay = |period: &str| {
         format!(
             "interest pay alice bob cleo --token EUR --from operator --rate 2% --day-count act/act --rounding half-up {period}"
@@ -114,6 +114,77 @@ fn interest_does_not_pass_over_unpaid_days_unless_they_are_given_up() {
     assert_eq!(statuses(&march), ["paid 310", "gap 310"]);
     fixture.run_ok(&pay("bob --month 2024-03 --forgo-unpaid-days"));
     assert_eq!(statuses(&failing(&fixture, &pay("bob --month 2024-02"))), ["later_period 290"]);
+}
+
+#[test]
+fn two_issuers_lend_redeem_and_charge_interest_without_the_debtor() {
+    let fixture = with_books(
+        &["ann", "ben", "alice"],
+        "--grant issuer=ann,ben:2 --fee-bp 100 --fee-to ann --max-interest 15% --cap 30000",
+    );
+    let approve = |proposal: Value, users: &[&str]| {
+        let approve = format!("action approve {}", id(&proposal, "action"));
+        let statuses = users.iter().map(|user| fixture.json(&format!("{approve} --as {user}")));
+        statuses.map(|it| id(&it, "status").to_owned()).collect::<Vec<_>>()
+    };
+    let loan = fixture.json("book operator ben 10000 --token EUR --value-date 2024-01-01 --as ann");
+    assert_eq!(approve(loan, &["ben", "operator"]), ["proposed", "done"]);
+    assert_eq!(fixture.balance("ben", "EUR"), "1000000");
+    fixture.refused("pay operator ben 1 --token EUR", "insufficient_funds");
+    let limit = fixture.json("terms set alice --token EUR --credit 10100");
+    assert_eq!(approve(limit, &["ann", "ben"]), ["proposed", "done"]);
+    assert_eq!(fixture.json("token show EUR")["credit"], "2010000");
+    fixture.refused("token issue EUR ann 9901 --as ann --as ben", "supply_cap");
+    fixture.run_ok("token issue EUR ben 100 --as ann --as ben");
+    fixture.run_ok("pay alice ann 10000 --token EUR --value-date 2024-04-01");
+    let redemption = fixture.json("token redeem EUR operator 1 --as ann --as ben");
+    assert_eq!(redemption["status"], "proposed", "the wallet's owner has not approved");
+    fixture.run_ok("freeze alice --token EUR --reason DEFAULT");
+
+    let charge = "interest charge alice --token EUR --to ann --day-count act/360 --month 2024-04 \
+        --key ann --key ben --key operator --rate";
+    fixture.refused(&format!("{charge} 16%"), "interest_too_high");
+    assert_eq!(statuses(&fixture.json(&format!("{charge} 12%"))), ["paid 10100"]);
+    assert_eq!(fixture.json(VERIFY)["interest_payments"], 1);
+}
+
+#[test]
+fn officers_sign_an_import_and_an_interest_run_offline() {
+    let fixture = with_books(&["ann", "ben"], "--grant issuer=ann,ben:2");
+    let rows = |header: &str, rest: &str| {
+        let rows = (0..150).map(|number| format!("C-{number}{rest}\n"));
+        format!("{header}\n{}", rows.collect::<String>())
+    };
+    let write = |name: &str, text: &str| std::fs::write(fixture.dir().join(name), text).unwrap();
+    write("c.csv", &rows("external_id", ""));
+    write("b.csv", &rows("account,date,balance", ",2024-01-01,3650"));
+    let sign_and_submit = |path: &str| {
+        for key in ["ann", "ben", "operator"] {
+            fixture.run_ok(&format!("tx sign {path} --key {key}"));
+        }
+        fixture.run_ok(&format!("tx submit {path}"));
+    };
+    let import = "import --token EUR --as operator --customers c.csv --balances b.csv \
+        --control-count 150 --control-sum 547500 --draft";
+    fixture.run_ok(&format!("{import} first"));
+    assert_eq!(fixture.json("token show EUR")["supply"], "0");
+    sign_and_submit("first");
+    assert_eq!(fixture.json(&format!("{import} second"))["ok"], true);
+
+    let terms = "--category liabilities --token EUR --rate 1% --month 2024-01";
+    fixture.run_ok(&format!("interest pay {terms} --from operator --draft run"));
+    assert_eq!(std::fs::read_dir(fixture.dir().join("run")).unwrap().count(), 2);
+    sign_and_submit("run");
+    assert_eq!(fixture.json("token show EUR")["credit"], "46500");
+
+    // The second file repeats the last day of the first.
+    write("e1.csv", "date,account,amount\n2024-02-01,C-1,5\n2024-02-10,C-1,5\n");
+    write("e2.csv", "date,account,amount\n2024-02-10,C-1,5\n2024-02-20,C-1,5\n");
+    let more = "import --token EUR --as operator --control-count 1 --control-sum 10";
+    fixture.run_ok(&format!("{more} --name e1 --entries e1.csv"));
+    let problems =
+        failing(&fixture, &format!("{more} --name e2 --entries e2.csv"))["problems"].take();
+    assert!(id(&problems[0], "reason").contains("through 2024-02-10"), "{problems}");
 }
 
 #[test]

@@ -319,8 +319,8 @@ pub fn print_action_status(
             let count = approvers.all().iter().filter(|user| agreed.contains(user)).count();
             let threshold = count + approvers.missing(agreed);
             let open = approvers.awaited(agreed);
-            let is_own = record.action.affected_roles().is_empty();
-            let role = if is_own { record.action.role().name() } else { "role holder" };
+            let is_own = approvers.0.iter().skip(1).all(|rule| rule.missing(agreed) == 0);
+            let role = if is_own { record.action.role().name() } else { "approval" };
             say!("  signers {count} of {threshold} required: {}", names(agreed));
             say!("  needs   another {role} by {}: {}", utc(record.expires_ms), names(&open));
             let first = open.first().map(|user| session.user_label(*user));

@@ -11,7 +11,7 @@ use crate::proven::{ProvenRecords, untrusted};
 use clap::Args;
 use kanjo_api::{Status, TokenView};
 use kanjo_client::keys::{KeyFile, KeyStore, Passphrase};
-use kanjo_client::{Client, ClientAuth, Limits};
+use kanjo_client::{Client, ClientAuth, Cosigning, Limits};
 use kanjo_custody::KeySource;
 use kanjo_custody::pkcs11::{self, Pkcs11Uri};
 use kanjo_types::signature::SecretKey;
@@ -20,7 +20,7 @@ use serde::Serialize;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use zeroize::Zeroizing;
 
 /// Default URL of a node's API.
@@ -45,6 +45,8 @@ pub struct Context {
     node_given: bool,
     passphrase_file: Option<PathBuf>,
     connect: Arc<ConnectArgs>,
+    /// The keys that have signed so far.
+    unlocked: Mutex<Vec<SecretKey>>,
 }
 
 /// A client for a reachable node, with the address book of its ledger.
@@ -78,6 +80,7 @@ impl Context {
             node_given,
             passphrase_file: global.passphrase_file,
             connect: Arc::new(global.connect),
+            unlocked: Mutex::default(),
         })
     }
 
@@ -93,6 +96,7 @@ impl Context {
             node_given: self.node_given,
             passphrase_file: self.passphrase_file.clone(),
             connect: self.connect.clone(),
+            unlocked: Mutex::default(),
         }
     }
 
@@ -273,6 +277,16 @@ impl Context {
         }
         let passphrase = self.passphrase_for(key.name())?;
         Ok(key.unlock(Some(&passphrase))?)
+    }
+
+    /// Signs a transaction with a key, whose passphrase is asked for only the first time.
+    pub fn sign(&self, key: &KeyFile, transaction: &mut Cosigning) -> CliResult {
+        let mut unlocked = self.unlocked.lock().unwrap_or_else(PoisonError::into_inner);
+        if unlocked.iter().all(|secret| secret.public() != key.public()) {
+            unlocked.push(self.unlock(key)?);
+        }
+        let mut secrets = unlocked.iter().filter(|secret| secret.public() == key.public());
+        Ok(secrets.try_for_each(|secret| transaction.sign(secret).map(drop))?)
     }
 
     /// Unlocks a key for a server that signs with it. `text` is a name, a path or a PKCS#11 URI.

@@ -310,7 +310,7 @@ fn hint_for_banking_code(code: &str) -> Option<&'static str> {
         "books_exist" | "category_exists" | "chart_full" => {
             "see the chart: kanjo books show --token SYMBOL"
         }
-        "not_accountant" | "not_approver" => "see who holds the role: kanjo token show SYMBOL",
+        "not_accountant" => "see who holds the role: kanjo token show SYMBOL",
         "unknown_category" => "define it: kanjo books define CATEGORY --token SYMBOL --side SIDE",
         "date_too_early" => "choose a --value-date on or after the period's last day",
         "future_date" | "period_closed" => {

@@ -2,7 +2,7 @@
 
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
-use crate::submit::{access_of, fit_validity};
+use crate::submit::{DRAFT_VALID_FOR, access_of, fit_validity};
 use kanjo_client::keys::KeyFile;
 use kanjo_client::{Cosigning, Signer, TransactionBuilder, VALID_FOR_DEFAULT};
 use kanjo_types::signature::SecretKey;
@@ -14,6 +14,8 @@ use std::time::Duration;
 pub struct Keyring {
     chain: ChainId,
     valid_for: Duration,
+    /// Whether the transactions are signed elsewhere, so that no key must be here.
+    is_for_drafts: bool,
     locked: Vec<KeyFile>,
     unlocked: Vec<SecretKey>,
     users: BTreeMap<UserId, Access>,
@@ -26,10 +28,23 @@ impl Keyring {
         Ok(Self {
             chain: session.status.chain,
             valid_for: fit_validity(session, VALID_FOR_DEFAULT),
+            is_for_drafts: false,
             locked: if names.is_empty() { ctx.home.keys().list()? } else { named },
             unlocked: Vec::new(),
             users: BTreeMap::new(),
         })
+    }
+
+    /// Returns a keyring without keys, which accepts every user and makes only drafts.
+    pub fn for_drafts(session: &Session) -> Self {
+        Self {
+            chain: session.status.chain,
+            valid_for: fit_validity(session, DRAFT_VALID_FOR),
+            is_for_drafts: true,
+            locked: Vec::new(),
+            unlocked: Vec::new(),
+            users: BTreeMap::new(),
+        }
     }
 
     /// Adds a user with the given keys, unless too few of them are here. Returns whether it did.
@@ -38,7 +53,8 @@ impl Keyring {
             self.locked.iter().any(|it| it.public() == **key)
                 || self.unlocked.iter().any(|it| it.public() == **key)
         };
-        let can_sign = access.keys().iter().filter(is_here).count() >= access.threshold().into();
+        let can_sign = self.is_for_drafts
+            || access.keys().iter().filter(is_here).count() >= access.threshold().into();
         if can_sign {
             self.users.insert(user, access);
         }
@@ -59,7 +75,7 @@ impl Keyring {
                     "no_key",
                     format!("{name} must sign, but has no key here"),
                 )
-                .hint("set the home directory with --home DIR, or name every key with --key"));
+                .hint("name every key with --key, or collect the signatures with --draft PATH"));
             }
         }
         Ok(())
@@ -77,15 +93,20 @@ impl Keyring {
         Ok(())
     }
 
-    /// Signs operations that begin with the [`parties`] of `author`.
-    pub fn sign(&self, author: UserId, operations: Vec<Operation>) -> CliResult<SignedTransaction> {
+    /// Returns the unsigned transaction of operations that begin with the [`parties`] of `author`.
+    pub fn draft(&self, author: UserId, operations: Vec<Operation>) -> CliResult<Cosigning> {
         let builder = TransactionBuilder::new(self.chain, author).valid_for(self.valid_for);
         let body = builder.operations(operations).body()?;
         let users = std::iter::once(&author).chain(body.parties());
         let signer =
             |user: &UserId| Some(Signer { user: *user, access: self.users.get(user)?.clone() });
         let signers = users.filter_map(signer).collect();
-        let mut cosigning = Cosigning::with_signers(body, signers)?;
+        Ok(Cosigning::with_signers(body, signers)?)
+    }
+
+    /// Signs such a transaction.
+    pub fn sign(&self, author: UserId, operations: Vec<Operation>) -> CliResult<SignedTransaction> {
+        let mut cosigning = self.draft(author, operations)?;
         for key in &self.unlocked {
             if cosigning.unsigned_keys().contains(&key.public()) {
                 cosigning.sign(key)?;

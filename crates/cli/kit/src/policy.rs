@@ -1,6 +1,6 @@
 //! Command-line options for a token's policy, and its human-readable description.
 
-use crate::args::parse_amount_or_zero;
+use crate::args::{parse_amount_or_zero, parse_rate};
 use crate::context::Session;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{duration, parse_duration};
@@ -16,7 +16,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Policy")]
 pub struct PolicyArgs {
-    /// Maximum supply in circulation, in tokens.
+    /// Maximum of the supply and the credit outstanding together, in tokens.
     #[arg(long, value_name = "AMOUNT")]
     cap: Option<String>,
     /// Allow the freezer role to freeze wallets, users and the whole token.
@@ -47,7 +47,7 @@ pub struct PolicyArgs {
     /// Require wallets to be approved before they can receive the token.
     #[arg(long)]
     allow_list: bool,
-    /// Allow the approver role to grant overdrafts.
+    /// Allow the issuer to lend: with credit limits, and with bookings that overdraw a wallet.
     #[arg(long)]
     credit: bool,
     /// Allow the approver role to set minimum balances.
@@ -60,6 +60,9 @@ pub struct PolicyArgs {
     /// Count all wallets of a user together towards the limits on the balance and per day.
     #[arg(long)]
     limits_per_user: bool,
+    /// Highest annual rate of interest, paid or charged, such as 18%. Default: 100%.
+    #[arg(long, value_name = "PERCENT", value_parser = parse_rate)]
+    max_interest: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -133,6 +136,7 @@ impl PolicyArgs {
         policy.allow_list |= self.allow_list;
         policy.credit |= self.credit;
         policy.floors |= self.floors;
+        policy.max_interest_ppm = self.max_interest.or(policy.max_interest_ppm);
         policy.reversal = self.reversal(policy.reversal)?;
         policy.fee = self.fee(session, decimals, policy.fee)?;
         if !self.classes.is_empty() {
@@ -283,6 +287,9 @@ pub fn policy_lines(
     if policy.credit {
         lines.push("wallets can be given credit".to_owned());
     }
+    if let Some(ppm) = policy.max_interest_ppm {
+        lines.push(format!("interest is at most {} a year", rate_text(ppm)));
+    }
     if policy.floors {
         lines.push("wallets can be given a minimum balance".to_owned());
     }
@@ -297,6 +304,12 @@ pub fn policy_lines(
         lines.push(format!("changes unfavourable to holders are announced {notice} in advance"));
     }
     lines
+}
+
+/// Formats a rate in parts per million as a percentage: 25,000 becomes `2.5%`.
+pub fn rate_text(ppm: u32) -> String {
+    let digits = Amount(ppm.into()).to_decimal(4);
+    format!("{}%", digits.trim_end_matches('0').trim_end_matches('.'))
 }
 
 /// Formats basis points as a percentage: 25 becomes `0.25%`.
@@ -345,6 +358,7 @@ mod tests {
             notice_ms: 0,
             seizable: true,
             limits_per_user: true,
+            max_interest_ppm: None,
         };
         PolicyPart::value_variants().iter().for_each(|part| part.drop_from(&mut policy));
         assert!(policy.is_plain());

@@ -29,8 +29,8 @@ pub struct SignArgs {
     /// looked up in the home directory.
     #[arg(long = "key", value_name = "KEY")]
     pub keys: Vec<String>,
-    /// How long the transaction stays valid, such as 90s [default: 2m, or 12h for a draft that
-    /// changes the membership, and at most half the ledger's replay window].
+    /// How long the transaction stays valid, such as 90s [default: 2m, or 12h for a draft, and
+    /// at most half the ledger's replay window].
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub valid_for: Option<Duration>,
     /// Write an unsigned draft to FILE instead of submitting; sign it with 'kanjo tx sign'.
@@ -210,7 +210,8 @@ pub fn cosigning(
     if let Some(key) = &sign.idempotency_key {
         draft = draft.idempotency_key(key);
     }
-    let valid_for = sign.valid_for.unwrap_or_else(|| fit_validity(session, VALID_FOR_DEFAULT));
+    let default = if sign.draft.is_some() { DRAFT_VALID_FOR } else { VALID_FOR_DEFAULT };
+    let valid_for = sign.valid_for.unwrap_or_else(|| fit_validity(session, default));
     let body = draft.operations(operations).valid_for(valid_for).body()?;
     Ok(Cosigning::with_signers(body, signers)?)
 }
@@ -339,7 +340,7 @@ pub fn sign_locally(ctx: &Context, cosigning: &mut Cosigning, keys: &[String]) -
             if !all_keys(cosigning).contains(&file.public()) {
                 return Err(foreign_key(ctx, name, &all_keys(cosigning)));
             }
-            cosigning.sign(&ctx.unlock(&file)?)?;
+            ctx.sign(&file, cosigning)?;
         }
     } else {
         let mut files = Vec::new();
@@ -350,7 +351,7 @@ pub fn sign_locally(ctx: &Context, cosigning: &mut Cosigning, keys: &[String]) -
         for file in &files {
             // Skip keys of signers who have already reached their threshold.
             if cosigning.unsigned_keys().contains(&file.public()) {
-                cosigning.sign(&ctx.unlock(file)?)?;
+                ctx.sign(file, cosigning)?;
             }
         }
     }

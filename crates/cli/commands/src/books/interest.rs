@@ -5,7 +5,7 @@
 //! - Every selected wallet is either paid or reported with the reason why not.
 //! - Periods only move forward, so no payment passes over unpaid days unless that is asked for.
 
-use super::{SideArg, books_of, failure, is_frozen, no_operation, signers_for};
+use super::{SideArg, books_of, failure, no_operation, signers_for};
 use crate::accounts::wallet;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use kanjo_api::books::{Accrual, AccrualPage, AccrualQuery, BooksView};
@@ -13,13 +13,15 @@ use kanjo_api::{SubmitOutcome, TokenRef, TokenView};
 use kanjo_cli_kit::args::parse_rate;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::draft::DraftSeries;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
 use kanjo_cli_kit::keyring::{Keyring, parties};
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim};
 use kanjo_cli_kit::parse::ArgError;
+use kanjo_cli_kit::policy::rate_text;
 use kanjo_cli_kit::proven::untrusted;
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{SendOutcome, SignArgs, send_cosigned};
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs};
 use kanjo_client::Limits;
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, PERIOD_DAYS_MAX, Rounding};
 use kanjo_types::journal::Side;
@@ -34,8 +36,6 @@ use std::time::Duration;
 
 /// Number of wallets in one request for accruals, and so in one transaction.
 const GROUP_MAX: usize = 100;
-/// Number of users who can sign one transaction.
-const SIGNERS_MAX: usize = 16;
 /// Number of times that a group is computed while others keep changing the books.
 const ATTEMPTS_MAX: usize = 8;
 /// How long a node may take for a page. It reads the history of up to 1,000 wallets.
@@ -68,7 +68,7 @@ pub enum InterestCommand {
         #[command(flatten)]
         run: RunArgs,
     },
-    /// Charge interest on debit balances. The issuer and the owners of the wallets sign.
+    /// Charge interest on debit balances. The issuer signs; the debtors need not.
     #[command(after_help = "Example:\n  \
         kanjo interest charge --category assets:loans --token JPY --to income --rate 6% \\\n    \
         --month 2026-03 --day-count act/360")]
@@ -158,8 +158,9 @@ pub struct RunArgs {
     /// Signing key, by name or path; can be repeated. Default: those of the home directory.
     #[arg(long = "key", value_name = "KEY")]
     keys: Vec<String>,
-    /// Write an unsigned draft to FILE instead of submitting, for at most 100 wallets.
-    #[arg(long, value_name = "FILE")]
+    /// Write an unsigned draft to PATH instead of submitting. For more than 100 wallets, that
+    /// becomes a directory of drafts.
+    #[arg(long, value_name = "PATH")]
     draft: Option<PathBuf>,
 }
 
@@ -333,9 +334,8 @@ impl<'a> Accruals<'a> {
         });
         ctx.output(&json, || {
             let InterestTerms { period, rate_ppm, day_count, rounding } = self.terms;
-            let rate = Amount(rate_ppm.into()).to_decimal(4);
-            let rate = rate.trim_end_matches('0').trim_end_matches('.');
-            say!("Interest for {period}: {rate}% a year, {day_count}, rounded {rounding}");
+            let rate = rate_text(rate_ppm);
+            say!("Interest for {period}: {rate} a year, {day_count}, rounded {rounding}");
             let labels = Labels::of(self.session);
             let money = |amount| labels.money(self.token.id, amount);
             let columns =
@@ -403,7 +403,6 @@ enum Status {
     Gap {
         unpaid: InterestPeriod,
     },
-    NoKey,
     Failed {
         result: ResultCode,
     },
@@ -416,7 +415,6 @@ impl Status {
             Self::Overlap { .. }
                 | Self::LaterPeriod { .. }
                 | Self::Gap { .. }
-                | Self::NoKey
                 | Self::Failed { .. }
         )
     }
@@ -435,13 +433,16 @@ impl Status {
             }
             Self::LaterPeriod { through } => format!(
                 "not booked now: a later period is booked, through {through}, so these days can \
-                 no longer be booked as interest; if they were left out, they need a transfer"
+                 no longer be booked as interest; if they were left out, they need a booking"
             ),
             Self::Gap { unpaid } => format!(
                 "not booked: earlier days are unpaid; book them first with --period {unpaid}, or \
                  give them up with --forgo-unpaid-days"
             ),
-            Self::NoKey => "not booked: its owner must sign, but has no key here".to_owned(),
+            Self::Failed { result: ResultCode::NotWalletOwner } => {
+                "not booked: the ledger has seen no debt that bears so much; add its owner with --as"
+                    .to_owned()
+            }
             Self::Failed { result } => format!("not booked: {}", result.code()),
         }
     }
@@ -453,9 +454,6 @@ struct Outcome {
     amount: Amount,
     #[serde(flatten)]
     status: Status,
-    /// The owner of a wallet that is charged.
-    #[serde(skip)]
-    payer: Option<UserId>,
 }
 
 /// The payment of the accruals, in groups.
@@ -479,6 +477,12 @@ impl<'a> Run<'a> {
         args: &RunArgs,
     ) -> CliResult<Self> {
         let Accruals { session, token, books, terms, .. } = accruals;
+        if terms.rate_ppm > token.policy.interest_limit_ppm() {
+            let limit = rate_text(token.policy.interest_limit_ppm());
+            return Err(
+                failure(ResultCode::InterestTooHigh).hint(format!("the maximum is {limit}"))
+            );
+        }
         let counterparty = session.book.wallet(other)?;
         let last = terms.period.last;
         let is_open = books.closed_through < Some(last);
@@ -494,10 +498,11 @@ impl<'a> Run<'a> {
         let author = *signers.first().unwrap_or(&token.issuer);
         let owner = wallet::find(session, counterparty)?.owner;
         signers.extend((accruals.side == Side::Credit).then_some(owner));
-        let mut keyring = Keyring::new(ctx, session, &args.keys)?;
-        if args.draft.is_none() {
-            keyring.require(session, &signers)?;
-        }
+        let mut keyring = match args.draft {
+            Some(_) => Keyring::for_drafts(session),
+            None => Keyring::new(ctx, session, &args.keys)?,
+        };
+        keyring.require(session, &signers)?;
         Ok(Self {
             ctx,
             accruals,
@@ -527,51 +532,30 @@ impl<'a> Run<'a> {
     }
 
     fn pay_all(&mut self, outcomes: &mut [Outcome]) -> CliResult {
-        let session = self.accruals.session;
-        let is_draft = self.sign.draft.is_some();
-        let mut groups: Vec<(BTreeSet<UserId>, Vec<&mut Outcome>)> = Vec::new();
-        for it in outcomes {
-            if it.wallet == self.counterparty
-                && matches!(it.status, Status::Due | Status::Gap { .. })
-            {
-                it.status = Status::Counterparty;
-            }
-            if !matches!(it.status, Status::Due) {
-                continue;
-            }
-            if self.accruals.side == Side::Debit {
-                let owner = *it.payer.insert(wallet::find(session, it.wallet)?.owner);
-                if !is_draft && !self.keyring.add_registered(session, owner)? {
-                    it.status = Status::NoKey;
-                    continue;
-                }
-            }
-            match groups.last_mut() {
-                Some((signers, group))
-                    if group.len() < GROUP_MAX && signers.len() < SIGNERS_MAX =>
-                {
-                    signers.extend(it.payer);
-                    group.push(it);
-                }
-                _ => {
-                    groups.push((self.signers.iter().copied().chain(it.payer).collect(), vec![it]))
-                }
-            }
-        }
-        if is_draft && groups.len() > 1 {
-            return Err(CliError::usage("a draft holds at most 100 wallets and 16 signers"));
-        }
-        groups.into_iter().try_for_each(|(_, group)| self.pay_group(group))
+        let own = outcomes.iter_mut().filter(|it| it.wallet == self.counterparty);
+        own.filter(|it| matches!(it.status, Status::Due | Status::Gap { .. }))
+            .for_each(|it| it.status = Status::Counterparty);
+        let mut due: Vec<_> =
+            outcomes.iter_mut().filter(|it| matches!(it.status, Status::Due)).collect();
+        let count = due.len().div_ceil(GROUP_MAX);
+        let drafts = self.sign.draft.as_ref().map(|path| DraftSeries::new(path, count));
+        let mut drafts = drafts.transpose()?;
+        due.chunks_mut(GROUP_MAX).try_for_each(|group| {
+            self.pay_group(group.iter_mut().map(|it| &mut **it).collect(), &mut drafts)
+        })
     }
 
     /// Pays a group in one transaction, without the wallets that make it fail.
-    fn pay_group(&mut self, mut group: Vec<&mut Outcome>) -> CliResult {
+    fn pay_group(
+        &mut self,
+        mut group: Vec<&mut Outcome>,
+        drafts: &mut Option<DraftSeries>,
+    ) -> CliResult {
         let accruals = self.accruals;
         let session = self.accruals.session;
         let mut attempts = 0;
-        let mut is_screened = false;
         while !group.is_empty() {
-            // The previous group was back-dated, so a height from before it is out of date.
+            // The amounts must be those of the height that the operations name.
             let wallets: Vec<_> = group.iter().map(|it| it.wallet).collect();
             let page = accruals.page(accruals.terms.period, &wallets, None)?;
             for (it, accrual) in group.iter_mut().zip(&page.accruals) {
@@ -582,18 +566,10 @@ impl<'a> Run<'a> {
                 break;
             }
             let operations = self.operations(&group, page.height);
-            if self.sign.draft.is_some() {
-                let payers = group.iter().filter_map(|it| it.payer);
-                let signers: Vec<_> = self.signers.iter().copied().chain(payers).collect();
-                let rest =
-                    operations.into_iter().filter(|it| !matches!(it, Operation::Parties { .. }));
-                self.sent.push(send_cosigned(
-                    self.ctx,
-                    session,
-                    &signers,
-                    rest.collect(),
-                    &self.sign,
-                )?);
+            if let Some((drafts, path)) = drafts.as_mut().zip(self.sign.draft.clone()) {
+                let draft = self.keyring.draft(self.author, operations)?;
+                self.sent.push(SendOutcome::Drafted { draft: path, id: draft.id() });
+                drafts.add(session, draft)?;
                 break;
             }
             let first = operations.len() - group.len();
@@ -610,31 +586,14 @@ impl<'a> Run<'a> {
             let culprit = index.and_then(|it| group.get_mut(it));
             let culprit = culprit.filter(|_| concerns_wallet(result, accruals.side));
             culprit.ok_or_else(|| failure(result))?.status = Status::Failed { result };
-            if !std::mem::replace(&mut is_screened, true) {
-                self.leave_out_frozen(&mut group)?;
-            }
             group.retain(|it| matches!(it.status, Status::Due));
-        }
-        Ok(())
-    }
-
-    /// Marks the frozen wallets. A failed transaction for each would use up the log budget.
-    fn leave_out_frozen(&self, group: &mut [&mut Outcome]) -> CliResult {
-        let Accruals { session, ref token, side, .. } = *self.accruals;
-        let result =
-            if side == Side::Credit { ResultCode::TargetFrozen } else { ResultCode::SourceFrozen };
-        for it in group {
-            let balances = session.client.wallet_page(it.wallet, token.id)?.balances;
-            if balances.iter().any(|it| it.token == token.id && is_frozen(it, side)) {
-                it.status = Status::Failed { result };
-            }
         }
         Ok(())
     }
 
     fn operations(&self, group: &[&mut Outcome], height: u64) -> Vec<Operation> {
         let Accruals { ref token, ref books, side, terms, .. } = *self.accruals;
-        let signers = self.signers.iter().copied().chain(group.iter().filter_map(|it| it.payer));
+        let signers = self.signers.iter().copied();
         let date = Some(self.value_date).filter(|date| *date != books.today);
         let payments = group.iter().map(|it| {
             Operation::PayInterest(PayInterest {
@@ -655,11 +614,10 @@ impl<'a> Run<'a> {
 /// Returns whether a failure can be that of one wallet, so that the others can still be paid.
 fn concerns_wallet(result: ResultCode, side: Side) -> bool {
     match result {
-        ResultCode::TargetFrozen | ResultCode::BalanceLimit => side == Side::Credit,
-        ResultCode::SourceFrozen
-        | ResultCode::InsufficientFunds
-        | ResultCode::BelowFloor
-        | ResultCode::ClaimOpen => side == Side::Debit,
+        ResultCode::TargetFrozen => side == Side::Credit,
+        ResultCode::SourceFrozen | ResultCode::InsufficientFunds | ResultCode::ClaimOpen => {
+            side == Side::Debit
+        }
         ResultCode::TokenFrozen
         | ResultCode::BooksChanged
         | ResultCode::PeriodClosed
@@ -667,6 +625,7 @@ fn concerns_wallet(result: ResultCode, side: Side) -> bool {
         | ResultCode::DateTooEarly
         | ResultCode::PeriodNotOver
         | ResultCode::ApprovalNeeded
+        | ResultCode::SupplyCap
         | ResultCode::QuotaExceeded => false,
         _ => true,
     }
@@ -681,7 +640,6 @@ fn outcomes_of(accruals: &Accruals<'_>) -> CliResult<Vec<Outcome>> {
         status: gaps
             .get(&it.wallet)
             .map_or(accruals.status(&it), |gap| Status::Gap { unpaid: *gap }),
-        payer: None,
     };
     Ok(all.into_iter().map(outcome).collect())
 }

@@ -1,11 +1,12 @@
 //! `kanjo books`: a token's chart of categories, the classification of wallets, and closes.
 
+pub mod booking;
 pub mod interest;
 pub mod trial_balance;
 
 use clap::{Args, Subcommand, ValueEnum};
 use kanjo_api::books::{BooksView, TrialBalance, TrialBalanceQuery, digest_of};
-use kanjo_api::{BalanceView, TokenRef, TokenView};
+use kanjo_api::{TokenRef, TokenView};
 use kanjo_cli_kit::approvals::{ProposalArgs, earlier_action, order};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult, hint_for_code};
@@ -18,7 +19,7 @@ use kanjo_cli_kit::submit::{
 };
 use kanjo_types::books::lineage;
 use kanjo_types::journal::Side;
-use kanjo_types::money::{AdminAction, Condition, Direction, Role};
+use kanjo_types::money::{AdminAction, Condition, Role};
 use kanjo_types::{Date, Hash, Operation, ResultCode, TokenId, UserId};
 use serde_json::json;
 
@@ -39,7 +40,7 @@ pub enum BookkeepingCommand {
     #[command(after_help = "Example:\n  \
         kanjo books define assets:loans expenses:interest --token JPY --side debit")]
     Define(DefineArgs),
-    /// Put wallets into a category. In a debit category, a wallet can pay without funds.
+    /// Put wallets into a category, under which their balances are reported.
     #[command(after_help = "Example:\n  \
         kanjo books classify loan-7 --category assets:loans --token JPY --since 2026-03-01")]
     Classify(ClassifyArgs),
@@ -98,7 +99,7 @@ pub struct DefineArgs {
     /// Categories with all their levels, such as assets:loans.
     #[arg(value_name = "CATEGORY", required = true)]
     categories: Vec<String>,
-    /// Their normal side. Debit needs a token that was created with --credit.
+    /// Their normal side.
     #[arg(long, value_enum)]
     side: SideArg,
     #[command(flatten)]
@@ -111,7 +112,7 @@ pub struct ClassifyArgs {
     /// Wallet ids or local names.
     #[arg(value_name = "WALLET", required = true)]
     wallets: Vec<String>,
-    /// The category. If its normal side is debit, the token's approver signs too.
+    /// The category.
     #[arg(long)]
     category: String,
     /// The first date on which it applies. Default: today.
@@ -159,15 +160,6 @@ pub(crate) fn books_of(session: &Session, token: TokenId) -> CliResult<BooksView
     Ok(session.client.books(&TokenRef::Number(token))?)
 }
 
-/// Returns whether a freeze blocks the entries of one side.
-pub(crate) fn is_frozen(balance: &BalanceView, side: Side) -> bool {
-    let stops = match side {
-        Side::Credit => Direction::stops_incoming,
-        Side::Debit => Direction::stops_outgoing,
-    };
-    balance.frozen.is_some_and(stops)
-}
-
 /// Returns the users in `names`, and as many further holders of `roles` as must sign.
 pub(crate) fn signers_for(
     ctx: &Context,
@@ -192,10 +184,10 @@ impl AccountantArgs {
         ctx: &Context,
         session: &Session,
         token: &TokenView,
-        roles: &[Role],
         operations: Vec<Operation>,
     ) -> CliResult<SendOutcome> {
-        let signers = signers_for(ctx, session, token, roles, &self.signers, &self.sign)?;
+        let signers =
+            signers_for(ctx, session, token, &[Role::Accountant], &self.signers, &self.sign)?;
         send_cosigned(ctx, session, &signers, operations, &self.sign)
     }
 }
@@ -210,7 +202,7 @@ fn open(ctx: &Context, session: &Session, args: &OpenArgs) -> CliResult {
     let json =
         json!({ "token": token.id, "time_zone": time_zone, "default_category": default_category });
     let operation = Operation::OpenBooks { token: token.id, time_zone, default_category };
-    let sent = args.by.send(ctx, session, &token, &[Role::Accountant], vec![operation])?;
+    let sent = args.by.send(ctx, session, &token, vec![operation])?;
     let done = format!("Opened the books of {} in {}.", token.symbol, args.time_zone);
     print_sent(ctx, json, &sent, &done, "")
 }
@@ -265,7 +257,7 @@ fn define(ctx: &Context, session: &Session, args: &DefineArgs) -> CliResult {
         category: (*it).to_owned(),
         normal_side,
     });
-    let sent = args.by.send(ctx, session, &token, &[Role::Accountant], operations.collect())?;
+    let sent = args.by.send(ctx, session, &token, operations.collect())?;
     let done =
         format!("Defined with the normal side {}: {}.", normal_side.name(), added.join(", "));
     let json = json!({ "token": token.id, "categories": added, "normal_side": normal_side });
@@ -277,12 +269,6 @@ fn classify(ctx: &Context, session: &Session, args: &ClassifyArgs) -> CliResult 
     let category = &args.category;
     let since = args.since;
     let books = books_of(session, token.id)?;
-    let found = books.categories.iter().find(|it| it.category == *category);
-    let roles: &[Role] =
-        match found.ok_or_else(|| failure(ResultCode::UnknownCategory))?.normal_side {
-            Side::Debit => &[Role::Accountant, Role::Approver],
-            Side::Credit => &[Role::Accountant],
-        };
     let wallets = args.wallets.iter().map(|it| session.book.wallet(it));
     let wallets = wallets.collect::<CliResult<Vec<_>>>()?;
     let operations = wallets.iter().map(|&wallet| Operation::Classify {
@@ -291,7 +277,7 @@ fn classify(ctx: &Context, session: &Session, args: &ClassifyArgs) -> CliResult 
         category: category.clone(),
         since,
     });
-    let sent = args.by.send(ctx, session, &token, roles, operations.collect())?;
+    let sent = args.by.send(ctx, session, &token, operations.collect())?;
     let since = since.unwrap_or(books.today);
     let done = format!("Classified as {category} since {since}: {}.", args.wallets.join(", "));
     let json =

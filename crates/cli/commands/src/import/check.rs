@@ -3,18 +3,18 @@
 
 use super::batch::{Phase, SIGNERS_MAX};
 use super::plan::{Plan, Presence};
-use super::source::{OPENING_REFERENCE, net, signed};
+use super::source::{net, signed};
 use super::table::{Origin, Problems};
-use crate::books::is_frozen;
+use kanjo_api::PAGE_MAX;
 use kanjo_api::dry_run::DryRunRequest;
-use kanjo_api::{PAGE_MAX, TokenRef};
 use kanjo_cli_kit::context::Session;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::keyring::{Keyring, parties};
 use kanjo_client::Optional as _;
 use kanjo_client::Page;
-use kanjo_types::books::{CATEGORIES_MAX, CATEGORY_SEPARATOR};
-use kanjo_types::journal::{PostingKind, Side};
+use kanjo_types::books::{CATEGORIES_MAX, CATEGORY_SEPARATOR, ImportedDays};
+use kanjo_types::journal::Side;
+use kanjo_types::money::Direction;
 use kanjo_types::quota::Resource;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Amount, Date, Operation, Record, ResultCode, WalletId};
@@ -75,7 +75,7 @@ impl Checker<'_> {
     }
 
     fn check_chart(&mut self) {
-        let Plan { source, sides, token, .. } = &*self.plan;
+        let Plan { source, sides, .. } = &*self.plan;
         for it in &source.categories {
             let parent = it.name.rsplit_once(CATEGORY_SEPARATOR).map(|(parent, _)| parent);
             if let Some(parent) = parent.filter(|it| !sides.contains_key(*it)) {
@@ -83,8 +83,6 @@ impl Checker<'_> {
             }
             if sides.get(&it.name) != Some(&it.normal_side) {
                 self.problems.add(it.origin, "the chart has it with the other normal side");
-            } else if it.normal_side == Side::Debit && !token.policy.credit {
-                self.problems.add(it.origin, "the side debit needs a token that permits credit");
             }
         }
         if sides.len() > CATEGORIES_MAX as usize {
@@ -151,7 +149,9 @@ impl Checker<'_> {
         }
         let balance = if pending.debits > 0 { net(self.plan.history(index)) } else { 0 };
         let limit = policy.classes.first().and_then(|it| it.max_balance);
-        let reason = if balance < 0 && !self.is_debit_normal(index) {
+        let reason = if balance < 0 && !policy.credit {
+            format!("ends at {}, but the token permits no credit", self.money(balance))
+        } else if balance < 0 && !self.is_debit_normal(index) {
             format!("ends at {}, but is not in a debit category", self.money(balance))
         } else if target.presence != Presence::New {
             return;
@@ -253,45 +253,17 @@ impl Checker<'_> {
         Ok(first)
     }
 
-    /// Returns the date of the opening balance that an earlier import gave an account. It is among
-    /// the imported entries with which the journal starts.
-    fn earlier_opening(&self, index: usize) -> CliResult<Option<Date>> {
-        let (wallet, token) =
-            (self.plan.account(index).1.wallet, TokenRef::Number(self.plan.token.id));
-        let mut cursor = None::<String>;
-        loop {
-            let page = self.plan.client.journal(wallet, &token, cursor.as_deref(), PAGE_MAX);
-            let Some(page) = page.optional()? else { return Ok(None) };
-            for it in &page.entries {
-                if it.kind != PostingKind::Import {
-                    return Ok(None);
-                }
-                if it.reference == OPENING_REFERENCE {
-                    return Ok(it.value_date.parse().ok());
-                }
-            }
-            cursor = page.next_cursor;
-            if cursor.is_none() {
-                return Ok(None);
-            }
-        }
-    }
-
-    /// Checks that no entry of an existing wallet precedes its opening balance or its category.
+    /// Checks that no entry of an existing wallet precedes its category.
     fn check_start(&mut self, index: usize, pending: Pending) -> CliResult {
         let Some(first_date) = pending.first_date else { return Ok(()) };
-        let (opened, category) =
-            (self.earlier_opening(index)?, self.later_category(index, first_date)?);
+        let category = self.later_category(index, first_date)?;
         let (plan, (account, target)) = (&*self.plan, self.plan.account(index));
         let category =
             category.filter(|it| !target.needs_classifying && it.1 != plan.books.default_category);
         let (name, symbol, wallet) = (&account.name, &plan.token.symbol, target.wallet);
         for it in plan.history(index).iter().filter(|it| it.entry.date >= first_date) {
             let date = it.entry.date;
-            if let Some(opened) = opened.filter(|opened| date < *opened) {
-                let reason = format!("the opening balance of {name:?} on {opened} includes it");
-                self.problems.add(it.origin, reason);
-            } else if let Some((since, category)) = category.as_ref().filter(|it| date < it.0) {
+            if let Some((since, category)) = category.as_ref().filter(|it| date < it.0) {
                 let reason = format!(
                     "{name:?} is in {category} only since {since}; first run: kanjo books classify \
                      {wallet} --category {category} --token {symbol} --since {first_date}"
@@ -317,12 +289,21 @@ impl Checker<'_> {
                 .add(origin, format!("{name:?} has entries already, so it cannot be opened"));
         }
         let entries = || plan.history(index).iter().filter(|it| it.entry.date >= first_date);
-        if let Some(Record::Accrual(it)) = self.record(Table::Accruals, index)?
-            && let Some(through) = it.paid_through.max(it.charged_through)
-        {
-            for it in entries().filter(|it| it.entry.date <= through) {
-                self.problems
-                    .add(it.origin, format!("{name:?} has had interest through {through}"));
+        if let Some(Record::Accrual(past)) = self.record(Table::Accruals, index)? {
+            let days = ImportedDays::of(plan.number(), entries().map(|it| &it.entry));
+            if let Some(earlier) = days.and_then(|days| past.overlapped_import(days)) {
+                let reason = format!(
+                    "an earlier import has covered {name:?} through {}; leave those days out",
+                    earlier.last
+                );
+                let row = entries().find(|it| it.entry.date >= earlier.first);
+                self.problems.add(row.map_or(account.origin, |it| it.origin), reason);
+            }
+            if let Some(through) = past.paid_through.max(past.charged_through) {
+                for it in entries().filter(|it| it.entry.date <= through) {
+                    self.problems
+                        .add(it.origin, format!("{name:?} has had interest through {through}"));
+                }
             }
         }
         // An issuance is subject to the same rules as the credits, and it can be tried.
@@ -340,9 +321,12 @@ impl Checker<'_> {
             ),
         };
         let funds = pending.credits.saturating_add(state.as_ref().map_or(0, |it| it.available.0));
-        if has_debits && state.is_some_and(|it| is_frozen(&it, Side::Debit)) {
+        if has_debits && state.and_then(|it| it.frozen).is_some_and(Direction::stops_outgoing) {
             result = ResultCode::SourceFrozen;
-        } else if pending.debits > funds && !is_debit_normal && !account.is_incomplete {
+        } else if pending.debits > funds
+            && !(is_debit_normal && plan.token.policy.credit)
+            && !account.is_incomplete
+        {
             result = ResultCode::InsufficientFunds;
         }
         // The last two are reported once, for the whole import.
@@ -360,7 +344,9 @@ impl Checker<'_> {
         }
         let peak = pending.iter().fold(token.supply.0, |sum, it| sum.saturating_add(it.credits));
         let debits: u128 = pending.iter().map(|it| it.debits).sum();
-        if token.policy.supply_cap.is_some_and(|cap| peak > cap.0.max(token.supply.0)) {
+        let is_above =
+            |cap: Amount| peak > cap.0.saturating_sub(token.credit.0).max(token.supply.0);
+        if token.policy.supply_cap.is_some_and(is_above) {
             self.problems.add(None, "the credit balances would take the supply above its cap");
         }
         if debits > peak {

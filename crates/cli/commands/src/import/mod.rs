@@ -20,6 +20,7 @@ use clap::Args;
 use kanjo_api::accounts::{AccountQuery, LabelView};
 use kanjo_cli_kit::args::parse_amount_or_zero;
 use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::draft::DraftSeries;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
 use kanjo_cli_kit::keyring::{Keyring, parties};
 use kanjo_cli_kit::output::format::{per_second, seconds};
@@ -29,7 +30,6 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::SignArgs;
 use kanjo_client::Optional as _;
 use kanjo_types::hash::{TAG_ITEM, digest_of};
-use kanjo_types::journal::Side;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::Role;
 use kanjo_types::record::{self, RowKey};
@@ -37,7 +37,7 @@ use kanjo_types::{Operation, SignedAmount, WalletId};
 use plan::{Plan, Presence, number_from};
 use serde_json::json;
 use source::{FileArgs, Source, is_valid, net, signed};
-use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 use table::Problems;
 use writer::Totals;
@@ -85,6 +85,10 @@ pub struct ImportArgs {
     /// Signing key, by name or path; can be repeated. Default: those of the home directory.
     #[arg(long = "key", value_name = "KEY")]
     keys: Vec<String>,
+    /// Write the transactions as unsigned drafts to the new directory DIR. Once they are signed and
+    /// submitted, repeat the command to compare the ledger with the control totals.
+    #[arg(long, value_name = "DIR")]
+    draft: Option<PathBuf>,
 }
 
 /// Returns whether the token's issuer or accountant signed a transaction that both created a wallet
@@ -182,15 +186,10 @@ fn prepare(
     let token = session.token(&args.token)?;
     let books = books_of(session, token.id)?;
     let source = Source::read(&args.files, token.decimals, problems)?;
-    let sides = source.categories.iter().map(|it| (&it.name, it.normal_side));
-    let sides = sides.chain(books.categories.iter().map(|it| (&it.category, it.normal_side)));
-    let debit: BTreeSet<_> = sides.filter(|it| it.1 == Side::Debit).map(|it| it.0).collect();
-    let lends =
-        source.accounts.iter().any(|it| it.category.as_ref().is_some_and(|it| debit.contains(it)));
-    let roles = [Role::Issuer, Role::Accountant].into_iter().chain(lends.then_some(Role::Approver));
-    let sign = SignArgs { keys: args.keys.clone(), ..SignArgs::default() };
-    let signers =
-        signers_for(ctx, session, &token, &roles.collect::<Vec<_>>(), &args.signers, &sign)?;
+    let sign =
+        SignArgs { keys: args.keys.clone(), draft: args.draft.clone(), ..SignArgs::default() };
+    let roles = [Role::Issuer, Role::Accountant];
+    let signers = signers_for(ctx, session, &token, &roles, &args.signers, &sign)?;
     Plan::new(session, token, books, signers, source)
 }
 
@@ -225,7 +224,10 @@ pub fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
         );
     }
     let setup = manifest(&session, &plan, args.name.as_ref())?;
-    let mut keyring = Keyring::new(ctx, &session, &args.keys)?;
+    let mut keyring = match args.draft {
+        Some(_) => Keyring::for_drafts(&session),
+        None => Keyring::new(ctx, &session, &args.keys)?,
+    };
     keyring.require(&session, &plan.signers)?;
     plan.resolve(&session, &mut problems)?;
     Checker { session: &session, plan: &mut plan, keyring: &mut keyring, problems: &mut problems }
@@ -233,24 +235,55 @@ pub fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
     if args.dry_run || !problems.is_empty() {
         return report_check(ctx, &plan, files, &mut problems);
     }
+    let preparations = preparations(&plan, &setup);
+    if let Some(path) = &args.draft
+        && write_drafts(ctx, &session, &plan, &keyring, &preparations, path)?
+    {
+        return Ok(());
+    }
     keyring.unlock(ctx)?;
     let write = || {
-        let definitions = plan.definitions();
-        for operations in
-            definitions.chunks(DEFINITIONS_MAX).chain([&*setup]).filter(|it| !it.is_empty())
-        {
-            let parties = parties(plan.sponsor, plan.signers.iter().copied());
-            writer::send(
-                &plan,
-                &keyring,
-                parties.into_iter().chain(operations.to_vec()).collect(),
-            )?;
-        }
+        preparations.into_iter().try_for_each(|it| writer::send(&plan, &keyring, it).map(drop))?;
         writer::write_all(&plan, &keyring)
     };
     let ledger = write()
         .map_err(|error| error.hint("remove the cause, and repeat the command to resume"))?;
     report_result(ctx, &plan, control, ledger, started)
+}
+
+/// Returns the transactions that define the files' categories and create the manifest.
+fn preparations(plan: &Plan, manifest: &[Operation]) -> Vec<Vec<Operation>> {
+    let definitions = plan.definitions();
+    let transactions = definitions.chunks(DEFINITIONS_MAX).chain([manifest]);
+    let declared = |operations: &[Operation]| {
+        let parties = parties(plan.sponsor, plan.signers.iter().copied());
+        parties.into_iter().chain(operations.to_vec()).collect()
+    };
+    transactions.filter(|it| !it.is_empty()).map(declared).collect()
+}
+
+/// Writes the transactions that are missing as drafts. Returns `false` if there are none.
+fn write_drafts(
+    ctx: &Context,
+    session: &Session,
+    plan: &Plan,
+    keyring: &Keyring,
+    preparations: &[Vec<Operation>],
+    path: &Path,
+) -> CliResult<bool> {
+    let batches = plan.batches.iter().filter(|batch| !plan.is_written(batch));
+    let batches = batches.map(|batch| plan.operations(batch)).filter(|it| !it.is_empty());
+    let mut missing = preparations.iter().cloned().chain(batches).peekable();
+    if missing.peek().is_none() {
+        return Ok(false);
+    }
+    let mut drafts = DraftSeries::new(path, usize::MAX)?;
+    missing.try_for_each(|it| drafts.add(session, keyring.draft(plan.sponsor, it)?))?;
+    ctx.output(&json!({ "draft": path }), || {
+        say!("Every row is good. Wrote the drafts to {}.", path.display());
+        ctx.suggest(&format!("tx sign {} --key KEY (by each signer)", path.display()));
+    })?;
+    Ok(true)
 }
 
 /// Returns the number of customers to create, and of the transactions that earlier runs wrote.

@@ -116,6 +116,12 @@ impl Plan {
         digest_of(TAG_ITEM, &self.secret)
     }
 
+    /// Returns the number by which the ledger tells this import from others. It depends on the
+    /// sponsor, as the markers do that keep a batch from being written twice.
+    pub(super) fn number(&self) -> u64 {
+        number_from(digest_of(TAG_ITEM, &(self.secret, self.sponsor)))
+    }
+
     pub(super) fn account(&self, index: usize) -> (&Account, Target) {
         let found = self.source.accounts.get(index).zip(self.targets.get(index).copied());
         guaranteed(found, "every account has a target")
@@ -303,6 +309,7 @@ impl Plan {
                     token: self.token.id,
                     wallet: self.account(part.account).1.wallet,
                     entries: self.entries(part).iter().map(|it| it.entry.clone()).collect(),
+                    import: self.number(),
                 });
             }
         }

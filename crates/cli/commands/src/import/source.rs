@@ -4,7 +4,7 @@ use super::table::{Columns, Origin, Problems, Row, read_rows};
 use clap::Args;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_client::TransactionBuilder;
-use kanjo_types::books::{CATEGORY_PATH_BYTES_MAX, ImportedEntry};
+use kanjo_types::books::{CATEGORY_PATH_BYTES_MAX, ImportedEntry, OPENING_REFERENCE};
 use kanjo_types::hash::{TAG_ITEM, digest_of};
 use kanjo_types::journal::Side;
 use kanjo_types::label::EXTERNAL_ID_BYTES_MAX;
@@ -15,9 +15,6 @@ use kanjo_types::{
 };
 use std::collections::HashMap;
 use std::path::PathBuf;
-
-/// The reference of the entry that is an opening balance.
-pub(super) const OPENING_REFERENCE: &str = "opening balance";
 
 /// The files of an import.
 #[derive(Debug, Args)]

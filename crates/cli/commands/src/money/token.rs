@@ -49,7 +49,7 @@ pub enum TokenCommand {
     /// Issue new money to a wallet. The issuer signs.
     #[command(after_help = "Example:\n  kanjo token issue JPY alice 50000")]
     Issue(SupplyArgs),
-    /// Withdraw money from circulation, out of one of the issuer's wallets. The issuer signs.
+    /// Withdraw money from circulation. The issuer and the wallet's owner sign.
     #[command(after_help = "Example:\n  kanjo token redeem JPY operator 50000")]
     Redeem(SupplyArgs),
     /// Change the token's policy, within its charter.
@@ -200,6 +200,9 @@ fn show(ctx: &Context, token: &str) -> CliResult {
         say!("  issued          {}", shown(token.issued));
         say!("  redeemed        {}", shown(token.redeemed));
         say!("  in circulation  {}", shown(token.supply));
+        if token.credit > Amount::ZERO {
+            say!("  credit          {}", shown(token.credit));
+        }
         show_rules(&session, &token, &labels);
     })
 }
@@ -281,11 +284,11 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
         _ => pick_signer(ctx, &session, &holders, named, sign)?,
     };
     let mut signers = vec![issuer];
+    for name in args.order.signers.iter().skip(1) {
+        signers.push(session.book.user(name)?);
+    }
     if is_dated {
         // A proposal has no value date, so several issuers sign together.
-        for name in args.order.signers.iter().skip(1) {
-            signers.push(session.book.user(name)?);
-        }
         add_holders(ctx, &session, &token, &[Role::Issuer], &mut signers, sign)?;
     }
     let signers = args.date.signers(ctx, &session, &token, signers, sign, &args.mode)?;

@@ -15,9 +15,7 @@ use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::output::text::{bold, dim, green, parse_duration, red, utc};
 use kanjo_cli_kit::proven::ProvenRecords;
 use kanjo_cli_kit::quorum::check_quorum_remains;
-use kanjo_cli_kit::submit::{
-    DRAFT_VALID_FOR, SignArgs, fit_validity, orders_of, sign_locally, submit_tracked,
-};
+use kanjo_cli_kit::submit::{SignArgs, orders_of, sign_locally, submit_tracked};
 use kanjo_cli_kit::{draft, say};
 use kanjo_client::Optional as _;
 use kanjo_client::{Client, Cosigning, now_ms};
@@ -50,13 +48,13 @@ pub enum TxCommand {
     /// Show what a draft does, without signing it. Works offline.
     #[command(after_help = "Example:\n  kanjo tx review payment.json")]
     Review {
-        /// The draft file.
+        /// The draft file, or a directory of them.
         file: PathBuf,
     },
     /// Add a signature to a draft. Works offline.
     #[command(after_help = "Example:\n  kanjo tx sign payment.json --key ann")]
     Sign {
-        /// The draft file.
+        /// The draft file, or a directory of them.
         file: PathBuf,
         /// Signing key, by name or path. Can be repeated.
         #[arg(long = "key", value_name = "KEY", required = true)]
@@ -77,7 +75,7 @@ pub enum TxCommand {
 /// Options of `kanjo tx submit` and `kanjo bundle send`.
 #[derive(Debug, Args)]
 pub struct SubmitArgs {
-    /// The draft file.
+    /// The draft file, or a directory of them. They are submitted in order, until one fails.
     file: PathBuf,
     /// Show the outcome and the fees that its operations would have now, and exit with 1 if they
     /// would fail. Its signatures are neither needed nor sent.
@@ -107,14 +105,12 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
     match command {
         TxCommand::Show { id } => show(ctx, id),
         TxCommand::Draft(DraftArgs { payment, out, valid_for }) => {
-            let valid_for = match valid_for {
-                None => Some(fit_validity(&ctx.session()?, DRAFT_VALID_FOR)),
-                given => given,
-            };
             let sign = SignArgs { valid_for, draft: Some(out), ..SignArgs::default() };
             pay_with(ctx, &payment, &sign, &DryRunArgs::default())
         }
-        TxCommand::Review { file } => review(ctx, &file),
+        TxCommand::Review { file } => {
+            draft::files(&file)?.iter().try_for_each(|it| review(ctx, it))
+        }
         TxCommand::Sign { file, keys } => sign_file(ctx, &file, &keys, ["tx sign", "tx submit"]),
         TxCommand::Export { file } => {
             print_json(&draft::read(&file)?.finish()?);
@@ -164,9 +160,13 @@ fn check_membership_changes(ctx: &Context, client: &Client, body: &TransactionBo
     check_quorum_remains(ctx, changes)
 }
 
-/// Submits a fully signed draft file, or tries any draft.
+/// Submits fully signed drafts, or tries any.
 pub fn submit_file(ctx: &Context, args: &SubmitArgs) -> CliResult {
-    let draft = draft::read(&args.file)?;
+    draft::files(&args.file)?.iter().try_for_each(|file| submit_one(ctx, file, args))
+}
+
+fn submit_one(ctx: &Context, file: &Path, args: &SubmitArgs) -> CliResult {
+    let draft = draft::read(file)?;
     if args.dry_run {
         return try_draft(ctx, draft.body());
     }
@@ -218,7 +218,7 @@ fn review(ctx: &Context, path: &Path) -> CliResult {
     ctx.output(&json, || say!("  signed    {found} of {needed}"))
 }
 
-/// Signs a draft file with `keys`, or with the matching keys in the home directory. The last
+/// Signs a draft file, or all in a directory, with `keys`, or with the matching keys in the home directory. The last
 /// argument names the commands to suggest for further signing and for submitting.
 pub fn sign_file(
     ctx: &Context,
@@ -226,6 +226,22 @@ pub fn sign_file(
     keys: &[String],
     [sign_command, submit_command]: [&str; 2],
 ) -> CliResult {
+    let mut is_complete = true;
+    for file in draft::files(path)? {
+        is_complete &= sign_one(ctx, &file, keys, sign_command)?;
+    }
+    let path = path.display();
+    if !ctx.json {
+        ctx.suggest(&match is_complete {
+            true => format!("{submit_command} {path}"),
+            false => format!("{sign_command} {path} --key KEY (by another signer)"),
+        });
+    }
+    Ok(())
+}
+
+/// Signs one draft, and returns whether it then has all of its signatures.
+fn sign_one(ctx: &Context, path: &Path, keys: &[String], sign_command: &str) -> CliResult<bool> {
     let mut draft = draft::read(path)?;
     let book = ctx.home.book(draft.body().chain)?;
     let operations = present(ctx, &draft, &book)?;
@@ -259,15 +275,8 @@ pub fn sign_file(
                 book.user_name(signer.user).map_or_else(|| signer.user.to_string(), str::to_owned);
             say!("  {name} has provided {found} of {needed}");
         }
-        if found < needed {
-            ctx.suggest(&format!(
-                "{sign_command} {} --key KEY (by another signer)",
-                path.display()
-            ));
-        } else {
-            ctx.suggest(&format!("{submit_command} {}", path.display()));
-        }
-    })
+    })?;
+    Ok(found == needed)
 }
 
 /// The JSON output of `kanjo tx show`.

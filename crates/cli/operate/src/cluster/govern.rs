@@ -8,9 +8,7 @@ use kanjo_cli_kit::governors::{GovernArgs, governors, governors_or_operators};
 use kanjo_cli_kit::output::text::{bold, dim};
 use kanjo_cli_kit::quorum::{Forecast, check_quorum_remains};
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::submit::{
-    DRAFT_VALID_FOR, SendOutcome, SignArgs, fit_validity, pick_signers, send_cosigned,
-};
+use kanjo_cli_kit::submit::{SendOutcome, pick_signers, send_cosigned};
 use kanjo_integrity::measure::hash_binary;
 use kanjo_types::membership::{
     Measurement, Member, MemberStatus, Membership, MembershipChange, NodeCertificate,
@@ -256,8 +254,5 @@ pub fn send_changes(
     };
     let signers = pick_signers(ctx, &session, candidates, &args.signers, &args.sign)?;
     let operations = changes.iter().cloned().map(|change| Operation::ChangeMembership { change });
-    // Governors who sign offline need more than the usual two minutes.
-    let drafted = args.sign.draft.as_ref().map(|_| fit_validity(&session, DRAFT_VALID_FOR));
-    let sign = SignArgs { valid_for: args.sign.valid_for.or(drafted), ..args.sign.clone() };
-    send_cosigned(ctx, &session, &signers, operations.collect(), &sign)
+    send_cosigned(ctx, &session, &signers, operations.collect(), &args.sign)
 }
