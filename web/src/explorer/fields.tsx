@@ -25,7 +25,8 @@ const names = (text: string) => new Set(text.split(/\s+/));
 
 const AMOUNTS = names(`amount balance balances claims credit fee flat floor given held issued max_amount max_balance
   max_day max_fee max_payment overdraft paid paid_today posted put_in redeemed refunded remaining reserved shortfall
-  available booked supply_cap taken taken_out captured counted fee_paid tolerance limit settled total`);
+  available booked supply_cap taken taken_out captured counted fee_paid tolerance limit settled total
+  credit_peak peak`);
 const BRIDGE_AMOUNTS = names(`daily in_flight minimum unclaimed used`);
 const EVM_BYTES = names(`batch code data input output raw signatures`);
 const DURATIONS = names(`after_ms delay_ms gathering_ms milliseconds notice_ms proving_ms round_ms

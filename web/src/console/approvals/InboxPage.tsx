@@ -10,7 +10,7 @@ import { ScopedPage } from "../access";
 import { useT } from "../messages";
 import { loadRecords, type Row, useTokenChoice } from "../shared";
 import { OfficerButton } from "./Officer";
-import { authorityOf, progressOf, proveApprovals, proveDeciders } from "./proofs";
+import { progressOf, proveApprovals, proveDeciders } from "./proofs";
 import { StateBadge } from "./status";
 
 type Action = Row<"action"> & { time_ms: number };
@@ -32,8 +32,8 @@ function Subject({ action }: { action: ledger.AdminAction }) {
 }
 
 function Approvals({ record }: { record: Action }) {
-  const [t, authority] = [useT(), authorityOf(record.action)];
-  const { data } = useLedger(["deciders", authority], (kanjo, options) => proveDeciders(kanjo, authority, options));
+  const t = useT();
+  const { data } = useLedger(["deciders", record.id], (kanjo, options) => proveDeciders(kanjo, record.action, options));
   const { data: approvals } = useLedger(["approvals", record.id, record.links.version], (kanjo, options) =>
     proveApprovals(kanjo, record, options),
   );

@@ -99,6 +99,13 @@ function useTerms(action: ledger.AdminAction): Item[] {
         [t("review.block"), <Height value={action.height} />],
         [t("review.header"), <Id value={action.header} full />],
       ];
+    case "book":
+      return [
+        [t("review.debited"), <Party id={action.from} />],
+        [t("review.credited"), <Party id={action.to} />],
+        [t("amount"), money(action.amount)],
+        [t("review.valueDate"), action.value_date ?? t("books.today")],
+      ];
     case "close_period":
       return [
         [t("closing.through"), action.through],

@@ -54,6 +54,7 @@ export async function proveName(kanjo: Kanjo, id: string, options: Options): Pro
 const ROLES = {
   issue: "issuer",
   redeem: "issuer",
+  book: "issuer",
   freeze: "freezer",
   unfreeze: "freezer",
   set_terms: "approver",
@@ -84,16 +85,24 @@ function affectedRoles(action: ledger.AdminAction): readonly ledger.Role[] {
   return action.type === "set_role" || action.type === "set_policy" ? TOKEN_ROLES : [];
 }
 
-/** Returns the roles that decide on an action, and where. */
-export const authorityOf = (action: ledger.AdminAction) => ({
-  role: ROLES[action.type],
-  affected: affectedRoles(action),
-  scope: action.type === "recover" ? { user: action.user } : { token: action.token },
-});
+/** Returns the roles that must approve too: the issuer for what creates money, and the accountant for a value date. */
+async function proveFurtherRoles(kanjo: Kanjo, action: ledger.AdminAction, options: Options): Promise<ledger.Role[]> {
+  if (action.type === "book") return action.value_date ? ["accountant"] : [];
+  if (action.type === "set_terms" && action.credit) {
+    const key = locate({ table: "terms", wallet: action.wallet, token: action.token } as Row<"terms">);
+    return action.credit > ((await prove<"terms">(kanjo, key, options)).row?.credit ?? 0n) ? ["issuer"] : [];
+  }
+  if (action.type !== "set_policy") return [];
+  const rules = (await prove<"token">(kanjo, ["tokens", tokenKey(action.token)], options)).row?.rules;
+  const scheduled = rules?.scheduled_policy;
+  const { supply_cap: cap, credit } = (scheduled && scheduled.from_ms <= Date.now() ? scheduled : rules)?.policy ?? {};
+  const raisesCap = cap != null && (action.policy.supply_cap ?? cap + 1n) > cap;
+  return raisesCap || (action.policy.credit && !credit) ? ["issuer"] : [];
+}
 
-type Authority = ReturnType<typeof authorityOf>;
+type Scope = { user: ledger.UserId; token?: undefined } | { token: ledger.TokenId };
 
-async function proveGrant(kanjo: Kanjo, scope: Authority["scope"], role: ledger.Role, options: Options) {
+async function proveGrant(kanjo: Kanjo, scope: Scope, role: ledger.Role, options: Options) {
   const key = locate({ table: "authority", scope, role } as Row<"authority">);
   const { row } = await prove<"authority">(kanjo, key, options);
   if (row) return row;
@@ -102,17 +111,18 @@ async function proveGrant(kanjo: Kanjo, scope: Authority["scope"], role: ledger.
   return { holders: [existing(token.row, "unknown_token").issuer], threshold: 1 };
 }
 
-export async function proveDeciders(
-  kanjo: Kanjo,
-  { role, affected, scope }: Authority,
-  options: Options,
-): Promise<Deciders> {
+export async function proveDeciders(kanjo: Kanjo, action: ledger.AdminAction, options: Options): Promise<Deciders> {
+  const role = ROLES[action.type];
+  const scope = action.type === "recover" ? { user: action.user } : { token: action.token };
+  const grantsOf = (roles: readonly ledger.Role[]) =>
+    Promise.all(roles.map((it) => proveGrant(kanjo, scope, it, options)));
   const own = await proveGrant(kanjo, scope, role, options);
-  const others = await Promise.all(affected.map((it) => proveGrant(kanjo, scope, it, options)));
-  const stricter = others
+  const stricter = (await grantsOf(affectedRoles(action)))
     .filter(({ threshold }) => threshold > own.threshold)
     .map(({ holders, threshold }) => ({ holders: [...new Set([...own.holders, ...holders])], threshold }));
-  const rules = [own, ...stricter];
+  const rules = [own, ...stricter, ...(await grantsOf(await proveFurtherRoles(kanjo, action, options)))];
+  if (action.type === "book" || action.type === "redeem")
+    rules.push({ holders: [await proveOwner(kanjo, action.from)], threshold: 1 });
   return { role, holders: [...new Set(rules.flatMap(({ holders }) => holders))], rules };
 }
 
@@ -196,7 +206,7 @@ export interface Dossier extends ledger.ActionRequest {
 export async function proveAction(kanjo: Kanjo, id: string, options: Options): Promise<Dossier & Row<"action">> {
   const { proof, row } = await prove<"action">(kanjo, ["actions", idKey(ledger.ActionId.parse(id))], options);
   const record = existing(row, "unknown_action");
-  const deciders = await proveDeciders(kanjo, authorityOf(record.action), options);
+  const deciders = await proveDeciders(kanjo, record.action, options);
   const approved_by = await proveApprovals(kanjo, record, options);
   return { ...record, approved_by, proof, deciders, reversed: await proveAllReversed(kanjo, record.action, options) };
 }
@@ -255,7 +265,7 @@ async function pathOf(kanjo: Kanjo, trail: Reversed[], named: string[], amount: 
  */
 export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest, named: string[]): Promise<Dossier> {
   const { action } = request;
-  const deciders = await proveDeciders(kanjo, authorityOf(action), {});
+  const deciders = await proveDeciders(kanjo, action, {});
   if ("target" in action) return { ...request, deciders, reversed: [], proof: await proveSubject(kanjo, action) };
   if (action.type === "close_period") {
     const proof = await proveSubject(kanjo, { token: action.token, target: "token" });

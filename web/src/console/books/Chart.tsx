@@ -38,14 +38,12 @@ function Classify({ books }: { books: ledger.BooksView }) {
   async function draftOf(_: Kanjo, form: FormData): Promise<Draft> {
     const [wallet, category] = [ledger.WalletId.parse(textOf(form, "wallet")), textOf(form, "category")];
     const since = textOf(form, "since") || undefined;
-    const isDebit = books.categories.some((it) => it.category === category && it.normal_side === "debit");
     return {
       facts: [
         [t("review.wallet"), <Party id={wallet} />],
         [t("books.category"), <SafeText>{category}</SafeText>],
         [t("books.since"), since ?? t("books.today")],
       ],
-      details: isDebit && <strong>{t("books.debitWarning")}</strong>,
       content: (it) => it.classify({ token: books.token, wallet, category, since }),
     };
   }
