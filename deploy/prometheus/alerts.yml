@@ -183,11 +183,17 @@ groups:
           summary: "{{ $labels.instance }} reports a lowered quorum floor"
           runbook: docs/operating/alerts.md#kanjoquorumfloorlowered
       - alert: KanjoRepeatedRefusals
-        expr: kanjo_alerts > 0 or kanjo_gateway_alerts > 0
+        expr: kanjo_alerts{reason!~"quota|growth_budget"} > 0 or kanjo_gateway_alerts > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps refusing a client ({{ $labels.reason }})"
           runbook: docs/operating/alerts.md#kanjorepeatedrefusals
+      - alert: KanjoQuotaRunningOut
+        expr: kanjo_alerts{reason=~"quota|growth_budget"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a user close to a quota ({{ $labels.reason }})"
+          runbook: docs/operating/alerts.md#kanjoquotarunningout
       - alert: KanjoCredentialGuessing
         expr: |
           sum by (job) (

@@ -355,6 +355,19 @@ tests:
           - { labels: '{alertname="KanjoRepeatedRefusals", instance="a"}', value: 1 }
           - { labels: '{alertname="KanjoRepeatedRefusals", instance="g"}', value: 1 }
 
+  - name: a user comes close to a quota
+    interval: 1m
+    input_series:
+      - *scraped
+      - series: 'kanjo_alerts{job="kanjo", instance="a", reason="growth_budget"}'
+        values: 0 1
+    promql_expr_test:
+      - { eval_time: 0m, expr: *firing, exp_samples: [] }
+      - eval_time: 1m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="KanjoQuotaRunningOut", instance="a"}', value: 1 }
+
   - name: guesses at a node and a gateway add up, and other refusals do not
     interval: 1m
     input_series:

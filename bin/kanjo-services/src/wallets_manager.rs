@@ -198,7 +198,7 @@ fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         say!("  {kanjo}user create manager --key {public} --with-wallet --sponsor operator");
         say!(
             "  {kanjo}user quota manager --set users=unlimited --set storage_bytes=unlimited \
-            --set log_bytes=unlimited"
+            --set log_bytes=unlimited --set attributes=unlimited"
         );
         say!("  {kanjo}api-key create shop --data {data} --scope submit,read-all,fund");
         say!("  {kanjo}wallets-manager serve --data {data}");

@@ -120,7 +120,8 @@ pub enum Command {
     /// List the clients that the node or gateway is refusing repeatedly.
     #[command(after_help = "Example:\n  kanjo alerts\n\n\
         An alert is raised by 20 refusals of one kind within a minute, and ends five minutes\n\
-        after they have stopped. Each node and gateway has its own.")]
+        after they have stopped. Each node and gateway has its own. The leader also lists the\n\
+        users who have reached 80 % of a quota.")]
     Alerts,
     /// Fetch the ledger's genesis file, against which proofs are verified.
     Genesis(GenesisArgs),

@@ -47,7 +47,7 @@ function isFinished(record: RecordView["record"]): boolean {
     case "schedule":
       return record.status !== "active" && record.status !== "waiting";
     case "action":
-      return record.status === "done" || record.status === "rejected";
+      return record.status === "done" || record.status === "rejected" || record.status === "expired";
     case "claim":
       return record.paid >= record.amount;
     case "evm_receipt":

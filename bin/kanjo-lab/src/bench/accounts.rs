@@ -134,6 +134,7 @@ pub fn plan(operator: &SecretKey) -> CliResult<GenesisPlan> {
     let access = Access::Single(operator.public());
     let mut plan = GenesisPlan::new("Kanjo bench", vec![("operator".to_owned(), access)])?;
     plan.replay_window = WINDOW;
+    plan.quotas.log_bytes = kanjo_types::quota::QUOTA_MAX;
     plan.time_ms = GENESIS_MS;
     plan.vote_secret = Zeroizing::new([SEED_VOTE; 32]);
     plan.tokens = vsm_and_jpy("operator");

@@ -105,8 +105,8 @@ fn new_genesis(name: &str) -> Genesis {
             open_tokens: false,
             contracts: None,
             operators: vec!["u0".to_owned()],
-            // A long run registers any number of users.
-            quotas: Quotas { users: QUOTA_MAX, ..Quotas::DEFAULT },
+            // A long run registers any number of users, and makes any number of payments.
+            quotas: Quotas { users: QUOTA_MAX, log_bytes: QUOTA_MAX, ..Quotas::DEFAULT },
         },
         voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),

@@ -6,7 +6,9 @@ use kanjo_api::{ErrorBody, PROBLEM_MEDIA_TYPE};
 use kanjo_auth::Denial;
 use kanjo_limits::LimitError;
 use kanjo_types::outcome::Refusal;
+use kanjo_types::quota::retry_wait_s;
 use kanjo_types::transaction::RefusalError;
+use std::num::NonZeroU64;
 
 /// A response extension: the handler refused the request, or answered as if something did not
 /// exist, for lack of a right. The refusal is written to the audit log.
@@ -19,8 +21,8 @@ pub struct ApiError {
     /// The problem, which also holds the status.
     pub body: ErrorBody,
     is_withheld: bool,
-    /// The value of `Retry-After`, for the statuses that have it.
-    retry_after_s: u64,
+    /// The value of `Retry-After`, if a wait is known. [`RETRY_STATUSES`] otherwise have 1.
+    retry_after_s: Option<NonZeroU64>,
 }
 
 impl ApiError {
@@ -44,7 +46,7 @@ impl ApiError {
     /// Sets the value of `Retry-After`, in seconds.
     #[must_use]
     pub fn retry_after(self, retry_after_s: u64) -> Self {
-        Self { retry_after_s, ..self }
+        Self { retry_after_s: NonZeroU64::new(retry_after_s), ..self }
     }
 
     /// Returns a 400 for an invalid `field`.
@@ -68,7 +70,11 @@ impl ApiError {
 
 impl From<ErrorBody> for ApiError {
     fn from(body: ErrorBody) -> Self {
-        Self { body, is_withheld: false, retry_after_s: 1 }
+        let is_budget = [Refusal::LogBudgetExceeded, Refusal::GrowthBudgetExceeded]
+            .iter()
+            .any(|refusal| refusal.code() == body.code);
+        let wait_s = body.field.as_deref().filter(|_| is_budget).and_then(retry_wait_s);
+        Self { body, is_withheld: false, retry_after_s: wait_s.and_then(NonZeroU64::new) }
     }
 }
 
@@ -96,7 +102,7 @@ impl From<LimitError> for ApiError {
             }
         };
         let problem = Self::new(status, code, error.to_string()).field(limit);
-        Self { retry_after_s: wait_s.max(1), ..problem }
+        if status == too_many { problem.retry_after(wait_s.max(1)) } else { problem }
     }
 }
 
@@ -113,8 +119,9 @@ impl IntoResponse for ApiError {
             response.extensions_mut().insert(Withheld);
         }
         let headers = response.headers_mut();
-        if RETRY_STATUSES.contains(&status.as_u16()) {
-            headers.insert(header::RETRY_AFTER, self.retry_after_s.into());
+        let default_s = RETRY_STATUSES.contains(&status.as_u16()).then_some(1);
+        if let Some(wait_s) = self.retry_after_s.map(u64::from).or(default_s) {
+            headers.insert(header::RETRY_AFTER, wait_s.into());
         }
         if status == StatusCode::UNAUTHORIZED {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));

@@ -1,5 +1,5 @@
-//! Alerts on repeated refusals: counters by reason, a table of current alerts, and a warning in the
-//! log that names the client.
+//! Alerts on repeated refusals and on nearly exhausted quotas: counters by reason, a table of
+//! current alerts, and a warning in the log that names the client.
 //!
 //! # Invariants
 //! - An attacker can fill neither the memory nor the log: the table is bounded, and warnings are
@@ -43,11 +43,15 @@ pub enum Reason {
     Unverified,
     /// A transaction beyond its author's log budget, or with evidence that it may not send.
     LogBudget,
+    /// A transaction that uses the last fifth of its author's growth budget, or is beyond it.
+    GrowthBudget,
+    /// A transaction that uses the last fifth of another quota of a user, or would exceed it.
+    Quota,
 }
 
 impl Reason {
     /// All reasons.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Authentication,
         Self::Authorization,
         Self::BadSignature,
@@ -55,6 +59,8 @@ impl Reason {
         Self::Eviction,
         Self::Unverified,
         Self::LogBudget,
+        Self::GrowthBudget,
+        Self::Quota,
     ];
 
     /// Returns the name used in logs, metrics and the API.
@@ -68,13 +74,20 @@ impl Reason {
             Self::Eviction => "eviction",
             Self::Unverified => "unverified",
             Self::LogBudget => "log_budget",
+            Self::GrowthBudget => "growth_budget",
+            Self::Quota => "quota",
         }
     }
 
-    /// Returns the number of refusals within [`WINDOW`] that raises an alert. A user has added
-    /// megabytes to the log before it is first refused for that.
+    /// Returns whether it is about a quota of a user, and not about a limit of the server.
+    fn is_quota(self) -> bool {
+        matches!(self, Self::LogBudget | Self::GrowthBudget | Self::Quota)
+    }
+
+    /// Returns the number of refusals within [`WINDOW`] that raises an alert. A user has used most
+    /// of a quota before it is first counted for that.
     fn threshold(self) -> u64 {
-        if self == Self::LogBudget { 1 } else { THRESHOLD }
+        if self.is_quota() { 1 } else { THRESHOLD }
     }
 }
 
@@ -137,19 +150,24 @@ impl std::fmt::Debug for Alerts {
 impl Alerts {
     /// Records `count` refusals. Logs a warning once per minute while they are frequent.
     pub fn record(&self, client: &ClientId, reason: Reason, count: u64, now: Instant) {
-        const MESSAGE: &str = "alert: repeated refusals";
         let Some(refusals) = self.0.lock().record(client, reason, count, now) else { return };
+        let what = if reason.is_quota() { "a quota is running out" } else { "repeated refusals" };
         let reason = reason.name();
         // The process log is rate-limited per call site, so each class has its own.
         match client {
             ClientId::Named(_) | ClientId::Peer(_) => {
-                tracing::warn!(%client, reason, refusals, "{MESSAGE}");
+                tracing::warn!(%client, reason, refusals, "alert: {what}");
             }
-            ClientId::User(_) => tracing::warn!(%client, reason, refusals, "{MESSAGE}"),
+            ClientId::User(_) => tracing::warn!(%client, reason, refusals, "alert: {what}"),
             ClientId::Address(_) | ClientId::Proxy(_) => {
-                tracing::warn!(%client, reason, refusals, "{MESSAGE}");
+                tracing::warn!(%client, reason, refusals, "alert: {what}");
             }
         }
+    }
+
+    /// Records a transaction that concerns a quota of `user`, whose signature has been verified.
+    pub fn record_user(&self, user: impl std::fmt::Display, reason: Reason) {
+        self.record(&ClientId::Named(user.to_string().into()), reason, 1, Instant::now());
     }
 
     /// Returns the number of refusals for `reason` since the server started.
@@ -228,7 +246,7 @@ mod tests {
         let expected = Alert { client: named("eve"), reason: Reason::Limit, count: 30, age, idle };
         assert_eq!(alerts.current(3, at(1_030)), [expected]);
         assert_eq!(alerts.current(3, at(1_030) + QUIET), []);
-        assert_eq!(Reason::ALL.map(|reason| alerts.total(reason)), [0, 0, 0, 130, 0, 0, 0]);
+        assert_eq!(Reason::ALL.map(|reason| alerts.total(reason)), [0, 0, 0, 130, 0, 0, 0, 0, 0]);
     }
 
     #[test]

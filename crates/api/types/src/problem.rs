@@ -79,7 +79,7 @@ pub const fn status_of(refusal: Refusal) -> u16 {
         Refusal::UnknownAuthor | Refusal::BadSignature => 403,
         Refusal::AlreadyUsed => 409,
         Refusal::TooLarge => 413,
-        Refusal::Overloaded => 429,
+        Refusal::Overloaded | Refusal::GrowthBudgetExceeded => 429,
         Refusal::Stopping | Refusal::NoLeader => 503,
         Refusal::StorageFull => 507,
         _ => 422,

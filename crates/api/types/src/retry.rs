@@ -394,7 +394,7 @@ pub fn is_permanent_refusal(refusal: Refusal) -> bool {
         | Refusal::UnknownKey
         | Refusal::BadSignature
         | Refusal::SignerSuspended
-        | Refusal::IdempotencyLimit
+        | Refusal::GrowthBudgetExceeded
         | Refusal::LogBudgetExceeded
         | Refusal::EvidenceTooLarge
         | Refusal::Overloaded

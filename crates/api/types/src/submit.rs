@@ -6,8 +6,9 @@
 
 use crate::{ErrorBody, SubmitOutcome};
 use kanjo_types::id::{ActionId, BundleId, OrderId, PaymentRequestId, PendingId, ScheduleId};
+use kanjo_types::quota::Resource;
 use kanjo_types::transaction::{NewItem, RefusalError};
-use kanjo_types::{Operation, TransactionBody, TransactionId, UserId, WalletId};
+use kanjo_types::{Operation, ResultCode, TransactionBody, TransactionId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -91,6 +92,26 @@ pub fn created(body: &TransactionBody, id: TransactionId) -> Vec<Created> {
     (0..).zip(&body.operations).filter_map(item).collect()
 }
 
+/// Explains why the transaction `body` has failed. For a quota, it names those that the failed
+/// operation uses.
+#[must_use]
+pub fn failure_detail(
+    body: &TransactionBody,
+    result: ResultCode,
+    failed_operation: Option<u32>,
+) -> String {
+    let operation = failed_operation.and_then(|index| body.operations.get(index as usize));
+    let Some(operation) = operation.filter(|_| result == ResultCode::QuotaExceeded) else {
+        return result.message().to_owned();
+    };
+    let names: Vec<_> = Resource::used_by(operation).iter().map(|it| it.name()).collect();
+    format!(
+        "The operation would exceed a signer's quota {}. Finish or delete something, or ask an \
+         operator to raise it; 'kanjo user quota USER' shows the usage.",
+        names.join(" or ")
+    )
+}
+
 /// Returns the response for the transaction `body`, which had this outcome.
 ///
 /// # Errors
@@ -103,7 +124,8 @@ pub fn answer(body: &TransactionBody, outcome: SubmitOutcome) -> Result<Submitte
             Ok(Submitted { created: created(body, id), outcome })
         }
         SubmitOutcome::Recorded { result, failed_operation, .. } => {
-            let problem = ErrorBody::new(FAILED_STATUS, result.code(), result.message());
+            let detail = failure_detail(body, result, failed_operation);
+            let problem = ErrorBody::new(FAILED_STATUS, result.code(), detail);
             let field = failed_operation.map(|index| format!("operations[{index}]"));
             Err(ErrorBody { field, ..problem }.with_outcome(outcome))
         }

@@ -252,6 +252,7 @@ pub fn status_label(status: ActionStatus) -> &'static str {
         ActionStatus::Waiting(_) => "waiting",
         ActionStatus::Done => "done",
         ActionStatus::Rejected => "rejected",
+        ActionStatus::Expired => "expired",
     }
 }
 
@@ -306,6 +307,7 @@ pub fn print_action_status(
         ActionStatus::Waiting(_) => "Approved, not executed yet",
         ActionStatus::Done => "Done",
         ActionStatus::Rejected => "Rejected",
+        ActionStatus::Expired => "Expired",
     };
     say!("{}: {}.", bold(head), action_text(&record.action, &labels));
     say!("  action  {id}");
@@ -331,7 +333,7 @@ pub fn print_action_status(
             say!("  waits   until {}; after that anyone can finish it", utc(ready_ms));
             Ok(Some(format!("action finish {id}")))
         }
-        ActionStatus::Done | ActionStatus::Rejected => {
+        ActionStatus::Done | ActionStatus::Rejected | ActionStatus::Expired => {
             say!("  signers {}", names(&record.approved_by));
             Ok(None)
         }

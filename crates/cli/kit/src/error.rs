@@ -271,7 +271,8 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
             and 'redeem' can instead be proposed with --reason CODE"
         }
         "second_signer_needed" => "have both sign: repeat --as, or use --draft",
-        "log_budget_exceeded" | "evidence_too_large" => {
+        "quota_exceeded" => "an operator can raise it: kanjo user quota USER --set QUOTA=LIMIT",
+        "log_budget_exceeded" | "growth_budget_exceeded" | "evidence_too_large" => {
             "an operator can raise the budget: kanjo user quota USER --set log_bytes=BYTES"
         }
         "upgrade_in_progress" => {

@@ -430,7 +430,7 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutc
             let message = format!(
                 "{} Nothing was changed; recorded as failed{at} in block {height}, transaction \
                  {id}.",
-                result.message()
+                kanjo_api::submit::failure_detail(&signed.body, result, failed_operation)
             );
             let fail = CliError {
                 transaction: Some(Box::new(id)),

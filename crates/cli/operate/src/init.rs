@@ -235,9 +235,9 @@ pub fn development_key(home: &Home, name: &str) -> CliResult<KeyFile> {
     }
 }
 
-/// The log budget on a development ledger, in bytes. Its users register themselves, and so get a
-/// sixteenth, which must last for test suites of contracts.
-pub const DEVELOPMENT_LOG_BYTES: u64 = 1 << 30;
+/// The quota `log_bytes` on a development ledger. Its users register themselves, and so get a
+/// sixteenth, which must last for load tests and for test suites of contracts.
+pub const DEVELOPMENT_LOG_BYTES: u64 = 1 << 40;
 
 /// Returns the plan of a development ledger, on which anyone may register and create tokens.
 /// Generates an unencrypted operator key if the home directory has none.

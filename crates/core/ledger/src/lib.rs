@@ -71,6 +71,7 @@ pub use state::supply::SupplyMismatch;
 pub use state::undo::RollbackEffects;
 pub use state::windows::{FirstOutcome, Remembered};
 pub use state::{BlockContext, State};
+pub use transaction::growth::{GROWTH_BYTES_MIN, growth_charge};
 pub use transaction::money::dry_run::{PlannedMovement, PlannedState};
 pub use transaction::relations::Violation;
 pub use work::{BLOCK_WORK_MAX, DUE_WORK_MAX};

@@ -273,6 +273,7 @@ fn write_bundle(f: &mut Formatter<'_>, bundle: &BundleRecord) -> fmt::Result {
         BundleStatus::Open => write!(f, "open until {}", Utc(bundle.expires_ms)),
         BundleStatus::Done => write!(f, "paid"),
         BundleStatus::Declined => write!(f, "declined"),
+        BundleStatus::Expired => write!(f, "expired"),
     }
 }
 
@@ -438,6 +439,7 @@ fn write_action_record(f: &mut Formatter<'_>, record: &ActionRecord) -> fmt::Res
         (ActionStatus::Done, _) => write!(f, "done"),
         (ActionStatus::Rejected, Some(user)) => write!(f, "rejected by user {user}"),
         (ActionStatus::Rejected, None) => write!(f, "rejected"),
+        (ActionStatus::Expired, _) => write!(f, "expired"),
     }
 }
 

@@ -190,8 +190,9 @@ codes! {
             netting limits.";
         QuorumFloor = 117, "quorum_floor", "The voters would be fewer than the quorum floor; add a member or lower the floor.";
         FloorTooLow = 118, "floor_too_low", "Byzantine finality needs a floor of more than two thirds of the executors.";
-        QuotaExceeded = 119, "quota_exceeded", "The operation would exceed a signer's quota; close or delete something, or ask \
-            an operator to raise the quota.";
+        QuotaExceeded = 119, "quota_exceeded", "The operation would exceed storage_bytes, or the quota that counts what it \
+            creates: users, wallets, tokens, attributes, schedules, pending_payments, bundles, proposals or relations. Finish \
+            or delete something, or ask an operator to raise that quota.";
         UserSuspended = 120, "user_suspended", "The user is suspended; an operator must resume it first.";
         NotSuspended = 121, "not_suspended", "The user is not suspended.";
         ProtectedUser = 122, "protected_user", "Operators have no quotas, and neither operators nor governors can be suspended.";
@@ -413,8 +414,8 @@ codes! {
         InvalidIdempotencyKey = 40, "invalid_idempotency_key", "An idempotency key must have 1 to 128 visible ASCII characters.";
         IdempotencyConflict = 41, "idempotency_conflict", "The author has used this idempotency key for other operations; \
             use a new key.";
-        IdempotencyLimit = 42, "idempotency_limit", "The author has too many idempotency keys in the window; wait until some \
-            expire, or ask an operator to raise its storage quota.";
+        GrowthBudgetExceeded = 42, "growth_budget_exceeded", "The author has added more to the ledger than its quota log_bytes \
+            allows in an hour; the field says when to retry. An operator can raise that quota.";
         InvalidLabel = 43, "invalid_label", "A label may have an external id of 1 to 128 bytes, a category of 1 to 64, and 16 \
             metadata keys of 1 to 64 with values of at most 256, without control characters; an operation that it names \
             must be an earlier payment without another label.";
@@ -473,6 +474,7 @@ impl Refusal {
                 | Self::StorageFull
                 | Self::Stopping
                 | Self::UnknownAuthor
+                | Self::GrowthBudgetExceeded
                 | Self::NoLeader
         )
     }

@@ -5,6 +5,7 @@ use crate::id::UserId;
 use crate::money::Reason;
 use crate::outcome::ResultCode;
 use crate::row_key::Links;
+use crate::transaction::{NewItem, Operation};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
@@ -29,11 +30,11 @@ pub const QUOTA_MAX: u64 = crate::field::NUMBER_MAX;
 pub enum Resource {
     /// Other users that the user has registered.
     Users,
-    /// Wallets opened, not counting any user's wallet number 0.
+    /// Wallets opened and not closed, not counting any user's wallet number 0.
     Wallets,
     /// Tokens created.
     Tokens,
-    /// Attributes created.
+    /// Attributes in the user's custody that are not erased.
     Attributes,
     /// Active schedules that pay from the user's wallets.
     Schedules,
@@ -45,10 +46,10 @@ pub enum Resource {
     Proposals,
     /// Tables and views that the user created and that are not dropped.
     Relations,
-    /// Estimated memory, in bytes, of the rows that the user has caused the ledger to keep.
+    /// Estimated memory, in bytes, of the user's open items, labels, attributes and table rows.
     StorageBytes,
     /// Bytes that the user's failed and other chargeable transactions have added to the log. Usage
-    /// falls by the limit in every hour.
+    /// falls by the limit in every hour. The limit also sizes the budget for successful ones.
     LogBytes,
 }
 
@@ -85,6 +86,31 @@ impl Resource {
             Self::LogBytes => "log_bytes",
         }
     }
+
+    /// Returns the quotas because of which `operation` can fail with `quota_exceeded`.
+    #[must_use]
+    pub fn used_by(operation: &Operation) -> &'static [Self] {
+        match operation.creates() {
+            Some(NewItem::User(..)) => &[Self::Users],
+            Some(NewItem::Wallet(..)) => &[Self::Wallets],
+            Some(NewItem::Pending | NewItem::PaymentRequest) => {
+                &[Self::PendingPayments, Self::StorageBytes]
+            }
+            Some(NewItem::Bundle) => &[Self::Bundles, Self::StorageBytes],
+            Some(NewItem::Schedule) => &[Self::Schedules, Self::StorageBytes],
+            Some(NewItem::Action) => &[Self::Proposals, Self::StorageBytes],
+            Some(NewItem::Order) => &[Self::PendingPayments],
+            None if matches!(operation, Operation::Zone { .. }) => &[Self::PendingPayments],
+            // A call can register the address that it pays.
+            None if operation.as_contract().is_some() => &[Self::Users],
+            None => match operation {
+                Operation::CreateToken(_) => &[Self::Tokens],
+                Operation::SetAttribute { .. } => &[Self::Attributes, Self::StorageBytes],
+                Operation::Define { .. } => &[Self::Relations, Self::StorageBytes],
+                _ => &[Self::StorageBytes],
+            },
+        }
+    }
 }
 
 /// One amount for each [`Resource`]: either limits or usage.
@@ -95,11 +121,11 @@ impl Resource {
 pub struct Quotas {
     /// Other users that the user has registered.
     pub users: u64,
-    /// Wallets opened, not counting any user's wallet number 0.
+    /// Wallets opened and not closed, not counting any user's wallet number 0.
     pub wallets: u64,
     /// Tokens created.
     pub tokens: u64,
-    /// Attributes created.
+    /// Attributes in the user's custody that are not erased.
     pub attributes: u64,
     /// Active schedules that pay from the user's wallets.
     pub schedules: u64,
@@ -111,7 +137,7 @@ pub struct Quotas {
     pub proposals: u64,
     /// Tables and views that the user created and that are not dropped.
     pub relations: u64,
-    /// Estimated memory, in bytes, of the rows that the user has caused the ledger to keep.
+    /// Estimated memory, in bytes, of the user's open items, labels, attributes and table rows.
     pub storage_bytes: u64,
     /// Bytes that the user's failed and other chargeable transactions have added to the log. Usage
     /// falls by the limit in every hour.
@@ -229,6 +255,22 @@ pub const UNRECORDED_RESULT: &str = "its result would be ";
 pub fn unrecorded_result(field: &str) -> Option<ResultCode> {
     let (_, code) = field.split_once(UNRECORDED_RESULT)?;
     ResultCode::ALL.iter().copied().find(|result| result.code() == code)
+}
+
+/// In the field of a refusal by a budget, the text before the number of seconds to wait.
+pub const RETRY_IN: &str = "retry in ";
+
+/// Returns the wait that the field of a refusal by a budget names, in seconds.
+#[must_use]
+pub fn retry_wait_s(field: &str) -> Option<u64> {
+    let (_, rest) = field.split_once(RETRY_IN)?;
+    rest.split_once(" s")?.0.parse().ok()
+}
+
+/// Returns whether `used` has reached the four fifths of `limit` at which an alert is raised.
+#[must_use]
+pub fn is_nearly_exhausted(used: u64, limit: u64) -> bool {
+    used >= limit - limit / 5
 }
 
 /// The latest suspension or resumption of a user.

@@ -38,7 +38,7 @@ fn is_open(record: &Record, now_ms: u64) -> bool {
     match action.status {
         ActionStatus::Proposed => now_ms <= action.expires_ms,
         ActionStatus::Waiting(_) => true,
-        ActionStatus::Done | ActionStatus::Rejected => false,
+        ActionStatus::Done | ActionStatus::Rejected | ActionStatus::Expired => false,
     }
 }
 

@@ -15,7 +15,7 @@ use kanjo_gateway::{Transactions, client_of, read_transactions};
 use kanjo_http::ApiError;
 use kanjo_http::QueryRules;
 use kanjo_http::server::Streamed;
-use kanjo_limits::{ClientId, Permit, Reason};
+use kanjo_limits::{Permit, Reason};
 use kanjo_node_data::health::Health;
 use kanjo_node_engine::pipeline::submission::Submission;
 use kanjo_types::outcome::Refusal;
@@ -171,12 +171,17 @@ async fn run(
 fn raise_budget_alerts(api: &Api, raws: &[Bytes], outcomes: &[SubmitOutcome]) {
     for (raw, outcome) in raws.iter().zip(outcomes) {
         let SubmitOutcome::Refused { refusal, .. } = outcome else { continue };
-        let culprit = match (refusal, author_of(raw)) {
-            (Refusal::LogBudgetExceeded, Some(user)) => ClientId::Named(user.to_string().into()),
-            (Refusal::EvidenceTooLarge, _) => caller().client().clone(),
-            _ => continue,
-        };
-        api.limiter.alerts.record(&culprit, Reason::LogBudget, 1, Instant::now());
+        let alerts = &api.limiter.alerts;
+        match (refusal, author_of(raw)) {
+            (Refusal::LogBudgetExceeded, Some(user)) => alerts.record_user(user, Reason::LogBudget),
+            (Refusal::GrowthBudgetExceeded, Some(user)) => {
+                alerts.record_user(user, Reason::GrowthBudget);
+            }
+            (Refusal::EvidenceTooLarge, _) => {
+                alerts.record(caller().client(), Reason::LogBudget, 1, Instant::now());
+            }
+            _ => {}
+        }
     }
 }
 

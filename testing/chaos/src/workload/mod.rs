@@ -69,6 +69,7 @@ impl Workload {
     pub fn genesis_plan(name: &str) -> CliResult<GenesisPlan> {
         let access = Access::Single(account::operator_key()?.public());
         let mut plan = GenesisPlan::new(name, vec![(OPERATOR.to_owned(), access)])?;
+        plan.quotas.log_bytes = kanjo_types::quota::QUOTA_MAX;
         plan.tokens = vsm_and_jpy(OPERATOR);
         Ok(plan)
     }

@@ -156,7 +156,7 @@ export async function proveApprovals(
   { id, links, status, approved_by }: Row<"action">,
   options: Options,
 ): Promise<ledger.UserId[]> {
-  if (status === "done" || status === "rejected") return approved_by;
+  if (status === "done" || status === "rejected" || status === "expired") return approved_by;
   const revokedAt = await Promise.all(approved_by.map((user) => proveRevokedAt(kanjo, user, options)));
   if (revokedAt.every((time) => time === null)) return approved_by;
   const { at: written } = await kanjo.proveVersion("actions", idKey(id), links.version, options);

@@ -40,7 +40,10 @@ function Alerts({ cluster, staleSinceMs }: ViewProps) {
   });
   const refusals = (clients.data ?? []).slice(0, 20).map(({ client, reason, count, age_s }): Condition => ({
     tone: "warn",
-    title: t("alerts.refused", { client, reason: t.or(`alerts.reasons.${reason}`, reason) }),
+    title: t(reason === "quota" || reason === "growth_budget" ? "alerts.nearQuota" : "alerts.refused", {
+      client,
+      reason: t.or(`alerts.reasons.${reason}`, reason),
+    }),
     detail: t("alerts.refusals", {
       times: formatNumber(count),
       time: formatDuration(Math.max(age_s, 1) * 1000, language),

@@ -22,7 +22,7 @@ const CONDITIONS: u64 = 2_000;
 const CONDITION_ROWS: u64 = 32_000;
 /// Rows that one transaction inserts.
 const ROWS_PER_WRITE: u64 = 2_000;
-/// Most tables that are dropped. Their tombstones count against the attacker's storage quota.
+/// Most tables that are dropped.
 const DROPPED_MAX: usize = 100;
 /// Transactions full of schedules, which makes 49,140 of them.
 const SCHEDULE_TRANSACTIONS: u64 = 6;

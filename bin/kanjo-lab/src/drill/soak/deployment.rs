@@ -112,6 +112,7 @@ fn plan(name: &str, home: &Home) -> CliResult<GenesisPlan> {
     };
     let mut plan = GenesisPlan::new(name, vec![user(OPERATOR)?])?;
     plan.users.push(user(RELAYER)?);
+    plan.quotas.log_bytes = kanjo_types::quota::QUOTA_MAX;
     Ok(plan)
 }
 

@@ -20,9 +20,8 @@ use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Amount, Date, Operation, Record, ResultCode, WalletId};
 use std::collections::HashMap;
 
-/// Upper estimates of the storage that a customer's label and a classification are charged.
-const LABEL_BYTES: u64 = 1_700;
-const CLASSIFICATION_BYTES: u64 = 800;
+/// An upper estimate of the storage that a customer's label is charged.
+const LABEL_BYTES: u64 = 900;
 
 /// What is still to be written of an account.
 #[derive(Clone, Copy, Default)]
@@ -376,8 +375,7 @@ impl Checker<'_> {
             *quotas.limits.get_mut(Resource::Users) = 0;
         }
         let users = targets.iter().filter(|it| it.presence == Presence::New).count() as u64;
-        let classified = targets.iter().filter(|it| it.needs_classifying).count() as u64;
-        let bytes = users * LABEL_BYTES + classified * CLASSIFICATION_BYTES;
+        let bytes = users * LABEL_BYTES;
         for (resource, needed) in [(Resource::Users, users), (Resource::StorageBytes, bytes)] {
             let total = quotas.used.get(resource).saturating_add(needed);
             if needed > 0 && total > quotas.limits.get(resource) {

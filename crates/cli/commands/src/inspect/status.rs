@@ -69,7 +69,7 @@ pub fn alerts(ctx: &Context) -> CliResult {
         for alert in &alerts {
             let (count, age, idle) = (grouped(alert.count), alert.age_s, alert.idle_s);
             let (client, reason) = (bold(&alert.client), red(&alert.reason));
-            say!("{client}  {reason}: {count} refusals in {age} s, the latest {idle} s ago");
+            say!("{client}  {reason}: {count} times in {age} s, the latest {idle} s ago");
         }
     })
 }

@@ -283,6 +283,7 @@ fn status_label(status: BundleStatus) -> &'static str {
         BundleStatus::Open => "open",
         BundleStatus::Done => "done, all payments made",
         BundleStatus::Declined => "declined, nothing was paid",
+        BundleStatus::Expired => "expired, nothing was paid",
     }
 }
 

@@ -59,10 +59,11 @@ pub fn run(ctx: &Context, args: &DemoArgs) -> CliResult {
     })?;
     remove_on_interrupt(directory.path().to_path_buf());
     let operator = scenario::operator()?;
-    let plan = GenesisPlan::new(
+    let mut plan = GenesisPlan::new(
         "Kanjo demo",
         vec![("operator".to_owned(), Access::Single(operator.public()))],
     )?;
+    plan.quotas.log_bytes = kanjo_types::quota::QUOTA_MAX;
     let data = directory.path().join("ledger");
     let genesis = plan.create(&data)?;
     let mut config = Config::new(&data);

@@ -10,6 +10,7 @@
 
 mod encoding;
 pub mod entry_pool;
+mod growth_budget;
 pub mod job;
 pub mod run_queue;
 pub mod sealer;

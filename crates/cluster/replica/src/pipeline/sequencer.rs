@@ -10,6 +10,9 @@
 //! While the [splitter](super::splitter) has split the chain, consecutive turns of transfers are
 //! executed together, on the threads of their sub-chains.
 //!
+//! A transaction is refused while its author's [growth budget](super::growth_budget) is used up. An
+//! alert names the user before that, and before it reaches any other quota.
+//!
 //! Ethereum's tools wait for later blocks before they believe a receipt. An idle leader therefore
 //! follows an Ethereum transaction with empty blocks, until it has [`CONFIRMATIONS`] successors.
 //!
@@ -28,6 +31,7 @@
 //! - A local read error never changes a result and never makes a block void.
 
 use crate::pipeline::entry_pool::{Entries, EntryPool};
+use crate::pipeline::growth_budget::GrowthBudgets;
 use crate::pipeline::job::{CheckedJob, Item};
 use crate::pipeline::run_queue::{RunQueue, Turn};
 use crate::pipeline::splitter::{SplitPolicy, Splitter};
@@ -41,16 +45,18 @@ use kanjo_ledger::block::chain::CommittedHeader;
 use kanjo_ledger::block::estimated_bytes;
 use kanjo_ledger::block::validate::{BlockMismatch, CheckedBlock, Reexecution};
 use kanjo_ledger::{
-    BlockContext, BlockEffects, FirstOutcome, Ledger, PARALLEL_RUN_MAX, Parallelism,
-    SubChainThreads, VerifiedTransaction,
+    BlockContext, BlockEffects, Ledger, PARALLEL_RUN_MAX, Parallelism, SubChainThreads,
+    VerifiedTransaction, growth_charge,
 };
+use kanjo_limits::{Caller, Reason};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::membership::{Membership, Notice, NoticeSignature};
 use kanjo_types::outcome::Refusal;
+use kanjo_types::quota::is_nearly_exhausted;
 use kanjo_types::stored::Entry;
 use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Hash, protocol};
+use kanjo_types::{Hash, TransactionBody, protocol};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -294,6 +300,7 @@ pub struct Sequencer<E: Environment> {
     /// The last height that was seen to need a successor, and since when.
     idle_since: (u64, Instant),
     run_queue: RunQueue,
+    growth: GrowthBudgets,
     splitter: Splitter,
     /// Whether the last block was produced here and is split.
     is_last_split: bool,
@@ -323,6 +330,51 @@ struct OpenBlock<Q> {
     barriers: Vec<oneshot::Sender<()>>,
 }
 
+/// The circumstances in which a job's transactions are executed.
+#[derive(Clone, Copy)]
+struct Execution<'a> {
+    ledger: &'a Ledger,
+    block: BlockContext,
+    caller: &'a Caller,
+}
+
+impl Execution<'_> {
+    /// Charges a recorded transaction of `bytes` bytes to the growth budget if it has succeeded,
+    /// and raises an alert if its author has used most of that budget or of the log budget.
+    fn charge(
+        self,
+        growth: &mut GrowthBudgets,
+        body: &TransactionBody,
+        entry: &Entry,
+        bytes: usize,
+    ) {
+        let (Self { ledger, block, caller }, author) = (self, body.author);
+        if !entry.result.is_ok() {
+            let (used, limits) = ledger.quotas_at(author, block.time_ms);
+            if used.log_bytes > 0 && is_nearly_exhausted(used.log_bytes, limits.log_bytes) {
+                caller.limiter().alerts.record_user(author, Reason::Quota);
+            }
+            return;
+        }
+        let limit = || ledger.growth_limit(author, block.time_ms);
+        if ledger.uses_growth_budget(body)
+            && growth.charge(author, growth_charge(entry, bytes), block, limit)
+        {
+            caller.limiter().alerts.record_user(author, Reason::GrowthBudget);
+        }
+    }
+}
+
+/// Returns an item's transaction if it is verified, and its author is known to have budget left.
+fn within_budget<'a>(
+    growth: &GrowthBudgets,
+    item: &'a Item,
+    block: BlockContext,
+) -> Option<&'a VerifiedTransaction> {
+    item.verified()
+        .filter(|it| growth.is_available(&it.prepared().transaction().body.author, block))
+}
+
 impl<Q> OpenBlock<Q> {
     fn new() -> Self {
         Self {
@@ -344,22 +396,29 @@ impl<Q> OpenBlock<Q> {
             && self.barriers.is_empty()
     }
 
-    /// Adds an execution result to the block and returns the outcome for the client. `first` looks
-    /// up the transaction that this one repeats by its idempotency key.
+    /// Adds an execution result to the block and returns the outcome for the client. `transaction`
+    /// is `None` if it was refused before its execution.
     fn record(
         &mut self,
         entry: Result<Entry, RefusalError>,
-        first: impl FnOnce() -> Option<FirstOutcome>,
+        transaction: Option<&VerifiedTransaction>,
+        growth: &mut GrowthBudgets,
+        execution: Execution<'_>,
     ) -> SubmitOutcome {
+        let prepared = transaction.map(VerifiedTransaction::prepared);
         match entry {
             Ok(entry) => {
-                let outcome = recorded(&entry);
-                self.bytes += estimated_bytes(&entry);
+                let body = &guaranteed(prepared, "it was executed").transaction().body;
+                let (outcome, bytes) = (recorded(&entry), estimated_bytes(&entry));
+                execution.charge(growth, body, &entry, bytes);
+                self.bytes += bytes;
                 self.entries.push(entry);
                 outcome
             }
             Err(RefusalError { refusal, field }) => {
-                let first = (refusal == Refusal::AlreadyUsed).then(first).flatten();
+                let repeat = prepared.filter(|_| refusal == Refusal::AlreadyUsed);
+                let time_ms = execution.block.time_ms;
+                let first = repeat.and_then(|it| execution.ledger.first_outcome(it, time_ms));
                 first.map_or(SubmitOutcome::Refused { refusal, field }, replayed)
             }
         }
@@ -410,6 +469,7 @@ impl<E: Environment> Sequencer<E> {
             last_time_ms: tip.time_ms,
             due_ms,
             run_queue: RunQueue::default(),
+            growth: GrowthBudgets::default(),
             open: OpenBlock::new(),
             close_at: None,
             entry_pool: EntryPool::default(),
@@ -703,7 +763,8 @@ impl<E: Environment> Sequencer<E> {
     fn execute_in_parallel(&mut self, context: BlockContext, turns: &mut [Turn]) {
         let mut ledger = self.ledger.write();
         let position = narrow(self.open.entries.len(), "blocks are bounded");
-        let run = turns.iter().flat_map(|turn| turn.job.items.as_slice()).map_while(Item::verified);
+        let items = turns.iter().flat_map(|turn| turn.job.items.as_slice());
+        let run = items.map_while(|item| within_budget(&self.growth, item, context));
         let parallelism =
             Parallelism { sub_chains: self.splitter.sub_chains(), threads: self.env.threads() };
         let mut results = ledger.execute_parallel(context, position, run, parallelism).into_iter();
@@ -711,9 +772,10 @@ impl<E: Environment> Sequencer<E> {
         self.open.is_out_of_work = ledger.is_block_full();
         for Turn { job, .. } in turns {
             let before = self.open.entries.len();
+            let execution =
+                Execution { ledger: &ledger, block: context, caller: &job.submission.caller };
             let outcomes = job.items.as_slice().iter().zip(&mut results).map(|(item, entry)| {
-                let first = || ledger.first_outcome(item.verified()?.prepared(), context.time_ms);
-                self.open.record(entry, first)
+                self.open.record(entry, item.verified(), &mut self.growth, execution)
             });
             let outcomes: Vec<_> = outcomes.collect();
             let Some(last) = outcomes.len().checked_sub(1) else { break };
@@ -931,9 +993,7 @@ impl<E: Environment> Sequencer<E> {
         let (mut recheck_spent, mut since_yield) = (0, 0);
         let work = |ledger: &Ledger| ledger.block_work() + ledger.refused_work();
         let slice_end = work(&ledger) + SLICE_WORK;
-        let first_outcome = |ledger: &Ledger, repeat: &VerifiedTransaction| {
-            ledger.first_outcome(repeat.prepared(), context.time_ms)
-        };
+        let caller = &job.submission.caller;
         while !items.as_slice().is_empty() && !ledger.is_block_full() {
             let is_over = work(&ledger) >= slice_end || recheck_spent >= SLICE_RECHECKS;
             if is_over && self.has_other_work() {
@@ -945,12 +1005,14 @@ impl<E: Environment> Sequencer<E> {
             }
             let position = narrow(self.open.entries.len(), "blocks are bounded");
             let is_full = self.open.bytes > BLOCK_BYTES_HARD_MAX;
-            let next = items.as_slice().iter().map_while(Item::verified).take_while(|_| !is_full);
+            let next = items.as_slice().iter().take_while(|_| !is_full);
+            let next = next.map_while(|item| within_budget(&self.growth, item, context));
             let together = ledger.execute_batch(context, position, next);
             if !together.is_empty() {
                 let count = together.len();
+                let execution = Execution { ledger: &ledger, block: context, caller };
                 outcomes.extend(together.into_iter().zip(items.as_slice()).map(|(entry, item)| {
-                    self.open.record(entry, || first_outcome(&ledger, item.verified()?))
+                    self.open.record(entry, item.verified(), &mut self.growth, execution)
                 }));
                 since_yield += count;
                 // Skip the items in place, because they are large.
@@ -961,7 +1023,7 @@ impl<E: Environment> Sequencer<E> {
             let Some(item) = items.next() else { break };
             let recheck_cost = item.recheck_cost(&ledger);
             recheck_spent += recheck_cost;
-            let mut verified = match item {
+            let verified = match item {
                 _ if recheck_cost > 0 && recheck_spent > RECHECK_BUDGET => {
                     Err(RefusalError::new(Refusal::Overloaded, "signatures"))
                 }
@@ -970,6 +1032,8 @@ impl<E: Environment> Sequencer<E> {
                 Item::Refused(refused) => Err(refused),
                 Item::NeedsRecheck(unverified) => unverified.recheck(&ledger, context.time_ms),
             };
+            let mut verified = verified
+                .and_then(|it| self.growth.check(&ledger, it.prepared(), context).map(|()| it));
             let entry = verified.as_mut().map_err(|refused| refused.clone()).and_then(|verified| {
                 if !verified.required_header_heights().is_empty() {
                     // This may block, so let readers in. Nobody else modifies the ledger.
@@ -978,8 +1042,12 @@ impl<E: Environment> Sequencer<E> {
                 }
                 ledger.execute_for(context, position, verified, job.submission.is_customer)
             });
-            let first = || first_outcome(&ledger, verified.as_ref().ok()?);
-            outcomes.push(self.open.record(entry, first));
+            for user in ledger.users_near_quota().filter(|_| entry.is_ok()) {
+                caller.limiter().alerts.record_user(user, Reason::Quota);
+            }
+            let execution = Execution { ledger: &ledger, block: context, caller };
+            let verified = verified.as_ref().ok();
+            outcomes.push(self.open.record(entry, verified, &mut self.growth, execution));
         }
         self.open.is_out_of_work = ledger.is_block_full();
         drop(ledger);

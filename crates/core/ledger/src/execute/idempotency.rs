@@ -5,7 +5,7 @@
 //! never submitted.
 
 use crate::admission::{PreparedTransaction, VerifiedTransaction};
-use crate::state::windows::{Fingerprint, FirstOutcome, KEY_BYTES, KeyRecord};
+use crate::state::windows::{Fingerprint, FirstOutcome, KeyRecord};
 use crate::state::{BlockContext, State};
 use crate::transaction::commit::result_of;
 use kanjo_types::UserId;
@@ -57,28 +57,16 @@ impl State {
         Err(RefusalError::new(Refusal::AlreadyUsed, FIELD))
     }
 
-    /// Checks that a key is unused, and that its author's keys take less space than the author's
-    /// storage quota allows for rows.
+    /// Checks that a key is unused.
     pub(crate) fn check_key_available(
         &self,
-        &Fingerprint { author, key, .. }: &Fingerprint,
+        fingerprint: &Fingerprint,
         time_ms: u64,
     ) -> Result<(), RefusalError> {
-        if self.windows.find_key(&key, time_ms).is_some() {
-            return Err(RefusalError::new(Refusal::IdempotencyConflict, FIELD));
+        match self.windows.find_key(&fingerprint.key, time_ms) {
+            Some(_) => Err(RefusalError::new(Refusal::IdempotencyConflict, FIELD)),
+            None => Ok(()),
         }
-        let limit = || {
-            self.committed()
-                .recorded_quota(author)
-                .limits(self.settings.default_quotas)
-                .storage_bytes
-        };
-        if self.is_operator(&author)
-            || self.windows.has_fewer_keys(author, limit() / KEY_BYTES, time_ms)
-        {
-            return Ok(());
-        }
-        Err(RefusalError::new(Refusal::IdempotencyLimit, FIELD))
     }
 
     /// Remembers the outcome of a transaction under its idempotency key, if it uses one up.

@@ -26,7 +26,7 @@ use kanjo_cache::Storage;
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Genesis, Hash};
+use kanjo_types::{Genesis, Hash, UserId};
 use std::sync::Arc;
 
 /// The result of running a transaction's operations, before its write set is committed.
@@ -185,6 +185,12 @@ impl Ledger {
     #[must_use]
     pub fn refused_work(&self) -> u64 {
         self.refused_work
+    }
+
+    /// Returns the users whom the transaction that was executed last, on its own, has taken close
+    /// to a quota, or would have taken beyond one.
+    pub fn users_near_quota(&self) -> impl Iterator<Item = UserId> {
+        self.writes.users_near_quota(&self.state)
     }
 
     /// Returns where the last executed transaction failed, if it failed in a user-defined table.

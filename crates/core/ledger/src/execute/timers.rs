@@ -1,5 +1,5 @@
-//! Timers and system transactions: expiry of holds, execution of scheduled payments,
-//! expiry of leases, and the purge of tables.
+//! Timers and system transactions: expiry of holds, requests, bundles, proposals and leases,
+//! execution of scheduled payments, and the purge of tables.
 //!
 //! System transactions have the author [`LEDGER`] and no signatures. Those fired by timers come
 //! first in their block (member notices, which are submitted from outside, may appear anywhere; see

@@ -18,7 +18,7 @@ use crate::ops::bridge::apply_bridge;
 use crate::ops::contract::apply_contract;
 use crate::ops::governance::account::{create_user, create_wallet, rotate_keys, set_quota};
 use crate::ops::governance::approval::{
-    approve_action, finish_action, order_action, reject_action, set_guardians,
+    approve_action, expire_action, finish_action, order_action, reject_action, set_guardians,
 };
 use crate::ops::governance::attribute::{erase_attribute, set_attribute};
 use crate::ops::governance::label::set_label;
@@ -29,7 +29,9 @@ use crate::ops::interbank::{
     confirm_settlement, interbank_transfer, net_interbank, set_interbank_terms,
 };
 use crate::ops::money::booking::pay_interest;
-use crate::ops::money::bundle::{agree_bundle, decline_bundle, propose_bundle, require};
+use crate::ops::money::bundle::{
+    agree_bundle, decline_bundle, expire_bundle, propose_bundle, require,
+};
 use crate::ops::money::claim::settle_claim;
 use crate::ops::money::closure::close_wallet;
 use crate::ops::money::hold::{
@@ -146,6 +148,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             propose_bundle(price(0)?, parties, conditions, legs, *expires_ms)
         }
         Operation::AgreeBundle { bundle } => agree_bundle(price(0)?, *bundle),
+        Operation::DeclineBundle { bundle } if is_system => expire_bundle(price(0)?, *bundle),
         Operation::DeclineBundle { bundle } => decline_bundle(price(0)?, *bundle),
         Operation::Schedule(fields) => create_schedule(price(0)?, fields),
         Operation::CancelSchedule { schedule } => cancel_schedule(price(0)?, *schedule),
@@ -161,6 +164,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::ApproveAction { action, evidence } => {
             approve_action(price(work::of_reversal(evidence))?, *action, evidence)
         }
+        Operation::RejectAction { action } if is_system => expire_action(price(0)?, *action),
         Operation::RejectAction { action } => reject_action(price(0)?, *action),
         Operation::FinishAction { action } => finish_action(price(0)?, *action),
         Operation::SettleClaim { claim } => settle_claim(price(0)?, *claim),

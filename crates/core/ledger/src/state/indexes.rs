@@ -12,7 +12,7 @@ use crate::state::State;
 use kanjo_cache::{Head, Kind, OrderedMap, Pool};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::record::auxiliary::{
-    PaymentRequestStatus, PendingStatus, ScheduleRecord, ScheduleStatus,
+    ActionStatus, BundleStatus, PaymentRequestStatus, PendingStatus, ScheduleRecord, ScheduleStatus,
 };
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
 use kanjo_types::{ClientId, Hash, Operation, TokenId, UserId, WalletId};
@@ -37,6 +37,16 @@ fn timer_of(record: &Record) -> Option<(u64, Operation)> {
             let is_open = it.status == PaymentRequestStatus::Open;
             let due_ms = it.expires_ms.checked_add(1).filter(|_| is_open)?;
             Some((due_ms, Operation::ExpireRequest { request: it.id }))
+        }
+        Record::Bundle(it) => {
+            let due_ms =
+                it.expires_ms.checked_add(1).filter(|_| it.status == BundleStatus::Open)?;
+            Some((due_ms, Operation::DeclineBundle { bundle: it.id }))
+        }
+        Record::Action(it) => {
+            let is_undecided = it.status == ActionStatus::Proposed;
+            let due_ms = it.expires_ms.checked_add(1).filter(|_| is_undecided)?;
+            Some((due_ms, Operation::RejectAction { action: it.id }))
         }
         Record::Schedule(it) => (it.status == ScheduleStatus::Active)
             .then_some((it.next_ms, Operation::RunSchedule { schedule: it.id, version })),
@@ -71,8 +81,6 @@ fn timer_of(record: &Record) -> Option<(u64, Operation)> {
         | Record::Token(_)
         | Record::WalletState(_)
         | Record::Transaction(_)
-        | Record::Bundle(_)
-        | Record::Action(_)
         | Record::Membership(_)
         | Record::Closure(_)
         | Record::Terms(_)

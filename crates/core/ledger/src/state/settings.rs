@@ -19,8 +19,6 @@ pub(crate) struct Settings {
     pub genesis_users: BTreeSet<UserId>,
     pub default_quotas: Quotas,
     pub contracts: Option<ContractRules>,
-    /// The number of tokens that the genesis created.
-    pub genesis_tokens: usize,
     /// The users who may change the membership. `governors_needed` of them must sign together.
     pub governors: BTreeSet<UserId>,
     pub governors_needed: usize,
@@ -43,7 +41,6 @@ impl Settings {
             operators: ids(&genesis.rules.operators),
             default_quotas: genesis.rules.quotas,
             contracts: genesis.rules.contracts.clone(),
-            genesis_tokens: genesis.tokens.len(),
             governors: ids(&genesis.cluster.governors),
             governors_needed: usize::from(genesis.cluster.threshold),
             genesis_membership: Arc::new(Membership::from_genesis(genesis)),

@@ -9,8 +9,6 @@
 //!
 //! # Invariants
 //! - No answer depends on whether an expired entry has been dropped yet.
-//! - An author's keys are numbered in the order of recording, and therefore of expiry. So the
-//!   author has at least `n` keys exactly if the `n`th from the end has not expired.
 
 use crate::state::rows::PackedLocation;
 use crate::state::settings::Settings;
@@ -24,11 +22,6 @@ use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{ResultCode, SignedTransaction, TransactionBody, TransactionId, UserId, codec};
 
-/// The storage that an idempotency key counts for, in bytes.
-pub const KEY_BYTES: u64 = 128;
-/// The number of an author's times of expiry that are one entry of the store.
-const PAGE_KEYS: u64 = 16;
-
 type ShortId = [u8; 16];
 
 fn short(id: &TransactionId) -> ShortId {
@@ -38,7 +31,6 @@ fn short(id: &TransactionId) -> ShortId {
 /// The digests by which a transaction with an idempotency key is recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Fingerprint {
-    pub author: UserId,
     pub key: ShortDigest,
     pub content: ShortDigest,
 }
@@ -47,7 +39,7 @@ impl Fingerprint {
     /// Returns the fingerprint of a transaction, or `None` if it has no key.
     pub(crate) fn of(body: &TransactionBody) -> Option<Self> {
         let key = key_digest(body.author, body.idempotency_key.as_deref()?);
-        Some(Self { author: body.author, key, content: body.content_digest() })
+        Some(Self { key, content: body.content_digest() })
     }
 }
 
@@ -87,30 +79,6 @@ impl KeyRecord {
         let failed_operation = self.failed_operation.map(u32::from);
         FirstOutcome { id: self.id, at: self.at.into(), result: self.result, failed_operation }
     }
-}
-
-/// The times of expiry of up to [`PAGE_KEYS`] consecutive keys of an author.
-#[derive(Clone, Default, BorshSerialize, BorshDeserialize)]
-pub(crate) struct Expiries {
-    /// The number of keys up to the last of these.
-    count: u64,
-    times_ms: Vec<u64>,
-}
-
-impl Value for Expiries {
-    fn heap_bytes(&self) -> usize {
-        PAGE_KEYS as usize * size_of::<u64>()
-    }
-}
-
-/// The key of a page: its author and its number. An author's newest page has no number.
-type PageKey = [u8; 24];
-
-fn page_key(author: UserId, number: Option<u64>) -> PageKey {
-    let mut key = [0; 24];
-    let parts = author.0.into_iter().chain(number.unwrap_or(u64::MAX).to_be_bytes());
-    key.iter_mut().zip(parts).for_each(|(to, from)| *to = from);
-    key
 }
 
 /// A map in 64 parts, so that no hash table becomes so large that growing it delays a block.
@@ -159,14 +127,12 @@ pub(crate) struct WindowsUndo {
     /// An id is recorded only while it is valid, so it replaces nothing.
     ids: Vec<ShortId>,
     keys: Undo<16, Box<KeyRecord>>,
-    pages: Undo<24, Expiries>,
 }
 
 /// The transaction ids and idempotency keys that are remembered.
 pub(crate) struct Windows {
     ids: Expiry<16, ()>,
     keys: Expiry<16, Box<KeyRecord>>,
-    pages: Expiry<24, Expiries>,
 }
 
 impl Windows {
@@ -174,17 +140,12 @@ impl Windows {
     pub(crate) fn new(pool: &Pool, settings: &Settings, flushed_ms: Option<u64>) -> Self {
         let ids_until = flushed_ms.map(|it| it + settings.replay_window_ms);
         let keys_until = flushed_ms.map(|it| settings.key_expiry_ms(it));
-        Self {
-            ids: Expiry::new(pool, 0, ids_until),
-            keys: Expiry::new(pool, 1, keys_until),
-            pages: Expiry::new(pool, 2, keys_until),
-        }
+        Self { ids: Expiry::new(pool, 0, ids_until), keys: Expiry::new(pool, 1, keys_until) }
     }
 
     pub(super) fn shards(&mut self, visit: &mut Visitor<'_>) {
         self.ids.0.iter_mut().for_each(|part| visit(part));
         self.keys.0.iter_mut().for_each(|part| visit(part));
-        self.pages.0.iter_mut().for_each(|part| visit(part));
     }
 
     /// Returns whether a transaction with this id was recorded and is still valid at `time_ms`.
@@ -215,10 +176,8 @@ impl Windows {
         prefetch: &mut Prefetch,
     ) {
         self.ids.part(&short(id)).prefetch(&short(id), time_ms, prefetch);
-        if let Some(Fingerprint { author, key, .. }) = fingerprint {
+        if let Some(Fingerprint { key, .. }) = fingerprint {
             self.keys.part(key).prefetch(key, time_ms, prefetch);
-            let newest = page_key(*author, None);
-            self.pages.part(&newest).prefetch(&newest, time_ms, prefetch);
         }
     }
 
@@ -230,23 +189,10 @@ impl Windows {
         self.keys.set(&fingerprint.key, Some(found));
     }
 
-    /// Returns whether fewer than `limit` of an author's keys are remembered at `time_ms`. Those of
-    /// operators are not counted.
-    pub(crate) fn has_fewer_keys(&self, author: UserId, limit: u64, time_ms: u64) -> bool {
-        let page = |number| Some(&self.pages.get(&page_key(author, number), time_ms)?.value);
-        let Some(newest) = page(None) else { return limit > 0 };
-        let Some(number) = newest.count.checked_sub(limit) else { return true };
-        let is_in_newest = number >= newest.count - newest.times_ms.len() as u64;
-        let found = if is_in_newest { Some(newest) } else { page(Some(number / PAGE_KEYS)) };
-        let expires_ms = found.and_then(|page| page.times_ms.get((number % PAGE_KEYS) as usize));
-        limit > 0 && expires_ms.is_none_or(|expires_ms| *expires_ms < time_ms)
-    }
-
     /// Undoes a block.
-    pub(crate) fn rollback(&mut self, WindowsUndo { ids, keys, pages }: WindowsUndo) {
+    pub(crate) fn rollback(&mut self, WindowsUndo { ids, keys }: WindowsUndo) {
         ids.iter().for_each(|id| self.ids.set(id, None));
         self.keys.rollback(keys);
-        self.pages.rollback(pages);
     }
 }
 
@@ -308,60 +254,11 @@ impl State {
 
     /// Remembers the key of a transaction that is recorded at `time_ms`.
     pub(crate) fn remember_key(&mut self, record: KeyRecord, time_ms: u64) {
-        let Self { windows: Windows { keys, pages, .. }, settings, undo, .. } = self;
-        let (Fingerprint { author, key, .. }, expires_ms) =
-            (record.fingerprint, settings.key_expiry_ms(time_ms));
+        let expires_ms = self.settings.key_expiry_ms(time_ms);
         // After a rollback, a block may have an earlier time, at which an expired value counts.
-        let mut undo = undo.as_mut().map(|it| (it.final_time_ms(), &mut it.current().windows));
+        let undo =
+            self.undo.as_mut().map(|it| (it.final_time_ms(), &mut it.current().windows.keys));
         let new = Expiring { expires_ms, value: Box::new(record) };
-        keys.replace(key, new, undo.as_mut().map(|(at, undo)| (*at, &mut undo.keys)));
-        if settings.is_operator(&author) {
-            return;
-        }
-        let newest = pages.get(&page_key(author, None), time_ms);
-        let mut page = newest.map(|newest| newest.value.clone()).unwrap_or_default();
-        let mut put = |number, value| {
-            let undo = undo.as_mut().map(|(at, undo)| (*at, &mut undo.pages));
-            pages.replace(page_key(author, number), Expiring { expires_ms, value }, undo);
-        };
-        page.times_ms.push(expires_ms);
-        page.count += 1;
-        if page.count % PAGE_KEYS == 0 {
-            let times_ms = std::mem::take(&mut page.times_ms);
-            put(Some(page.count / PAGE_KEYS - 1), Expiries { count: page.count, times_ms });
-        }
-        put(None, page);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::TestLedger;
-    use proptest::prelude::*;
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(24))]
-
-        #[test]
-        fn an_authors_keys_are_counted_exactly(pauses in proptest::collection::vec(0..900u64, 1..90)) {
-            let mut state = State::open(&TestLedger::genesis(&["bank"]), &kanjo_cache::Storage::in_memory());
-            let settings = std::sync::Arc::get_mut(&mut state.settings).unwrap();
-            (settings.replay_window_ms, settings.idempotency_window_ms) = (0, 700);
-            let (author, mut time_ms, mut recorded) = (UserId([1; 16]), 0, Vec::new());
-            for (number, pause) in (0u8..).zip(pauses) {
-                // Mostly short pauses, and now and then one in which all keys expire.
-                time_ms += if pause < 880 { pause / 20 } else { pause };
-                let live = recorded.iter().filter(|at| **at + 700 >= time_ms).count() as u64;
-                for limit in 0..40 {
-                    prop_assert_eq!(state.windows.has_fewer_keys(author, limit, time_ms), live < limit);
-                }
-                let fingerprint = Fingerprint { author, key: [number; 16], content: [0; 16] };
-                let (id, at) = Default::default();
-                let outcome = FirstOutcome { id, at, result: ResultCode::Ok, failed_operation: None };
-                state.remember_key(KeyRecord::new(fingerprint, outcome), time_ms);
-                recorded.push(time_ms);
-            }
-        }
+        self.windows.keys.replace(record.fingerprint.key, new, undo);
     }
 }

@@ -1,7 +1,12 @@
 //! What a record costs beyond its work: its weight, and its share of users' quotas.
 //!
+//! A row holds quota only while it is open or live, so that its holder can always get the quota
+//! back. A row that nobody can remove, such as an external id or a refund, holds none: it is
+//! growth, whose rate the [growth budget](crate::transaction::growth) bounds.
+//!
 //! The one match here is exhaustive, so a new table must state its cost.
 
+use crate::state::indexes::is_open;
 use kanjo_types::quota::Resource;
 use kanjo_types::record::Record;
 use kanjo_types::record::auxiliary::{
@@ -17,10 +22,9 @@ pub(crate) const WEIGHT_MAX: usize = 16_384;
 /// The memory that a row takes apart from its content: its slot, links, index entries and state
 /// tree nodes. In bytes.
 const ROW_BYTES: usize = 512;
-/// The storage that a relation id counts for, in bytes. Ids are few and are never used again.
-const RELATION_ID_BYTES: usize = 64 << 10;
-/// The size up to which an EVM receipt is free, in bytes. The next blocks reuse its slot.
-const FREE_RECEIPT_BYTES: usize = 4_096;
+/// The storage of an item apart from its lists, in bytes. It is the same for every version, so that
+/// nobody who captures or approves an item can take its holder over the quota.
+const ITEM_BYTES: usize = ROW_BYTES + 256;
 
 /// Whose quota a row uses.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,9 +49,6 @@ pub(crate) struct Cost {
     /// 1, plus 1 for each part of a variable-size record. A part is at most 128 bytes
     /// encoded, and 1 KiB decoded.
     pub weight: usize,
-    /// The storage that a new row is charged for good, or `None` if it is exempt. Retiring the row
-    /// does not release it, because a row does not record who was charged.
-    pub(super) permanent_bytes: Option<usize>,
     pub(super) holdings: [Option<Holding>; 2],
 }
 
@@ -56,70 +57,72 @@ impl Cost {
     pub(crate) fn of(record: &Record) -> Self {
         let sizes = codec::Sizes::of(record);
         let bytes = sizes.encoded;
-        // The first byte is the variant of the record.
-        let content = bytes - 1;
-        let plain = Self {
-            bytes,
-            weight: 1,
-            permanent_bytes: Some(ROW_BYTES + bytes),
-            holdings: [None; 2],
-        };
+        let plain = Self { bytes, weight: 1, holdings: [None; 2] };
         let by_size = Self { weight: 1 + (sizes.effective() - 1) / 128, ..plain };
-        let one = |holder, resource, is_open: bool| {
-            [is_open.then_some(Holding { holder, counted: Some(resource), storage_bytes: 0 }), None]
+        let one = |holder, resource, storage_bytes, is_open: bool| {
+            [is_open.then_some(Holding { holder, counted: Some(resource), storage_bytes }), None]
         };
-        let storage = |user, storage_bytes| Holding {
+        let storage = |user, content_bytes: usize| Holding {
             holder: Holder::User(user),
             counted: None,
-            storage_bytes,
+            storage_bytes: ROW_BYTES + content_bytes,
         };
         match record {
             Record::Pending(it) => {
                 let is_open = it.status == PendingStatus::Open;
+                let payer = Holder::OwnerOf(it.from);
                 Self {
-                    holdings: one(Holder::OwnerOf(it.from), Resource::PendingPayments, is_open),
+                    holdings: one(payer, Resource::PendingPayments, ITEM_BYTES, is_open),
                     ..plain
                 }
             }
             // Like a hold, it has a timer.
             Record::PaymentRequest(it) => {
                 let is_open = it.status == PaymentRequestStatus::Open;
-                let holdings = one(Holder::OwnerOf(it.to), Resource::PendingPayments, is_open);
-                Self { holdings, ..plain }
-            }
-            Record::Schedule(it) => {
-                let is_active = it.status == ScheduleStatus::Active;
+                let payee = Holder::OwnerOf(it.to);
                 Self {
-                    holdings: one(Holder::User(it.payer), Resource::Schedules, is_active),
+                    holdings: one(payee, Resource::PendingPayments, ITEM_BYTES, is_open),
                     ..plain
                 }
             }
+            Record::Schedule(it) => {
+                let holding = Holding {
+                    holder: Holder::User(it.payer),
+                    counted: (it.status == ScheduleStatus::Active).then_some(Resource::Schedules),
+                    storage_bytes: ITEM_BYTES,
+                };
+                Self { holdings: [is_open(it).then_some(holding), None], ..plain }
+            }
             Record::Bundle(it) => {
                 let is_open = it.status == BundleStatus::Open;
-                let holdings = one(Holder::User(it.proposer), Resource::Bundles, is_open);
+                let size = ROW_BYTES + bytes;
+                let holdings = one(Holder::User(it.proposer), Resource::Bundles, size, is_open);
                 Self { weight: 1 + it.legs.len() + it.conditions.len(), holdings, ..plain }
             }
             Record::Action(it) => {
                 let ids = it.action.reversed_transactions().len();
                 let is_open =
                     matches!(it.status, ActionStatus::Proposed | ActionStatus::Waiting(_));
-                let holdings = one(Holder::User(it.maker), Resource::Proposals, is_open);
+                let size = ITEM_BYTES + codec::length(&it.action);
+                let holdings = one(Holder::User(it.maker), Resource::Proposals, size, is_open);
                 Self { weight: 1 + ids / 4, holdings, ..plain }
             }
-            // A member has four texts and two keys; a measurement has a hash and a text. No quota
-            // may keep the governors from changing the membership.
-            Record::Membership(it) => Self {
-                weight: 1 + 5 * it.members.len() + 2 * it.measurements.len(),
-                permanent_bytes: None,
-                ..plain
-            },
-            // No quota may keep an owner from closing a wallet, or from locking out a thief.
-            Record::Closure(_) | Record::Revocation(_) => Self { permanent_bytes: None, ..plain },
+            Record::Attribute(it) => {
+                let (custodian, is_live) = (Holder::User(it.custodian), it.erased_ms.is_none());
+                Self {
+                    holdings: one(custodian, Resource::Attributes, ITEM_BYTES, is_live),
+                    ..plain
+                }
+            }
+            // A member has four texts and two keys; a measurement has a hash and a text.
+            Record::Membership(it) => {
+                Self { weight: 1 + 5 * it.members.len() + 2 * it.measurements.len(), ..plain }
+            }
             // Slots are shared, and their number is bounded.
             Record::ZonePacket(it) => {
                 let holdings =
-                    one(Holder::User(it.sender), Resource::PendingPayments, it.is_in_flight());
-                Self { permanent_bytes: None, holdings, ..by_size }
+                    one(Holder::User(it.sender), Resource::PendingPayments, 0, it.is_in_flight());
+                Self { holdings, ..by_size }
             }
             Record::Relation(it) => {
                 let pending = it.open_lease().map_or(0, |lease| codec::length(&lease.kind));
@@ -129,7 +132,7 @@ impl Cost {
                 let holding = Holding { counted: Some(Resource::Relations), ..definition };
                 let holdings =
                     [(!it.dropped || it.open_lease().is_some()).then_some(holding), None];
-                Self { permanent_bytes: Some(RELATION_ID_BYTES), holdings, ..by_size }
+                Self { holdings, ..by_size }
             }
             // The values that a staged row replaces stay charged, so that an abort takes nobody
             // over a quota.
@@ -139,21 +142,18 @@ impl Cost {
                     it.values.as_deref().map(|values| storage(it.writer, size(values))),
                     it.replaced().map(|old| storage(old.writer, size(&old.values))),
                 ];
-                Self { permanent_bytes: Some(ROW_BYTES), holdings, ..by_size }
+                Self { holdings, ..by_size }
             }
+            // The first byte is the variant of the record.
             Record::Label(it) => {
-                let holdings = [Some(storage(it.namespace, content)), None];
-                Self { permanent_bytes: Some(ROW_BYTES), holdings, ..by_size }
-            }
-            // This is a wallet's nonce. Paying needs no storage, also through a facade.
-            Record::EvmAccount(it) if it.address.is_reserved() => {
-                Self { permanent_bytes: Some(0), ..plain }
+                let holdings = [Some(storage(it.namespace, bytes - 1)), None];
+                Self { holdings, ..by_size }
             }
             Record::EvmCode(it) => Self { weight: 1 + it.code.len() / 128, ..plain },
-            Record::EvmReceipt(_) => {
-                Self { permanent_bytes: Some(bytes.saturating_sub(FREE_RECEIPT_BYTES)), ..by_size }
-            }
-            Record::ZoneReceipt(_) | Record::Netting(_) | Record::NettingAccount(_) => by_size,
+            Record::EvmReceipt(_)
+            | Record::ZoneReceipt(_)
+            | Record::Netting(_)
+            | Record::NettingAccount(_) => by_size,
             Record::User(_)
             | Record::Wallet(_)
             | Record::Token(_)
@@ -164,7 +164,8 @@ impl Cost {
             | Record::Freeze(_)
             | Record::Reversal(_)
             | Record::Claim(_)
-            | Record::Attribute(_)
+            | Record::Closure(_)
+            | Record::Revocation(_)
             | Record::NettingLimit(_)
             | Record::Quota(_)
             | Record::Suspension(_)

@@ -4,6 +4,7 @@
 //! of its effects, and only effects that need money, a granted right or another quota have one.
 //! The charge is known after execution. If it does not fit, the transaction is refused, so a user
 //! who has run out can still do all that is free. `docs/concepts/quotas.md` lists the allowances.
+//! The leader bounds the rate of what is free here by the [growth budget](super::growth).
 //!
 //! # Invariants
 //! - Only the author is charged, and nobody if an operator signs.
@@ -18,7 +19,7 @@ use crate::state::{BlockContext, State};
 use crate::transaction::Transaction;
 use crate::transaction::write_set::WriteSet;
 use kanjo_types::outcome::{Refusal, ResultCode};
-use kanjo_types::quota::{QuotaRecord, Quotas, Resource, UNRECORDED_RESULT};
+use kanjo_types::quota::{QuotaRecord, Quotas, RETRY_IN, Resource, UNRECORDED_RESULT};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::{Entry, Location, Row};
@@ -73,7 +74,7 @@ impl RowClass {
             | Record::BridgeTransfer(_) => Self::Privileged,
             Record::EvmReceipt(_) => Self::Charged,
             Record::EvmStorage(_) => Self::Allowance(ITEM_BYTES),
-            // The storage quota bounds the first versions.
+            // The growth budget bounds the first versions.
             Record::Label(_)
             | Record::Attribute(_)
             | Record::Authority(_)
@@ -239,7 +240,7 @@ impl State {
         } else {
             let wait_s =
                 (u128::from(missing) * u128::from(PERIOD_MS / 1_000)).div_ceil(limit.into());
-            format!("retry in {wait_s} s")
+            format!("{RETRY_IN}{wait_s} s")
         };
         // A single transfer that succeeds is never refused, and no payment fails in a table.
         let reveals_nothing = |index: u32| {

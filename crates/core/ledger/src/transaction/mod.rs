@@ -10,6 +10,7 @@
 
 pub(crate) mod commit;
 pub(crate) mod cost;
+pub(crate) mod growth;
 pub(crate) mod log_budget;
 pub(crate) mod money;
 mod quota;
@@ -91,7 +92,6 @@ impl<'a> Transaction<'a> {
     /// Begins a transaction, and discards what `writes` held.
     pub(crate) fn begin(state: &'a State, writes: &'a mut WriteSet, context: Context<'a>) -> Self {
         writes.clear();
-        writes.billed_user = context.author;
         Self {
             state,
             context,
@@ -181,14 +181,12 @@ impl<'a> Transaction<'a> {
         self.author() == *user || self.context.parties.contains(user)
     }
 
-    /// Runs `rule` as if `user` were the only signer, and charges new rows to that user's quota.
-    /// With [`LEDGER`], it has nobody's authority and nobody is charged.
+    /// Runs `rule` as if `user` were the only signer. With [`LEDGER`], it has nobody's authority.
     pub(crate) fn on_behalf_of<T>(&mut self, user: UserId, rule: impl FnOnce(&mut Self) -> T) -> T {
-        let outer = (self.context, self.writes.billed_user);
-        self.context = Context { author: user, parties: &[], ..self.context };
-        self.writes.billed_user = user;
+        let outer = self.context;
+        self.context = Context { author: user, parties: &[], ..outer };
         let result = rule(self);
-        (self.context, self.writes.billed_user) = outer;
+        self.context = outer;
         result
     }
 
@@ -207,7 +205,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Discards all effects of a transaction that has failed. The rows that it writes from now on
-    /// are committed despite the failure, and are charged to no quota.
+    /// are committed despite the failure.
     pub(crate) fn restart_after_failure(&mut self) {
         let work = (std::mem::take(&mut self.writes.work), self.writes.gas_work);
         self.writes.clear();

@@ -6,23 +6,21 @@
 //! # Invariants
 //! - Only a user who signed is charged, so nobody can use up the quota of another. The one
 //!   exception is the bounded growth of a relation's definition after a change of owner.
-//! - A user's usage of a releasable resource equals the sum of the [`Holding`]s of all rows.
+//! - A user's usage of a resource that rows hold equals the sum of the [`Holding`]s of all rows.
 //! - A transaction that only closes or deletes is never over quota.
-//! - Operators are not counted. Neither is a user's own record, its wallet number 0, or a balance
-//!   in a token that only operators could have created, so a plain user has no row in `quotas`.
+//! - Operators are not counted. Neither is a user's own record, its wallet number 0, a balance or
+//!   the external id of a payment, so a user who only pays has no row in `quotas`.
 
+use crate::state::State;
 use crate::transaction::Transaction;
 use crate::transaction::cost::{Cost, Holder, Holding};
-use crate::transaction::write_set::QuotaWrite;
+use crate::transaction::write_set::{QuotaWrite, WriteSet};
 use crate::work;
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::quota::{QuotaOverride, Resource};
+use kanjo_types::quota::{QuotaOverride, Resource, is_nearly_exhausted};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{TokenId, UserId, codec};
-
-/// The memory of a wallet state, in bytes.
-const BALANCE_BYTES: u64 = 160;
+use kanjo_types::{UserId, WalletId, codec};
 
 impl Transaction<'_> {
     /// Stages the quota records that the transaction has changed. They follow its other records.
@@ -77,28 +75,31 @@ impl Transaction<'_> {
         *used -= amount;
     }
 
-    /// Charges the author for a wallet's first state in a token, if anyone could have created that
-    /// token. The receiver is never charged, so dust cannot keep real money out of a wallet.
-    pub(crate) fn account_for_new_state(&mut self, token: TokenId) {
-        if self.settings().open_tokens && token.0 as usize > self.settings().genesis_tokens {
-            self.use_quota(self.writes.billed_user, Resource::StorageBytes, BALANCE_BYTES);
+    /// Frees the quota of a wallet that is closed for the first time. A wallet does not record who
+    /// was charged, so this is its owner if that has opened any, and otherwise the sponsor.
+    fn release_wallet(&mut self, wallet: WalletId) {
+        let owner = guaranteed(self.owner_of(wallet), "a closed wallet exists");
+        if wallet == WalletId::derive(self.chain(), owner, 0) {
+            return;
+        }
+        let mut openers = [Some(owner), self.sponsor_of(&owner)].into_iter().flatten();
+        let has_opened =
+            |user: &UserId| self.stage_quota(*user).is_some_and(|it| it.record.used.wallets > 0);
+        if let Some(opener) = openers.find(has_opened) {
+            self.release_quota(opener, Resource::Wallets, 1);
         }
     }
 
     /// Updates the usage for a version of an auxiliary row that is about to be staged.
-    pub(super) fn account_for(&mut self, table: Table, key: RowKey, cost: &Cost) {
+    pub(super) fn account_for(&mut self, table: Table, key: RowKey, new: &Record, cost: &Cost) {
         let old = self.auxiliary_record(table, key).map(|old| Cost::of(old).holdings);
+        if let (None, Record::Closure(closure)) = (old, new) {
+            self.release_wallet(closure.wallet);
+        }
         let before = old.unwrap_or_default();
         if before != cost.holdings {
             self.for_each_resource(before, Self::release_quota);
             self.for_each_resource(cost.holdings, Self::use_quota);
-        }
-        if let (None, Some(bytes)) = (old, cost.permanent_bytes) {
-            let user = self.writes.billed_user;
-            self.use_quota(user, Resource::StorageBytes, bytes as u64);
-            if table == Table::Attributes {
-                self.use_quota(user, Resource::Attributes, 1);
-            }
         }
     }
 
@@ -115,5 +116,19 @@ impl Transaction<'_> {
             counted.into_iter().for_each(|resource| update(self, user, resource, 1));
             update(self, user, Resource::StorageBytes, storage_bytes as u64);
         }
+    }
+}
+
+impl WriteSet {
+    /// Returns the users whose usage of a resource has grown to most of its limit, or beyond.
+    pub(crate) fn users_near_quota(&self, state: &State) -> impl Iterator<Item = UserId> {
+        let is_near = |QuotaWrite { before, record }: &QuotaWrite| {
+            let limits = record.limits(state.settings.default_quotas);
+            Resource::ALL.into_iter().any(|resource| {
+                let used = record.used.get(resource);
+                used > before.get(resource) && is_nearly_exhausted(used, limits.get(resource))
+            })
+        };
+        self.quotas.iter().filter(move |(_, write)| is_near(write)).map(|(user, _)| *user)
     }
 }

@@ -145,7 +145,7 @@ impl Transaction<'_> {
         let cost = Cost::of(&record);
         self.writes.weight = self.writes.weight.saturating_add(cost.weight);
         self.work().add(work::of_record(cost.bytes));
-        self.account_for(table, key, &cost);
+        self.account_for(table, key, &record, &cost);
         self.stage_version(table, key, record);
     }
 

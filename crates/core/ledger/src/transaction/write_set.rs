@@ -16,7 +16,6 @@ use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::Posting;
 use kanjo_types::quota::{QuotaRecord, Quotas};
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
-use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Access, Address, Amount, ClientId, Hash, PendingId, TokenId, UserId, WalletId};
 use std::collections::BTreeSet;
 
@@ -235,8 +234,6 @@ pub(crate) struct WriteSet {
     pub(super) quotas: WriteMap<UserId, QuotaWrite>,
     /// Whether a user has exceeded a quota.
     pub(super) is_over_quota: bool,
-    /// The user whose quota new rows are charged to.
-    pub(super) billed_user: UserId,
     /// What the finished transaction costs of its author's log budget, in bytes.
     pub log_charge: u64,
     /// The work done so far.
@@ -277,7 +274,6 @@ impl WriteSet {
         }
         self.quotas.clear();
         self.is_over_quota = false;
-        self.billed_user = LEDGER;
         self.work = WorkBudget::default();
         self.gas_work = 0;
         self.log_charge = 0;
@@ -308,7 +304,6 @@ impl WriteSet {
             new_clients: _,
             new_states: _,
             resolved_wallets: _,
-            billed_user: _,
             gas_work: _,
             log_charge: _,
             work: _,

@@ -1,12 +1,13 @@
-//! Tests of the log budget that scenarios cannot express: fast paths, restarts and large evidence.
+//! Tests of the budgets that scenarios cannot express: fast paths, restarts and large evidence.
 
 use crate::batch::{BLOCK, Fixture, USERS};
 use crate::common::rules::used;
 use crate::common::{self, Chain, START_MS};
 use kanjo_ledger::ops::money::reversal::inclusion;
-use kanjo_ledger::{BlockContext, VerifiedTransaction};
+use kanjo_ledger::{BlockContext, GROWTH_BYTES_MIN, VerifiedTransaction};
+use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{ActionRequest, AdminAction, Condition, Reason};
-use kanjo_types::quota::{Resource, unrecorded_result};
+use kanjo_types::quota::{QUOTA_MAX, Resource, unrecorded_result};
 use kanjo_types::row::{RowChange, Value};
 use kanjo_types::transaction::Refund;
 use kanjo_types::{
@@ -50,6 +51,36 @@ fn failures_in_one_block_exhaust_the_budget_on_every_path_and_after_a_restart() 
     let wait_s = refused.field.split_once("retry in ").unwrap().1.split(' ').next().unwrap();
     let wait_ms = 1_000 * wait_s.parse::<u64>().unwrap();
     assert!(fail(wait_ms - 1_000).is_err() && fail(wait_ms).is_ok(), "{}", refused.field);
+}
+
+#[test]
+fn an_order_writes_no_quota_record() {
+    let mut fixture = fixture(|_| {});
+    let mut body = fixture.body(1, 2, 1, 0);
+    body.idempotency_key = Some("k".to_owned());
+    body.operations.push(Operation::Label {
+        target: LabelTarget::Operation(0),
+        external_id: Some("order-1".to_owned()),
+        category: None,
+        metadata: Default::default(),
+    });
+    let order = fixture.chain.admit(&fixture.keys[1].sign(body)).unwrap();
+    let entry = fixture.chain.block(BLOCK.time_ms, &[order]).pop().unwrap().unwrap();
+    assert_eq!((entry.result, entry.rows.len()), (ResultCode::Ok, 3), "the id and two balances");
+}
+
+#[test]
+fn an_officer_has_no_growth_limit_unless_anyone_can_become_one() {
+    let limits = |open_tokens, log_bytes| {
+        let Fixture { chain, .. } = fixture(|genesis| {
+            genesis.tokens[0].issuer = "1".to_owned();
+            genesis.rules.open_tokens = open_tokens;
+            genesis.rules.quotas.log_bytes = log_bytes;
+        });
+        ["1", "2"].map(|name| chain.ledger.growth_limit(chain.genesis.user_id(name).unwrap(), 0))
+    };
+    assert_eq!(limits(false, 5 << 20), [QUOTA_MAX, 5 << 20]);
+    assert_eq!(limits(true, 0), [GROWTH_BYTES_MIN; 2]);
 }
 
 #[test]

@@ -34,7 +34,12 @@ fn all_scenarios_pass_and_cover_every_result_code() {
     let results = results.filter(|code| !netting.contains(*code) && !elsewhere(code));
     let of_node = Refusal::Overloaded..Refusal::SignerSuspended;
     let of_zones = Refusal::InvalidZoneMoney..=Refusal::InvalidBridge;
-    let own_tests = [Refusal::InvalidNetting, Refusal::EvidenceTooLarge, Refusal::HiddenBalance];
+    let own_tests = [
+        Refusal::GrowthBudgetExceeded,
+        Refusal::InvalidNetting,
+        Refusal::EvidenceTooLarge,
+        Refusal::HiddenBalance,
+    ];
     let in_tables = |code: &&Refusal| !own_tests.contains(*code) && !of_zones.contains(*code);
     let refusals = Refusal::ALL.iter().filter(|code| !of_node.contains(*code)).filter(in_tables);
     let codes = results.map(|code| code.code()).chain(refusals.map(|code| code.code()));

@@ -129,7 +129,7 @@ fn a_constraint_pays_for_the_size_of_its_keys() {
 }
 
 #[test]
-fn a_dropped_table_is_purged_in_steps_and_its_slots_stay_charged() {
+fn a_dropped_table_is_purged_in_steps_and_frees_its_storage() {
     const ROWS: u64 = 2_100;
     let mut genesis = empty_genesis();
     genesis.rules.open_tokens = true;
@@ -159,14 +159,14 @@ fn a_dropped_table_is_purged_in_steps_and_its_slots_stay_charged() {
     let mut rows = ledger.rows_between(TABLE, RowKey::MIN, RowKey::MAX);
     assert!(rows.all(|row| matches!(&row.record, Record::Row(row) if row.values.is_none())));
     drop(rows);
-    assert_eq!(used(ledger, owner).storage_bytes, (64 << 10) + 512 * ROWS);
+    assert_eq!(used(ledger, owner).storage_bytes, 0);
 
     assert_eq!(fixture.run(vec![create("t", definition())]).result, ResultCode::Ok);
     let relation = RelationId(2);
     let relations = fixture.chain.ledger.auxiliary(Table::Relations);
     let definition = relations.get(&RowKey::relation(relation)).unwrap().hash;
     let again = Operation::Write { relation, definition, changes: inserts(ROWS as i64) };
-    assert_eq!(fixture.run(vec![again]).result, ResultCode::QuotaExceeded);
+    assert_eq!(fixture.run(vec![again]).result, ResultCode::Ok);
 }
 
 #[test]

@@ -164,6 +164,8 @@ pub enum BundleStatus {
     Done,
     /// A party declined.
     Declined,
+    /// The deadline passed before all parties agreed.
+    Expired,
 }
 
 /// An atomic multi-party payment whose approvals are collected on the ledger.
@@ -294,6 +296,8 @@ pub enum ActionStatus {
     Done,
     /// Rejected by a holder, withdrawn, or vetoed by the user it concerns.
     Rejected,
+    /// The deadline passed before enough holders approved.
+    Expired,
 }
 
 /// An administrative action with its approvals and outcome, which serves as the audit trail.

@@ -204,7 +204,7 @@ tables! {
             is_finished: |it| match it.status {
                 // The proof of a reversal shows its action in the state.
                 ActionStatus::Done => !it.action.is_reversal(),
-                ActionStatus::Rejected => true,
+                ActionStatus::Rejected | ActionStatus::Expired => true,
                 ActionStatus::Proposed | ActionStatus::Waiting(_) => false,
             },
         }

@@ -175,7 +175,7 @@ pub enum Operation {
         /// The bundle.
         bundle: BundleId,
     },
-    /// Declines an open bundle. Signed by a party.
+    /// Declines an open bundle. Signed by a party. As a system transaction, ends an expired one.
     DeclineBundle {
         /// The bundle.
         bundle: BundleId,
@@ -233,7 +233,7 @@ pub enum Operation {
         evidence: Vec<ReversalEvidence>,
     },
     /// Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by
-    /// the user whose keys it would replace.
+    /// the user whose keys it would replace. As a system transaction, ends an expired proposal.
     RejectAction {
         /// The action.
         action: ActionId,

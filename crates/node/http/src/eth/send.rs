@@ -57,6 +57,7 @@ fn result_of(envelope: &Envelope, outcome: &SubmitOutcome) -> RpcResult {
             "{refusal} An operator can register it: kanjo contract register {sender}"
         )),
         Refusal::Overloaded => RpcError::limit(refusal),
+        Refusal::GrowthBudgetExceeded => RpcError::limit(format_args!("{refusal} ({detail})")),
         _ => RpcError::refused(refusal),
     })
 }

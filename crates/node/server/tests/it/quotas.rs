@@ -1,23 +1,26 @@
 //! Tests of quotas, suspension, the work budget of a block and wallets with many balances.
 
 use crate::common::money::{
-    list, proven, record, schedule, signed, start, stop_and_audit, submit_ok,
+    list, pay, proven, record, schedule, sign_with, signed, start, stop_and_audit, submit_ok,
 };
-use crate::common::{NOON, VSM, client, get, is_recorded, submit_all, succeeded};
+use crate::common::{NOON, VSM, client, get, is_recorded, key, submit_all, succeeded};
 use kanjo_api::SubmitOutcome;
+use kanjo_client::Client;
 use kanjo_proof::Fact;
 use kanjo_types::money::{Condition, Reason};
-use kanjo_types::quota::{Quotas, Resource};
+use kanjo_types::quota::{Resource, retry_wait_s};
 use kanjo_types::transaction::CreateToken;
-use kanjo_types::{Amount, Operation, Record, TokenId};
+use kanjo_types::{Access, Amount, Operation, Record, SignedTransaction, TokenId, UserId};
 use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::net::{SocketAddr, TcpStream};
 
 #[test]
 fn a_users_quotas_and_suspension_are_shown_and_proven() {
     let (ledger, _clock, node) = start(3);
     let (client, address, user) = (client(&node), node.address(), ledger.users[1]);
     assert!(client.user(ledger.users[0]).unwrap().quotas.is_none(), "an operator has none");
-    assert_eq!(client.user(user).unwrap().quotas.unwrap().limits, Quotas::DEFAULT);
+    assert_eq!(client.user(user).unwrap().quotas.unwrap().limits, ledger.genesis.rules.quotas);
     submit_ok(&client, &signed(&ledger, 1, vec![schedule(&ledger, VSM, 1, 2, NOON + 1_000, 3)]));
     let reason = Reason { code: "FLOODING".to_owned(), reference: String::new() };
     let limit = Operation::SetQuota { user, resource: Resource::Schedules, limit: Some(7) };
@@ -68,6 +71,88 @@ fn failures_fill_the_log_only_up_to_the_budget_and_raise_an_alert_that_names_the
     assert_eq!(client.submit(&failing()).unwrap_err().code(), Some("log_budget_exceeded"));
     assert!(client.user(user).unwrap().quotas.unwrap().used.log_bytes > 98_000);
     stop_and_audit(&ledger, node);
+}
+
+/// Returns the reasons of the current alerts on `user`.
+fn alerts_on(client: &Client, user: UserId) -> Vec<String> {
+    let alerts = client.alerts().unwrap().into_iter();
+    alerts.filter(|alert| alert.client == user.to_string()).map(|alert| alert.reason).collect()
+}
+
+#[test]
+fn successes_use_a_budget_that_alerts_first_and_spares_retries_and_key_changes() {
+    let (ledger, clock, node) = start(3);
+    let (client, user) = (client(&node), ledger.users[1]);
+    let set_budget = |bytes| {
+        let limit = Operation::SetQuota { user, resource: Resource::LogBytes, limit: Some(bytes) };
+        submit_ok(&client, &signed(&ledger, 0, vec![limit]));
+    };
+    set_budget(3 << 20);
+    let keyed = || {
+        let draft = ledger.draft(1).at(NOON).operations([ledger.transfer(1, 2, 1)]);
+        draft.idempotency_key("k").sign(&key(1)).unwrap()
+    };
+    submit_ok(&client, &keyed());
+    let payroll = || signed(&ledger, 1, vec![pay(&ledger, VSM, 1, 2, 1); 1_200]);
+    let first = payroll();
+    submit_ok(&client, &first);
+    submit_all(&client, &vec![first.clone(); 50]);
+    assert!(alerts_on(&client, user).is_empty(), "replays use no budget");
+    let mut is_warned = false;
+    let is_refused = |_| {
+        is_warned = alerts_on(&client, user) == ["growth_budget"];
+        !is_recorded(&submit_all(&client, &[payroll()])[0])
+    };
+    let recorded = (1..100).position(is_refused).expect("the budget is used up");
+    assert!(recorded > 10 && is_warned, "{recorded}");
+
+    let payment = signed(&ledger, 1, vec![ledger.transfer(1, 2, 5)]);
+    let refused = post_json(node.address(), &payment);
+    assert!(refused.starts_with("HTTP/1.1 429") && refused.contains("log_bytes"), "{refused}");
+    let wait_s = retry_wait_s(&refused).unwrap();
+    assert!(refused.contains(&format!("retry-after: {wait_s}\r\n")), "{refused}");
+    let singles = [payment.clone(), signed(&ledger, 1, vec![ledger.transfer(1, 0, 5)])];
+    assert!(!submit_all(&client, &singles).iter().any(is_recorded));
+    for outcome in submit_all(&client, &[first, keyed()]) {
+        assert!(matches!(outcome, SubmitOutcome::Recorded { replayed: true, .. }), "{outcome:?}");
+    }
+    let rotate = Operation::RotateKeys { user, access: Access::Single(key(1).public()) };
+    submit_ok(&client, &signed(&ledger, 1, vec![rotate, Operation::RevokeAuthority { user }]));
+    submit_ok(&client, &sign_with(&ledger, 1, &[0], vec![ledger.transfer(1, 2, 5)]));
+    submit_ok(&client, &signed(&ledger, 2, vec![ledger.transfer(2, 1, 5)]));
+
+    clock.set(NOON + wait_s * 1_000);
+    submit_ok(&client, &payment);
+    assert!((0..2).any(|_| !is_recorded(&submit_all(&client, &[payroll()])[0])));
+    set_budget(1 << 30);
+    submit_ok(&client, &payroll());
+    stop_and_audit(&ledger, node);
+}
+
+#[test]
+fn an_alert_precedes_a_full_quota_and_the_failure_names_it() {
+    let (ledger, _clock, node) = start(3);
+    let (client, user) = (client(&node), ledger.users[1]);
+    let limit = Operation::SetQuota { user, resource: Resource::Wallets, limit: Some(5) };
+    submit_ok(&client, &signed(&ledger, 0, vec![limit]));
+    let open = |number| signed(&ledger, 1, vec![Operation::CreateWallet { owner: user, number }]);
+    for number in 1..=5 {
+        submit_ok(&client, &open(number));
+        assert_eq!(alerts_on(&client, user) == ["quota"], number >= 4, "{number}");
+    }
+    let failed = post_json(node.address(), &open(6));
+    assert!(failed.contains("quota_exceeded") && failed.contains("quota wallets."), "{failed}");
+    stop_and_audit(&ledger, node);
+}
+
+/// Submits a transaction as JSON, and returns the whole response.
+fn post_json(address: SocketAddr, transaction: &SignedTransaction) -> String {
+    let body = serde_json::to_string(transaction).unwrap();
+    let mut stream = TcpStream::connect(address).unwrap();
+    let headers = "content-type: application/json\r\nconnection: close";
+    let head = format!("POST /v1/transactions HTTP/1.1\r\nhost: {address}\r\n{headers}");
+    write!(stream, "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+    std::io::read_to_string(stream).unwrap()
 }
 
 #[test]

@@ -10,9 +10,6 @@ use crate::transaction::write_set::{UserWrite, WalletWrite};
 use kanjo_types::quota::Resource;
 use kanjo_types::{Address, ResultCode, UserId, WalletId};
 
-/// The storage that the user and the wallet of an address count for, in bytes.
-const ADDRESS_BYTES: u64 = 1_024;
-
 /// Like [`crate::State::address_of`], including this transaction's pending writes.
 pub(super) fn current_address_of(tx: &Transaction<'_>, wallet: WalletId) -> Option<Address> {
     Some(Address::of_owned(tx.chain(), wallet, tx.keys_of(tx.owner_of(wallet)?)?))
@@ -36,12 +33,11 @@ pub(super) fn open_address(
     if address.is_reserved() {
         return Err(ResultCode::UnknownTargetWallet);
     }
-    if is_contract || tx.settings().open_registration {
-        tx.use_quota(tx.author(), Resource::StorageBytes, ADDRESS_BYTES);
-    } else if may_register_users(tx, tx.author()) {
+    if !is_contract && !tx.settings().open_registration {
+        if !may_register_users(tx, tx.author()) {
+            return Err(ResultCode::NotPermitted);
+        }
         tx.use_quota(tx.author(), Resource::Users, 1);
-    } else {
-        return Err(ResultCode::NotPermitted);
     }
     stage_keyless_user(tx, address, 0).ok_or(ResultCode::AddressCollision)
 }

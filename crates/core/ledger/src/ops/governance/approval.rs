@@ -191,6 +191,7 @@ pub(crate) fn approve_action(
     match record.status {
         ActionStatus::Proposed => {}
         ActionStatus::Waiting(_) => return Err(ResultCode::ActionWaiting),
+        ActionStatus::Expired => return Err(ResultCode::ActionExpired),
         ActionStatus::Done | ActionStatus::Rejected => return Err(ResultCode::ActionClosed),
     }
     if tx.time_ms() > record.expires_ms {
@@ -238,12 +239,23 @@ pub(crate) fn reject_action(tx: &mut Transaction<'_>, action: ActionId) -> Opera
             || holders.as_ref().is_some_and(|holders| holders.contains(user))
     };
     let rejected_by = tx.signers().find(may_reject).ok_or(ResultCode::NotHolder)?;
-    if matches!(record.status, ActionStatus::Done | ActionStatus::Rejected) {
-        return Err(ResultCode::ActionClosed);
+    match record.status {
+        ActionStatus::Proposed | ActionStatus::Waiting(_) => {}
+        ActionStatus::Expired => return Err(ResultCode::ActionExpired),
+        ActionStatus::Done | ActionStatus::Rejected => return Err(ResultCode::ActionClosed),
     }
     record.rejected_by = Some(rejected_by);
     record.status = ActionStatus::Rejected;
     stage_action(tx, record);
+    Ok(())
+}
+
+/// Ends a proposal whose deadline has passed. Runs as a system transaction.
+pub(crate) fn expire_action(tx: &mut Transaction<'_>, action: ActionId) -> OperationResult {
+    let record = action_record(tx, action)?;
+    let is_due = record.status == ActionStatus::Proposed && record.expires_ms < tx.time_ms();
+    assert!(is_due, "only an undecided proposal expires");
+    stage_action(tx, ActionRecord { status: ActionStatus::Expired, ..record });
     Ok(())
 }
 
@@ -260,6 +272,7 @@ fn finish(tx: &mut Transaction<'_>, action: ActionId) -> OperationResult {
         ActionStatus::Waiting(_) | ActionStatus::Proposed => {
             return Err(ResultCode::ActionNotReady);
         }
+        ActionStatus::Expired => return Err(ResultCode::ActionExpired),
         ActionStatus::Done | ActionStatus::Rejected => return Err(ResultCode::ActionClosed),
     }
     // If the user has replaced its guardians meanwhile, the former ones cannot set its keys.

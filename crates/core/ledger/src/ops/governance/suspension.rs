@@ -77,7 +77,7 @@ pub(crate) fn check_second_signer(
 
 /// Returns the holders of each role that `user` holds, and the members of each of its nettings. If
 /// there are too many to search, the user is assumed to hold a further role alone.
-fn groups_of(tx: &Transaction<'_>, user: UserId) -> BTreeSet<Vec<UserId>> {
+pub(crate) fn groups_of(tx: &Transaction<'_>, user: UserId) -> BTreeSet<Vec<UserId>> {
     let can_search = || {
         tx.work().add(ROW_SCANNED);
         tx.work().spent() < TRANSACTION_WORK_MAX / 2

@@ -156,8 +156,15 @@ pub(crate) fn agree_bundle(tx: &mut Transaction<'_>, bundle: BundleId) -> Operat
     pay_when_agreed(tx, bundle)
 }
 
-/// Declines an open bundle, even an expired one. Any party may do so, whether or not it has
-/// agreed.
+/// Ends an open bundle whose deadline has passed. Runs as a system transaction.
+pub(crate) fn expire_bundle(tx: &mut Transaction<'_>, bundle: BundleId) -> OperationResult {
+    let bundle: &BundleRecord = tx.get(RowKey::item(bundle.0)).ok_or(ResultCode::UnknownBundle)?;
+    assert!(bundle.status == BundleStatus::Open && bundle.expires_ms < tx.time_ms(), "it is due");
+    tx.put(BundleRecord { status: BundleStatus::Expired, ..bundle.clone() });
+    Ok(())
+}
+
+/// Declines an open bundle. Any party may do so, whether or not it has agreed.
 pub(crate) fn decline_bundle(tx: &mut Transaction<'_>, bundle: BundleId) -> OperationResult {
     let bundle = open_bundle(tx, bundle)?;
     let declined = BundleRecord { status: BundleStatus::Declined, ..bundle };
@@ -171,10 +178,11 @@ fn open_bundle(tx: &Transaction<'_>, id: BundleId) -> Result<BundleRecord, Resul
     if !bundle.parties.iter().any(|party| tx.signed_by(&party.user)) {
         return Err(ResultCode::NotParty);
     }
-    if bundle.status != BundleStatus::Open {
-        return Err(ResultCode::BundleClosed);
+    match bundle.status {
+        BundleStatus::Open => Ok(BundleRecord::clone(bundle)),
+        BundleStatus::Expired => Err(ResultCode::BundleExpired),
+        BundleStatus::Done | BundleStatus::Declined => Err(ResultCode::BundleClosed),
     }
-    Ok(BundleRecord::clone(bundle))
 }
 
 /// Stages the bundle. If all parties have agreed, first checks its conditions and pays its legs

@@ -2,9 +2,9 @@
 //!
 //! A drop frees the name, the definition and the creator's count of relations at once. Each purge
 //! step is a system transaction. After a drop it replaces rows by tombstones, which frees their
-//! values and the storage quota that those held. The tombstones remain until they are retired, and
-//! their slots' share of the storage quota remains for good. After a lease, it restores or
-//! forgets the values that staged rows replaced, and the last step unlocks the table.
+//! values and the storage quota that they held. The tombstones remain until they are retired. After
+//! a lease, it restores or forgets the values that staged rows replaced, and the last step unlocks
+//! the table.
 
 use crate::ops::tables::latest_relation;
 use crate::ops::tables::lease::abort_lease;

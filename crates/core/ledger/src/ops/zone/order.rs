@@ -257,9 +257,6 @@ fn reserve_goods(
             fee: fee.amount,
             fee_receiver: fee.receiver,
         });
-        if tx.committed().state_hash(to, token).is_none() {
-            tx.account_for_new_state(token);
-        }
     }
     Ok(reserved)
 }

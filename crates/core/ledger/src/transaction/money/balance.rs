@@ -153,7 +153,6 @@ impl Transaction<'_> {
         let position = self.writes.states.position(&key).unwrap_or_else(|| {
             self.stage_existing_state(wallet, token);
             self.writes.states.position(&key).unwrap_or_else(|| {
-                self.account_for_new_state(token);
                 if self.policy_record(token).is_some_and(may_limit_users) {
                     let owner = self.owner_of_actor(wallet);
                     self.writes.new_states.insert((token, owner, wallet));

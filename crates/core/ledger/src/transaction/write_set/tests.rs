@@ -4,6 +4,7 @@ use super::*;
 use crate::transaction::relations::{Origin, Violation};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::row::{RowRecord, Value};
+use kanjo_types::transaction::LEDGER;
 use kanjo_types::{PublicKey, RelationId};
 use proptest::prelude::*;
 

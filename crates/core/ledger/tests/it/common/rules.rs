@@ -131,6 +131,7 @@ fn check_quotas(ledger: &Ledger) {
             matches!(one.status, ActionStatus::Proposed | ActionStatus::Waiting(_))
                 .then_some(one.maker)
         }
+        Record::Attribute(one) if one.erased_ms.is_none() => Some(one.custodian),
         Record::Relation(one) if !one.dropped || one.open_lease().is_some() => Some(one.creator),
         _ => None,
     };
@@ -140,6 +141,7 @@ fn check_quotas(ledger: &Ledger) {
         (Table::Bundles, Resource::Bundles),
         (Table::Actions, Resource::Proposals),
         (Table::Relations, Resource::Relations),
+        (Table::Attributes, Resource::Attributes),
     ] {
         let mut open: BTreeMap<UserId, u64> = BTreeMap::new();
         let requests = (table == Table::PendingPayments).then_some(Table::PaymentRequests);

@@ -137,17 +137,14 @@ fn an_address_gets_one_wallet_under_the_registration_rules_and_nobody_signs_for_
 #[test]
 fn bombs_end_in_a_typed_failure_and_leave_only_a_receipt() {
     let rules = ContractRules { gas_limit: 3_000_000, ..ContractRules::open(CHAIN_ID) };
-    let mut state = ledger_with(rules, &[PLAIN, "rules: quota storage_bytes 30000"]);
-    let slots: String = (1..=60).map(|slot| format!("600160{slot:02x}55")).collect();
+    let mut state = ledger_with(rules, &[PLAIN]);
     // BLAKE2F with 400,000 rounds, whose failure is ignored.
     let rounds = "62061a8060e01b5f525f5f60d55f60095afa00";
     for (what, runtime, result) in [
         ("an endless loop", "5b5f56", "out_of_gas"),
         ("4 GiB of memory", "63ffffffff51", "out_of_gas"),
         ("endless storage", "5b5a5a555f56", "out_of_gas"),
-        ("storage above the quota", &slots, "quota_exceeded"),
         ("a log of 256 KiB", "620400005fa0", "work_limit"),
-        ("a log above the quota", "61ffff5fa0", "quota_exceeded"),
         ("too much cryptography", rounds, "out_of_gas"),
         ("an invalid opcode", "fe", "contract_halted"),
         ("512 KiB of revert data", "620800005ffd", "reverted"),
@@ -178,10 +175,6 @@ fn bombs_end_in_a_typed_failure_and_leave_only_a_receipt() {
 fn receipts_do_not_accumulate_in_the_state() {
     let mut state = ledger(&[PLAIN]);
     let contract = state.deploy("00");
-    let alice = state.user("alice");
-    let used = |state: &mut ScenarioState| common::rules::used(&state.chain().ledger, alice);
-    let before = used(&mut state);
     (0..200).for_each(|_| assert!(state.call("alice", contract, Vec::new()).result.is_ok()));
     assert!(state.chain().ledger.auxiliary(Table::EvmReceipts).len() <= 64);
-    assert_eq!(used(&mut state).storage_bytes, before.storage_bytes);
 }

@@ -98,6 +98,7 @@ impl ScenarioState {
                 }
                 Some(ActionStatus::Done) => "done".to_owned(),
                 Some(ActionStatus::Rejected) => "rejected".to_owned(),
+                Some(ActionStatus::Expired) => "expired".to_owned(),
             },
             "owed" => {
                 let key = RowKey::item(self.claim_id(name).0);
@@ -149,6 +150,7 @@ impl ScenarioState {
             BundleStatus::Open => "open".to_owned(),
             BundleStatus::Done => "done".to_owned(),
             BundleStatus::Declined => "declined".to_owned(),
+            BundleStatus::Expired => "expired".to_owned(),
         }
     }
 

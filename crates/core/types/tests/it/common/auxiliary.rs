@@ -179,7 +179,12 @@ fn claim() -> impl Strategy<Value = Record> {
 }
 
 fn bundle() -> impl Strategy<Value = Record> {
-    let status = select(vec![BundleStatus::Open, BundleStatus::Done, BundleStatus::Declined]);
+    let status = select(vec![
+        BundleStatus::Open,
+        BundleStatus::Done,
+        BundleStatus::Declined,
+        BundleStatus::Expired,
+    ]);
     let party = (user(), any::<bool>()).prop_map(|(user, agreed)| BundleParty { user, agreed });
     let lists = (vec(party, 0..3), vec(condition(), 0..3), vec(leg(), 0..3));
     (bundle_id(), links(), user(), lists, any::<u64>(), status).prop_map(
@@ -206,6 +211,7 @@ fn action_record() -> impl Strategy<Value = Record> {
         any::<u64>().prop_map(ActionStatus::Waiting),
         Just(ActionStatus::Done),
         Just(ActionStatus::Rejected),
+        Just(ActionStatus::Expired),
     ];
     let what = (action_id(), links(), action(), reason(), any::<u64>());
     let who = (user(), vec(user(), 0..3), of(user()));

@@ -11,6 +11,7 @@ use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
+use kanjo_types::quota::{QUOTA_MAX, Quotas};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
     Access, Amount, ChainId, Genesis, Operation, Policy, PublicKey, ResultCode, SignedTransaction,
@@ -120,7 +121,7 @@ pub fn genesis(name: &str, accounts: u64, vote_secret: [u8; 32]) -> Genesis {
             open_tokens: false,
             contracts: None,
             operators: vec!["u0".to_owned()],
-            quotas: kanjo_types::quota::Quotas::DEFAULT,
+            quotas: Quotas { log_bytes: QUOTA_MAX, ..Quotas::DEFAULT },
         },
         voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),

@@ -258,6 +258,10 @@ fn send(engine: &Engine, signed: &SignedTransaction) -> Result<Committed, Commit
             Ok((height, id))
         }
         Ok(SubmitOutcome::Recorded { result, .. }) => failed(result),
+        Ok(SubmitOutcome::Refused { refusal: refusal @ Refusal::GrowthBudgetExceeded, field }) => {
+            let state = ResultCode::QuotaExceeded.sqlstate();
+            Err(SqlError::new(state, refusal.message()).detail(field).into())
+        }
         // A conflict is reported as one even if the author's log budget cannot record it.
         Ok(SubmitOutcome::Refused { refusal, field }) => match unrecorded_result(&field) {
             Some(result) if !result.is_ok() => failed(result),

@@ -9,6 +9,7 @@ use kanjo_sql_server::{Follower, Limits, Role, Roles, Service, SqlServer, serve_
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
+use kanjo_types::quota::{QUOTA_MAX, Quotas};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::zone::binding::mirror_user;
 use kanjo_types::{Access, Amount, Genesis, Policy, PublicKey, WalletId};
@@ -55,7 +56,7 @@ fn genesis() -> Genesis {
             open_tokens: true,
             contracts: None,
             operators: vec!["alice".to_owned()],
-            quotas: kanjo_types::quota::Quotas::DEFAULT,
+            quotas: Quotas { log_bytes: QUOTA_MAX, ..Quotas::DEFAULT },
         },
         voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),

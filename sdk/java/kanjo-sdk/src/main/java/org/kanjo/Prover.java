@@ -119,7 +119,8 @@ public final class Prover {
     } else if (record instanceof ScheduleRecord it && it.status() != ScheduleStatus.ACTIVE && it.status() != ScheduleStatus.WAITING) {
       return it.links().version();
     } else if (record instanceof ActionRecord it
-        && (it.status() instanceof ActionStatus.Done || it.status() instanceof ActionStatus.Rejected)) {
+        && (it.status() instanceof ActionStatus.Done || it.status() instanceof ActionStatus.Rejected
+            || it.status() instanceof ActionStatus.Expired)) {
       return it.links().version();
     } else if (record instanceof ClaimRecord it && it.paid().compareTo(it.amount()) >= 0) {
       return it.links().version();

@@ -63,7 +63,7 @@ final class Submitter implements AutoCloseable {
   private static final Set<Refusal> CIRCUMSTANTIAL = EnumSet.of(Refusal.WRONG_CHAIN, Refusal.UNSUPPORTED_VERSION, Refusal.EXPIRED,
       Refusal.VALID_TOO_LONG, Refusal.UNKNOWN_AUTHOR, Refusal.SIGNATURE_COUNT, Refusal.SIGNATURE_ORDER, Refusal.UNKNOWN_KEY,
       Refusal.BAD_SIGNATURE, Refusal.SIGNER_SUSPENDED, Refusal.ALREADY_USED, Refusal.OVERLOADED, Refusal.STORAGE_FULL, Refusal.STOPPING,
-      Refusal.NO_LEADER, Refusal.IDEMPOTENCY_LIMIT, Refusal.NONCE_TOO_LOW, Refusal.NONCE_TOO_HIGH, Refusal.LOG_BUDGET_EXCEEDED,
+      Refusal.NO_LEADER, Refusal.GROWTH_BUDGET_EXCEEDED, Refusal.NONCE_TOO_LOW, Refusal.NONCE_TOO_HIGH, Refusal.LOG_BUDGET_EXCEEDED,
       Refusal.EVIDENCE_TOO_LARGE);
 
   private final Transport transport;

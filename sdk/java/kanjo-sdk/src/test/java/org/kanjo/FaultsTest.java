@@ -106,7 +106,7 @@ class FaultsTest {
     "401:unauthenticated, RefusedException unauthenticated",
     "lost zero_amount, RefusedException zero_amount",
     "lost expired, OutcomeUnknownException outcome_unknown",
-    "lost idempotency_limit ok, paid",
+    "lost growth_budget_exceeded ok, paid",
     "lost nonce_too_high nonce_too_low ok, paid",
     "lost 401:unauthenticated, OutcomeUnknownException outcome_unknown",
     "html no_leader, OutcomeUnknownException outcome_unknown",
