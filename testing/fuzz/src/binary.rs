@@ -70,8 +70,10 @@ pub fn decode_notice(data: &[u8]) {
 pub fn decode_evidence(data: &[u8]) {
     if let Some(evidence) = decode::<ReversalEvidence>(data) {
         let _ = (evidence.header.hash(), evidence.receipt.hash());
-        let rows = evidence.rows.iter().chain(&evidence.before);
-        rows.for_each(|row| assert!(row.table_and_key().is_none() || !row.hash().is_zero()));
+        let named = evidence.reversible(kanjo_types::TokenId(1));
+        let payments: Vec<_> = named.into_iter().map(|(id, _)| id).collect();
+        let shown = evidence.trimmed(&payments).states;
+        assert!(shown.len() <= payments.len(), "a payment needs one state");
     }
 }
 

@@ -19,9 +19,7 @@ use kanjo_types::membership::{Measurement, MembershipChange};
 use kanjo_types::money::{AdminAction, Reason};
 use kanjo_types::policy::Policy;
 use kanjo_types::record::RowKey;
-use kanjo_types::record::auxiliary::{
-    ActionRecord, ActionStatus, Links, ReversalKind, ReversalRecord,
-};
+use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, Links, ReversalRecord};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::{Block, Entry, Location, Row};
 use kanjo_types::{
@@ -215,7 +213,10 @@ fn put_reversal(
     let action = ActionRecord {
         id: ActionId::derive(by.record.id, 0, 0),
         links,
-        action: AdminAction::Reverse { token, originals: vec![id], trail: vec![] },
+        action: AdminAction::reversal(
+            token,
+            vec![kanjo_types::PaymentId { transaction: id, posting: 0 }.into()],
+        ),
         reason: Reason { code: "ERROR".to_owned(), reference: String::new() },
         maker: UserId([1; 16]),
         approved_by: vec![UserId([1; 16])],
@@ -229,7 +230,6 @@ fn put_reversal(
         original: id,
         token,
         links,
-        kind: ReversalKind::Reversed,
         original_record: original.hash,
         token_record: Hash::ZERO,
         action: action.id,

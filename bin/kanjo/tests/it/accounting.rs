@@ -287,7 +287,7 @@ fn a_reversal_takes_the_payment_that_it_names_and_reports_only_money_that_moved(
     fixture.run_ok(&format!("refund {second} 5"));
     let rest = reverse(&format!("{second} --idempotency-key rest"));
     assert_prints(&fixture, &rest, &["55.00 EUR recovered from shop"]);
-    assert_prints(&fixture, &rest, &["Reversed: 55.00 EUR"]);
+    assert_prints(&fixture, &rest, &["Reversed: 1 payment in EUR"]);
     let status = |payment| fixture.json(&format!("payment show {payment}"))["status"].clone();
     assert_eq!([first, second].map(status), ["paid", "reversed"]);
 
@@ -295,4 +295,31 @@ fn a_reversal_takes_the_payment_that_it_names_and_reports_only_money_that_moved(
     let moved = ["10.00 EUR recovered from shop", "10.00 EUR returned to alice"];
     let text = assert_prints(&fixture, &reverse(first), &moved);
     assert!(text.contains("not recovered: shop owes alice 30.00 EUR"), "{text}");
+}
+
+#[test]
+fn a_won_dispute_is_paid_back_once_and_a_claim_is_seized_or_cancelled() {
+    let fixture = Fixture::with(&["alice", "shop", "mule"]);
+    fixture.run_ok(
+        "token create EUR --name Euro --decimals 0 --issuer operator --seizable --reversible 7d \
+         --clawback claim",
+    );
+    fixture.run_ok("token issue EUR alice 100");
+    let paid = id(&fixture.json("pay alice shop 100 --token EUR")["sent"], "id").to_owned();
+    fixture.run_ok("pay shop mule 70 --token EUR");
+    let reverse = format!("reverse {paid} --token EUR --reason DISPUTE");
+    fixture.run_ok(&reverse);
+    assert_prints(&fixture, &format!("payment show {paid}"), &["70 EUR became a claim"]);
+    assert_prints(&fixture, &format!("{reverse} --reinstate"), &["30 EUR returned to shop"]);
+    fixture.refused(&format!("{reverse} --reinstate"), "reversal_exceeds_payment");
+
+    let claim = id(&fixture.json(&reverse)["claims"][0], "id").to_owned();
+    let seize = |what: &str| format!("seize mule alice 30 --token EUR --reason FRAUD {what}");
+    fixture.run_ok(&seize(&format!("--payment {paid}-0")));
+    fixture.run_ok(&seize(&format!("--claim {claim}")));
+    fixture.refused(&seize(&format!("--payment {paid}-0")), "reversal_exceeds_payment");
+    fixture.run_ok(&format!("claim cancel {claim} --reason WRITTEN_OFF"));
+    fixture.refused(&format!("claim settle {claim}"), "claim_settled");
+    fixture.refused(&reverse, "already_reversed");
+    assert_eq!(fixture.balance("alice", "EUR"), "90");
 }

@@ -100,6 +100,25 @@ fn interest_is_paid_once_on_daily_balances_and_goes_on_past_a_wallet_that_must_n
 }
 
 #[test]
+fn interest_at_a_wrong_rate_is_reversed_in_its_month_and_paid_again() {
+    let fixture = with_books(&["alice"], "--reversible 7d");
+    fixture.run_ok("token issue EUR operator 5000 --value-date 2024-01-01");
+    fixture.run_ok("token issue EUR alice 100000 --value-date 2024-02-01");
+    let pay = |terms: &str| format!("interest pay alice --token EUR --from operator {terms}");
+    let wrong = fixture.json(&pay("--month 2024-02 --rate 25%"));
+    let right = pay("--month 2024-02 --rate 2.5%");
+    assert_eq!(statuses(&failing(&fixture, &right)), ["other_terms 19863"]);
+    fixture
+        .run_ok(&format!("reverse {} --token EUR --reason MISTAKE", id(&wrong["sent"][0], "id")));
+    assert_prints(&fixture, "statement alice --token EUR", &["(value 2024-02-29) reversal"]);
+    assert_eq!(statuses(&fixture.json(&right)), ["paid 19863"]);
+    assert_eq!(statuses(&fixture.json(&right)), ["already_accrued 19863"]);
+    // 100,198.63 for 31 days: neither the wrong interest nor its reversal bears any.
+    assert_eq!(statuses(&fixture.json(&pay("--month 2024-03 --rate 2.5%"))), ["paid 21275"]);
+    assert_eq!(fixture.json(VERIFY)["interest_payments"], 3);
+}
+
+#[test]
 fn interest_does_not_pass_over_unpaid_days_unless_they_are_given_up() {
     let fixture = with_books(&["alice", "bob"], "");
     for wallet in ["alice", "bob", "operator"] {
@@ -306,10 +325,9 @@ fn a_payment_between_banks_is_refunded_and_reversed_by_any_of_its_ids() {
     across["payee_token"] = json!(4);
     let mixed = submit(&fixture, "alice", json!([transfer, across]));
     let reverse = |options: &str| failing(&fixture, &format!("reverse {mixed}{options}"));
-    let error = reverse(" --token NJPY --reason FRAUD")["error"].take();
-    assert!(error["message"].as_str().unwrap().ends_with(&format!(": {mixed}-0")), "{error}");
-    fixture.run_ok(&format!("reverse {mixed}-0 --token NJPY --reason FRAUD"));
-    assert_prints(&fixture, &format!("payment show {mixed}-0"), &["still owed as a claim"]);
+    // The payment to the other bank stands, and does not protect the rest of its transaction.
+    let whole = format!("reverse {mixed} --token NJPY --reason FRAUD");
+    assert_prints(&fixture, &whole, &["30 NJPY recovered from bob"]);
     fixture.run_ok("pay bob south 30 --token SJPY");
     let error = reverse("-1 --token SJPY --reason FRAUD")["error"].take();
     assert_eq!(error["code"], "funds_moved");

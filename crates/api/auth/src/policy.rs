@@ -239,11 +239,11 @@ impl Viewer<'_> {
         is_permitted && (self.reads_ledger() || is_signer() || operation.names(&audience))
     }
 
-    /// Returns whether the client may read all rows in the evidence for a reversal. The postings
-    /// are those of the wallet states among them.
+    /// Returns whether the client may read all wallet states in the evidence for a reversal, and so
+    /// their postings.
     #[must_use]
     pub fn may_read_evidence(self, rows: &dyn Rows, evidence: &ReversalEvidence) -> bool {
-        evidence.rows.iter().chain(&evidence.before).all(|record| self.may_read(rows, record))
+        evidence.states.iter().all(|it| self.may_read_wallet(rows, it.state.wallet))
     }
 
     /// Returns the index of the first operation with a condition on something that neither the

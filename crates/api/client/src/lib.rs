@@ -69,7 +69,7 @@ pub use cosign::{CosignError, Cosigning, DraftProofs, Signer, SignerProgress};
 pub use error::{ClientError, Optional};
 pub use kanjo_auth::{ApiKey, ClientAuth};
 pub use prover::{ProveError, ProvenToken, Prover};
-pub use records::{ReversalParts, Subject};
+pub use records::Subject;
 pub use relay::EvidenceOf;
 pub use service::ServiceClient;
 pub use stream::{EventQuery, Subscription};

@@ -4,7 +4,7 @@
 use crate::client::{Client, Page, page_query};
 use crate::error::ClientError;
 use kanjo_api::{HistoryPage, RecordPage, RecordView};
-use kanjo_types::money::ReversalEvidence;
+use kanjo_types::money::{AdminAction, ReversalEvidence};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Address, BridgeId, TokenId, TransactionId, UserId, WalletId};
 
@@ -164,7 +164,7 @@ impl Client {
         self.proof(&format!("reversals/{original}?token={token}"))
     }
 
-    /// Fetches a transaction's effects, with an inclusion proof against its block's header.
+    /// Fetches a transaction's postings, with an inclusion proof against its block's header.
     ///
     /// # Errors
     /// Any [`ClientError`].
@@ -178,56 +178,14 @@ impl Client {
         Ok(evidence)
     }
 
-    /// Fetches the inclusion proofs of several transactions, in the given order. The approval of a
-    /// reversal needs them for the action's originals followed by its trail.
+    /// Fetches the inclusion proofs that the operation which executes `action` must carry, without
+    /// what is not needed for its payments. Most actions need none.
     ///
     /// # Errors
     /// Any [`ClientError`].
-    pub fn evidence_of(&self, ids: &[TransactionId]) -> Result<Vec<ReversalEvidence>, ClientError> {
-        ids.iter().map(|id| self.evidence(*id)).collect()
-    }
-
-    /// Fetches the inclusion proofs needed to reverse `originals` and follow the funds through
-    /// `trail`, in the order that the ledger requires.
-    ///
-    /// # Errors
-    /// Any [`ClientError`].
-    pub fn reversal_parts(
-        &self,
-        originals: &[TransactionId],
-        trail: &[TransactionId],
-    ) -> Result<ReversalParts, ClientError> {
-        Ok(ReversalParts::new(self.evidence_of(originals)?, self.evidence_of(trail)?))
-    }
-}
-
-/// The transactions of a reversal with their inclusion proofs, in the order that the ledger
-/// requires.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReversalParts {
-    /// The transactions to reverse, newest first.
-    pub originals: Vec<TransactionId>,
-    /// The later payments that passed the funds on, oldest first.
-    pub trail: Vec<TransactionId>,
-    /// Inclusion proofs of the originals, then of the trail.
-    pub evidence: Vec<ReversalEvidence>,
-}
-
-impl ReversalParts {
-    /// Sorts the proofs: originals newest first, trail oldest first.
-    #[must_use]
-    pub fn new(mut originals: Vec<ReversalEvidence>, mut trail: Vec<ReversalEvidence>) -> Self {
-        let log_position =
-            |evidence: &ReversalEvidence| (evidence.header.height, evidence.record.position);
-        originals.sort_by_key(|evidence| std::cmp::Reverse(log_position(evidence)));
-        trail.sort_by_key(log_position);
-        let ids =
-            |list: &[ReversalEvidence]| list.iter().map(|evidence| evidence.record.id).collect();
-        Self {
-            originals: ids(&originals),
-            trail: ids(&trail),
-            evidence: originals.into_iter().chain(trail).collect(),
-        }
+    pub fn evidence_for(&self, action: &AdminAction) -> Result<Vec<ReversalEvidence>, ClientError> {
+        let (payments, transactions) = (action.payments(), action.reversed_transactions());
+        transactions.into_iter().map(|id| Ok(self.evidence(id)?.trimmed(&payments))).collect()
     }
 }
 
@@ -238,8 +196,6 @@ fn row_path(table: Table, key: RowKey) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kanjo_types::record::TransactionRecord;
-    use kanjo_types::{ChainId, Hash, Header, Receipt, ResultCode};
 
     #[test]
     fn tables_are_named_as_in_json() {
@@ -247,66 +203,5 @@ mod tests {
             let json = serde_json::to_string(&table).expect("json");
             assert_eq!(json, format!("\"{}\"", table.name()));
         }
-    }
-
-    fn evidence(height: u64, position: u32) -> ReversalEvidence {
-        let id = TransactionId(Hash([height as u8 * 16 + position as u8; 32]));
-        let header = Header {
-            version: 1,
-            chain: ChainId::default(),
-            height,
-            parents: vec![],
-            time_ms: 0,
-            producer: 0,
-            transactions: 1,
-            transactions_root: Hash::ZERO,
-            receipts_root: Hash::ZERO,
-            state_root: Hash::ZERO,
-            history_root: Hash::ZERO,
-            membership_hash: Hash::ZERO,
-            fees: vec![],
-            supply: vec![],
-            sub_blocks: Vec::new(),
-        };
-        let record = TransactionRecord {
-            id,
-            witness: Hash::ZERO,
-            height,
-            position,
-            time_ms: 0,
-            author_record: Hash::ZERO,
-            spent: Default::default(),
-        };
-        let receipt = Receipt {
-            id,
-            transaction: Hash::ZERO,
-            result: ResultCode::Ok,
-            failed_operation: None,
-            rows_root: Hash::ZERO,
-            rows: 0,
-        };
-        ReversalEvidence {
-            header,
-            record,
-            receipt,
-            path: vec![],
-            rows: vec![],
-            before: vec![],
-            postings: vec![],
-        }
-    }
-
-    #[test]
-    fn originals_come_newest_first_and_the_trail_oldest_first() {
-        let list =
-            |positions: &[(u64, u32)]| positions.iter().map(|(h, p)| evidence(*h, *p)).collect();
-        let parts =
-            ReversalParts::new(list(&[(3, 1), (5, 0), (3, 2)]), list(&[(9, 0), (6, 1), (6, 0)]));
-        let first = |ids: &[TransactionId]| ids.iter().map(|id| id.0.0[0]).collect::<Vec<_>>();
-        assert_eq!(first(&parts.originals), [5 * 16, 3 * 16 + 2, 3 * 16 + 1]);
-        assert_eq!(first(&parts.trail), [6 * 16, 6 * 16 + 1, 9 * 16]);
-        let of_evidence: Vec<TransactionId> =
-            parts.evidence.iter().map(|evidence| evidence.record.id).collect();
-        assert_eq!(of_evidence, [parts.originals, parts.trail].concat());
     }
 }

@@ -37,7 +37,7 @@ use kanjo_api::zones::{
 };
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_types::journal::Item;
-use kanjo_types::money::{AdminAction, Leg, ReversalEvidence};
+use kanjo_types::money::{Leg, ReversalEvidence};
 use kanjo_types::transaction::Refund;
 use kanjo_types::zone::binding;
 use kanjo_types::zone::client::ClientTrust;
@@ -401,16 +401,7 @@ impl SettledOrder {
         Ok(Operation::Refund(Refund { payment, token, from, to, amount, reference, evidence }))
     }
 
-    /// Returns the action with which the payee's bank reverses `amount`. It leaves the other orders
-    /// of the relayer's transaction alone.
-    #[must_use]
-    pub fn reversal(&self, amount: Amount) -> AdminAction {
-        let PaymentView { id, token, from, to, .. } = self.payment;
-        let (transactions, wallets) = (vec![id.transaction], vec![from, to]);
-        AdminAction::ReversePart { token, transactions, wallets, amount, posting: Some(id.posting) }
-    }
-
-    /// Fetches the evidence that executing a [reversal](Self::reversal) needs.
+    /// Fetches the evidence that the payee's bank needs to reverse the order's payment.
     ///
     /// # Errors
     /// [`SettledOrderError::WrongPayment`], or a failed request.
@@ -419,7 +410,7 @@ impl SettledOrder {
         financial: &Client,
     ) -> Result<ReversalEvidence, SettledOrderError> {
         let evidence = financial.evidence(self.payment.id.transaction)?;
-        let item = evidence.postings.get(self.payment.id.posting as usize).and_then(|it| it.item);
+        let item = evidence.postings().get(&self.payment.id.posting).and_then(|it| it.item);
         if item == Some(Item::Order(self.order.id)) {
             Ok(evidence)
         } else {

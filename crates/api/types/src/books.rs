@@ -273,4 +273,6 @@ pub struct Accrual {
     /// after it, the ledger refuses to pay it.
     #[schema(value_type = Option<schema::Date>)]
     pub accrued_through: Option<Date>,
+    /// Whether the last interest that was paid had exactly the requested period and terms.
+    pub is_booked: bool,
 }

@@ -69,7 +69,8 @@ pub enum AccountKind {
     Issuance,
     /// The funds that a netting holds for its members.
     Netting,
-    /// The other side in a reversal that has no single payer. It is zero after every operation.
+    /// The other side in a reversal between wallets that did not pay each other. It is zero after
+    /// every operation.
     Clearing,
     /// The part of the issuance account through which money goes to another bank or comes from it.
     Interbank,
@@ -348,9 +349,12 @@ pub struct PaymentView {
     /// What is left to refund after all refunds and reversals so far.
     #[schema(value_type = schema::Amount)]
     pub refundable: Amount,
-    /// The sum of the reversals so far, including what the payee still owes as a claim.
+    /// The sum of the reversals and of the seizures that made it good, without what was reinstated.
     #[schema(value_type = schema::Amount)]
     pub reversed: Amount,
+    /// The part of `reversed` that the payee still owes as a claim, or whose claim was cancelled.
+    #[schema(value_type = schema::Amount)]
+    pub unrecovered: Amount,
     /// The reference, or empty.
     #[schema(examples("invoice 17"))]
     pub reference: String,

@@ -18,8 +18,8 @@ use kanjo_types::membership::{
     Attestor, MemberKind, MembershipChange, NodeCertificate, Notice, Register,
 };
 use kanjo_types::money::{
-    AdminAction, CalendarUnit, Condition, Direction, FreezeTarget, Grant, Leg, OnInsufficientFunds,
-    Recurrence, ReversalEvidence,
+    AdminAction, CalendarUnit, Condition, Direction, FreezeTarget, Grant, Leg, Loss,
+    OnInsufficientFunds, PaymentPart, Recurrence, ReversalEvidence,
 };
 use kanjo_types::record::auxiliary::PendingRecord;
 use kanjo_types::record::{Record, RowKey, Table};
@@ -154,22 +154,14 @@ impl<'a> Labels<'a> {
     /// Describes what the transactions in the evidence for a reversal paid. The ledger verifies the
     /// evidence, so a false one only makes the transaction fail.
     fn evidence(&self, evidence: &[ReversalEvidence]) -> String {
-        let change = |of: &ReversalEvidence, row: &Record| {
-            let Record::WalletState(after) = row else { return None };
-            let before = of.before.iter().find_map(|before| match before {
-                Record::WalletState(it) if before.table_and_key() == row.table_and_key() => {
-                    Some(it.balance.0)
-                }
-                _ => None,
-            });
-            let (before, wallet) = (before.unwrap_or(0), self.wallet_short(after.wallet));
-            let verb = if after.balance.0 < before { "paid" } else { "received" };
-            let money = self.money(after.token, Amount(after.balance.0.abs_diff(before)));
-            Some(format!("{wallet} {verb} {money}"))
+        let payment = |(number, it): (u32, &kanjo_types::journal::Posting)| {
+            let (from, to) = (it.from.party()?, it.to.party().filter(|_| it.is_reversible())?);
+            let (from, to) = (self.wallet_short(from), self.wallet_short(to));
+            Some(format!("{from} paid {} to {to} (-{number})", self.money(it.token, it.amount)))
         };
         let describe = |of: &ReversalEvidence| {
-            let changes: Vec<String> = of.rows.iter().filter_map(|row| change(of, row)).collect();
-            format!("; in block {}, {}", of.header.height, changes.join(", "))
+            let payments: Vec<String> = of.postings().into_iter().filter_map(payment).collect();
+            format!("; in block {}, {}", of.header.height, payments.join(", "))
         };
         evidence.iter().map(describe).collect()
     }
@@ -881,6 +873,23 @@ pub fn holders_text(holders: &[UserId], threshold: u8, labels: &Labels<'_>) -> S
     }
 }
 
+fn parts_text(token: TokenId, parts: &[PaymentPart], labels: &Labels<'_>) -> String {
+    let text = |PaymentPart { payment, amount }: &PaymentPart| match amount {
+        Some(amount) => format!("{} of payment {payment}", labels.money(token, *amount)),
+        None => format!("payment {payment}"),
+    };
+    parts.iter().map(text).collect::<Vec<_>>().join(", ")
+}
+
+fn clawback_text(
+    date: Option<kanjo_types::Date>,
+    overdraw: &[WalletId],
+    labels: &Labels<'_>,
+) -> String {
+    let overdrawn = overdraw.iter().map(|it| format!(", overdrawing {}", labels.wallet_short(*it)));
+    date.map(|date| format!(", with the value date {date}")).into_iter().chain(overdrawn).collect()
+}
+
 /// Describes an administrative action.
 pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
     match action {
@@ -907,22 +916,21 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
             labels.money(*token, *credit),
             labels.money(*token, *floor)
         ),
-        AdminAction::Reverse { token, originals, trail } => {
-            let ids: Vec<String> = originals.iter().map(ToString::to_string).collect();
-            let followed = match trail.len() {
-                0 => String::new(),
-                count => format!(", followed through {count} payments"),
+        AdminAction::Reverse { token, payments, trail, value_date, overdraw } => {
+            let followed = match trail.as_slice() {
+                [] => String::new(),
+                trail => format!(", followed through {}", parts_text(*token, trail, labels)),
             };
-            format!("reverse {} in {}{followed}", ids.join(", "), labels.symbol(*token))
+            let (parts, symbol) = (parts_text(*token, payments, labels), labels.symbol(*token));
+            let terms = clawback_text(*value_date, overdraw, labels);
+            format!("reverse {parts} in {symbol}{followed}{terms}")
         }
-        AdminAction::ReversePart { token, transactions, wallets, amount, posting } => {
-            let mut ids: Vec<String> = transactions.iter().map(ToString::to_string).collect();
-            if let (Some(first), Some(posting)) = (ids.first_mut(), posting) {
-                *first = format!("payment {first}-{posting}");
-            }
-            let wallets: Vec<String> = wallets.iter().map(|id| labels.wallet_short(*id)).collect();
-            let (money, path) = (labels.money(*token, *amount), wallets.join(" to "));
-            format!("reverse {money} paid by {path} in {}", ids.join(", "))
+        AdminAction::Reinstate { token, payments, value_date, overdraw } => {
+            let (parts, symbol) = (parts_text(*token, payments, labels), labels.symbol(*token));
+            format!("reinstate {parts} in {symbol}{}", clawback_text(*value_date, overdraw, labels))
+        }
+        AdminAction::CancelClaim { token, claim } => {
+            format!("cancel claim {claim} in {}", labels.symbol(*token))
         }
         AdminAction::ClosePeriod { token, through, trial_balance, .. } => format!(
             "close the books of {} through {through} for good, with the trial balance {trial_balance}",
@@ -934,9 +942,14 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
             let money = labels.money(*token, *amount);
             format!("book {money} from {from} to {to}{}", date.unwrap_or_default())
         }
-        AdminAction::Seize { token, from, to, amount } => {
+        AdminAction::Seize { token, from, to, amount, loss } => {
             let (from, to) = (labels.wallet_short(*from), labels.wallet_short(*to));
-            format!("seize {} from {from} for {to}", labels.money(*token, *amount))
+            let loss = match loss {
+                None => String::new(),
+                Some(Loss::Payment(id)) => format!(", making good payment {id}"),
+                Some(Loss::Claim(id)) => format!(", making good claim {id}"),
+            };
+            format!("seize {} from {from} for {to}{loss}", labels.money(*token, *amount))
         }
         AdminAction::SetPolicy { token, policy } => {
             let view = labels.token(*token);

@@ -292,7 +292,7 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
         "payment_limit" | "day_limit" | "balance_limit" | "below_floor" => {
             "check the wallet's terms: kanjo terms show WALLET --token SYMBOL"
         }
-        "already_reversed" => "see the reversal: kanjo proof reversal TX --token SYMBOL",
+        "already_reversed" => "see what became of it: kanjo payment show TX-N",
         "funds_moved" => {
             "if the policy is 'follow', name the payments that passed the funds on: --follow TX"
         }

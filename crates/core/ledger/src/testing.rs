@@ -11,7 +11,7 @@ use kanjo_types::policy::Policy;
 use kanjo_types::quota::{QUOTA_MAX, Quotas};
 use kanjo_types::record::auxiliary::ActionRecord;
 use kanjo_types::signature::{KeyKind, SecretKey};
-use kanjo_types::stored::{Block, Entry, Row};
+use kanjo_types::stored::{Block, Entry};
 use kanjo_types::transaction::CreateToken;
 use kanjo_types::{
     Access, Amount, Genesis, Hash, KeySignature, Operation, Record, ResultCode, SignedTransaction,
@@ -48,7 +48,6 @@ pub(crate) struct TestLedger {
     pub ledger: Ledger,
     pub time_ms: u64,
     pub blocks: Vec<Block>,
-    records: BTreeMap<Hash, Record>,
     salt: u64,
 }
 
@@ -91,8 +90,8 @@ impl TestLedger {
     /// roles.
     pub(crate) fn new(names: &[&str], policy: Policy) -> Self {
         let (block, ledger, _) = genesis_block(&Self::genesis(names));
-        let (records, blocks) = (BTreeMap::new(), vec![block]);
-        let mut bench = Self { ledger, time_ms: START_MS, blocks, records, salt: 0 };
+        let blocks = vec![block];
+        let mut bench = Self { ledger, time_ms: START_MS, blocks, salt: 0 };
         let create = Operation::CreateToken(CreateToken {
             symbol: "JPY".to_owned(),
             name: "yen".to_owned(),
@@ -181,8 +180,6 @@ impl TestLedger {
     fn close(&mut self, context: BlockContext, entries: Vec<Entry>) {
         let effects = self.ledger.state_mut().end_block();
         self.ledger.audit_supply().expect("adds up");
-        let rows = entries.iter().flat_map(|entry| &entry.rows);
-        self.records.extend(rows.map(|row| (row.hash, row.record.clone())));
         let roots = roots(&entries);
         let header = Header {
             version: HEADER_VERSION,
@@ -249,8 +246,7 @@ impl TestLedger {
         let block = self.blocks.iter().find(holds).expect("recorded");
         let position = block.entries.iter().position(|entry| entry.record.id == id);
         let position = u32::try_from(position.expect("found")).expect("small");
-        let before = |row: &Row| self.records.get(&row.record.previous()).cloned();
-        inclusion::build(&block.header, &block.entries, position, before).expect("evidence")
+        inclusion::build(&block.header, &block.entries, position).expect("evidence")
     }
 
     pub(crate) fn evidence_of(&self, ids: &[TransactionId]) -> Vec<ReversalEvidence> {

@@ -52,5 +52,6 @@ pub(crate) fn of_record(bytes: usize) -> usize {
 
 /// Returns the price of checking the evidence for a reversal.
 pub(crate) fn of_reversal(evidence: &[ReversalEvidence]) -> usize {
-    evidence.iter().map(|proof| 64 * (proof.rows.len() + proof.before.len())).sum()
+    let states = evidence.iter().flat_map(|proof| &proof.states);
+    states.map(|it| 64 * (1 + it.path.len() + it.postings.len())).sum()
 }

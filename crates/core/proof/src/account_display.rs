@@ -29,10 +29,25 @@ pub(crate) fn write_external_id(f: &mut Formatter<'_>, id: &ExternalIdRecord) ->
 }
 
 pub(crate) fn write_refund(f: &mut Formatter<'_>, refund: &RefundRecord) -> fmt::Result {
-    let RefundRecord { payment, token, payer, payee, paid, refunded, reversed, .. } = refund;
+    let RefundRecord {
+        payment,
+        token,
+        payer,
+        payee,
+        paid,
+        refunded,
+        reversed,
+        seized,
+        unrecovered,
+        ..
+    } = refund;
     write!(f, "payment {payment} of {paid} of token {token} from {payer} to {payee}: ")?;
     write!(f, "{refunded} refunded")?;
-    if reversed.0 > 0 { write!(f, ", {reversed} reversed") } else { Ok(()) }
+    let others = [(reversed, "reversed"), (seized, "seized"), (unrecovered, "not recovered")];
+    others
+        .iter()
+        .filter(|(sum, _)| sum.0 > 0)
+        .try_for_each(|(sum, name)| write!(f, ", {sum} {name}"))
 }
 
 pub(crate) fn write_closure(f: &mut Formatter<'_>, closure: &ClosureRecord) -> fmt::Result {

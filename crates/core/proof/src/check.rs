@@ -15,7 +15,7 @@ use crate::statement::{Fact, Statement};
 use crate::trust::{HistoryLink, TrustPolicy};
 use kanjo_types::money::AdminAction;
 use kanjo_types::record::RowKey;
-use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, ReversalKind, ReversalRecord};
+use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, ReversalRecord};
 use kanjo_types::{Genesis, Hash, Header, Record, Table, codec};
 
 /// Decodes a Borsh-encoded [`ProofBundle`] and verifies it. Never panics on any input; this is the
@@ -409,18 +409,9 @@ fn check_reversal_action(
     if action.status != ActionStatus::Done {
         return Err(ProofError::ActionNotExecuted(action.id));
     }
-    let ordered = match (&action.action, reversal.kind) {
-        (AdminAction::Reverse { token, originals, .. }, ReversalKind::Reversed) => {
-            *token == reversal.token && originals.contains(&original)
-        }
-        (AdminAction::Reverse { token, trail, .. }, ReversalKind::Followed) => {
-            *token == reversal.token && trail.contains(&original)
-        }
-        (AdminAction::ReversePart { token, transactions, .. }, ReversalKind::Partial) => {
-            *token == reversal.token && transactions.contains(&original)
-        }
-        _ => false,
-    };
+    let order = &action.action;
+    let ordered = matches!(order, AdminAction::Reverse { token, .. } if *token == reversal.token)
+        && order.reversed_transactions().contains(&original);
     if ordered { Ok(()) } else { Err(ProofError::NotOrdered { action: action.id, original }) }
 }
 

@@ -17,7 +17,7 @@ use kanjo_types::quota::{QuotaRecord, Resource, SuspensionRecord};
 use kanjo_types::record::auxiliary::{
     ActionRecord, ActionStatus, AttributeRecord, AuthorityRecord, BundleRecord, BundleStatus,
     ClaimRecord, Freeze, FreezeRecord, PaymentRequestRecord, PaymentRequestStatus, PendingRecord,
-    PendingStatus, ReversalKind, ReversalRecord, ScheduleRecord, ScheduleStatus, TermsRecord,
+    PendingStatus, ReversalRecord, ScheduleRecord, ScheduleStatus, TermsRecord,
 };
 use kanjo_types::record::{KeyForm, RowKey, StateExtra, TokenRecord, WalletStateRecord};
 use kanjo_types::relation::RelationRecord;
@@ -376,18 +376,17 @@ impl Display for ActionLine<'_> {
             AdminAction::SetTerms { token, wallet, .. } => {
                 write!(f, "set the terms of wallet {wallet} in token {token}")
             }
-            AdminAction::Reverse { token, originals, trail } => {
-                write!(f, "reverse {} transactions in token {token}", originals.len())?;
+            AdminAction::Reverse { token, payments, trail, .. } => {
+                write!(f, "reverse {} payments in token {token}", payments.len())?;
                 let followed = trail.len();
                 let phrase = (followed > 0).then(|| format!("following {followed} more"));
                 write_phrases(f, &[phrase])
             }
-            AdminAction::ReversePart { token, transactions, amount, .. } => {
-                write!(
-                    f,
-                    "reverse {amount} of token {token} in {} transactions",
-                    transactions.len()
-                )
+            AdminAction::Reinstate { token, payments, .. } => {
+                write!(f, "reinstate {} payments in token {token}", payments.len())
+            }
+            AdminAction::CancelClaim { token, claim } => {
+                write!(f, "cancel claim {claim} in token {token}")
             }
             AdminAction::ClosePeriod { token, through, trial_balance, .. } => {
                 write!(f, "close token {token} through {through}, trial balance {trial_balance}")
@@ -397,7 +396,7 @@ impl Display for ActionLine<'_> {
                 write_payment(f, *amount, *token, *from, *to)?;
                 value_date.map_or(Ok(()), |date| write!(f, " with the value date {date}"))
             }
-            AdminAction::Seize { token, from, to, amount } => {
+            AdminAction::Seize { token, from, to, amount, .. } => {
                 write!(f, "seize ")?;
                 write_payment(f, *amount, *token, *from, *to)
             }
@@ -466,23 +465,16 @@ fn write_freeze(f: &mut Formatter<'_>, record: &FreezeRecord) -> fmt::Result {
     }
 }
 
-pub(crate) fn reversal_name(kind: ReversalKind) -> &'static str {
-    match kind {
-        ReversalKind::Reversed => "reversed",
-        ReversalKind::Followed => "followed",
-        ReversalKind::Partial => "partly reversed",
-    }
-}
-
 fn write_reversal(f: &mut Formatter<'_>, record: &ReversalRecord) -> fmt::Result {
-    let (original, token, kind) = (record.original, record.token, reversal_name(record.kind));
-    write!(f, "transaction {original} {kind} in token {token} by action {}", record.action)
+    let ReversalRecord { original, token, action, .. } = record;
+    write!(f, "payments of transaction {original} reversed in token {token} by action {action}")
 }
 
 fn write_claim(f: &mut Formatter<'_>, claim: &ClaimRecord) -> fmt::Result {
-    let ClaimRecord { id, token, debtor, creditor, amount, paid, .. } = claim;
+    let ClaimRecord { id, token, debtor, creditor, amount, paid, cancelled, .. } = claim;
     write!(f, "claim {id}: wallet {debtor} owes wallet {creditor} {amount} of token {token}")?;
-    write!(f, ", {paid} paid")
+    write!(f, ", {paid} paid")?;
+    if cancelled.0 > 0 { write!(f, ", {cancelled} cancelled") } else { Ok(()) }
 }
 
 fn write_attribute(f: &mut Formatter<'_>, attribute: &AttributeRecord) -> fmt::Result {

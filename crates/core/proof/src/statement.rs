@@ -1,7 +1,7 @@
 //! The statement that a verified proof establishes, as structured data and as human-readable text.
 
 use crate::account_statement::VerifiedStatement;
-use crate::display::{ReasonLine, RecordLine, RowKeyLine, reversal_name, write_extra};
+use crate::display::{ReasonLine, RecordLine, RowKeyLine, write_extra};
 use crate::light_client::VerifiedHeader;
 use crate::proof::TokenRange;
 use crate::ranges::VerifiedRange;
@@ -195,10 +195,13 @@ impl fmt::Display for Fact {
             }
             Self::Reversal { original_at, transaction, reversal, action, .. } => {
                 let (original, author) = (reversal.original, transaction.body.author);
-                let kind = reversal_name(reversal.kind);
                 write!(f, "transaction {original} of user {author}")?;
                 write!(f, "\n  block   {original_at}")?;
-                write!(f, "\n  {kind} in token {} by action {}", reversal.token, action.id)?;
+                write!(
+                    f,
+                    "\n  payments reversed in token {} by action {}",
+                    reversal.token, action.id
+                )?;
                 write!(f, "\n  reason  {}", ReasonLine(&action.reason))?;
                 for moved in reversal.moves.iter().take(ROWS_SHOWN_MAX) {
                     write_move(f, reversal.token, moved)?;

@@ -20,6 +20,7 @@ use crate::field::{
 };
 use crate::hash::{self, Hash, TAG_ITEM, TAG_TRIAL_BALANCE};
 use crate::id::{ActionId, TokenId, WalletId, first_16};
+use crate::interest::InterestTerms;
 use crate::invariant::guaranteed;
 use crate::outcome::Refusal;
 use crate::posting::Side;
@@ -165,6 +166,10 @@ pub struct AccrualRecord {
     pub paid_through: Option<Date>,
     /// The last day for which its debit balance was charged interest.
     pub charged_through: Option<Date>,
+    /// The terms of the last period that was paid; absent once that has been reversed.
+    pub paid_terms: Option<InterestTerms>,
+    /// The terms of the last period that was charged; absent once that has been reversed.
+    pub charged_terms: Option<InterestTerms>,
     /// Height of the last block in which one of its entries was back-dated; 0 if there is none.
     pub backdated_height: u64,
     /// When it was overdrawn. Absent if it never was.
@@ -183,6 +188,8 @@ impl AccrualRecord {
             links: Links::default(),
             paid_through: None,
             charged_through: None,
+            paid_terms: None,
+            charged_terms: None,
             backdated_height: 0,
             overdrawn: None,
             imports: Vec::new(),
@@ -215,6 +222,23 @@ impl AccrualRecord {
         match side {
             Side::Credit => self.paid_through,
             Side::Debit => self.charged_through,
+        }
+    }
+
+    /// Returns the terms of the last period of one side, if they are known.
+    #[must_use]
+    pub fn terms(&self, side: Side) -> Option<InterestTerms> {
+        match side {
+            Side::Credit => self.paid_terms,
+            Side::Debit => self.charged_terms,
+        }
+    }
+
+    /// Sets the last day and the terms of one side.
+    pub fn set(&mut self, side: Side, through: Option<Date>, terms: Option<InterestTerms>) {
+        match side {
+            Side::Credit => (self.paid_through, self.paid_terms) = (through, terms),
+            Side::Debit => (self.charged_through, self.charged_terms) = (through, terms),
         }
     }
 }

@@ -40,8 +40,8 @@
 //! | `genesis`, `governors` | the first state, and the governors' certificates |
 //! | `journal` + `stored` | the journal and stored blocks; each is rebuilt from the other |
 //!
-//! The layer of [`Record`] is one because [`money::ReversalEvidence`] holds records of any table,
-//! and those hold the types of `money`.
+//! The layer of [`Record`] is one because [`money::ReversalEvidence`] holds records, and others
+//! hold the types of `money`.
 //!
 //! # Invariants
 //! - The encoding is canonical: values are equal exactly when their bytes are.

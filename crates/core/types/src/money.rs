@@ -10,15 +10,15 @@ use crate::field::{
     FieldResult, ValidationError, ValidationResult, check_payment, check_positive, check_reference,
 };
 use crate::hash::{self, Hash, TAG_ATTRIBUTE};
-use crate::id::{RelationId, TokenId, TransactionId, UserId, WalletId};
+use crate::id::{ClaimId, PaymentId, RelationId, TokenId, TransactionId, UserId, WalletId};
 use crate::outcome::Refusal;
 use crate::policy::{CLASSES_MAX, Policy};
-use crate::posting::Posting;
-use crate::record::{Record, Table, TransactionRecord};
+use crate::posting::{NumberedPosting, Posting, PostingKind};
+use crate::record::{Table, TransactionRecord, WalletStateRecord};
 use crate::row_key::RowKey;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of parties in addition to the author.
 pub const PARTIES_MAX: usize = 15;
@@ -34,6 +34,8 @@ pub const HOLDERS_MAX: usize = 16;
 pub const GRANTS_MAX: usize = Role::TOKEN_ROLES.len();
 /// Maximum number of transactions in a reversal, including those in its trail.
 pub const ORIGINALS_MAX: usize = 256;
+/// Maximum number of payments in a reversal, including their fees and its trail.
+pub const REVERSED_PAYMENTS_MAX: usize = 4_096;
 /// Minimum interval between two due dates or two retries of a scheduled payment. The ledger runs
 /// these on its own, so their rate must be limited.
 pub const INTERVAL_MIN_MS: u64 = 60_000;
@@ -410,6 +412,39 @@ pub struct Reason {
     pub reference: String,
 }
 
+/// An amount of a payment, or of another [reversible](Posting::is_reversible) posting.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(deny_unknown_fields)]
+pub struct PaymentPart {
+    /// The transaction and the number of the posting.
+    pub payment: PaymentId,
+    /// The amount. If absent, the ledger determines it when the action executes, so that a party
+    /// cannot void a proposal by refunding a cent.
+    #[serde(default)]
+    pub amount: Option<Amount>,
+}
+
+impl From<PaymentId> for PaymentPart {
+    fn from(payment: PaymentId) -> Self {
+        Self { payment, amount: None }
+    }
+}
+
+/// What a seizure makes good.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Loss {
+    /// A payment: first its open claims, and then what has not gone back. The operation must carry
+    /// the inclusion proof of its transaction.
+    Payment(PaymentId),
+    /// An open claim.
+    Claim(ClaimId),
+}
+
 /// An administrative action, which requires a role.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self", tag = "type", rename_all = "snake_case", deny_unknown_fields)]
@@ -470,16 +505,25 @@ pub enum AdminAction {
         #[serde(default)]
         floor: Amount,
     },
-    /// Undoes the effect of transactions in one token. The operation must carry their inclusion
-    /// proofs. Requires the reverser role.
+    /// Returns payments to their payers. The operation must carry the inclusion proofs of their
+    /// transactions. Requires the reverser role.
     Reverse {
         /// The token.
         token: TokenId,
-        /// The transactions to undo, newest first.
-        originals: Vec<TransactionId>,
-        /// The onward payments to claw back, oldest first, if the policy follows spent funds.
+        /// The payments and fees to return; by default all that is left of each.
+        payments: Vec<PaymentPart>,
+        /// Later payments that passed the money on, if the policy follows spent funds. Each payee
+        /// returns the amount in place of its payer; by default as much as that payer lacks.
         #[serde(default)]
-        trail: Vec<TransactionId>,
+        trail: Vec<PaymentPart>,
+        /// The date for which it counts in the books, not before that of any of the payments. It
+        /// also requires the accountant role. If absent, it is the date of the block.
+        #[serde(default)]
+        value_date: Option<Date>,
+        /// The wallets whose shortfall becomes an overdraft, such as a loan. They require a policy
+        /// with credit, and the issuer role.
+        #[serde(default)]
+        overdraw: Vec<WalletId>,
     },
     /// Changes the policy within the limits of the charter. Requires the governor role, and to
     /// raise the supply cap or enable credit also the issuer role.
@@ -524,24 +568,27 @@ pub enum AdminAction {
         to: WalletId,
         /// The amount.
         amount: Amount,
+        /// The payment or claim that it makes good, and against which it counts. The receiving
+        /// wallet must be its payer or creditor.
+        #[serde(default)]
+        loss: Option<Loss>,
     },
-    /// Undoes an amount of a payment, or of each payment in a trail that passed it on. The last
-    /// wallet returns the amount to the first. The operation must carry the transactions'
-    /// inclusion proofs. Requires the reverser role, and for a trail the clawback policy `follow`.
-    ReversePart {
+    /// Pays back what reversals took of payments, as after a dispute that the payee has won. What
+    /// the payee only owes is cancelled instead. The operation must carry the inclusion proofs of
+    /// the payments' transactions. Requires the reverser role.
+    Reinstate {
         /// The token.
         token: TokenId,
-        /// The transactions, oldest first.
-        transactions: Vec<TransactionId>,
-        /// The payer in the first transaction, and then the payee in each. Each payee but the last
-        /// is the payer in the next transaction.
-        wallets: Vec<WalletId>,
-        /// The amount.
-        amount: Amount,
-        /// The number of the payment in the first transaction, as in its id. If absent, the amount
-        /// is taken from that transaction's payments between the two wallets, in order.
+        /// The payments and fees that stand again; by default all that was reversed of each.
+        payments: Vec<PaymentPart>,
+        /// The date for which it counts in the books, not before that of any of the payments. It
+        /// also requires the accountant role. If absent, it is the date of the block.
         #[serde(default)]
-        posting: Option<u32>,
+        value_date: Option<Date>,
+        /// The wallets whose shortfall becomes an overdraft, such as a loan. They require a policy
+        /// with credit, and the issuer role.
+        #[serde(default)]
+        overdraw: Vec<WalletId>,
     },
     /// Closes the books up to a date that is over, for good, and commits to their trial balance.
     /// Requires the accountant role.
@@ -555,6 +602,14 @@ pub enum AdminAction {
         height: u64,
         /// The digest of the trial balance as of that date.
         trial_balance: Hash,
+    },
+    /// Cancels what is still owed on a claim. That amount stays reversed, so that it cannot go back
+    /// a second time. Requires the reverser role.
+    CancelClaim {
+        /// The token.
+        token: TokenId,
+        /// The claim.
+        claim: ClaimId,
     },
     /// Makes an entry of the bank's own, such as a loan, a write-off or a correction. It has no fee
     /// or limits, and can overdraw the debited wallet if the policy permits credit. Requires the
@@ -596,7 +651,10 @@ impl AdminAction {
             Self::Issue { .. } | Self::Redeem { .. } | Self::Book { .. } => Role::Issuer,
             Self::Freeze { .. } | Self::Unfreeze { .. } => Role::Freezer,
             Self::SetTerms { .. } => Role::Approver,
-            Self::Reverse { .. } | Self::ReversePart { .. } | Self::Seize { .. } => Role::Reverser,
+            Self::Reverse { .. }
+            | Self::Reinstate { .. }
+            | Self::Seize { .. }
+            | Self::CancelClaim { .. } => Role::Reverser,
             Self::SetPolicy { .. } | Self::SetRole { .. } => Role::Governor,
             Self::Recover { .. } => Role::Guardian,
             Self::Audit { .. } => Role::Auditor,
@@ -614,7 +672,8 @@ impl AdminAction {
             | Self::Unfreeze { token, .. }
             | Self::SetTerms { token, .. }
             | Self::Reverse { token, .. }
-            | Self::ReversePart { token, .. }
+            | Self::Reinstate { token, .. }
+            | Self::CancelClaim { token, .. }
             | Self::Seize { token, .. }
             | Self::SetPolicy { token, .. }
             | Self::SetRole { token, .. }
@@ -647,7 +706,8 @@ impl AdminAction {
             | Self::Seize { .. }
             | Self::ClosePeriod { .. }
             | Self::Book { .. }
-            | Self::ReversePart { .. } => &[],
+            | Self::Reinstate { .. }
+            | Self::CancelClaim { .. } => &[],
         }
     }
 
@@ -659,8 +719,17 @@ impl AdminAction {
             Self::SetTerms { credit, .. } if *credit > Amount::ZERO => &[Role::Issuer],
             Self::SetPolicy { .. } => &[Role::Issuer],
             Self::Book { value_date: Some(_), .. } => &[Role::Accountant],
-            Self::Reverse { .. } | Self::ReversePart { .. } => &[],
-            Self::Issue { .. }
+            Self::Reverse { value_date, overdraw, .. }
+            | Self::Reinstate { value_date, overdraw, .. } => {
+                match (value_date, overdraw.as_slice()) {
+                    (None, []) => &[],
+                    (None, _) => &[Role::Issuer],
+                    (Some(_), []) => &[Role::Accountant],
+                    (Some(_), _) => &[Role::Issuer, Role::Accountant],
+                }
+            }
+            Self::CancelClaim { .. }
+            | Self::Issue { .. }
             | Self::Redeem { .. }
             | Self::Freeze { .. }
             | Self::Unfreeze { .. }
@@ -697,21 +766,62 @@ impl AdminAction {
         }
     }
 
-    /// Returns the transactions that the action reverses or follows, in the order in which the
-    /// operation that executes it must carry their inclusion proofs. Other actions have none.
+    /// Returns the reversal of `payments`, without a trail, a value date or an overdraft.
     #[must_use]
-    pub fn reversed_transactions(&self) -> Vec<TransactionId> {
+    pub fn reversal(token: TokenId, payments: Vec<PaymentPart>) -> Self {
+        Self::Reverse { token, payments, trail: Vec::new(), value_date: None, overdraw: Vec::new() }
+    }
+
+    /// Returns the payments that the action reverses, follows, reinstates or makes good.
+    #[must_use]
+    pub fn payments(&self) -> Vec<PaymentId> {
         match self {
-            Self::Reverse { originals, trail, .. } => [&originals[..], trail].concat(),
-            Self::ReversePart { transactions, .. } => transactions.clone(),
+            Self::Reverse { payments, trail, .. } => {
+                payments.iter().chain(trail).map(|it| it.payment).collect()
+            }
+            Self::Reinstate { payments, .. } => payments.iter().map(|it| it.payment).collect(),
+            Self::Seize { loss: Some(Loss::Payment(payment)), .. } => vec![*payment],
             _ => Vec::new(),
         }
     }
 
-    /// Returns whether the action is a whole or a partial reversal.
+    /// Returns the distinct transactions of the action's [payments](Self::payments), in the order
+    /// in which the operation that executes it must carry their inclusion proofs.
+    #[must_use]
+    pub fn reversed_transactions(&self) -> Vec<TransactionId> {
+        let mut seen = BTreeSet::new();
+        self.payments().iter().map(|it| it.transaction).filter(|id| seen.insert(*id)).collect()
+    }
+
+    /// Returns whether the action undoes [payments](Self::payments) or their reversal, and so takes
+    /// inclusion proofs.
     #[must_use]
     pub fn is_reversal(&self) -> bool {
-        matches!(self, Self::Reverse { .. } | Self::ReversePart { .. })
+        !self.payments().is_empty()
+    }
+
+    fn check_parts(
+        &self,
+        payments: &[PaymentPart],
+        trail: &[PaymentPart],
+        overdraw: &[WalletId],
+    ) -> FieldResult {
+        let count = payments.len() + trail.len();
+        if payments.is_empty()
+            || count > REVERSED_PAYMENTS_MAX
+            || BTreeSet::from_iter(self.payments()).len() < count
+            || self.reversed_transactions().len() > ORIGINALS_MAX
+        {
+            return Err((Refusal::InvalidReversal, "payments"));
+        }
+        if overdraw.len() > ORIGINALS_MAX {
+            return Err((Refusal::InvalidReversal, "overdraw"));
+        }
+        payments
+            .iter()
+            .chain(trail)
+            .filter_map(|it| it.amount.as_ref())
+            .try_for_each(check_positive)
     }
 
     fn validate(&self) -> ValidationResult {
@@ -719,13 +829,8 @@ impl AdminAction {
             Self::Seize { from, to, amount, .. } | Self::Book { from, to, amount, .. } => {
                 Ok(check_payment(*from, *to, amount, "")?)
             }
-            Self::ReversePart { transactions, wallets, amount, .. } => {
-                check_positive(amount)?;
-                check_originals(transactions, &[]).map_err(|(code, _)| (code, "transactions"))?;
-                let is_path = wallets.len() == transactions.len() + 1
-                    && wallets.first() != wallets.last()
-                    && wallets.is_sorted_by(|payer, payee| payer != payee);
-                Ok(is_path.then_some(()).ok_or((Refusal::InvalidReversal, "wallets"))?)
+            Self::Reinstate { payments, overdraw, .. } => {
+                Ok(self.check_parts(payments, &[], overdraw)?)
             }
             Self::Issue { amount, .. } | Self::Redeem { amount, .. } => Ok(check_positive(amount)?),
             Self::SetTerms { class, credit, floor, .. } => {
@@ -737,7 +842,9 @@ impl AdminAction {
                 }
                 Ok(())
             }
-            Self::Reverse { originals, trail, .. } => Ok(check_originals(originals, trail)?),
+            Self::Reverse { payments, trail, overdraw, .. } => {
+                Ok(self.check_parts(payments, trail, overdraw)?)
+            }
             Self::SetPolicy { policy, .. } => check_policy(policy),
             Self::SetRole { grant, .. } => grant
                 .check_token_role()
@@ -748,20 +855,10 @@ impl AdminAction {
             Self::Freeze { .. }
             | Self::Unfreeze { .. }
             | Self::Audit { .. }
+            | Self::CancelClaim { .. }
             | Self::ClosePeriod { .. } => Ok(()),
         }
     }
-}
-
-fn check_originals(originals: &[TransactionId], trail: &[TransactionId]) -> FieldResult {
-    let distinct: BTreeSet<&TransactionId> = originals.iter().chain(trail).collect();
-    if originals.is_empty()
-        || originals.len() + trail.len() > ORIGINALS_MAX
-        || distinct.len() < originals.len() + trail.len()
-    {
-        return Err((Refusal::InvalidReversal, "originals"));
-    }
-    Ok(())
 }
 
 fn check_users(users: &[UserId], max: usize) -> bool {
@@ -854,7 +951,21 @@ impl OnInsufficientFunds {
     }
 }
 
-/// Inclusion proof of a transaction's effects, verifiable against its block's header hash. A
+/// Inclusion proof of a wallet state that a transaction wrote, and so of its postings.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StateEvidence {
+    /// Zero-based index of the state among the receipt's rows.
+    pub index: u32,
+    /// RFC 6962 path from the state to the receipt's rows root, lowest first.
+    pub path: Vec<Hash>,
+    /// The state after the transaction.
+    pub state: WalletStateRecord,
+    /// All postings of the transaction that touch the state, which commits to them.
+    pub postings: Vec<NumberedPosting>,
+}
+
+/// Inclusion proof of postings of a transaction, verifiable against its block's header hash. A
 /// reversal carries one for each transaction.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
@@ -868,16 +979,50 @@ pub struct ReversalEvidence {
     /// RFC 6962 path of the receipt, lowest first. The tree has one leaf per transaction of the
     /// block.
     pub path: Vec<Hash>,
-    /// All record versions that the transaction created, in order.
-    pub rows: Vec<Record>,
-    /// The previous versions of the wallet states, claims and refunds in `rows` that have one, in
-    /// the same order.
-    pub before: Vec<Record>,
-    /// All postings of the transaction, in order. The wallet states in `rows` commit to them.
-    pub postings: Vec<Posting>,
+    /// Wallet states that the transaction wrote. The payer's or the payee's proves a posting, and
+    /// the others can be left out.
+    pub states: Vec<StateEvidence>,
 }
 
 crate::compiled_once!(ReversalEvidence);
+
+impl ReversalEvidence {
+    /// Returns the postings that the evidence shows, by number.
+    #[must_use]
+    pub fn postings(&self) -> BTreeMap<u32, &Posting> {
+        self.states.iter().flat_map(|it| &it.postings).map(|it| (it.number, &it.posting)).collect()
+    }
+
+    /// Returns what a reversal of the whole transaction names in `token`: each reversible posting,
+    /// except the fees of those that are not.
+    #[must_use]
+    pub fn reversible(&self, token: TokenId) -> Vec<(PaymentId, &Posting)> {
+        let (postings, transaction) = (self.postings(), self.record.id);
+        let is_named = |&(number, it): &(&u32, &&Posting)| {
+            let cause = number.saturating_sub((it.kind == PostingKind::Fee).into());
+            let is_cause_reversible = postings.get(&cause).is_some_and(|it| it.is_reversible());
+            it.token == token && it.is_reversible() && is_cause_reversible
+        };
+        let named = postings.iter().filter(is_named);
+        named.map(|(&posting, it)| (PaymentId { transaction, posting }, *it)).collect()
+    }
+
+    /// Drops the states that are not needed to prove `payments`. The author of a transaction could
+    /// otherwise make its evidence too large to be sent.
+    #[must_use]
+    pub fn trimmed(mut self, payments: &[PaymentId]) -> Self {
+        let own = payments.iter().filter(|it| it.transaction == self.record.id);
+        let mut wanted: BTreeSet<u32> = own.map(|it| it.posting).collect();
+        self.states.sort_by_cached_key(|state| {
+            let proven = state.postings.iter().filter(|it| wanted.contains(&it.number));
+            (std::cmp::Reverse(proven.count()), state.postings.len())
+        });
+        self.states.retain(|state| {
+            state.postings.iter().filter(|it| wanted.remove(&it.number)).count() > 0
+        });
+        self
+    }
+}
 
 /// Returns the salted commitment to a personal attribute. The value and the salt stay off the
 /// ledger; once they are deleted, the commitment reveals nothing.

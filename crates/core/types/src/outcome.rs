@@ -110,14 +110,17 @@ codes! {
         AlreadyFrozen = 45, "already_frozen", "The target already has an identical freeze.";
         NotFrozen = 46, "not_frozen", "The target is not frozen.";
         ReversalTooLate = 47, "reversal_too_late", "The token's reversal window has passed for one of the transactions.";
-        AlreadyReversed = 48, "already_reversed", "One of the transactions was already reversed or clawed back.";
-        BadEvidence = 49, "bad_evidence", "The supplied proofs do not prove the listed transactions on this ledger, in this \
-            order.";
-        NotReversible = 50, "not_reversible", "One of the transactions failed, issued or redeemed money, moved nothing in \
-            this token, settled several zone orders at once, or paid between banks. Reverse a single payment of it instead.";
+        AlreadyReversed = 48, "already_reversed", "Nothing is left of the payments: all was already reversed, \
+            refunded or seized.";
+        BadEvidence = 49, "bad_evidence", "The supplied proofs do not prove the listed payments on this ledger, in the \
+            order of their transactions.";
+        NotReversible = 50, "not_reversible", "Only a payment to a wallet in this token can go back: not an issue, a \
+            redemption, a hold, a reversal, a bridge transfer or a payment to another bank. One from another bank has no \
+            trail or value date, and is not seized for or reinstated. \
+            Interest that was wholly reversed must be paid anew.";
         FundsMoved = 51, "funds_moved", "The funds were already spent, and the token's policy does not allow recovering \
             the shortfall.";
-        ClaimSettled = 52, "claim_settled", "The claim was already paid in full.";
+        ClaimSettled = 52, "claim_settled", "The claim was already paid or cancelled.";
         AttributeErased = 53, "attribute_erased", "The attribute was already erased.";
         TokenFrozen = 54, "token_frozen", "All payments in the token are frozen.";
         SourceFrozen = 55, "source_frozen", "Payments from the paying wallet are frozen.";
@@ -210,7 +213,7 @@ codes! {
         NotRefundable = 132, "not_refundable", "Only a payment between two wallets can be refunded; a refund, fee, issue or \
             reversal cannot.";
         RefundMismatch = 133, "refund_mismatch", "A refund must be in the payment's token, from the wallet that received it to \
-            the one that paid.";
+            the one that paid. A seizure must pay the wallet whose loss it makes good.";
         RefundExceedsPayment = 134, "refund_exceeds_payment", "The refunds of this payment would add up to more than its amount.";
         ZoneNotAllowed = 135, "zone_not_allowed", "The issuer has not allowed this token in this zone; holders can only recall.";
         AlreadyBound = 136, "already_bound", "The wallet's owner already has a binding to this zone in this token.";
@@ -289,8 +292,8 @@ codes! {
             captured only if the payer or an operator signs too.";
         SecondSignerNeeded = 184, "second_signer_needed", "The user holds a role in a token or is a member of a netting; another \
             operator, a governor, or a colleague in each of its roles and nettings must sign too.";
-        ReversalExceedsPayment = 185, "reversal_exceeds_payment", "One of the transactions did not move this amount between the \
-            named wallets, apart from what was already refunded or reversed.";
+        ReversalExceedsPayment = 185, "reversal_exceeds_payment", "The amount is more than is left of the payment or claim, \
+            than passed along the trail or, to reinstate it, than was reversed.";
         BridgeHalted = 186, "bridge_halted", "The bridge is halted until its governors resume it.";
         BridgeNotHalted = 187, "bridge_not_halted", "The bridge is not halted.";
         NothingOwed = 188, "nothing_owed", "The transfer has no unclaimed refund, or the amount exceeds the token's shortfall.";
@@ -327,8 +330,9 @@ codes! {
         PeriodNotOver = 214, "period_not_over", "The period's last day has not ended in the time zone of the token's books.";
         BooksChanged = 215, "books_changed", "Something was back-dated after the height at which this was computed; compute it again.";
         InterestAccrued = 216, "interest_accrued", "Interest was already paid on the wallet for this date or a later one; use a \
-            later date.";
-        DateTooEarly = 217, "date_too_early", "Interest cannot be dated before the last day of its period.";
+            later date, or reverse that interest first.";
+        DateTooEarly = 217, "date_too_early", "Interest cannot be dated before the last day of its period, nor a reversal \
+            before its payments.";
         NoInterbankAgreement = 218, "no_interbank_agreement", "The two tokens' banks have no agreement in force: both must enable \
             terms with the same settlement token and mode, under which they can still settle.";
         InterbankLimit = 219, "interbank_limit", "The payer's bank would owe the payee's bank more than their limit; try again \
@@ -386,8 +390,8 @@ codes! {
         InvalidReason = 18, "invalid_reason", "A reason code must have 1 to 16 characters of A-Z, 0-9 and _.";
         InvalidTerms = 19, "invalid_terms", "The class must be 0 to 7, and a wallet may have a credit limit or a floor, but \
             not both.";
-        InvalidReversal = 20, "invalid_reversal", "A reversal must list 1 to 256 distinct transactions, with a proof for each; a \
-            partial one also lists the wallets that the money passed through.";
+        InvalidReversal = 20, "invalid_reversal", "A reversal must list 1 to 4,096 distinct payments of at most 256 transactions, \
+            with a proof for each transaction, and overdraw at most 256 wallets.";
         InvalidAttribute = 21, "invalid_attribute", "An attribute name must have 1 to 32 characters of a-z, 0-9 and _.";
         InvalidInterest = 22, "invalid_interest", "Interest needs a rate above zero, and a period of 1 to 3,660 days.";
         InvalidMember = 23, "invalid_member", "Name, address and API URL must have 1 to 128 bytes without control characters, \

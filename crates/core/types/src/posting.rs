@@ -67,7 +67,8 @@ pub enum Account {
     Issuance,
     /// The funds that a netting holds for its members.
     Netting(NettingId),
-    /// The other side in a reversal that has no single payer. It is zero after every operation.
+    /// The other side in a reversal between wallets that did not pay each other. It is zero after
+    /// every operation.
     Clearing,
     /// A wallet at another bank. Money that goes there is redeemed, and money that comes from there
     /// is issued, so this is part of the issuance account.
@@ -162,7 +163,7 @@ pub enum PostingKind {
     Schedule,
     /// A leg of a bundle.
     Bundle,
-    /// Money that a reversal took back.
+    /// Money that a reversal took back, or that was paid back after one.
     Reversal,
     /// The settlement of a claim.
     Claim,
@@ -248,6 +249,19 @@ impl PostingKind {
     }
 }
 
+/// The days for which a posting books interest, with what its reversal needs to free them again.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+pub struct AccruedPeriod {
+    /// The days.
+    pub period: InterestPeriod,
+    /// The side whose balances bore the interest: the payee's credit, or the payer's debit.
+    pub side: Side,
+    /// The last day for which interest had accrued on that side before.
+    pub previous: Option<Date>,
+}
+
 /// The object that caused a posting.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
@@ -264,7 +278,7 @@ pub enum Item {
     Action(ActionId),
     /// A claim.
     Claim(ClaimId),
-    /// The payment that is refunded.
+    /// The payment that is refunded, or that a seizure makes good.
     Payment(PaymentId),
     /// An order.
     Order(OrderId),
@@ -274,8 +288,8 @@ pub enum Item {
     Bridge(BridgeId),
     /// A payment request.
     Request(PaymentRequestId),
-    /// The period for which interest is paid.
-    Period(InterestPeriod),
+    /// The period whose interest is paid or reversed.
+    Period(AccruedPeriod),
 }
 
 /// Displays the item's id.
@@ -292,7 +306,7 @@ impl fmt::Display for Item {
             Self::Contract(address) => address.fmt(f),
             Self::Bridge(id) => id.fmt(f),
             Self::Request(id) => id.fmt(f),
-            Self::Period(period) => period.fmt(f),
+            Self::Period(it) => it.period.fmt(f),
         }
     }
 }
@@ -320,6 +334,15 @@ pub struct Posting {
     /// The date for which it counts in the books. If absent, that is the date of its block.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_date: Option<Date>,
+}
+
+/// A posting with its number in its transaction.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct NumberedPosting {
+    /// Zero-based index among all postings of the transaction.
+    pub number: u32,
+    /// The posting.
+    pub posting: Posting,
 }
 
 /// The two accounts of a posting.
@@ -382,11 +405,23 @@ impl Posting {
         self.from.other_token().or(self.to.other_token()).is_some()
     }
 
+    /// Returns whether a reversal can return the posting: it paid a wallet from another one, at
+    /// this bank or another. What completes a reversal or crosses a bridge is final.
+    #[must_use]
+    pub fn is_reversible(&self) -> bool {
+        self.from.party().is_some()
+            && self.to.wallet().is_some_and(|payee| Some(payee) != self.from.wallet())
+            && !matches!(
+                self.kind,
+                PostingKind::Reversal | PostingKind::Claim | PostingKind::Bridge
+            )
+    }
+
     /// Returns the first day on which the posting bears interest, given its value date. That is the
     /// value date, except that interest bears none within its own period.
     #[must_use]
     pub fn bears_interest_from(&self, value_date: Date) -> Date {
-        let Some(Item::Period(period)) = self.item else { return value_date };
+        let Some(Item::Period(AccruedPeriod { period, .. })) = self.item else { return value_date };
         value_date.max(period.last.plus_days(1).unwrap_or(Date::MAX))
     }
 

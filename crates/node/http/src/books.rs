@@ -296,7 +296,7 @@ pub(super) async fn accruals(
             let state = rows.ledger.states().get(&(wallet, token)).map(NewestState::of);
             state.inspect(|it| rows.track(it.at));
             let accrual = rows.get::<AccrualRecord>(RowKey::wallet_state(wallet, token));
-            (lookup, (wallet, state, accrual.and_then(|it| it.through(side))))
+            (lookup, (wallet, state, accrual.map(|it| (it.through(side), it.terms(side)))))
         };
         Ok((books.clone(), wallets.into_iter().map(state_of).collect::<Vec<_>>(), next_cursor))
     };
@@ -326,10 +326,11 @@ pub(super) async fn accruals(
             Accruer { reader, token, zone, terms, side, height, first_height, cancellation };
         let states = wallets.iter().filter_map(|(wallet, state, _)| Some((*wallet, (*state)?)));
         let amounts = accruer.interest(&states.collect())?;
-        let accrual = |(wallet, _, accrued_through)| Accrual {
+        let accrual = |(wallet, _, last): (_, _, Option<(_, _)>)| Accrual {
             wallet,
             amount: amounts.get(&wallet).copied().unwrap_or_default(),
-            accrued_through,
+            accrued_through: last.and_then(|(through, _)| through),
+            is_booked: last.is_some_and(|(_, booked)| booked == Some(terms)),
         };
         let accruals = wallets.into_iter().map(accrual).collect();
         Ok(Json(AccrualPage { token, side, terms, height, accruals, next_cursor }))

@@ -154,7 +154,7 @@ async fn views(
         let (mut views, mut height) = (Vec::new(), 0);
         for order in orders {
             let payment = order.payment(&mut history)?;
-            height = height.max(payment.as_ref().map_or(0, |it| it.rows.height()));
+            height = height.max(payment.as_ref().map_or(0, |it| it.row.height()));
             views.push(order.view(&shared, payment.as_ref()));
         }
         Ok((views, height))

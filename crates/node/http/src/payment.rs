@@ -97,7 +97,7 @@ async fn payment_views(
     drafts: Vec<PaymentDraft>,
     with_evidence: bool,
 ) -> Result<Vec<PaymentView>, ApiError> {
-    wait_final(api, drafts.iter().map(|it| it.rows.height()).max().unwrap_or(0)).await?;
+    wait_final(api, drafts.iter().map(|it| it.row.height()).max().unwrap_or(0)).await?;
     read(api, caller, move |history| {
         let mut views = Vec::new();
         for draft in drafts {
@@ -399,7 +399,7 @@ async fn hold_views(
     caller: &Caller,
     drafts: Vec<HoldDraft>,
 ) -> Result<Vec<HoldView>, ApiError> {
-    let heights = drafts.iter().flat_map(|it| &it.captures).map(|it| it.rows.height());
+    let heights = drafts.iter().flat_map(|it| &it.captures).map(|it| it.row.height());
     let height = heights.max().unwrap_or(0);
     wait_final(api, height).await?;
     read(api, caller, |history| drafts.into_iter().map(|it| Ok(history.hold_view(it)?)).collect())

@@ -17,9 +17,7 @@ use kanjo_http::ApiError;
 use kanjo_node_data::api_error::index_error;
 use kanjo_node_data::persist::blocks::HistoryError;
 use kanjo_node_data::persist::index_keys;
-use kanjo_node_data::query::reversal_proof::{
-    PROOF_BLOCKS_MAX, ReversalProofError, reversal_proof,
-};
+use kanjo_node_data::query::reversal_proof::reversal_proof;
 use kanjo_node_data::query::{history, rows};
 use kanjo_store::index::{RowLocation, Subject};
 use kanjo_store::log::ReadError;
@@ -303,8 +301,8 @@ pub(super) async fn newest_versions(
     .await
 }
 
-/// Returns the effects of a transaction, provable against the hash of its block header. An action
-/// that reverses the transaction must include this proof.
+/// Returns the postings of a transaction, provable against the hash of its block header. An action
+/// that names one of them must include this proof, and can leave out unneeded states.
 #[utoipa::path(get, path = "/v1/transactions/{id}/reversal-evidence", tag = "transactions", operation_id = "get_reversal_evidence",
     params(("id" = schema::TransactionId, Path, description = "The transaction.")),
     responses((status = 200, body = schema::ReversalEvidence, description = "The evidence."), (status = 404)))]
@@ -316,16 +314,7 @@ pub(super) async fn evidence_of(
     let id: TransactionId = parse(&id, "id")?;
     let at = super::transaction::locate(&api, id).await?;
     let built = blocking(move || {
-        let evidence = reversal_proof(&api.reader.store.log, at).map_err(|error| match error {
-            ReversalProofError::History(error) => error.into(),
-            ReversalProofError::TooManyBlocks => {
-                let message = format!(
-                    "The wallets that this transaction changed were last changed in more than \
-                    {PROOF_BLOCKS_MAX} different blocks; a reversal proof cannot be that large."
-                );
-                ApiError::bad_request(message, "id")
-            }
-        })?;
+        let evidence = reversal_proof(&api.reader.store.log, at)?;
         let is_readable = caller.ask(&api, |it, rows| it.may_read_evidence(rows, &evidence));
         is_readable.then_some(evidence).ok_or_else(no_select)
     });

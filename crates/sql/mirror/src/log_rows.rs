@@ -11,17 +11,15 @@ use super::error::{MirrorError, Result};
 use super::ledger::{DecodedBlock, OldBlocks};
 use super::records;
 use jiff::tz::TimeZone;
-use kanjo_api::payments::{PostingLabel, PostingLabels, ReturnRows, Returns, StoredTransaction};
+use kanjo_api::payments::{PostingLabel, PostingLabels, Returns, StoredTransaction};
 use kanjo_sql_server::providers::logs::{self, LogCell};
 use kanjo_sql_server::providers::rows::TokenCache;
 use kanjo_sql_server::providers::values::Kind;
 use kanjo_sql_server::providers::{journal, payments};
 use kanjo_types::journal::Posting;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::stored::Location;
 use kanjo_types::{PaymentId, TokenId, TransactionId, UserId, WalletId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 
 /// The columns that only the mirror's `journal` and `payment_statuses` have.
 const EXTRA_COLUMNS: [Column; 2] =
@@ -82,42 +80,21 @@ pub(super) fn load_tokens(database: &Database, keys: &BTreeSet<RowKey>) -> Resul
     records::get(database, Table::Tokens, keys)?.into_iter().map(unit).collect()
 }
 
-/// The rows of `refunds` and `reversals` of some transactions.
-pub(super) struct ReturnRecords(BTreeMap<(Table, RowKey), Record>);
-
-impl ReturnRecords {
-    pub(super) fn load<'a>(
-        database: &Database,
-        transactions: impl Iterator<Item = (TransactionId, &'a [Posting])>,
-    ) -> Result<Self> {
-        let (mut refunds, mut reversals) = (Vec::new(), BTreeSet::new());
-        for (transaction, postings) in transactions {
-            for (posting, Posting { token, .. }) in (0..).zip(postings) {
-                refunds.push(RowKey::refund(PaymentId { transaction, posting }));
-                reversals.insert(RowKey::reversal(transaction, *token));
-            }
-        }
-        let mut found = records::get(database, Table::Refunds, &refunds)?;
-        found.extend(records::get(database, Table::Reversals, &reversals)?);
-        Ok(Self(found.into_iter().filter_map(|it| Some((it.table_and_key()?, it))).collect()))
+/// Returns what has gone back of the postings of some transactions.
+fn load_returns<'a>(
+    database: &Database,
+    transactions: impl Iterator<Item = (TransactionId, &'a [Posting])>,
+) -> Result<BTreeMap<PaymentId, Returns>> {
+    let mut keys = Vec::new();
+    for (transaction, postings) in transactions {
+        let numbers = (0..).take(postings.len());
+        keys.extend(numbers.map(|posting| RowKey::refund(PaymentId { transaction, posting })));
     }
-
-    /// Returns what has gone back of a posting.
-    pub(super) fn of(
-        &self,
-        transaction: &StoredTransaction,
-        number: u32,
-        posting: &Posting,
-    ) -> Returns {
-        if self.0.is_empty() {
-            return Returns::default();
-        }
-        let lookup = |table, key| {
-            Ok::<_, Infallible>(self.0.get(&(table, key)).map(|it| (it, Location::default())))
-        };
-        let Ok(rows) = ReturnRows::read(transaction, number, posting, lookup);
-        rows.returns()
-    }
+    let returns = |record: &Record| match record {
+        Record::Refund(it) => Some((it.payment, Returns::of(record))),
+        _ => None,
+    };
+    Ok(records::get(database, Table::Refunds, &keys)?.iter().filter_map(returns).collect())
 }
 
 /// Some blocks, and the state that their rows depend on.
@@ -127,7 +104,7 @@ pub(super) struct LogRows<'a> {
     zones: BTreeMap<TokenId, TimeZone>,
     /// The payers of failed payments, each with its owner and the height of its creation.
     payers: BTreeMap<WalletId, (UserId, u64)>,
-    returns: ReturnRecords,
+    returns: BTreeMap<PaymentId, Returns>,
 }
 
 fn load_payers(
@@ -187,7 +164,7 @@ impl<'a> LogRows<'a> {
             tokens: load_tokens(database, &tokens)?,
             zones: zones.collect::<Result<_>>()?,
             payers: load_payers(database, &payers)?,
-            returns: ReturnRecords::load(database, returned.filter(|it| may_have_returns(it.0)))?,
+            returns: load_returns(database, returned.filter(|it| may_have_returns(it.0)))?,
         })
     }
 
@@ -290,7 +267,11 @@ impl<'a> LogRows<'a> {
                 transaction,
                 number,
                 posting,
-                returns: self.returns.of(transaction, number, posting),
+                returns: self
+                    .returns
+                    .get(&PaymentId { transaction: transaction.entry.record.id, posting: number })
+                    .copied()
+                    .unwrap_or_default(),
                 label: label.and_then(|it| it.label.as_deref()),
                 unit: self.tokens.get(&posting.token),
                 zone: self.zone(posting.token),

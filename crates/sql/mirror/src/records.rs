@@ -20,8 +20,8 @@ use std::ops::RangeInclusive;
 pub(super) const RECORDS: &str = "kanjo_mirror.records";
 
 /// The tables whose records are kept after the snapshot.
-pub(super) const KEPT: [Table; 6] =
-    [Table::Tokens, Table::Books, Table::Refunds, Table::Reversals, Table::Relations, Table::Rows];
+pub(super) const KEPT: [Table; 5] =
+    [Table::Tokens, Table::Books, Table::Refunds, Table::Relations, Table::Rows];
 
 /// Number of records that a scan holds. A row of a user table has up to 128 KiB.
 const PAGE_RECORDS: usize = 512;

@@ -4,28 +4,23 @@
 //!
 //! They read only the database, because the node may have pruned the blocks of those rows.
 
-use super::database::{Database, bigint, optional, unsigned};
-use super::error::{MirrorError, Result};
+use super::database::{Database, bigint, optional};
+use super::error::Result;
 use super::ledger::DecodedBlock;
-use super::log_rows::ReturnRecords;
 use super::records::Changes;
-use kanjo_api::payments::StoredTransaction;
+use kanjo_api::payments::Returns;
 use kanjo_types::books::BooksRecord;
-use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind, Postings};
+use kanjo_types::journal::PostingKind;
 use kanjo_types::record::{Record, Table};
-use kanjo_types::{Amount, Date, PaymentId, TokenId, TransactionId};
-use std::collections::{BTreeMap, BTreeSet};
+use kanjo_types::{Date, TransactionId};
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
-
-/// Number of transactions whose postings are held together. Each can have thousands.
-const TRANSACTIONS_PER_STEP: usize = 32;
 
 /// Returns the transactions that were refunded or reversed.
 pub(super) fn returned(changes: &Changes<'_>) -> BTreeSet<TransactionId> {
-    let records = changes.records(Table::Refunds).chain(changes.records(Table::Reversals));
+    let records = changes.records(Table::Refunds);
     let original = |record: &Record| match record {
         Record::Refund(refund) => Some(refund.payment.transaction),
-        Record::Reversal(reversal) => Some(reversal.original),
         _ => None,
     };
     records.filter_map(original).collect()
@@ -35,7 +30,7 @@ pub(super) fn returned(changes: &Changes<'_>) -> BTreeSet<TransactionId> {
 pub(super) fn apply(
     database: &Database,
     blocks: &[DecodedBlock],
-    returned: &BTreeSet<TransactionId>,
+    changes: &Changes<'_>,
 ) -> Result<()> {
     for (row, _) in blocks.iter().flat_map(DecodedBlock::rows) {
         match &row.record {
@@ -51,11 +46,7 @@ pub(super) fn apply(
             _ => {}
         }
     }
-    let Some(any) = blocks.iter().flat_map(|block| &block.transactions).next() else {
-        return Ok(());
-    };
-    let returned: Vec<String> = returned.iter().map(ToString::to_string).collect();
-    returned.chunks(TRANSACTIONS_PER_STEP).try_for_each(|ids| revise_statuses(database, ids, any))
+    revise_statuses(database, changes)
 }
 
 /// Moves default value dates to the time zone of the books. The days' bounds are computed here,
@@ -84,51 +75,27 @@ fn revise_value_dates(database: &Database, books: &BooksRecord) -> Result<()> {
     Ok(())
 }
 
-/// Rebuilds postings from the journal, as far as refunds and reversals depend on them.
-fn load_postings(database: &Database, ids: &[String]) -> Result<BTreeMap<TransactionId, Postings>> {
-    let query = "SELECT transaction_id, token, amount::text, kind = $2 AS is_capture,
-            max(wallet) FILTER (WHERE direction = 'debit') AS payer,
-            max(wallet) FILTER (WHERE direction = 'credit') AS payee
-        FROM kanjo.journal WHERE transaction_id = ANY($1)
-        GROUP BY transaction_id, posting, token, amount, kind ORDER BY transaction_id, posting";
-    let damaged = || MirrorError::Damaged("a row of the journal");
-    let mut all = BTreeMap::<_, Postings>::new();
-    for row in database.query(query, &[&ids, &PostingKind::Capture.name()])? {
-        let account = |column: &str| match row.try_get::<_, Option<&str>>(column)? {
-            Some(wallet) => wallet.parse().map(Account::Balance).map_err(|_| damaged()),
-            None => Ok(Account::Clearing),
-        };
-        let id = row.try_get::<_, &str>("transaction_id")?.parse().map_err(|_| damaged())?;
-        let amount = Amount(row.try_get::<_, &str>("amount")?.parse().map_err(|_| damaged())?);
-        let token = TokenId(u32::try_from(unsigned(&row, "token")?).map_err(|_| damaged())?);
-        let is_capture: bool = row.try_get("is_capture")?;
-        let kind = if is_capture { PostingKind::Capture } else { PostingKind::Payment };
-        let accounts = AccountPair { from: account("payer")?, to: account("payee")? };
-        let posting = Posting::new(kind, token, accounts, amount);
-        all.entry(id).or_default().push(posting);
+/// Copies the changed rows of `refunds` to the statuses of their payments.
+fn revise_statuses(database: &Database, changes: &Changes<'_>) -> Result<()> {
+    let (mut ids, mut payments, mut statuses) = (vec![], vec![], vec![]);
+    let (mut refunded, mut reversed) = (vec![], vec![]);
+    for record in changes.records(Table::Refunds) {
+        let Record::Refund(it) = record else { continue };
+        let returns = Returns::of(record);
+        ids.push(it.payment.transaction.to_string());
+        payments.push(it.payment.to_string());
+        statuses.push(returns.status(PostingKind::Payment, it.paid).name());
+        refunded.push(returns.refunded.0.to_string());
+        reversed.push(returns.reversed.0.to_string());
     }
-    Ok(all)
-}
-
-fn revise_statuses(database: &Database, ids: &[String], any: &StoredTransaction) -> Result<()> {
-    let all = load_postings(database, ids)?;
-    let returns = ReturnRecords::load(database, all.iter().map(|(id, it)| (*id, it.as_slice())))?;
-    // Returns depend only on a transaction's id and postings, so any other supplies the rest.
-    let (entry, body) = (any.entry.clone(), any.body.clone());
-    let mut original = StoredTransaction { entry, body, postings: Postings::new(), failure: None };
-    let (mut payments, mut statuses, mut refunded, mut reversed) = (vec![], vec![], vec![], vec![]);
-    for (transaction, postings) in all {
-        (original.entry.record.id, original.postings) = (transaction, postings);
-        for (number, posting) in (0..).zip(&original.postings) {
-            let returns = returns.of(&original, number, posting);
-            payments.push(PaymentId { transaction, posting: number }.to_string());
-            statuses.push(returns.status(posting.kind, posting.amount).name());
-            refunded.push(returns.refunded.0.to_string());
-            reversed.push(returns.reversed.0.to_string());
-        }
+    if ids.is_empty() {
+        return Ok(());
     }
+    // The row does not say whether the payment was a capture, which matters if all of it stands.
     let update = "UPDATE kanjo.payment_statuses p
-        SET status = n.status, refunded = n.refunded, reversed = n.reversed
+        SET status = CASE WHEN n.status = 'paid' AND p.kind = 'capture' THEN 'captured'
+                ELSE n.status END,
+            refunded = n.refunded, reversed = n.reversed
         FROM unnest($2::text[], $3::text[], $4::text[]::numeric[], $5::text[]::numeric[])
             AS n (id, status, refunded, reversed)
         WHERE p.transaction_id = ANY($1) AND p.id = n.id

@@ -263,7 +263,7 @@ impl Writer<'_> {
                 }
             }
             let returned = revisions::returned(&changes);
-            revisions::apply(database, blocks, &returned)?;
+            revisions::apply(database, blocks, &changes)?;
             cursor.partitioning.prepare(database, blocks)?;
             LogRows::load(database, blocks, |id| returned.contains(&id))?
                 .insert(database, history)?;

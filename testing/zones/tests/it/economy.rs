@@ -14,7 +14,7 @@ use kanjo_types::money::{
 };
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, ReversalRule};
 use kanjo_types::record::{RowKey, StateExtra};
-use kanjo_types::stored::{Entry, Row};
+use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{CreateToken, InterbankTransfer, PayInterest, Refund, RefusalError};
 use kanjo_types::zone::binding::{
     BindingRecord, MirrorBalance, mirror_user, mirror_wallet, zone_wallet,
@@ -210,19 +210,20 @@ pub fn state(chain: &Chain, wallet: WalletId, token: TokenId) -> (u128, StateExt
 
 fn inclusion_of(chain: &Chain, original: &Entry) -> ReversalEvidence {
     let block = |height: u64| &chain.blocks[usize::try_from(height).unwrap()];
-    let before = |row: &Row| {
-        let block = block(row.previous_at.height);
-        let all = block.entries.iter().flat_map(|entry| &entry.rows).chain(&block.genesis_rows);
-        all.into_iter().find(|it| it.hash == row.record.previous()).map(|it| it.record.clone())
-    };
     let at = block(original.record.height);
-    inclusion::build(&at.header, &at.entries, original.record.position, before).unwrap()
+    inclusion::build(&at.header, &at.entries, original.record.position).unwrap()
 }
 
 /// Returns the operation that reverses a recorded transaction in `token`.
 pub fn reversal(chain: &Chain, token: TokenId, original: &Entry) -> Operation {
-    let originals = vec![original.record.id];
-    with_evidence(chain, AdminAction::Reverse { token, originals, trail: Vec::new() }, original)
+    let evidence = inclusion_of(chain, original);
+    let mut payments: Vec<_> = evidence.reversible(token).iter().map(|it| it.0.into()).collect();
+    if payments.is_empty() {
+        // The ledger then says why not.
+        let posting = evidence.postings().into_keys().next().unwrap_or(0);
+        payments.push(PaymentId { transaction: original.record.id, posting }.into());
+    }
+    with_evidence(chain, AdminAction::reversal(token, payments), original)
 }
 
 /// Returns the operation that reverses `amount` of one posting of a recorded transaction.
@@ -232,14 +233,11 @@ pub fn partial_reversal(
     posting: usize,
     amount: u128,
 ) -> Operation {
-    let (number, posting) = (posting.try_into().ok(), &original.postings().unwrap()[posting]);
-    let wallets = [posting.from, posting.to].map(|account| account.party().unwrap()).to_vec();
-    let (token, transactions, amount) = (posting.token, vec![original.record.id], Amount(amount));
-    with_evidence(
-        chain,
-        AdminAction::ReversePart { token, transactions, wallets, amount, posting: number },
-        original,
-    )
+    let token = original.postings().unwrap()[posting].token;
+    let payment =
+        PaymentId { transaction: original.record.id, posting: posting.try_into().unwrap() };
+    let part = kanjo_types::money::PaymentPart { payment, amount: Some(Amount(amount)) };
+    with_evidence(chain, AdminAction::reversal(token, vec![part]), original)
 }
 
 fn with_evidence(chain: &Chain, action: AdminAction, original: &Entry) -> Operation {

@@ -531,13 +531,11 @@ fn recalls_and_syncs_reopen_closed_wallets() {
 }
 
 #[test]
-fn a_batch_of_orders_is_reversed_only_in_part() {
+fn each_order_of_a_batch_is_reversed_on_its_own() {
     let mut zones = Economy::charged();
     zones.ok(Business, &["ann"], zones.purchase(100, Vec::new()));
     zones.ok(Business, &["ann"], zones.purchase(200, Vec::new()));
     let batch = zones.fz.relay_from(&zones.bz);
-    let reversal = reversal(&zones.fz, YEN, &batch);
-    assert_eq!(zones.code(Financial, &[GOVERNOR], reversal), NotReversible);
     assert_eq!(zones.balances("bob", YEN)[1], 300);
     // Each order's posting is followed by that of its fee.
     let exceeds = ReversalExceedsPayment;

@@ -33,12 +33,15 @@ pub enum EventType {
     /// The payee returned all or part of a payment.
     #[serde(rename = "payment.refunded")]
     PaymentRefunded,
-    /// A reversal undid all or part of a payment.
+    /// A reversal undid all or part of a payment, or a seizure made it good.
     #[serde(rename = "payment.reversed")]
     PaymentReversed,
     /// A reversal undid all or part of a refund, so that much of the payment stands again.
     #[serde(rename = "payment.refund_reversed")]
     PaymentRefundReversed,
+    /// All or part of a reversed payment stands again.
+    #[serde(rename = "payment.reinstated")]
+    PaymentReinstated,
     /// A refund was not made.
     #[serde(rename = "refund.declined")]
     RefundDeclined,
@@ -111,7 +114,7 @@ pub enum EventType {
     /// Money was seized.
     #[serde(rename = "funds.seized")]
     FundsSeized,
-    /// A reversal moved money back.
+    /// A reversal moved money back, or was paid back.
     #[serde(rename = "funds.reversed")]
     FundsReversed,
     /// Money moved for a netting, a zone or a bridge, or an entry was imported.
@@ -138,6 +141,9 @@ pub enum EventType {
     /// All or part of a claim was paid.
     #[serde(rename = "claim.paid")]
     ClaimPaid,
+    /// The reverser cancelled all or part of a claim, also by a seizure or a reinstatement.
+    #[serde(rename = "claim.cancelled")]
+    ClaimCancelled,
     /// A wallet was opened.
     #[serde(rename = "wallet.opened")]
     WalletOpened,
@@ -262,7 +268,7 @@ pub struct EventPayment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub item: Option<String>,
     /// In the events of refunds and reversals: how much of it has been refunded and reversed
-    /// so far. If a reversal followed money through it, only what reversals took.
+    /// so far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::Amount>)]
     pub returned: Option<Amount>,

@@ -17,10 +17,10 @@ use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::{NewItem, Refund};
 use kanjo_types::{
-    BundleId, Operation, PaymentRequestId, PendingId, ScheduleId, Table, TransactionBody,
+    BundleId, Operation, PaymentRequestId, PendingId, Record, ScheduleId, Table, TransactionBody,
     TransactionId, codec,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The label of a posting.
@@ -129,7 +129,9 @@ fn inherited<H: History>(
         (
             _,
             Some(Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. }),
-        ) if posting.kind == PostingKind::Reversal => of_reversed(history, posting, evidence),
+        ) if posting.kind == PostingKind::Reversal => {
+            of_reversed(history, entry, posting, evidence)
+        }
         _ => Ok(PostingLabel::default()),
     }
 }
@@ -210,29 +212,42 @@ pub fn earlier_labels<H: History>(
     Ok(numbers.iter().map(|number| labels.remove(number).unwrap_or_default()).collect())
 }
 
-/// Returns the label that all postings have in common which `reversal` takes back: those to the
-/// wallet that it debits or, if it debits none, those from the wallet that it credits.
+/// Returns the label that all postings have in common which `reversal` takes back or pays again:
+/// those between its two wallets or, if it passes through clearing, those of its one wallet.
 fn of_reversed<H: History>(
     history: &mut H,
+    entry: &Entry,
     reversal: &Posting,
     originals: &[ReversalEvidence],
 ) -> Result<PostingLabel, H::Error> {
     let is_undone = |it: &Posting| {
-        let (from, to) = (it.from.wallet(), it.to.wallet());
-        let is_mirror = match reversal.from.wallet() {
-            _ if reversal.is_interbank() => (it.from, it.to) == (reversal.to, reversal.from),
-            None => from == reversal.to.wallet(),
-            debited => to == debited,
+        let (from, to) = (it.from.party(), it.to.party());
+        let is_mirror = match (reversal.from.party(), reversal.to.party()) {
+            (None, credited) => from == credited,
+            (debited, None) => to == debited,
+            // A home wallet can pay for its zone wallet, and a reinstatement repeats the payment.
+            (debited, credited) => to == debited || (from, to) == (debited, credited),
         };
-        it.token == reversal.token && from != to && is_mirror
+        let is_other_leg =
+            reversal.is_interbank() && (it.from, it.to) == (reversal.to, reversal.from);
+        is_other_leg || (it.token == reversal.token && it.is_reversible() && is_mirror)
     };
     let mut labels: Vec<PostingLabel> = Vec::new();
-    for ReversalEvidence { record, postings, .. } in originals {
-        let undone = (0..).zip(postings).filter(|(_, it)| is_undone(it));
-        let numbers: Vec<u32> = undone.map(|(number, _)| number).collect();
+    for ReversalEvidence { record, states, .. } in originals {
+        let undone = states.iter().flat_map(|it| &it.postings).filter(|it| is_undone(&it.posting));
+        let mut numbers: BTreeSet<u32> = undone.map(|it| it.number).collect();
+        if numbers.len() > 1 {
+            let counted = entry.rows.iter().filter_map(|row| match &row.record {
+                Record::Refund(it) if it.payment.transaction == record.id => {
+                    Some(it.payment.posting)
+                }
+                _ => None,
+            });
+            numbers = counted.filter(|number| numbers.contains(number)).collect();
+        }
         if !numbers.is_empty() {
             let at = Location { height: record.height, position: record.position };
-            labels.extend(earlier_labels(history, at, &numbers)?);
+            labels.extend(earlier_labels(history, at, &Vec::from_iter(numbers))?);
             labels.dedup();
         }
     }

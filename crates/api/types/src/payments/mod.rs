@@ -1,7 +1,7 @@
 //! The status and timeline of payments and holds, and the filters of their lists.
 //!
 //! The ledger stores no status. The node and the SQL server derive it with the same code, from the
-//! payment's transaction and from the rows of refunds and reversals, which are never retired.
+//! payment's transaction and from its row in `refunds`, which is never retired.
 
 mod history;
 mod labels;
@@ -14,7 +14,7 @@ pub use labels::{
     PostingLabel, PostingLabels, earlier_labels, item_label, labelled_item, posting_labels,
     row_of_item,
 };
-pub use returns::{ReturnRows, Returns};
+pub use returns::{ReturnRow, Returns};
 
 use crate::journal::{OperationLabel, PaymentView};
 use crate::{TokenRef, schema};
@@ -114,8 +114,10 @@ pub enum PaymentStepKind {
     Refunded,
     /// A refund was reversed.
     RefundReversed,
-    /// Money was reversed.
+    /// Money was reversed, or seized for the payer.
     Reversed,
+    /// A reversal was paid back, or the seizure was reversed.
+    Reinstated,
 }
 
 impl PaymentStepKind {
@@ -132,6 +134,7 @@ impl PaymentStepKind {
             Self::Failed => "failed",
             Self::Refunded => "refunded",
             Self::RefundReversed => "refund_reversed",
+            Self::Reinstated => "reinstated",
             Self::Reversed => "reversed",
         }
     }

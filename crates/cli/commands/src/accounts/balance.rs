@@ -69,7 +69,7 @@ pub fn balance(ctx: &Context, args: &BalanceArgs) -> CliResult {
 }
 
 /// Returns whether the wallet is in a category such as loans, whose balances normally are debits.
-pub(super) fn is_debit_normal(view: &BalanceView) -> bool {
+pub(crate) fn is_debit_normal(view: &BalanceView) -> bool {
     view.category.as_ref().is_some_and(|it| it.normal_side == Side::Debit)
 }
 

@@ -300,9 +300,8 @@ impl<'a> Accruals<'a> {
 
     fn status(&self, accrual: &Accrual) -> Status {
         match accrual.accrued_through {
-            Some(through) if through == self.terms.period.last => {
-                Status::AlreadyAccrued { through }
-            }
+            Some(through) if accrual.is_booked => Status::AlreadyAccrued { through },
+            Some(through) if through == self.terms.period.last => Status::OtherTerms { through },
             Some(through) if through > self.terms.period.last => {
                 if accrual.amount == Amount::ZERO {
                     Status::Zero
@@ -391,6 +390,10 @@ enum Status {
     AlreadyAccrued {
         through: Date,
     },
+    /// These days are booked, but not known to be at the requested terms.
+    OtherTerms {
+        through: Date,
+    },
     /// Interest has accrued on only some days of the period.
     Overlap {
         through: Date,
@@ -412,7 +415,8 @@ impl Status {
     fn is_left_unpaid(self) -> bool {
         matches!(
             self,
-            Self::Overlap { .. }
+            Self::OtherTerms { .. }
+                | Self::Overlap { .. }
                 | Self::LaterPeriod { .. }
                 | Self::Gap { .. }
                 | Self::Failed { .. }
@@ -428,6 +432,10 @@ impl Status {
             Self::AlreadyAccrued { through } => {
                 format!("skipped: already booked through {through}")
             }
+            Self::OtherTerms { through } => format!(
+                "not booked: already booked through {through} by another run; to change its \
+                 terms, undo it with kanjo reverse"
+            ),
             Self::Overlap { through } => {
                 format!("not booked: start its period after {through}, when the last one ended")
             }

@@ -1,14 +1,16 @@
-//! `kanjo claim`: lists and settles the debts that reversals left on wallets.
+//! `kanjo claim`: lists, settles and cancels the debts that reversals left on wallets.
 
 use crate::accounts::wallet;
 use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
-use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::approvals::{ProposalArgs, order};
+use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use kanjo_types::money::AdminAction;
 use kanjo_types::record::auxiliary::ClaimRecord;
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
 use kanjo_types::{Amount, ClaimId, Operation};
@@ -23,6 +25,17 @@ pub enum ClaimCommand {
     /// Settle a claim from the debtor's current balance. Any user may do this.
     #[command(after_help = "Example:\n  kanjo claim settle kjc1…")]
     Settle(SettleArgs),
+    /// Cancel what is still owed on a claim. The token's reverser signs.
+    #[command(after_help = "Example:\n  kanjo claim cancel kjc1… --reason WRITTEN_OFF\n\n\
+        The payment stays reversed, so it cannot go back a second time. If the reversal was\n\
+        wrong, use kanjo reverse --reinstate instead.")]
+    Cancel {
+        /// Claim id.
+        claim: ClaimId,
+        /// The reason and the signers.
+        #[command(flatten)]
+        order: ProposalArgs,
+    },
 }
 
 /// Options of `kanjo claim settle`.
@@ -37,8 +50,12 @@ pub struct SettleArgs {
     sign: SignArgs,
 }
 
-fn outstanding(claim: &ClaimRecord) -> Amount {
-    claim.amount.checked_sub(claim.paid).unwrap_or(Amount::ZERO)
+fn read_claim(session: &Session, id: ClaimId) -> CliResult<ClaimRecord> {
+    let (key, what) = (RowKey::item(id.0), format!("claim {id}"));
+    match listing::record(session, LedgerTable::Claims, key, &what)? {
+        Record::Claim(claim) => Ok(*claim),
+        _ => Err(listing::unexpected_record()),
+    }
 }
 
 /// Runs `kanjo claim`.
@@ -46,6 +63,7 @@ pub fn claim(ctx: &Context, command: ClaimCommand) -> CliResult {
     match command {
         ClaimCommand::List(list) => show_list(ctx, &list),
         ClaimCommand::Settle(args) => settle(ctx, &args),
+        ClaimCommand::Cancel { claim, order } => cancel(ctx, claim, &order),
     }
 }
 
@@ -66,7 +84,7 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
             session.wallet_label(claim.debtor),
             session.wallet_label(claim.creditor),
             labels.money(claim.token, claim.amount),
-            labels.money(claim.token, outstanding(claim)),
+            labels.money(claim.token, claim.outstanding()),
         ]),
         _ => None,
     })
@@ -74,12 +92,7 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
 
 fn settle(ctx: &Context, args: &SettleArgs) -> CliResult {
     let session = ctx.session()?;
-    let key = RowKey::item(args.claim.0);
-    let what = format!("claim {}", args.claim);
-    let read = || match listing::record(&session, LedgerTable::Claims, key, &what)? {
-        Record::Claim(claim) => Ok(*claim),
-        _ => Err(listing::unexpected_record()),
-    };
+    let read = || read_claim(&session, args.claim);
     let before = read()?;
     let mut candidates = vec![
         wallet::find(&session, before.creditor)?.owner,
@@ -101,9 +114,23 @@ fn settle(ctx: &Context, args: &SettleArgs) -> CliResult {
             let creditor = session.wallet_label(after.creditor);
             say!(
                 "Paid {paid} to {creditor}; {} outstanding.",
-                labels.money(after.token, outstanding(after))
+                labels.money(after.token, after.outstanding())
             );
         }
         say!("  {}", dim(&sent.summary()));
     })
+}
+
+fn cancel(ctx: &Context, id: ClaimId, args: &ProposalArgs) -> CliResult {
+    let session = ctx.session()?;
+    let claim = read_claim(&session, id)?;
+    let action = AdminAction::CancelClaim { token: claim.token, claim: id };
+    let outcome = order(ctx, &session, action, Vec::new(), args, None)?;
+    if ctx.json {
+        return ctx.output(&outcome.json(json!({ "claim": read_claim(&session, id)? })), || {});
+    }
+    let (debtor, creditor) =
+        (session.wallet_label(claim.debtor), session.wallet_label(claim.creditor));
+    let done = format!("{} of {creditor} against {debtor}.", bold("Cancelled the claim"));
+    outcome.print(ctx, &session, &done)
 }

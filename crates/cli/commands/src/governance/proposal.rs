@@ -204,11 +204,8 @@ pub fn approve(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let outcome = advance_proposal(ctx, &session, &candidates, args, |signers| {
         // The ledger accepts inclusion proofs only with the approval that executes a reversal.
         let executes = approvers.missing(&[&record.approved_by, signers].concat()) == 0;
-        let evidence = if executes && record.action.is_reversal() {
-            session.client.evidence_of(&record.action.reversed_transactions())?
-        } else {
-            Vec::new()
-        };
+        let evidence =
+            if executes { session.client.evidence_for(&record.action)? } else { Vec::new() };
         Ok(Operation::ApproveAction { action: args.action, evidence })
     })?;
     let done =

@@ -80,7 +80,8 @@ fn write(plan: &Plan, keyring: &Keyring, batch: &Batch) -> CliResult<Option<Reco
 /// JSON of its evidence, but needs the scope `replicate`.
 fn effects(plan: &Plan, at: Recorded) -> CliResult<(Vec<Record>, Vec<Posting>)> {
     if !plan.reads_blocks {
-        return Ok(plan.client.evidence(at.id).map(|it| (it.rows, it.postings))?);
+        let postings = plan.client.evidence(at.id)?.postings().into_values().cloned().collect();
+        return Ok((plan.client.transaction(at.id)?.rows, postings));
     }
     let bytes = plan.client.feed_blocks(at.height, 1)?.blocks.pop().unwrap_or_default();
     let entry = IndexedBlock::new(bytes).and_then(|it| it.entry(at.position)).map_err(bad_block)?;

@@ -201,10 +201,12 @@ fn show(ctx: &Context, id: &str) -> CliResult {
         for (name, token, amount) in sums.into_iter().filter(|it| it.2 != Amount::ZERO) {
             say!("  {name:8} {}", labels.money(token, amount));
         }
-        // A reversal between banks leaves no claim.
-        if payment.reversed != Amount::ZERO && payment.payer_token.or(payment.payee_token).is_none()
-        {
-            say!("           {}", dim("This includes anything that is still owed as a claim."));
+        if payment.unrecovered != Amount::ZERO {
+            let money = labels.money(payment.token, payment.unrecovered);
+            say!(
+                "           {}",
+                dim(&format!("Of this, {money} became a claim and is not paid."))
+            );
         }
         if !payment.reference.is_empty() {
             say!("  for      {}", payment.reference);

@@ -147,9 +147,10 @@ fn reversal(
     let before = (balance_of(client, scenario, 0, JPY)?, balance_of(client, scenario, 1, JPY)?);
     let paid = require_success(pay(client, scenario, 0, 1)?)?;
     let token = token(JPY)?;
-    let parts = client.reversal_parts(&[paid], &[])?;
-    let action = AdminAction::Reverse { token, originals: parts.originals, trail: parts.trail };
-    order(client, scenario, action, COURT_ORDER, parts.evidence)?;
+    let payment = kanjo_types::PaymentId { transaction: paid, posting: 0 };
+    let action = AdminAction::reversal(token, vec![payment.into()]);
+    let evidence = client.evidence_for(&action)?;
+    order(client, scenario, action, COURT_ORDER, evidence)?;
     let after = (balance_of(client, scenario, 0, JPY)?, balance_of(client, scenario, 1, JPY)?);
     let proof = client.proof_of_reversal(paid, token)?;
     let proven = proves_reversal(&proof, paid, token, genesis_file)?;

@@ -100,12 +100,12 @@ impl Cost {
                 Self { weight: 1 + it.legs.len() + it.conditions.len(), holdings, ..plain }
             }
             Record::Action(it) => {
-                let ids = it.action.reversed_transactions().len();
+                let ids = it.action.payments().len();
                 let is_open =
                     matches!(it.status, ActionStatus::Proposed | ActionStatus::Waiting(_));
                 let size = ITEM_BYTES + codec::length(&it.action);
                 let holdings = one(Holder::User(it.maker), Resource::Proposals, size, is_open);
-                Self { weight: 1 + ids / 4, holdings, ..plain }
+                Self { weight: 1 + ids / 8, holdings, ..plain }
             }
             Record::Attribute(it) => {
                 let (custodian, is_live) = (Holder::User(it.custodian), it.erased_ms.is_none());

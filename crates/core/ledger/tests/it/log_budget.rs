@@ -110,18 +110,13 @@ fn only_operators_reversers_and_users_with_a_quota_for_it_send_large_evidence() 
     let mut fixture = fixture(|genesis| genesis.rules.operators = vec![operator.to_string()]);
     let paid = fixture.chain.block(START_MS, &[fixture.pay(1, 2, 1, 0)]).pop().unwrap().unwrap();
     let blocks = &fixture.chain.blocks;
-    let before = |row: &kanjo_types::stored::Row| {
-        let earlier = blocks[0].genesis_rows.iter().find(|it| it.hash == row.record.previous());
-        earlier.map(|it| it.record.clone())
-    };
-    let mut evidence = inclusion::build(&blocks[1].header, &blocks[1].entries, 0, before).unwrap();
+    let mut evidence = inclusion::build(&blocks[1].header, &blocks[1].entries, 0).unwrap();
     evidence.path = vec![kanjo_types::Hash::ZERO; 70_000];
     let request = ActionRequest {
-        action: AdminAction::Reverse {
-            token: TokenId(1),
-            originals: vec![paid.record.id],
-            trail: Vec::new(),
-        },
+        action: AdminAction::reversal(
+            TokenId(1),
+            vec![PaymentId { transaction: paid.record.id, posting: 0 }.into()],
+        ),
         reason: Reason { code: "FRAUD".to_owned(), reference: String::new() },
         expires_ms: START_MS + 1_000,
     };

@@ -114,6 +114,8 @@ struct Coverage {
     predicted: usize,
     taken_from_frozen: usize,
     backdated_after_close: usize,
+    returns: std::collections::BTreeSet<&'static str>,
+    reinstated: usize,
 }
 
 impl Coverage {
@@ -136,6 +138,8 @@ impl Coverage {
         self.predicted += run.chain.predicted;
         self.taken_from_frozen += run.chain.freezes.taken;
         self.backdated_after_close += run.chain.dates.backdated_after_close;
+        self.returns.extend(&run.chain.returns.ways);
+        self.reinstated += run.chain.returns.reinstated;
         self.postings.extend(&run.chain.books.kinds);
         self.due += run.executed.iter().map(|executed| executed.due.len()).sum::<usize>();
     }
@@ -185,6 +189,8 @@ fn random_histories_keep_all_invariants() {
         "most tables of items retired rows: {:?}",
         coverage.retired
     );
+    assert_eq!(coverage.returns.len(), 4, "money went back in every way: {:?}", coverage.returns);
+    assert!(coverage.reinstated > 0, "reversals were paid back");
     assert!(coverage.taken_from_frozen > 0, "the issuer took money from frozen wallets");
     assert!(coverage.backdated_after_close > 0, "entries were dated after a closed period");
     assert!(coverage.codes.contains_key(&ResultCode::PeriodClosed), "and into one");

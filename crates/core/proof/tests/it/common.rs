@@ -10,7 +10,7 @@ use kanjo_types::block::vote_digest;
 use kanjo_types::genesis::{Cluster, GENESIS_VERSION, GenesisUser, Rules, Voter, VoterEndpoint};
 use kanjo_types::money::{AdminAction, Reason};
 use kanjo_types::record::auxiliary::{
-    ActionRecord, ActionStatus, Links, ReversalKind, ReversalMove, ReversalRecord,
+    ActionRecord, ActionStatus, Links, ReversalMove, ReversalRecord,
 };
 use kanjo_types::record::{RowKey, TransactionRecord, UserRecord, WalletRecord, WalletStateRecord};
 use kanjo_types::signature::{KeyKind, SecretKey};
@@ -122,23 +122,13 @@ pub fn action_id() -> ActionId {
 }
 
 /// Returns a reversal record for `original` in token 1.
-pub fn reversal(
-    original: &TransactionRecord,
-    kind: ReversalKind,
-    number: u64,
-    transaction: Hash,
-) -> Record {
-    let moved = ReversalMove {
-        wallet: WalletId(spread(number)),
-        undone: Hash::ZERO,
-        taken: Amount(7),
-        given: Amount::ZERO,
-    };
+pub fn reversal(original: &TransactionRecord, number: u64, transaction: Hash) -> Record {
+    let moved =
+        ReversalMove { wallet: WalletId(spread(number)), taken: Amount(7), given: Amount::ZERO };
     Record::Reversal(Box::new(ReversalRecord {
         original: original.id,
         token: TokenId(1),
         links: Links { version: 1, previous: Hash::ZERO, transaction },
-        kind,
         original_record: Record::Transaction(original.clone().into()).hash(),
         token_record: Hash::ZERO,
         action: action_id(),
@@ -170,8 +160,15 @@ pub fn action(
 }
 
 pub fn reverse(token: u32, originals: &[TransactionId], trail: &[TransactionId]) -> AdminAction {
-    let (originals, trail) = (originals.to_vec(), trail.to_vec());
-    AdminAction::Reverse { token: TokenId(token), originals, trail }
+    let first = |id: &TransactionId| kanjo_types::PaymentId { transaction: *id, posting: 0 }.into();
+    let [payments, trail] = [originals, trail].map(|it| it.iter().map(first).collect());
+    AdminAction::Reverse {
+        token: TokenId(token),
+        payments,
+        trail,
+        value_date: None,
+        overdraw: Vec::new(),
+    }
 }
 
 pub struct TestBlock {
@@ -532,8 +529,8 @@ pub fn sample(voters: u8) -> Ledger {
     let created = move |hash: Hash| {
         vec![
             action(action_id(), reverse(1, &[first.id], &[second.id]), ActionStatus::Done, hash),
-            reversal(&first, ReversalKind::Reversed, 1, hash),
-            reversal(&second, ReversalKind::Followed, 3, hash),
+            reversal(&first, 1, hash),
+            reversal(&second, 3, hash),
         ]
     };
     ledger.block(&[&created]);

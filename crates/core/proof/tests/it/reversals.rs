@@ -8,7 +8,7 @@ use kanjo_proof::proof::{Proof, ReversalProof, StateProof};
 use kanjo_proof::{Fact, ProofError};
 use kanjo_types::membership::CertificateError;
 use kanjo_types::money::{AdminAction, FreezeTarget};
-use kanjo_types::record::auxiliary::{ActionStatus, ReversalKind};
+use kanjo_types::record::auxiliary::ActionStatus;
 use kanjo_types::record::{RowKey, TransactionRecord};
 use kanjo_types::{ActionId, Hash, Record, Table, TokenId, TransactionId};
 
@@ -37,7 +37,7 @@ fn a_reversal_proof_shows_the_action_and_its_reason() {
         panic!("a reversal")
     };
     assert_eq!((original_at.height, transaction.body.id()), (1, receipt.id));
-    assert_eq!((reversal.kind, reversal.original), (ReversalKind::Reversed, receipt.id));
+    assert_eq!(reversal.original, receipt.id);
     assert_eq!((action.id, action.status), (reversal.action, ActionStatus::Done));
     let text = statement.to_string();
     for part in [
@@ -50,7 +50,7 @@ fn a_reversal_proof_shows_the_action_and_its_reason() {
         assert!(text.contains(&part), "'{part}' in {text}");
     }
     let followed = ledger.reversed(1, 1).check(&ledger.genesis).expect("checks").to_string();
-    assert!(followed.contains("followed in token 1"), "{followed}");
+    assert!(followed.contains("reversed in token 1"), "{followed}");
 }
 
 #[test]
@@ -157,34 +157,28 @@ fn ledger_with_rows(
 #[test]
 fn the_action_must_be_executed_and_order_this_reversal() {
     let other = TransactionId(Hash([9; 32]));
-    let actions = |action_of: &dyn Fn(TransactionId) -> AdminAction, status, kind| {
+    let actions = |action_of: &dyn Fn(TransactionId) -> AdminAction, status| {
         let (ledger, proof) = ledger_with_rows(|original, hash| {
             let order = action_of(original.id);
-            vec![action(action_id(), order, status, hash), reversal(original, kind, 1, hash)]
+            vec![action(action_id(), order, status, hash), reversal(original, 1, hash)]
         });
         check(&ledger, proof).map(|_| ()).map_err(|error| error.to_string())
     };
-    let refused = |action_of: &dyn Fn(TransactionId) -> AdminAction, kind| {
-        let error = actions(action_of, ActionStatus::Done, kind).expect_err("must refuse");
+    let refused = |action_of: &dyn Fn(TransactionId) -> AdminAction| {
+        let error = actions(action_of, ActionStatus::Done).expect_err("must refuse");
         assert!(error.contains("does not reverse transaction"), "{error}");
     };
-    let (reversed, followed) = (ReversalKind::Reversed, ReversalKind::Followed);
     let names = |id: TransactionId| reverse(1, &[other, id], &[]);
     let follows = |id: TransactionId| reverse(1, &[other], &[id]);
-    assert_eq!(actions(&names, ActionStatus::Done, reversed), Ok(()));
-    assert_eq!(actions(&follows, ActionStatus::Done, followed), Ok(()));
+    assert_eq!(actions(&names, ActionStatus::Done), Ok(()));
+    assert_eq!(actions(&follows, ActionStatus::Done), Ok(()));
     for status in [ActionStatus::Proposed, ActionStatus::Waiting(0), ActionStatus::Rejected] {
-        let error = actions(&names, status, reversed).expect_err("must refuse");
+        let error = actions(&names, status).expect_err("must refuse");
         assert!(error.contains("has not been executed"), "{error}");
     }
-    refused(&names, followed);
-    refused(&follows, reversed);
-    refused(&|_| reverse(1, &[other], &[]), reversed);
-    refused(&|id| reverse(2, &[id], &[]), reversed);
-    refused(
-        &|_| AdminAction::Unfreeze { token: TokenId(1), target: FreezeTarget::Token },
-        reversed,
-    );
+    refused(&|_| reverse(1, &[other], &[]));
+    refused(&|id| reverse(2, &[id], &[]));
+    refused(&|_| AdminAction::Unfreeze { token: TokenId(1), target: FreezeTarget::Token });
 }
 
 #[test]
@@ -195,7 +189,7 @@ fn a_different_action_or_transaction_record_is_rejected() {
         vec![
             action(action_id(), order(), ActionStatus::Done, hash),
             action(other_action, order(), ActionStatus::Done, hash),
-            reversal(original, ReversalKind::Reversed, 1, hash),
+            reversal(original, 1, hash),
         ]
     });
     let proof = ledger.reversal_proof(1, 0, other_action);
@@ -205,10 +199,7 @@ fn a_different_action_or_transaction_record_is_rejected() {
     let (ledger, proof) = ledger_with_rows(|original, hash| {
         let moved = TransactionRecord { position: 1, ..original.clone() };
         let order = reverse(1, &[original.id], &[]);
-        vec![
-            action(action_id(), order, ActionStatus::Done, hash),
-            reversal(&moved, ReversalKind::Reversed, 1, hash),
-        ]
+        vec![action(action_id(), order, ActionStatus::Done, hash), reversal(&moved, 1, hash)]
     });
     let error = check(&ledger, proof).expect_err("must refuse");
     assert!(matches!(error, ProofError::OriginalMismatch { .. }), "{error}");

@@ -1,6 +1,6 @@
 //! The commitment of a wallet state to the postings that led to it.
 
-use super::{Account, AccountPair, Posting, PostingKind};
+use super::{Account, AccountPair, NumberedPosting, Posting, PostingKind};
 use crate::amount::Amount;
 use crate::hash::{self, Hash, TAG_JOURNAL};
 use crate::id::{ChainId, TokenId, TransactionId, WalletId};
@@ -16,15 +16,6 @@ type StateKey = (WalletId, TokenId);
 
 /// With more rows than this, a transaction's journals are hashed in SIMD lanes.
 const SEQUENTIAL_ROWS_MAX: usize = 8;
-
-/// A posting with its number in its transaction.
-#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
-pub struct NumberedPosting {
-    /// Zero-based index among all postings of the transaction.
-    pub number: u32,
-    /// The posting.
-    pub posting: Posting,
-}
 
 /// The postings of one transaction that touch one wallet state. The state's new version holds the
 /// hash of this value.

@@ -125,7 +125,9 @@ impl JournalLine {
     #[must_use]
     pub fn refunded_payment(&self) -> Option<PaymentId> {
         match self.posting.item {
-            Some(Item::Payment(payment)) => Some(payment),
+            Some(Item::Payment(payment)) if self.posting.kind == super::PostingKind::Refund => {
+                Some(payment)
+            }
             _ => None,
         }
     }

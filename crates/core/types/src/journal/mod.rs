@@ -17,8 +17,11 @@
 mod commitment;
 mod lines;
 
-pub use crate::posting::{Account, AccountPair, Item, Posting, PostingKind, Postings, Side};
-pub use commitment::{NumberedPosting, PostingIndex, StateJournal, hash_journals, shared_hashes};
+pub use crate::posting::{
+    Account, AccountPair, AccruedPeriod, Item, NumberedPosting, Posting, PostingKind, Postings,
+    Side,
+};
+pub use commitment::{PostingIndex, StateJournal, hash_journals, shared_hashes};
 pub use lines::{Balances, JournalError, JournalLine, block_lines, entry_lines};
 
 #[cfg(doc)]

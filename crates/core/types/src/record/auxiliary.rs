@@ -386,20 +386,6 @@ impl FreezeRecord {
     }
 }
 
-/// The part that a transaction played in a reversal.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
-)]
-#[serde(rename_all = "snake_case")]
-pub enum ReversalKind {
-    /// The transaction was undone.
-    Reversed,
-    /// The transaction passed on reversed funds, which were clawed back from its recipients.
-    Followed,
-    /// An amount of the transaction was undone.
-    Partial,
-}
-
 /// The effect on one wallet of reversing one transaction.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
@@ -407,16 +393,14 @@ pub enum ReversalKind {
 pub struct ReversalMove {
     /// The wallet.
     pub wallet: WalletId,
-    /// Hash of the wallet state that the transaction created and that is undone.
-    pub undone: Hash,
     /// Amount that the transaction had credited to the wallet and that is clawed back.
     pub taken: Amount,
     /// Amount that the transaction had debited from the wallet and that is refunded.
     pub given: Amount,
 }
 
-/// The reversal or clawback of a transaction in one token. There is at most one per transaction and
-/// token, and each further reversal of the transaction adds to it.
+/// The link from a transaction to the action that reversed payments of it in one token, for proofs.
+/// No rule reads it: what has gone back of a payment is in its [`RefundRecord`].
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ReversalRecord {
     /// The original transaction.
@@ -425,15 +409,13 @@ pub struct ReversalRecord {
     pub token: TokenId,
     /// Version and hash links.
     pub links: Links,
-    /// What the latest reversal did with the transaction.
-    pub kind: ReversalKind,
     /// Hash of the original transaction's record.
     pub original_record: Hash,
     /// Hash of the token record, with its policy, before the reversal.
     pub token_record: Hash,
     /// The action that ordered the latest reversal, which records the authority and the reason.
     pub action: ActionId,
-    /// The effect of all reversals on each wallet. Following adds the amounts that were passed on.
+    /// The effect of all reversals on each wallet, less what was reinstated.
     pub moves: Vec<ReversalMove>,
 }
 
@@ -456,6 +438,19 @@ pub struct ClaimRecord {
     pub paid: Amount,
     /// The reversal action that created the claim.
     pub action: ActionId,
+    /// The amount that is no longer owed, because it was cancelled, seized or reinstated.
+    pub cancelled: Amount,
+    /// The payment that the debtor must return. It is absent if the debtor got the money through
+    /// other payments of the same reversal.
+    pub payment: Option<PaymentId>,
+}
+
+impl ClaimRecord {
+    /// Returns the amount that is still owed.
+    #[must_use]
+    pub fn outstanding(&self) -> Amount {
+        Amount(self.amount.0.saturating_sub(self.paid.0).saturating_sub(self.cancelled.0))
+    }
 }
 
 /// A salted commitment to a personal attribute of a user. The attribute itself is stored off the
@@ -476,8 +471,8 @@ pub struct AttributeRecord {
     pub erased_ms: Option<u64>,
 }
 
-/// What refunds and partial reversals have returned of one payment. A payment without either has no
-/// such record.
+/// All that has gone back of one payment, or of another posting such as a fee. One of which nothing
+/// ever went back has no such record.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct RefundRecord {
     /// The payment.
@@ -494,8 +489,28 @@ pub struct RefundRecord {
     pub paid: Amount,
     /// The sum of its refunds, without those that were reversed.
     pub refunded: Amount,
-    /// The sum of its partial reversals. Together with `refunded`, at most `paid`.
+    /// The sum of its reversals, also along a trail, without what was reinstated.
     pub reversed: Amount,
+    /// The sum of the seizures that made it good. With `refunded` and `reversed`, at most `paid`.
+    pub seized: Amount,
+    /// The part of `reversed` that the payee has not paid: its open claims, and cancelled ones.
+    pub unrecovered: Amount,
+    /// Its open claims, oldest first.
+    pub claims: Vec<ClaimId>,
+}
+
+impl RefundRecord {
+    /// Returns all that has gone back.
+    #[must_use]
+    pub fn returned(&self) -> Amount {
+        Amount(self.refunded.0.saturating_add(self.reversed.0).saturating_add(self.seized.0))
+    }
+
+    /// Returns what can still go back.
+    #[must_use]
+    pub fn left(&self) -> Amount {
+        Amount(self.paid.0.saturating_sub(self.returned().0))
+    }
 }
 
 /// The closure of a wallet. A wallet that was never closed has no such record.

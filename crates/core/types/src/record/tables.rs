@@ -203,7 +203,7 @@ tables! {
             retirement: Retirement::Item,
             is_finished: |it| match it.status {
                 // The proof of a reversal shows its action in the state.
-                ActionStatus::Done => !it.action.is_reversal(),
+                ActionStatus::Done => !matches!(it.action, AdminAction::Reverse { .. }),
                 ActionStatus::Rejected | ActionStatus::Expired => true,
                 ActionStatus::Proposed | ActionStatus::Waiting(_) => false,
             },
@@ -271,7 +271,7 @@ tables! {
             concerns: |it, who| who.owns(it.debtor) || who.owns(it.creditor),
             is_also_shown_to: |_, _| false,
             retirement: Retirement::Item,
-            is_finished: |it| it.paid >= it.amount,
+            is_finished: |it| it.outstanding().0 == 0,
         }
 
         /// Commitments to personal attributes, by user id and a digest of the name.
@@ -441,7 +441,7 @@ tables! {
             retirement: Retirement::Never, is_finished: |_| false,
         }
 
-        /// Refunds by payment id.
+        /// What has gone back of payments, by payment id.
         Refunds = 24, "refunds", Refund(RefundRecord) {
             key: (|it| RowKey::refund(it.payment)),
             key_form: KeyForm::Payment,
@@ -797,7 +797,8 @@ impl ActionRecord {
             AdminAction::Issue { .. }
             | AdminAction::Redeem { .. }
             | AdminAction::Reverse { .. }
-            | AdminAction::ReversePart { .. }
+            | AdminAction::Reinstate { .. }
+            | AdminAction::CancelClaim { .. }
             | AdminAction::SetPolicy { .. }
             | AdminAction::SetRole { .. }
             | AdminAction::Recover { .. }

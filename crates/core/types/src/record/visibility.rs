@@ -105,7 +105,8 @@ impl ActionRecord {
                 target.concerns(who)
             }
             AdminAction::Reverse { .. }
-            | AdminAction::ReversePart { .. }
+            | AdminAction::Reinstate { .. }
+            | AdminAction::CancelClaim { .. }
             | AdminAction::SetPolicy { .. }
             | AdminAction::SetRole { .. }
             | AdminAction::ClosePeriod { .. }

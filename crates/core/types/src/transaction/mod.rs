@@ -219,7 +219,8 @@ pub enum Operation {
     Action {
         /// The action and its justification.
         request: Box<ActionRequest>,
-        /// For a reversal that executes immediately: proofs of the originals, then of the trail.
+        /// If the action names payments and executes immediately: a proof for each of their
+        /// transactions, in the order in which it first names them.
         #[serde(default)]
         evidence: Vec<ReversalEvidence>,
     },
@@ -228,7 +229,8 @@ pub enum Operation {
     ApproveAction {
         /// The action.
         action: ActionId,
-        /// For a reversal that this approval executes: proofs of the originals, then of the trail.
+        /// If the action names payments and this approval executes it: a proof for each of their
+        /// transactions, in the order in which it first names them.
         #[serde(default)]
         evidence: Vec<ReversalEvidence>,
     },

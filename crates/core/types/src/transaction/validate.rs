@@ -246,11 +246,10 @@ pub(super) fn check_condition(condition: &Condition) -> FieldResult {
 
 /// A transaction with forged evidence is recorded as failed, so its numbers reach the JSON too.
 pub(super) fn check_evidence_numbers(evidence: &ReversalEvidence) -> FieldResult {
-    let ReversalEvidence { header, record, rows, before, .. } = evidence;
+    let ReversalEvidence { header, record, states, .. } = evidence;
     check_number(header.height.max(header.time_ms), "header")?;
     check_number(record.height.max(record.time_ms), "record")?;
-    rows.iter().try_for_each(|row| check_number(row.version(), "rows"))?;
-    before.iter().try_for_each(|row| check_number(row.version(), "before"))
+    states.iter().try_for_each(|it| check_number(it.state.version, "states"))
 }
 
 pub(super) fn check_schedule(

@@ -247,7 +247,7 @@ fn omitted_fields_get_their_defaults() {
                "first_ms": 1, "on_insufficient_funds": "skip"}),
         order(json!({"type": "set_terms", "token": 1, "wallet": to, "approved": true})),
         order(json!({"type": "freeze", "token": 1, "target": "token", "direction": "both"})),
-        order(json!({"type": "reverse", "token": 1, "originals": []})),
+        order(json!({"type": "reverse", "token": 1, "payments": []})),
         json!({"type": "approve_action", "action": money::action_id()}),
     ];
     for case in cases {

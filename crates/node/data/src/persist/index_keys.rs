@@ -369,17 +369,13 @@ pub(crate) fn returns(wallet: Option<WalletId>) -> Subject {
     subject(RETURNS, &Sha256::digest(codec::to_bytes(&wallet)))
 }
 
-/// Appends the index entries of a row of refunds or reversals.
+/// Appends the index entries of a row of refunds.
 fn return_items(record: &Record, position: u32, row: u32, index_items: &mut Vec<IndexEntry>) {
-    let (original, wallets) = match record {
-        Record::Refund(it) => (it.payment.transaction, vec![it.payer, it.payee]),
-        Record::Reversal(it) => (it.original, it.moves.iter().map(|it| it.wallet).collect()),
-        _ => return,
-    };
+    let Record::Refund(it) = record else { return };
     let table = 0;
-    let key = original.0.0;
+    let key = it.payment.transaction.0.0;
     let may_repeat = true;
-    for subject in wallets.into_iter().map(Some).chain([None]).map(returns) {
+    for subject in [Some(it.payer), Some(it.payee), None].map(returns) {
         index_items.push(IndexEntry::RowOfSubject {
             subject,
             table,

@@ -22,9 +22,8 @@ use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{AdminAction, FreezeTarget, Reason, ReversalEvidence, Scope};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{
-    ActionStatus, ClaimRecord, FreezeRecord, PaymentRequestRecord, PaymentRequestStatus,
-    PendingRecord, PendingStatus, RefundRecord, ReversalKind, ReversalRecord, ScheduleRecord,
-    ScheduleStatus,
+    ActionStatus, FreezeRecord, PaymentRequestRecord, PaymentRequestStatus, PendingRecord,
+    PendingStatus, RefundRecord, ScheduleRecord, ScheduleStatus,
 };
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::Disclosure;
@@ -175,6 +174,14 @@ impl<'a> Source<'a> {
         (0..).zip(&self.body.operations)
     }
 
+    /// Returns the actions that the transaction executed.
+    fn actions(self) -> impl Iterator<Item = &'a AdminAction> {
+        self.rows().filter_map(|row| match row {
+            Record::Action(it) if it.status == ActionStatus::Done => Some(&it.action),
+            _ => None,
+        })
+    }
+
     /// Returns the proofs of the transactions that this one reverses.
     fn evidence(self) -> impl Iterator<Item = &'a ReversalEvidence> {
         self.body.operations.iter().flat_map(|it| match it.discloses() {
@@ -237,7 +244,7 @@ fn hold(record: &PendingRecord) -> Box<EventHold> {
     })
 }
 
-/// Describes the payment that the posting `refund` has refunded.
+/// Describes the payment that the posting `refund` has refunded or made good.
 fn refunded_payment(record: &RefundRecord, refund: &Posting) -> Box<EventPayment> {
     let tokens = [Some(refund.token), refund.from.other_token(), refund.to.other_token()];
     Box::new(EventPayment {
@@ -251,12 +258,8 @@ fn refunded_payment(record: &RefundRecord, refund: &Posting) -> Box<EventPayment
         amount: record.paid,
         reference: None,
         item: None,
-        returned: Some(returned(record)),
+        returned: Some(record.returned()),
     })
-}
-
-fn returned(record: &RefundRecord) -> Amount {
-    Amount(record.refunded.0.saturating_add(record.reversed.0))
 }
 
 /// Returns the type of the fact that carries a posting.
@@ -348,6 +351,7 @@ impl<'a> FactList<'a> {
         }
         self.add_postings(&postings);
         self.add_reversals();
+        self.add_claims();
         self.add_extensions();
         self.add_payment_requests(&postings);
         self.add_schedules();
@@ -390,7 +394,9 @@ impl<'a> FactList<'a> {
                 (self.item(Table::PendingPayments, RowKey::item(id.0)), None)
             }
             Some(Item::Schedule(id)) => (self.item(Table::Schedules, RowKey::item(id.0)), None),
-            Some(Item::Payment(id)) => (None, self.refunds_of(id)),
+            Some(Item::Payment(id)) if kind == EventType::PaymentRefunded => {
+                (None, self.refunds_of(id))
+            }
             _ => (None, None),
         };
         let fact = match (kind, row) {
@@ -470,72 +476,50 @@ impl<'a> FactList<'a> {
         }
     }
 
-    /// Adds a fact for each refund and payment that a reversal has undone, also if no money could
-    /// be taken.
+    /// Adds a fact for each payment whose record an action has changed, also if no money moved.
     fn add_reversals(&mut self) {
-        let proofs: BTreeMap<_, _> = self.source.evidence().map(|it| (it.record.id, it)).collect();
-        for row in self.source.rows() {
-            let Record::Reversal(record) = row else { continue };
-            let Some(evidence) = proofs.get(&record.original) else { continue };
-            let at =
-                Location { height: evidence.record.height, position: evidence.record.position };
-            for (number, posting) in (0..).zip(&evidence.postings) {
-                if let Some(Item::Payment(id)) = posting.item
-                    && posting.token == record.token
-                    && let Some(refunds) = self.refunds_of(id)
-                {
-                    let fact = self.add(EventType::PaymentRefundReversed, None);
-                    fact.concerns([refunds.payer, refunds.payee]).original = Some((at, number));
-                    fact.event.payment = Some(refunded_payment(refunds, posting));
-                }
-            }
-            for payment in self.reversed_payments(record, &evidence.postings) {
-                let fact = self.add(EventType::PaymentReversed, None);
-                fact.concerns([payment.from, payment.to]).original =
-                    payment.id.map(|id| (at, id.posting));
-                fact.event.payment = Some(Box::new(payment));
+        let mut proven = BTreeMap::new();
+        for evidence in self.source.evidence() {
+            let record = &evidence.record;
+            let at = Location { height: record.height, position: record.position };
+            for (posting, it) in evidence.postings() {
+                proven.insert(PaymentId { transaction: record.id, posting }, (at, it));
             }
         }
-    }
-
-    /// Returns whether all of a payment had gone back before its transaction was reversed as a
-    /// whole. Its row of refunds cannot change after that, so the current one tells.
-    fn was_returned(&self, id: PaymentId) -> bool {
-        let ledger = self.source.ledger.read();
-        let row = ledger.auxiliary(Table::Refunds).get(&RowKey::refund(id));
-        row.is_some_and(|row| matches!(&row.record, Record::Refund(it) if returned(it) >= it.paid))
-    }
-
-    /// Returns the payments among a transaction's `postings` that a reversal has changed.
-    fn reversed_payments(
-        &self,
-        record: &ReversalRecord,
-        postings: &[Posting],
-    ) -> Vec<EventPayment> {
-        let mut taken: BTreeMap<_, _> =
-            record.moves.iter().map(|it| (it.wallet, it.taken)).collect();
-        let reverse = |(number, posting): (u32, &Posting)| {
-            let id = PaymentId { transaction: record.original, posting: number };
-            let payment = *payment(Some(id), posting)?;
-            let returned = match record.kind {
-                ReversalKind::Reversed if self.was_returned(id) => return None,
-                ReversalKind::Reversed => posting.amount,
-                ReversalKind::Partial => {
-                    self.refunds_of(id).filter(|it| it.reversed > Amount::ZERO).map(returned)?
-                }
-                // The record says only what was taken from each wallet.
-                ReversalKind::Followed => {
-                    let left = taken.get_mut(&payment.to).filter(|it| **it > Amount::ZERO)?;
-                    let part = posting.amount.min(*left);
-                    left.0 -= part.0;
-                    part
-                }
-            };
-            Some(EventPayment { returned: Some(returned), ..payment })
-        };
-        let numbered = (0..).zip(postings).filter(|(_, it)| it.to.other_token().is_none());
-        let payments = numbered.filter(|(_, it)| it.kind.is_payment() && it.token == record.token);
-        payments.filter_map(reverse).collect()
+        for action in self.source.actions() {
+            let is_reinstated = matches!(action, AdminAction::Reinstate { .. });
+            for id in action.payments() {
+                let (Some(returns), Some(&(at, posting))) = (self.refunds_of(id), proven.get(&id))
+                else {
+                    continue;
+                };
+                let (kind, payment) = match posting.item {
+                    // A refund or seizure counts against another payment, which the fact is about.
+                    Some(Item::Payment(other)) => {
+                        let kind = match (posting.kind == PostingKind::Refund, is_reinstated) {
+                            (true, false) => EventType::PaymentRefundReversed,
+                            (true, true) => EventType::PaymentRefunded,
+                            (false, false) => EventType::PaymentReinstated,
+                            (false, true) => EventType::PaymentReversed,
+                        };
+                        (kind, self.refunds_of(other).map(|it| refunded_payment(it, posting)))
+                    }
+                    _ if !posting.kind.is_payment() => continue,
+                    _ => {
+                        let mut payment = payment(Some(id), posting);
+                        payment.iter_mut().for_each(|it| it.returned = Some(returns.returned()));
+                        match is_reinstated {
+                            true => (EventType::PaymentReinstated, payment),
+                            false => (EventType::PaymentReversed, payment),
+                        }
+                    }
+                };
+                let Some(payment) = payment else { continue };
+                let fact = self.add(kind, None);
+                fact.concerns([payment.from, payment.to]).original = Some((at, id.posting));
+                fact.event.payment = Some(payment);
+            }
+        }
     }
 
     /// Adds what has happened to schedules, apart from their payments.
@@ -592,7 +576,7 @@ impl<'a> FactList<'a> {
         fact.concerns([from, to])
     }
 
-    /// Adds the fact of a row that changes an existing user or wallet, or is a new claim or close.
+    /// Adds the fact of a row that changes an existing user or wallet, or is a close.
     fn add_change(&mut self, row: &'a Record) -> Option<&mut Fact<'a>> {
         use EventType as Type;
         Some(match row {
@@ -629,7 +613,6 @@ impl<'a> FactList<'a> {
             Record::Terms(it) => self.add_wallet(Type::WalletTermsChanged, row, it.wallet),
             Record::Freeze(it) => self.add_freeze(row, it),
             Record::Close(it) => self.add_close(row, it),
-            Record::Claim(it) if row.version() == 1 => self.add_claim(row, it),
             _ => return None,
         })
     }
@@ -676,21 +659,28 @@ impl<'a> FactList<'a> {
         fact
     }
 
-    fn add_claim(&mut self, row: &'a Record, claim: &ClaimRecord) -> &mut Fact<'a> {
-        // The claim has the label of the debtor's reversed payment, if there is only one.
-        let is_debtors = |it: &&Fact<'_>| {
-            it.event.kind == EventType::PaymentReversed
-                && it.event.payment.as_ref().is_some_and(|it| it.to == claim.debtor)
-        };
-        let mut reversed = self.facts.iter().filter(is_debtors);
-        let original =
-            reversed.next().filter(|_| reversed.next().is_none()).and_then(|it| it.original);
-        let fact = self.add(EventType::ClaimCreated, Some(row));
-        fact.original = original;
-        let accounts = AccountPair::balances(claim.debtor, claim.creditor);
-        let owed = Posting::new(PostingKind::Claim, claim.token, accounts, claim.amount);
-        fact.event.movement = Some(movement(&owed.with_item(Item::Claim(claim.id))));
-        fact.concerns([claim.debtor, claim.creditor])
+    /// Adds the claims that the transaction's actions created or cancelled. Each has the label of
+    /// its payment.
+    fn add_claims(&mut self) {
+        if self.source.actions().next().is_none() {
+            return;
+        }
+        let original = |it: &Fact<'_>| it.event.payment.as_ref()?.id.zip(it.original);
+        let originals: BTreeMap<_, _> = self.facts.iter().filter_map(original).collect();
+        for row in self.source.rows() {
+            let Record::Claim(claim) = row else { continue };
+            let created = (EventType::ClaimCreated, claim.amount);
+            let cancelled = (EventType::ClaimCancelled, claim.cancelled);
+            let changes = (row.version() == 1).then_some(created).into_iter().chain([cancelled]);
+            for (kind, amount) in changes.filter(|(_, amount)| *amount > Amount::ZERO) {
+                let accounts = AccountPair::balances(claim.debtor, claim.creditor);
+                let owed = Posting::new(PostingKind::Claim, claim.token, accounts, amount);
+                let fact = self.add(kind, Some(row));
+                fact.event.movement = Some(movement(&owed.with_item(Item::Claim(claim.id))));
+                fact.concerns([claim.debtor, claim.creditor]).original =
+                    claim.payment.and_then(|id| originals.get(&id).copied());
+            }
+        }
     }
 
     /// Adds the orders whose status was set, for the wallets whose funds they moved or held.

@@ -9,7 +9,7 @@ use crate::query::transactions::TransactionReader;
 use kanjo_api::history::VersionLink;
 use kanjo_api::journal::PaymentView;
 use kanjo_api::payments::{
-    HoldView, PaymentStatus, PaymentStep, PaymentStepKind, PostingLabel, ReturnRows, Returns,
+    HoldView, PaymentStatus, PaymentStep, PaymentStepKind, PostingLabel, ReturnRow, Returns,
     RowVersion, StoredTransaction, posting_labels, row_versions,
 };
 use kanjo_ledger::state::table::Row as _;
@@ -18,7 +18,6 @@ use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::record::{RowKey, TokenRecord};
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, PaymentId, PendingId, Record, Table};
-use std::convert::Infallible;
 use std::sync::Arc;
 
 /// A payment without its label and timeline.
@@ -26,7 +25,7 @@ use std::sync::Arc;
 pub struct PaymentDraft {
     pub view: PaymentView,
     pub transaction: Arc<StoredTransaction>,
-    pub rows: ReturnRows,
+    pub row: ReturnRow,
 }
 
 /// A hold whose timeline lacks the refunds and reversals of its captures.
@@ -136,14 +135,14 @@ impl TransactionReader<'_> {
         {
             return None;
         }
-        let Ok(rows) = ReturnRows::read(transaction, number, posting, |table, key| {
-            let row = ledger.auxiliary(table).get(&key);
-            Ok::<_, Infallible>(row.map(|row| (&row.record, row.location())))
-        });
-        let (returns, failure) = (rows.returns(), transaction.failure);
+        let id = PaymentId { transaction: record.id, posting: number };
+        let row = ledger.auxiliary(Table::Refunds).get(&RowKey::refund(id));
+        let returns = row.as_ref().map(|row| Returns::of(&row.record)).unwrap_or_default();
+        let row = ReturnRow { payment: id, at: row.map(|row| row.location()) };
+        let failure = transaction.failure;
         let is_refundable = failure.is_none() && posting.kind.is_payment();
         let view = PaymentView {
-            id: PaymentId { transaction: record.id, posting: number },
+            id,
             status: failure
                 .map_or(returns.status(posting.kind, posting.amount), |_| PaymentStatus::Failed),
             failure,
@@ -163,8 +162,9 @@ impl TransactionReader<'_> {
             amount: posting.amount,
             fee: transaction.fee(number),
             refunded: returns.refunded,
-            refundable: if is_refundable { rows.refundable() } else { Amount::ZERO },
+            refundable: if is_refundable { returns.left_of(posting.amount) } else { Amount::ZERO },
             reversed: returns.reversed,
+            unrecovered: returns.unrecovered,
             reference: posting.reference.clone(),
             item: posting.item.map(|item| item.to_string()),
             label: None,
@@ -172,7 +172,7 @@ impl TransactionReader<'_> {
             is_complete: true,
             evidence: None,
         };
-        Some(PaymentDraft { view, transaction: transaction.clone(), rows })
+        Some(PaymentDraft { view, transaction: transaction.clone(), row })
     }
 
     pub(crate) fn label(
@@ -186,9 +186,9 @@ impl TransactionReader<'_> {
 
     /// Adds the label and the timeline to a draft whose rows are final.
     pub fn payment_view(&mut self, draft: PaymentDraft) -> Result<PaymentView, HistoryError> {
-        let PaymentDraft { mut view, transaction, rows } = draft;
+        let PaymentDraft { mut view, transaction, row } = draft;
         let label = self.label(&transaction, view.id.posting)?;
-        let (returned, is_complete) = rows.steps(self)?;
+        let (returned, is_complete) = row.steps(self)?;
         view.is_complete = is_complete && !label.is_unavailable;
         view.label = label.label.map(Arc::unwrap_or_clone);
         if let Some(Item::Pending(id)) =
@@ -258,7 +258,7 @@ impl TransactionReader<'_> {
     pub fn hold_view(&mut self, draft: HoldDraft) -> Result<HoldView, HistoryError> {
         let HoldDraft { mut view, captures } = draft;
         for capture in captures {
-            let (steps, is_complete) = capture.rows.steps(self)?;
+            let (steps, is_complete) = capture.row.steps(self)?;
             view.timeline.extend(steps);
             view.is_complete &= is_complete;
         }
@@ -270,7 +270,11 @@ impl TransactionReader<'_> {
 /// Describes a hold without what only its first transaction and its versions say.
 fn hold_view(hold: PendingRecord, token: &TokenRecord, captures: &[PaymentDraft]) -> HoldView {
     let total = |part: fn(&PaymentView) -> Amount| sum(captures.iter().map(|it| part(&it.view)));
-    let returns = Returns { refunded: total(|it| it.refunded), reversed: total(|it| it.reversed) };
+    let returns = Returns {
+        refunded: total(|it| it.refunded),
+        reversed: total(|it| it.reversed),
+        unrecovered: total(|it| it.unrecovered),
+    };
     let captured = hold.captured;
     let status = match hold.status {
         PendingStatus::Open => PaymentStatus::Held,

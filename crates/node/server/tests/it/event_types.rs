@@ -1,7 +1,8 @@
 //! The types of events: what each says, whose streams it reaches, and what a customer learns.
 
 use crate::common::money::{
-    EUR, FUNDS, LATER, action, pay_request, read, request_payment, reserve, schedule,
+    EUR, FUNDS, LATER, action, partial_reversal, pay_request, read, request_payment, reserve,
+    reversal, schedule,
 };
 use crate::common::{NOON, access};
 use crate::scene::{Scene, label};
@@ -22,7 +23,7 @@ fn a_payment_has_events_for_its_refund_and_each_of_its_reversals() {
     let payment = PaymentId { transaction, posting: 0 };
     let mut events = it.check(&["payment.succeeded 1000 w1 w2", "fee.charged 11 w1 w0"]);
 
-    let (token, from, to) = (EUR, wallets[2], wallets[1]);
+    let (token, from) = (EUR, wallets[2]);
     for amount in [1_001, 100] {
         it.send(2, [it.refund(payment, amount)]);
     }
@@ -31,21 +32,20 @@ fn a_payment_has_events_for_its_refund_and_each_of_its_reversals() {
         "payment.refunded 100 returned=100 w2 w1",
     ]));
 
-    let (transactions, path) = (vec![transaction], vec![to, from]);
-    it.reverse(AdminAction::ReversePart {
-        token,
-        transactions,
-        wallets: path,
-        amount: Amount(50),
-        posting: None,
-    });
+    it.reverse(partial_reversal(token, payment, 50));
     events
         .extend(it.check(&["funds.reversed 50 w2 w1", "payment.reversed 1000 returned=150 w1 w2"]));
 
     // The payee has nothing left, so only the fee moves back.
     let amount = Amount(FUNDS + 850);
-    it.send(0, [action(AdminAction::Seize { token, from, to: wallets[3], amount }, Vec::new())]);
-    it.reverse(AdminAction::Reverse { token, originals: vec![transaction], trail: Vec::new() });
+    it.send(
+        0,
+        [action(
+            AdminAction::Seize { token, from, to: wallets[3], amount, loss: None },
+            Vec::new(),
+        )],
+    );
+    it.reverse(reversal(transaction, 2));
     events.extend(it.check(&[
         "funds.seized 10850 w2 w3",
         "funds.reversed 11 w0 w1",
@@ -69,15 +69,15 @@ fn each_reversed_payment_has_its_own_order_number_and_only_real_changes_are_even
     let found = it.bank.admin.find_payment(it.bank.ledger.users[2], "r").unwrap().payments;
     assert_eq!(found[0].id, it.bank.admin.payment(refund).unwrap().id);
 
-    let whole = |id| AdminAction::Reverse { token: EUR, originals: vec![id], trail: Vec::new() };
-    it.reverse(whole(refund));
+    it.reverse(reversal(refund, 1));
     it.check(&["funds.reversed r 10 w1 w2", "payment.refund_reversed r 60 returned=0 w1 w2"]);
 
     // No money can be taken, so no posting has a label.
     let (from, to) = (it.bank.ledger.wallets[2], it.bank.ledger.wallets[3]);
-    let seizure = AdminAction::Seize { token: EUR, from, to, amount: Amount(FUNDS + 60) };
+    let seizure =
+        AdminAction::Seize { token: EUR, from, to, amount: Amount(FUNDS + 60), loss: None };
     it.send(0, [action(seizure, Vec::new())]);
-    it.reverse(whole(transaction));
+    it.reverse(reversal(transaction, 2));
     it.check(&[
         "funds.seized 10060 w2 w3",
         "payment.reversed b 60 returned=60 w1 w2",
@@ -112,13 +112,24 @@ fn a_stranger_can_neither_forge_a_failure_nor_hide_the_order_number_of_an_invoic
 fn a_reversal_that_follows_money_reports_each_payment_to_its_own_parties() {
     let rule = ReversalRule { window_ms: 86_400_000, clawback: ClawbackPolicy::Follow };
     let mut it = Scene::start(|policy| (policy.reversal, policy.fee) = (Some(rule), None));
-    let originals = vec![it.send(1, [it.pay(1, 2, 1_000)])];
-    let trail = vec![it.send(2, [it.pay(2, 3, FUNDS + 400)])];
+    let first = |transaction| vec![PaymentId { transaction, posting: 0 }.into()];
+    let payments = first(it.send(1, [it.pay(1, 2, 1_000)]));
+    let trail = first(it.send(2, [it.pay(2, 3, FUNDS + 400)]));
     it.check(&["payment.succeeded 1000 w1 w2", "payment.succeeded 10400 w2 w3"]);
-    it.reverse(AdminAction::Reverse { token: EUR, originals, trail });
+    it.reverse(AdminAction::Reverse {
+        token: EUR,
+        payments,
+        trail,
+        value_date: None,
+        overdraw: Vec::new(),
+    });
     assert_eq!(
         it.seen(&it.customer(1), None),
-        ["funds.reversed 1000 w1", "payment.reversed 1000 returned=1000 w1"]
+        [
+            "funds.reversed 600 w1",
+            "funds.reversed 400 w1",
+            "payment.reversed 1000 returned=1000 w1"
+        ]
     );
     assert_eq!(
         it.seen(&it.customer(3), None),

@@ -72,13 +72,7 @@ fn pay_and_return(it: &Scene) -> PaymentId {
     let transaction = it.run(PAYER, [transfer(it, 1_000), order(0, "o7")]);
     let payment = PaymentId { transaction, posting: 0 };
     it.run(PAYEE, [it.refund(payment, 100)]);
-    it.reverse(AdminAction::ReversePart {
-        token: OTHER,
-        transactions: vec![transaction],
-        wallets: [PAYER, PAYEE].map(|user| it.bank.ledger.wallets[user]).into(),
-        amount: Amount(50),
-        posting: None,
-    });
+    it.reverse(crate::common::money::partial_reversal(OTHER, payment, 50));
     payment
 }
 

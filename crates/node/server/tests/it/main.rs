@@ -52,6 +52,7 @@ mod payments;
 mod quotas;
 mod records;
 mod retirement;
+mod returns;
 mod scene;
 mod schedule_labels;
 mod side_channels;

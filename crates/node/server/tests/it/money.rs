@@ -37,20 +37,16 @@ fn a_payment_is_reversed_with_its_proof_and_the_reversal_is_recorded() {
     assert_eq!(held(&client, ledger.wallets[1], EUR).balance.0, FUNDS - 1_011);
     let found = evidence(address, payment);
     assert_eq!((found.record.id, found.receipt.result), (payment, ResultCode::Ok));
-    assert_eq!(found.rows.len(), 3, "payer, payee and fee receiver");
-    assert_eq!(found.before.len(), 2, "the fee receiver had no previous state");
-    for before in &found.before {
-        assert!(found.rows.iter().any(|row| row.previous() == before.hash()));
-    }
+    assert_eq!(found.states.len(), 3, "payer, payee and fee receiver");
+    assert_eq!(found.postings().len(), 2, "the payment and its fee");
     let reverse = |id, evidence| {
-        let order = AdminAction::Reverse { token: EUR, originals: vec![id], trail: Vec::new() };
+        let order = crate::common::money::reversal(id, 2);
         signed(&ledger, 0, vec![action(order, evidence)])
     };
     // A reversal needs a valid proof: try none, a changed amount, and a header that does not exist
     // yet.
     let mut forged = found.clone();
-    let Record::WalletState(state) = &mut forged.rows[1] else { panic!("a state") };
-    state.balance.0 += 1;
+    forged.states[1].postings[0].posting.amount.0 += 1;
     let mut future = found.clone();
     future.header.height += 1_000_000;
     for evidence in [vec![], vec![forged], vec![future]] {
@@ -114,8 +110,7 @@ fn reversal_proofs_wait_for_in_flight_blocks_and_the_audit_agrees() {
         };
         (0..3).for_each(|n| drop(scope.spawn(move || noise(n))));
         for id in &ids {
-            let order =
-                AdminAction::Reverse { token: EUR, originals: vec![*id], trail: Vec::new() };
+            let order = crate::common::money::reversal(*id, 2);
             submit_ok(
                 &client,
                 &signed(&ledger, 0, vec![action(order, vec![evidence(address, *id)])]),
@@ -125,8 +120,7 @@ fn reversal_proofs_wait_for_in_flight_blocks_and_the_audit_agrees() {
         let mut early = evidence(address, ids[0]);
         for ahead in 0..8 {
             early.header.height = node.height() + ahead;
-            let order =
-                AdminAction::Reverse { token: EUR, originals: vec![ids[0]], trail: Vec::new() };
+            let order = crate::common::money::reversal(ids[0], 2);
             let order = signed(&ledger, 0, vec![action(order, vec![early.clone()])]);
             let (result, _) = with_timeout("evidence", {
                 let client = common::client_at(address);

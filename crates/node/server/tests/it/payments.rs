@@ -56,8 +56,13 @@ fn act(bank: &Bank, what: AdminAction, transactions: &[TransactionId]) -> Transa
 }
 
 fn reverse(bank: &Bank, original: TransactionId, trail: &[TransactionId]) -> TransactionId {
+    let whole = |id: &TransactionId| -> Vec<_> {
+        bank.admin.evidence(*id).unwrap().reversible(EUR).iter().map(|it| it.0.into()).collect()
+    };
+    let (payments, followed) = (whole(&original), trail.iter().flat_map(whole).collect());
+    let (value_date, overdraw) = (None, Vec::new());
     let reverse =
-        AdminAction::Reverse { token: EUR, originals: vec![original], trail: trail.to_vec() };
+        AdminAction::Reverse { token: EUR, payments, trail: followed, value_date, overdraw };
     act(bank, reverse, &[&[original], trail].concat())
 }
 
@@ -108,18 +113,7 @@ fn an_order_keeps_its_label_and_shows_every_step_to_those_who_may_read_them() {
     assert_eq!(of_payment(all, payment), "captured: held 500, captured 300");
     let refunded = refund(&bank, 2, payment, 100);
     assert_eq!(all.payment(payment).unwrap().status, PaymentStatus::PartlyRefunded);
-    let (transactions, wallets) = (vec![captured], ledger.wallets[1..3].to_vec());
-    act(
-        &bank,
-        AdminAction::ReversePart {
-            token: EUR,
-            transactions,
-            wallets,
-            amount: Amount(50),
-            posting: None,
-        },
-        &[captured],
-    );
+    act(&bank, money::partial_reversal(EUR, payment, 50), &[captured]);
     assert_eq!(all.payment(payment).unwrap().status, PaymentStatus::PartlyReversed);
     // The payee gets back what it had refunded, so that part of the payment stands again.
     reverse(&bank, refunded.transaction, &[]);

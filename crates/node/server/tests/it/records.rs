@@ -156,7 +156,7 @@ fn make_rows(ledger: &TestLedger, address: SocketAddr, client: &Client) -> Sampl
     let all = pay(ledger, EUR, 4, 1, FUNDS + 500);
     submit_ok(client, &signed(ledger, 4, vec![all]));
     let proof = evidence(address, reversed);
-    let reverse = AdminAction::Reverse { token: EUR, originals: vec![reversed], trail: Vec::new() };
+    let reverse = crate::common::money::reversal(reversed, 2);
     submit_ok(client, &signed(ledger, 0, vec![action(reverse, vec![proof])]));
     let claims = list(address, "claims", ledger.wallets[4], 10);
     let [Record::Claim(claim)] = &claims[..] else { panic!("one claim: {claims:?}") };

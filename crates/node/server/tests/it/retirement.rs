@@ -126,7 +126,7 @@ fn a_reversal_stays_provable_and_final_while_other_actions_are_retired() {
     policy.reversal.as_mut().unwrap().window_ms = 30 * 86_400_000;
     create_token(&ledger, &client, policy, Vec::new());
     let paid = on.run(1, NOON, vec![pay(&ledger, EUR, 1, 2, 100)]);
-    let reverse = AdminAction::Reverse { token: EUR, originals: vec![paid], trail: Vec::new() };
+    let reverse = crate::common::money::reversal(paid, 2);
     let reverse = action(reverse, vec![evidence(address, paid)]);
     let issue = AdminAction::Issue { token: EUR, to: ledger.wallets[1], amount: Amount(1) };
     let issue = action(issue, Vec::new());

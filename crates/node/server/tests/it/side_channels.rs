@@ -108,18 +108,24 @@ fn reversals_that_name_third_parties_and_former_wards_leave_no_gaps_in_a_list() 
     let (ledger, key) = (&bank.ledger, bank.key("suspect", &[Scope::ReadOwn], SUSPECT));
     let all = bank.key("all", &[Scope::ReadAll], 0);
     let payments = [1, 2].map(|from| run(&bank, from, pay(ledger, EUR, from, SUSPECT, 100)));
-    let before = lists(&bank, &key);
+    // What has gone back of its own payments is the suspect's to see.
+    let others = || {
+        let mut lists = lists(&bank, &key);
+        lists.retain(|(path, _)| !path.starts_with("/v1/records/refunds"));
+        lists
+    };
+    let before = others();
     for original in payments {
         // With its fee, a payment moves money between three wallets.
         let path = format!("/v1/transactions/{original}/reversal-evidence");
         let evidence = serde_json::from_value(bank.send(Some(&all), "GET", &path).json()).unwrap();
-        let reverse = AdminAction::Reverse { token: EUR, originals: vec![original], trail: vec![] };
+        let reverse = crate::common::money::reversal(original, 2);
         run(&bank, 0, action(reverse, vec![evidence]));
     }
     for (ward, guardian) in [(1, SUSPECT), (2, SUSPECT), (1, 0), (2, 0)] {
         name_guardian(&bank, ward, guardian);
     }
-    assert_same(&before, &lists(&bank, &key));
+    assert_same(&before, &others());
     bank.node.stop().unwrap();
 }
 

@@ -13,9 +13,7 @@ use crate::error::{Result, SqlError, code};
 use jiff::tz::TimeZone;
 use kanjo_api::history::VersionLink;
 use kanjo_api::journal::OperationLabel;
-use kanjo_api::payments::{
-    History, PaymentStatus, ReturnRows, Returns, StoredTransaction, posting_labels,
-};
+use kanjo_api::payments::{History, PaymentStatus, Returns, StoredTransaction, posting_labels};
 use kanjo_auth::policy::Rows as _;
 use kanjo_mvcc::Content;
 use kanjo_sql_engine::catalog::{self, Cursor, Privilege, ScanRequest, TableSchema};
@@ -221,14 +219,14 @@ impl RowReader {
         table: Table,
         key: RowKey,
         env: &dyn Environment,
-    ) -> Result<Option<(Arc<Record>, Location)>> {
+    ) -> Result<Option<Arc<Record>>> {
         if let (Some(reads), None) = (&self.scope.reads, self.as_of) {
             reads.lock().ledger.add(table, &SCHEMA.name, &[(key, key)]);
         }
         let mut scan = KeyScan::new(table, vec![(key, key)], false, env);
         let found = scan.next_rows(&self.scope, self.as_of, env)?.and_then(|mut rows| rows.pop());
         Ok(found.and_then(|(_, version)| match &version.content {
-            Content::Record(record) => Some((Arc::clone(record), version.at())),
+            Content::Record(record) => Some(Arc::clone(record)),
             _ => None,
         }))
     }
@@ -244,8 +242,9 @@ impl RowReader {
         if !has_row(transaction, posting, |it| SnapshotRows(&self.scope.snapshot).owner(it)) {
             return Ok(None);
         }
-        let lookup = |table, key| self.record(table, key, env);
-        let returns = ReturnRows::read(transaction, number, posting, lookup)?.returns();
+        let key = RowKey::refund(PaymentId { transaction: entry.record.id, posting: number });
+        let returns = self.record(Table::Refunds, key, env)?;
+        let returns = returns.map(|record| Returns::of(&record)).unwrap_or_default();
         let needs_label = self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read);
         let (wanted, mut history) =
             (needs_label.then_some(number), LogHistory::new(&self.scope, env, &mut self.origins));

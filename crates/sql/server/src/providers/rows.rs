@@ -621,7 +621,6 @@ fn reversals() -> RowTable {
             Kind::Bigint,
             of!(Reversal, reversal => Value::Bigint(reversal.token.0.into())),
         ),
-        column("kind", Kind::Text, of!(Reversal, reversal => Value::name(&reversal.kind))),
         column(
             "original_record",
             Kind::Text,
@@ -653,14 +652,14 @@ fn claims() -> RowTable {
         column("creditor", Kind::Text, of!(Claim, claim => Value::text(claim.creditor))),
         column("amount", Kind::Units, of!(Claim, claim => Value::units(claim.amount))),
         column("paid", Kind::Units, of!(Claim, claim => Value::units(claim.paid))),
-        column(
-            "open",
-            Kind::Units,
-            of!(Claim, claim => {
-                Value::units(claim.amount.checked_sub(claim.paid).unwrap_or(Amount::ZERO))
-            }),
-        ),
+        column("open", Kind::Units, of!(Claim, claim => Value::units(claim.outstanding()))),
         column("action", Kind::Text, of!(Claim, claim => Value::text(claim.action))),
+        column("cancelled", Kind::Units, of!(Claim, claim => Value::units(claim.cancelled))),
+        optional(
+            "payment_id",
+            Kind::Text,
+            of!(Claim, it => Value::option(it.payment, Value::text)),
+        ),
     ];
     RowTable {
         name: "claims",

@@ -244,8 +244,10 @@ impl History {
         self.run(CAROL, [Operation::AgreeBundle { bundle: BundleId::derive(proposal, 0, 0) }]);
         self.pay_interest();
         let mistake = self.run(BOB, [self.pay(BOB, CAROL, 70)]);
-        let reverse = AdminAction::Reverse { token, originals: vec![mistake], trail: Vec::new() };
-        self.run(ALICE, [action(reverse, vec![self.client.evidence(mistake).unwrap()])]);
+        let evidence = self.client.evidence(mistake).unwrap();
+        let payments = evidence.reversible(token).iter().map(|it| it.0.into()).collect();
+        let reverse = AdminAction::reversal(token, payments);
+        self.run(ALICE, [action(reverse, vec![evidence])]);
         let terms = AdminAction::SetTerms {
             token,
             wallet: to,

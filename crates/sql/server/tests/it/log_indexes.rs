@@ -201,8 +201,10 @@ fn run_returns(history: &History) {
     });
     history.run(CAROL, [refund]);
     let mistake = history.run(BOB, [history.pay(BOB, CAROL, 70), labelled("reversed")]);
-    let reverse = AdminAction::Reverse { token: GBP, originals: vec![mistake], trail: Vec::new() };
-    history.run(ALICE, [action(reverse, vec![history.client.evidence(mistake).unwrap()])]);
+    let evidence = history.client.evidence(mistake).unwrap();
+    let payments = evidence.reversible(GBP).iter().map(|it| it.0.into()).collect();
+    let reverse = AdminAction::reversal(GBP, payments);
+    history.run(ALICE, [action(reverse, vec![evidence])]);
     let batch = history.draft(BOB).operations(vec![history.pay(BOB, ALICE, 987_654_321); 100]);
     assert!(history.try_submit(BOB, batch).is_err());
 }

@@ -259,7 +259,11 @@ fn partly_reversed(world: &mut World) -> Movement {
 
 fn seizure(world: &mut World) -> Movement {
     let (from, to) = wallets(world);
-    signed(world, GOVERNOR, action(AdminAction::Seize { token: YEN, from, to, amount: MONEY }))
+    signed(
+        world,
+        GOVERNOR,
+        action(AdminAction::Seize { token: YEN, from, to, amount: MONEY, loss: None }),
+    )
 }
 
 fn book(world: &World, token: TokenId, payer: &str, payee: &str, amount: u128) -> Operation {

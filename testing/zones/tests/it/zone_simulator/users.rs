@@ -132,7 +132,7 @@ impl World {
             self.attempt(Financial, &[GOVERNOR], reversal(&self.zones.fz, YEN, original));
         }
         let open = rows(&self.zones.fz, Table::Claims).filter_map(|record| match record {
-            Record::Claim(claim) if claim.paid < claim.amount => Some(claim.id),
+            Record::Claim(claim) if claim.outstanding().0 > 0 => Some(claim.id),
             _ => None,
         });
         for claim in open.collect::<Vec<_>>() {

@@ -137,7 +137,8 @@ impl Economy {
         let freeze = propose(AdminAction::Freeze { token, target, direction, until_ms: None })?;
         let action = ActionId::derive(freeze, 0, 0);
         self.run(checker, vec![Operation::ApproveAction { action, evidence: Vec::new() }])?;
-        propose(AdminAction::Reverse { token, originals: vec![scam], trail: Vec::new() }).map(drop)
+        let payment = kanjo_types::PaymentId { transaction: scam, posting: 0 };
+        propose(AdminAction::reversal(token, vec![payment.into()])).map(drop)
     }
 
     /// Creates a netting among the banks, and settles its first round.

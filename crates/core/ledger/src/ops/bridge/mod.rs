@@ -107,7 +107,8 @@ pub(crate) fn check_bridge_backing(tx: &Transaction<'_>, action: &AdminAction) -
         | AdminAction::Unfreeze { .. }
         | AdminAction::SetTerms { .. }
         | AdminAction::Reverse { .. }
-        | AdminAction::ReversePart { .. }
+        | AdminAction::Reinstate { .. }
+        | AdminAction::CancelClaim { .. }
         | AdminAction::Recover { .. }
         | AdminAction::ClosePeriod { .. }
         | AdminAction::Book { .. }

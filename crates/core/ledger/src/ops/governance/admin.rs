@@ -5,8 +5,10 @@ use crate::ops::books::{check_closable, close_period};
 use crate::ops::bridge::check_bridge_backing;
 use crate::ops::governance::approval::stage_grant;
 use crate::ops::money::booking::book;
+use crate::ops::money::claim::{cancel_claim, open_claim};
 use crate::ops::money::hold::release_to_cover;
-use crate::ops::money::reversal::{reverse, reverse_part};
+use crate::ops::money::reversal::clawback::Clawback;
+use crate::ops::money::reversal::{ProvenPostings, make_good, reinstate, reverse};
 use crate::ops::money::supply::check_fee_receiver;
 use crate::ops::zone::binding::touch_bindings_of;
 use crate::ops::zone::mirror::check_not_mirror_user;
@@ -18,9 +20,9 @@ use crate::work::ROW_SCANNED;
 use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::{AdminAction, FreezeTarget, Grant, ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::policy::{ClawbackPolicy, Policy, ScheduledPolicy, TokenRules};
+use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule, ScheduledPolicy, TokenRules};
 use kanjo_types::record::auxiliary::{ActionRecord, Freeze, FreezeRecord, Links, TermsRecord};
-use kanjo_types::{Access, TokenId, UserId, WalletId};
+use kanjo_types::{Access, Amount, TokenId, UserId, WalletId};
 
 fn check_wallet(tx: &Transaction<'_>, wallet: WalletId, code: ResultCode) -> OperationResult {
     tx.owner_of(wallet).map(|_| ()).ok_or(code)
@@ -53,11 +55,14 @@ pub(crate) fn check_references(tx: &Transaction<'_>, action: &AdminAction) -> Op
             check_wallet(tx, *from, ResultCode::UnknownSourceWallet)?;
             check_wallet(tx, *to, ResultCode::UnknownTargetWallet)
         }
-        AdminAction::ReversePart { wallets, .. } => {
-            tx.charge_work(ROW_SCANNED * wallets.len())?;
-            wallets.iter().try_for_each(|it| check_wallet(tx, *it, ResultCode::UnknownWallet))
+        AdminAction::Reverse { overdraw, .. } | AdminAction::Reinstate { overdraw, .. } => {
+            tx.charge_work(ROW_SCANNED * overdraw.len())?;
+            overdraw.iter().try_for_each(|wallet| {
+                check_wallet(tx, *wallet, ResultCode::UnknownWallet)?;
+                tx.check_not_zone_wallet(*wallet)
+            })
         }
-        AdminAction::Reverse { .. }
+        AdminAction::CancelClaim { .. }
         | AdminAction::Recover { .. }
         | AdminAction::Audit { .. }
         | AdminAction::ClosePeriod { .. } => Ok(()),
@@ -74,6 +79,7 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
         AdminAction::Issue { .. }
         | AdminAction::Redeem { .. }
         | AdminAction::Recover { .. }
+        | AdminAction::CancelClaim { .. }
         | AdminAction::Audit { .. } => true,
         AdminAction::SetRole { grant, .. } => grant.role != Role::Guardian,
         AdminAction::Book { token, value_date, .. } => {
@@ -87,7 +93,7 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
         | AdminAction::Unfreeze { token, .. }
         | AdminAction::SetTerms { token, .. }
         | AdminAction::Reverse { token, .. }
-        | AdminAction::ReversePart { token, .. }
+        | AdminAction::Reinstate { token, .. }
         | AdminAction::Seize { token, .. } => {
             let policy = tx.policy(*token, tx.time_ms());
             policy.is_some_and(|policy| permits(policy, action))
@@ -100,6 +106,11 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
         // What a contract is sent would repay its overdraft instead of raising its balance.
         AdminAction::SetTerms { wallet, credit, .. }
             if credit.0 > 0 && tx.is_contract_wallet(*wallet) =>
+        {
+            Err(ResultCode::PolicyForbids)
+        }
+        AdminAction::Reverse { overdraw, .. } | AdminAction::Reinstate { overdraw, .. }
+            if overdraw.iter().any(|wallet| tx.is_contract_wallet(*wallet)) =>
         {
             Err(ResultCode::PolicyForbids)
         }
@@ -126,6 +137,7 @@ pub(crate) fn execute_action(
     evidence: &[ReversalEvidence],
 ) -> OperationResult {
     check_permitted(tx, &record.action)?;
+    let proven = ProvenPostings::verify(tx, &record.action, evidence)?;
     match &record.action {
         AdminAction::Issue { token, to, amount } => {
             let accounts = AccountPair { from: Account::Issuance, to: Account::Balance(*to) };
@@ -156,17 +168,25 @@ pub(crate) fn execute_action(
             let posting = posting.with_item(Item::Action(record.id));
             tx.dated(*value_date, |tx| book(tx, MoveReason::Booking, posting))
         }
-        AdminAction::Reverse { token, originals, trail } => {
-            reverse(tx, record.id, *token, originals, trail, evidence)
+        &AdminAction::Reverse { token, ref payments, ref trail, value_date, ref overdraw } => {
+            let clawback = Clawback { action: record.id, token, value_date, overdraw };
+            reverse(tx, &clawback, &proven, payments, trail)
         }
-        AdminAction::ReversePart { token, transactions, wallets, amount, posting } => {
-            reverse_part(tx, record.id, *token, *amount, transactions, wallets, *posting, evidence)
+        &AdminAction::Reinstate { token, ref payments, value_date, ref overdraw } => {
+            let clawback = Clawback { action: record.id, token, value_date, overdraw };
+            reinstate(tx, &clawback, &proven, payments)
         }
-        AdminAction::Seize { token, from, to, amount } => {
-            release_to_cover(tx, *from, *token, *amount)?;
+        AdminAction::CancelClaim { token, claim } => {
+            let claim = open_claim(tx, *claim, Some(*token))?;
+            cancel_claim(tx, claim, Amount(u128::MAX));
+            Ok(())
+        }
+        AdminAction::Seize { token, from, to, amount, loss } => {
             let accounts = AccountPair::balances(*from, *to);
             let posting = Posting::new(PostingKind::Seizure, *token, accounts, *amount);
-            let posting = posting.with_item(Item::Action(record.id));
+            let item = loss.map(|loss| make_good(tx, &proven, &posting, loss)).transpose()?;
+            let posting = posting.with_item(item.unwrap_or(Item::Action(record.id)));
+            release_to_cover(tx, *from, *token, *amount)?;
             tx.move_money(Movement::new(MoveReason::Seizure, posting)).map(drop)
         }
         AdminAction::SetPolicy { token, policy } => set_policy(tx, *token, policy),
@@ -280,15 +300,18 @@ fn permits(policy: &Policy, action: &AdminAction) -> bool {
                 && (policy.credit || credit.0 == 0)
                 && (policy.floors || floor.0 == 0)
         }
-        AdminAction::Reverse { trail, .. } => policy
-            .reversal
-            .is_some_and(|rule| trail.is_empty() || rule.clawback == ClawbackPolicy::Follow),
-        AdminAction::ReversePart { transactions, .. } => policy
-            .reversal
-            .is_some_and(|rule| transactions.len() == 1 || rule.clawback == ClawbackPolicy::Follow),
+        AdminAction::Reverse { trail, overdraw, .. } => {
+            let follows = |rule: ReversalRule| rule.clawback == ClawbackPolicy::Follow;
+            policy.reversal.is_some_and(|rule| trail.is_empty() || follows(rule))
+                && (policy.credit || overdraw.is_empty())
+        }
+        AdminAction::Reinstate { overdraw, .. } => {
+            policy.reversal.is_some() && (policy.credit || overdraw.is_empty())
+        }
         AdminAction::Seize { .. } => policy.seizable,
         // Unfreezing is always permitted, even if the policy has changed since the freeze.
         AdminAction::Unfreeze { .. }
+        | AdminAction::CancelClaim { .. }
         | AdminAction::Issue { .. }
         | AdminAction::Redeem { .. }
         | AdminAction::SetPolicy { .. }

@@ -17,7 +17,7 @@ use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::books::{AccrualRecord, OverdraftSpan};
 use kanjo_types::interest::{InterestTerms, Rounding};
 use kanjo_types::invariant::narrow;
-use kanjo_types::journal::{Item, Posting, PostingKind, Side};
+use kanjo_types::journal::{AccruedPeriod, Item, Posting, PostingKind, Side};
 use kanjo_types::money::Role;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{INTEREST_MAX_DEFAULT_PPM, Policy};
@@ -70,17 +70,34 @@ pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &PayInterest) ->
         }
         MoveReason::Booking
     };
-    book(tx, reason, payment.posting(PostingKind::Interest).with_item(Item::Period(period)))?;
+    let item = Item::Period(AccruedPeriod { period, side, previous: before.through(side) });
+    book(tx, reason, payment.posting(PostingKind::Interest).with_item(item))?;
     let mut accrual = tx.accrual(wallet, token);
-    match side {
-        Side::Credit => accrual.paid_through = Some(period.last),
-        Side::Debit => accrual.charged_through = Some(period.last),
-    }
+    accrual.set(side, Some(period.last), Some(terms));
     // A charge that is later reversed must not have raised the bound on the next one.
     if let (Some(span), Some(earlier)) = (&mut accrual.overdrawn, before.overdrawn) {
         span.peak = span.peak.min(earlier.peak);
     }
     tx.put_accrual(accrual);
+    Ok(())
+}
+
+/// If `posting` booked interest, frees its days, because all of it has gone back.
+///
+/// # Errors
+/// [`ResultCode::InterestAccrued`] if a later period stands, which has borne interest on this one.
+pub(crate) fn free_interest_days(tx: &mut Transaction<'_>, posting: &Posting) -> OperationResult {
+    let (PostingKind::Interest, Some(Item::Period(AccruedPeriod { period, side, previous }))) =
+        (posting.kind, posting.item)
+    else {
+        return Ok(());
+    };
+    let wallet = if side == Side::Credit { posting.to.wallet() } else { posting.from.wallet() };
+    let accrual = wallet.map(|wallet| tx.accrual(wallet, posting.token));
+    let accrual = accrual.filter(|it| it.through(side) == Some(period.last));
+    let mut accrual = accrual.ok_or(ResultCode::InterestAccrued)?;
+    accrual.set(side, previous, None);
+    tx.put(accrual);
     Ok(())
 }
 

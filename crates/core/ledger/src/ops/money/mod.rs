@@ -9,6 +9,7 @@ pub(crate) mod hold;
 pub(crate) mod queue;
 pub(crate) mod refund;
 pub(crate) mod request;
+pub(crate) mod returns;
 pub mod reversal;
 pub(crate) mod schedule;
 pub(crate) mod split;

@@ -399,7 +399,8 @@ fn restrictions() -> [Restriction; 7] {
     fn claim(bench: &mut TestLedger) {
         let stolen = bench.pay("cat", "ann", 10);
         bench.pay("ann", "bob", 50);
-        let action = AdminAction::Reverse { token: TOKEN, originals: vec![stolen], trail: vec![] };
+        let payment = kanjo_types::PaymentId { transaction: stolen, posting: 0 };
+        let action = AdminAction::reversal(TOKEN, vec![payment.into()]);
         let (request, evidence) = (order(action, 0), bench.evidence_of(&[stolen]));
         bench.run_ok(&["bank"], vec![Operation::Action { request, evidence }]);
     }

@@ -142,11 +142,6 @@ impl Transaction<'_> {
         self.writes.states.push(key, write);
     }
 
-    /// Gives a wallet's state a new version, and fixes its position among the transaction's rows.
-    pub(crate) fn touch_state(&mut self, wallet: WalletId, token: TokenId) {
-        self.stage_state(wallet, token);
-    }
-
     /// Returns the pending write of a wallet state, which is created on first access.
     fn stage_state(&mut self, wallet: WalletId, token: TokenId) -> &mut StateWrite {
         let key = (wallet, token);

@@ -13,7 +13,6 @@ use kanjo_types::books::{AccrualRecord, OverdraftSpan};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
-use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Amount, Date, TokenId, WalletId};
 
 impl Transaction<'_> {
@@ -98,12 +97,11 @@ impl Transaction<'_> {
         record.cloned().unwrap_or_else(|| AccrualRecord::new(wallet, token))
     }
 
-    /// Stages such a record if it has changed. No quota is charged: a wallet state has at most one,
-    /// and the payment that changes it may be a stranger's.
+    /// Stages such a record if it has changed.
     pub(crate) fn put_accrual(&mut self, record: AccrualRecord) {
         let current = self.accrual(record.wallet, record.token);
         if record != (AccrualRecord { links: record.links, ..current }) {
-            self.on_behalf_of(LEDGER, |tx| tx.put(record));
+            self.put(record);
         }
     }
 }

@@ -129,7 +129,7 @@ reasons! {
     Import:            No   Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Sum  Sum;
     /// Settlement between two banks
     Settlement:        Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
-    /// Reversal, whole or partial, or settlement of its claim
+    /// Reversal, its reinstatement, or settlement of its claim
     Reversal:          No   No   Open No   No   Na   No   No   No   No   No   No;
     /// Seizure
     Seizure:           No   No   Yes  No   No   Na   Yes  No   No   No   No   No;

@@ -37,9 +37,10 @@ impl Dates {
                 assert!(Some(it.since) > closed(it.token), "{it:?} is in a closed period");
             } else if let Record::Accrual(it) = record {
                 let through = it.paid_through.max(it.charged_through);
-                assert!(
-                    self.accrued_through.insert((it.wallet, it.token), through) <= Some(through)
-                );
+                let before = self.accrued_through.insert((it.wallet, it.token), through);
+                let is_returned =
+                    records().any(|it| matches!(it, Record::Refund(it) if it.left().0 == 0));
+                assert!(before <= Some(through) || is_returned, "only a return frees days: {it:?}");
             }
         }
     }
@@ -55,10 +56,10 @@ impl Dates {
             assert_eq!(books.backdated_height, entry.record.height, "{posting:?} is noted");
             self.backdated_after_close += usize::from(closed.is_some());
         }
-        if matches!(posting.item, Some(Item::Action(_))) {
+        if matches!(posting.kind, PostingKind::Booking | PostingKind::Reversal) {
             return;
         }
-        let ends_period = matches!(posting.item, Some(Item::Period(it)) if it.last == date);
+        let ends_period = matches!(posting.item, Some(Item::Period(it)) if it.period.last == date);
         for through in posting.states().filter_map(|key| *self.accrued_through.get(&key)?) {
             assert!(date > through || ends_period && date == through, "{posting:?} has accrued");
         }

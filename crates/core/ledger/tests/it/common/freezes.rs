@@ -57,7 +57,7 @@ impl Freezes {
 
 fn may_leave(posting: &Posting) -> bool {
     match (posting.kind, posting.item) {
-        (PostingKind::Reversal | PostingKind::Seizure, Some(Item::Action(_)))
+        (PostingKind::Reversal | PostingKind::Seizure, Some(_))
         | (PostingKind::Interest, Some(Item::Period(_)))
         | (PostingKind::Claim, Some(Item::Claim(_))) => true,
         // A bridge's escrow belongs to no party, and must always be able to refund.

@@ -15,6 +15,7 @@ pub mod failover;
 mod freezes;
 mod journal;
 pub mod replica;
+mod returns;
 pub mod rules;
 pub mod split;
 
@@ -215,6 +216,7 @@ pub struct Chain {
     pub freezes: freezes::Freezes,
     pub dates: dates::Dates,
     credit: credit::Credit,
+    pub returns: returns::Returns,
     latest: BTreeMap<(Table, RowKey), LatestVersion>,
     recorded_ids: BTreeSet<Hash>,
 }
@@ -245,6 +247,7 @@ impl Chain {
             freezes: freezes::Freezes::default(),
             dates: dates::Dates::default(),
             credit: credit::Credit::default(),
+            returns: returns::Returns::default(),
             latest: BTreeMap::new(),
             recorded_ids: BTreeSet::new(),
         };
@@ -420,6 +423,7 @@ impl Chain {
             self.check_entry(entry, Location { height: block.header.height, position });
             self.freezes.check(entry);
             self.dates.check(entry);
+            self.returns.check(entry);
         }
         self.books.check(block);
         let tokens: Vec<SupplyChange> = block.header.supply.clone();
@@ -590,21 +594,13 @@ pub fn evidence_of(chain: &Chain, id: TransactionId) -> Option<ReversalEvidence>
     let find = |block: &Block| block.entries.iter().position(|entry| entry.record.id == id);
     let (block, position) =
         chain.blocks.iter().find_map(|block| find(block).map(|position| (block, position)))?;
-    inclusion::build(&block.header, &block.entries, u32::try_from(position).ok()?, |row| {
-        let before = &chain.blocks[usize::try_from(row.previous_at.height).ok()?];
-        let rows: &[Row] = match before.header.height {
-            0 => &before.genesis_rows,
-            _ => &before.entries[usize::try_from(row.previous_at.position).ok()?].rows,
-        };
-        let same = |other: &&Row| other.record.table_and_key() == row.record.table_and_key();
-        rows.iter().find(same).map(|row| row.record.clone())
-    })
+    inclusion::build(&block.header, &block.entries, u32::try_from(position).ok()?)
 }
 
 /// Builds the evidence for a refund from the chain's blocks. Returns `None` if there is no such
 /// posting.
 pub fn payment_evidence(chain: &Chain, id: PaymentId) -> Option<PaymentEvidence> {
-    let ReversalEvidence { header, record, receipt, path, rows, .. } =
+    let ReversalEvidence { header, record, receipt, path, .. } =
         evidence_of(chain, id.transaction)?;
     let entry = &chain.blocks[header.height as usize].entries[record.position as usize];
     let postings = entry.postings().unwrap();
@@ -618,7 +614,7 @@ pub fn payment_evidence(chain: &Chain, id: PaymentId) -> Option<PaymentEvidence>
         header,
         receipt: ProvenReceipt { receipt, position: record.position, path },
         index: index.try_into().unwrap(),
-        path: merkle::inclusion(&Record::hashes(rows.iter()), index)?,
+        path: merkle::inclusion(&Record::hashes(entry.rows.iter().map(|row| &row.record)), index)?,
         version: StatementVersion { state: state.clone(), journal },
     })
 }

@@ -67,10 +67,24 @@ fn reserved(ledger: &Ledger) -> Sums {
 fn owed(ledger: &Ledger) -> Sums {
     let mut sums = Sums::new();
     for claim in claims(ledger) {
-        let open = claim.amount.0.checked_sub(claim.paid.0).expect("no more paid than owed");
+        let open = claim.amount.0.checked_sub(claim.paid.0 + claim.cancelled.0);
+        let open = open.expect("no more is paid or cancelled than was owed");
         *sums.entry((claim.debtor, claim.token)).or_default() += open;
     }
     sums
+}
+
+/// Asserts that each record of returns is within its payment, and knows its open claims.
+fn check_returns(ledger: &Ledger) {
+    for record in records(ledger, Table::Refunds) {
+        let Record::Refund(it) = record else { panic!("{record:?} among the refunds") };
+        assert!(it.refunded.0 + it.reversed.0 + it.seized.0 <= it.paid.0, "{it:?}");
+        let open =
+            claims(ledger).filter(|one| one.payment == Some(it.payment) && one.outstanding().0 > 0);
+        let open: BTreeMap<_, _> = open.map(|claim| (claim.id, claim.outstanding().0)).collect();
+        assert!(open.len() == it.claims.len() && it.claims.iter().all(|id| open.contains_key(id)));
+        assert!(open.values().sum::<u128>() <= it.unrecovered.0, "{it:?}");
+    }
 }
 
 /// Asserts that all payments of a linked chain have the same status and expiry.
@@ -185,8 +199,7 @@ pub fn check(ledger: &Ledger) {
         reserved.values().chain(owed.values()).all(|sum| *sum == 0),
         "every reservation and claim has a wallet state"
     );
-    let is_within = |it: &Record| matches!(it, Record::Refund(it) if it.refunded.0 + it.reversed.0 <= it.paid.0);
-    assert!(records(ledger, Table::Refunds).all(is_within), "no more is refunded than was paid");
+    check_returns(ledger);
     check_agreements(ledger);
     check_chains(ledger);
     check_quotas(ledger);

@@ -31,7 +31,7 @@ impl ScenarioState {
 
     /// Parses `t1` or `t1#2`: the first or second posting of a transaction. `t1+1` is the first
     /// transaction of the block after that of `t1`, which suits system transactions.
-    fn payment_id(&mut self, text: &str) -> PaymentId {
+    pub fn payment_id(&mut self, text: &str) -> PaymentId {
         let (name, number) = text.split_once('#').unwrap_or((text, "1"));
         let mut transaction = self.transaction(name.trim_end_matches("+1"));
         if name.ends_with("+1") {

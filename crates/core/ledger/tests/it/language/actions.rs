@@ -4,9 +4,12 @@ use super::state::ScenarioState;
 use super::words::{Words, amount, date, ledger_time, seconds};
 use crate::common::evidence_of;
 use kanjo_types::money::{
-    ActionRequest, AdminAction, Direction, FreezeTarget, Grant, Reason, ReversalEvidence, Role,
+    ActionRequest, AdminAction, Direction, FreezeTarget, Grant, Loss, PaymentPart, Reason,
+    ReversalEvidence, Role,
 };
-use kanjo_types::{ActionId, Amount, Hash, Operation, ResultCode, TransactionId};
+use kanjo_types::{
+    ActionId, Amount, Hash, Operation, PaymentId, ResultCode, TokenId, TransactionId,
+};
 
 fn role(text: &str) -> Role {
     match text {
@@ -100,8 +103,8 @@ impl ScenarioState {
         words: &mut Words<'_>,
     ) -> (AdminAction, Vec<ReversalEvidence>) {
         let action = match words.0[0] {
-            "reverses" if words.0.contains(&"through") => return self.partial_reversal(words),
-            "reverses" => return self.reversal(words),
+            "reverses" | "reinstates" => return self.reversal(words),
+            "seizes" => return self.seizure(words),
             "freezes" | "unfreezes" => self.freeze(words),
             "sets" => self.terms(words),
             "books" => AdminAction::Book {
@@ -142,11 +145,9 @@ impl ScenarioState {
                     from: self.wallet(from),
                     amount: amount(value),
                 },
-                ["seizes", value, symbol, "from", from, "for", to] => AdminAction::Seize {
+                ["waives", claim, "in", symbol] => AdminAction::CancelClaim {
                     token: self.token(symbol),
-                    from: self.wallet(from),
-                    to: self.wallet(to),
-                    amount: amount(value),
+                    claim: self.claim_id(claim),
                 },
                 ["puts", symbol, "under", policy] => AdminAction::SetPolicy {
                     token: self.token(symbol),
@@ -208,50 +209,80 @@ impl ScenarioState {
         evidence_of(self.chain(), id).expect("it was recorded")
     }
 
-    /// Parses `reverses 5 JPY of t1 + t2 through alice + bob + carol`, and `at 1` for a posting.
-    fn partial_reversal(&mut self, words: &mut Words<'_>) -> (AdminAction, Vec<ReversalEvidence>) {
+    /// Parses `seizes 5 JPY from bob for alice`, and `against payment t1` or `against claim r`.
+    fn seizure(&mut self, words: &mut Words<'_>) -> (AdminAction, Vec<ReversalEvidence>) {
         let without = words.flag("without evidence");
-        let posting = words.names("at").map(|it| it[0].parse().expect("a posting"));
-        let wallets = words.names("through").expect("through which wallets");
-        let transactions = words.names("of").expect("of which transactions");
-        let ["reverses", value, symbol] = words.0[..] else { panic!("{}", self.location) };
-        let transactions: Vec<_> = transactions.iter().map(|name| self.transaction(name)).collect();
-        let shown = transactions.iter().filter(|_| !without);
-        let evidence = shown.map(|id| self.evidence(*id)).collect();
-        let wallets = wallets.iter().map(|name| self.wallet(name)).collect();
-        let (token, amount) = (self.token(symbol), amount(value));
-        (AdminAction::ReversePart { token, transactions, wallets, amount, posting }, evidence)
+        let payment = words.clause("against payment").map(|it| self.payment_id(it));
+        let claim = words.clause("against claim").map(|it| Loss::Claim(self.claim_id(it)));
+        let ["seizes", value, symbol, "from", from, "for", to] = words.0[..] else {
+            panic!("{}: {:?}", self.location, words.0)
+        };
+        let (token, from, to) = (self.token(symbol), self.wallet(from), self.wallet(to));
+        let evidence = payment.filter(|_| !without).map(|id| self.evidence(id.transaction));
+        let loss = payment.map(Loss::Payment).or(claim);
+        let action = AdminAction::Seize { token, from, to, amount: amount(value), loss };
+        (action, evidence.into_iter().collect())
     }
 
-    /// Parses `reverses t2 + t1 in JPY following t3`. Attaches each transaction's proof unless a
-    /// clause says otherwise.
+    /// Returns the parts that names stand for: `t#2` is one posting, and so is `t` with an amount.
+    /// Otherwise `t` is all that is reversible of it or, if nothing is, its first posting.
+    fn parts(
+        &mut self,
+        names: &[&str],
+        token: TokenId,
+        amount: Option<Amount>,
+    ) -> Vec<PaymentPart> {
+        let mut payments = Vec::new();
+        for name in names.iter().filter(|name| **name != "none") {
+            let first = self.payment_id(name);
+            let is_whole = amount.is_none() && !name.contains('#');
+            let evidence = evidence_of(self.chain(), first.transaction).filter(|_| is_whole);
+            let whole: Vec<_> =
+                evidence.iter().flat_map(|it| it.reversible(token)).map(|it| it.0).collect();
+            payments.extend(if whole.is_empty() { vec![first] } else { whole });
+        }
+        payments.into_iter().map(|payment| PaymentPart { payment, amount }).collect()
+    }
+
+    /// Parses `reverses t2 + t1 in JPY following t3` or `reverses 5 JPY of t1 following t2`, and
+    /// the same with `reinstates`. Attaches the proofs, unless a clause says otherwise.
     fn reversal(&mut self, words: &mut Words<'_>) -> (AdminAction, Vec<ReversalEvidence>) {
+        let verb = words.0[0];
         let without = words.flag("without evidence");
         let shown = words.names("showing");
         let altered = words.clause("altering its");
-        let token = words.clause("in").expect("in which token");
-        let token = self.token(token);
         let many = words.flag("many times");
+        let value_date = words.clause("dated").map(date);
+        let overdraw = words.names("overdrawing").unwrap_or_default();
+        let overdraw = overdraw.iter().map(|name| self.wallet(name)).collect();
         let trail = words.names("following").unwrap_or_default();
-        let originals = words.names("reverses").unwrap_or_default();
-        let mut shown = shown.unwrap_or_else(|| [&originals[..], &trail[..]].concat());
-        shown.retain(|name| *name != "nothing" && *name != "none");
-        let id = |name: &&str| self.transaction(name);
-        let mut originals: Vec<_> =
-            originals.iter().filter(|name| **name != "none").map(id).collect();
-        let trail: Vec<_> = trail.iter().map(id).collect();
-        let shown: Vec<_> = shown.iter().map(id).collect();
-        let mut evidence: Vec<_> = if without { &[][..] } else { &shown[..] }
-            .iter()
-            .map(|id| self.evidence(*id))
-            .collect();
+        let (symbol, amount, originals) = match words.names("of") {
+            Some(originals) => (words.0[2], Some(amount(words.0[1])), originals),
+            None => (words.clause("in").expect("in which token"), None, words.names(verb).unwrap()),
+        };
+        let token = self.token(symbol);
+        let (mut payments, trail) =
+            (self.parts(&originals, token, amount), self.parts(&trail, token, amount));
+        if many {
+            payments = (0..257)
+                .map(|it| PaymentId { transaction: numbered(it), posting: 0 }.into())
+                .collect();
+        }
+        let action = match verb {
+            "reverses" => AdminAction::Reverse { token, payments, trail, value_date, overdraw },
+            _ => AdminAction::Reinstate { token, payments, value_date, overdraw },
+        };
+        let shown = match shown {
+            _ if without => Vec::new(),
+            Some(names) => names.iter().map(|name| self.transaction(name)).collect(),
+            None => action.reversed_transactions(),
+        };
+        let mut evidence: Vec<_> =
+            shown.into_iter().filter_map(|id| evidence_of(self.chain(), id)).collect();
         if let Some(part) = altered {
             alter(&mut evidence[0], part);
         }
-        if many {
-            originals = (0..257u16).map(numbered).collect();
-        }
-        (AdminAction::Reverse { token, originals, trail }, evidence)
+        (action, evidence)
     }
 }
 
@@ -273,29 +304,11 @@ fn alter(evidence: &mut ReversalEvidence, part: &str) {
         "receipt" => flip(&mut evidence.receipt.rows_root),
         "count" => evidence.receipt.rows += 1,
         "path" => evidence.path.push(Hash::ZERO),
-        "rows" => {
-            evidence.rows.pop();
-        }
-        "order" => evidence.rows.reverse(),
-        "balance" => {
-            let Some(kanjo_types::Record::WalletState(state)) = evidence.rows.last_mut() else {
-                panic!("a wallet state last")
-            };
-            state.balance.0 += 1;
-        }
-        "past" => {
-            let Some(kanjo_types::Record::WalletState(state)) = evidence.before.first_mut() else {
-                panic!("a wallet state first")
-            };
-            state.balance.0 += 1;
-        }
-        "lack" => {
-            evidence.before.pop();
-        }
-        "surplus" => {
-            let again = evidence.before[0].clone();
-            evidence.before.push(again);
-        }
+        "states" => evidence.states.clear(),
+        "index" => evidence.states[0].index += 1,
+        "balance" => evidence.states[0].state.balance.0 += 1,
+        "amount" => evidence.states[0].postings[0].posting.amount.0 += 1,
+        "number" => evidence.states[0].postings[0].number += 1,
         other => panic!("alter '{other}'"),
     }
 }

@@ -3,8 +3,8 @@
 use super::state::ScenarioState;
 use super::words::{amount, ledger_time};
 use kanjo_types::record::auxiliary::{
-    ActionRecord, ActionStatus, BundleStatus, ClaimRecord, PendingStatus, ReversalKind,
-    ScheduleRecord, ScheduleStatus,
+    ActionRecord, ActionStatus, BundleStatus, ClaimRecord, PendingStatus, ScheduleRecord,
+    ScheduleStatus,
 };
 use kanjo_types::record::{RowKey, StateExtra};
 use kanjo_types::{Amount, Record, Table};
@@ -111,6 +111,7 @@ impl ScenarioState {
                 self.banking_text(what, name, expected)
             }
             "refunded" => self.refund_text(name),
+            "returned" => self.returns_text(name),
             "labels" => self.label_text(name),
             "wallets" => {
                 let wallet = self.wallet(name);
@@ -200,17 +201,25 @@ impl ScenarioState {
         format!("{debtor} to {creditor} {} paid {}", claim.amount.0, claim.paid.0)
     }
 
-    /// Describes a reversal status: `t1 reversed in JPY`, `t2 followed in JPY` or `t3 untouched in
-    /// JPY`.
+    /// Describes all that has gone back of a payment, as in `refunded 5 reversed 7`, or `nothing`.
+    fn returns_text(&mut self, name: &str) -> String {
+        let key = RowKey::refund(self.payment_id(name));
+        let Some(Record::Refund(it)) = self.auxiliary_record(Table::Refunds, key) else {
+            return "nothing".to_owned();
+        };
+        let names = ["refunded", "reversed", "seized", "unrecovered"];
+        let sums = names.iter().zip([it.refunded, it.reversed, it.seized, it.unrecovered]);
+        let sums = sums.filter(|(_, sum)| sum.0 > 0).map(|(name, sum)| format!("{name} {sum}"));
+        let text = sums.collect::<Vec<_>>().join(" ");
+        if text.is_empty() { "nothing".to_owned() } else { text }
+    }
+
+    /// Describes a reversal status: `t1 reversed in JPY` or `t3 untouched in JPY`.
     fn reversal_text(&mut self, name: &str, expected: &[&str]) -> String {
         let [_, "in", symbol] = expected else { panic!("{}", self.location) };
         let key = RowKey::reversal(self.transaction(name), self.token(symbol));
         let kind = match self.auxiliary_record(Table::Reversals, key) {
-            Some(Record::Reversal(reversal)) => match reversal.kind {
-                ReversalKind::Reversed => "reversed",
-                ReversalKind::Followed => "followed",
-                ReversalKind::Partial => "partial",
-            },
+            Some(Record::Reversal(_)) => "reversed",
             _ => "untouched",
         };
         format!("{kind} in {symbol}")

@@ -5,15 +5,17 @@ use super::operations::one_of;
 use super::run::{Run, charter};
 use super::{Kind, Plan, SECOND_MS, USERS};
 use crate::common::evidence_of;
-use crate::common::rules::records;
+use crate::common::rules::{claims, records};
 use kanjo_types::money::{
-    ActionRequest, AdminAction, Direction, FreezeTarget, Grant, Reason, ReversalEvidence, Role,
-    Scope,
+    ActionRequest, AdminAction, Direction, FreezeTarget, Grant, Loss, PaymentPart, Reason,
+    ReversalEvidence, Role, Scope,
 };
 use kanjo_types::policy::Policy;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{Amount, Hash, Operation, Record, TokenId, TransactionId, UserId, WalletId};
+use kanjo_types::{
+    Amount, Hash, Operation, PaymentId, Record, TokenId, TransactionId, UserId, WalletId,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 type OperationWithSigners = Option<(Operation, Vec<UserId>)>;
@@ -135,10 +137,19 @@ impl Run {
             },
             Kind::Recover => self.recovery(plan)?,
             Kind::Reverse => return self.reversal(plan, token),
-            Kind::ReversePart => return self.partial_reversal(plan, token),
+            Kind::ReversePart => return self.with_evidence(self.correction(plan, token)?),
             Kind::Seize => {
+                if let Some(action) = self.recovery_of_loss(plan).filter(|_| !plan.flag && to > 0) {
+                    return self.with_evidence(action);
+                }
                 let (token, from) = self.frozen_wallet(plan).unwrap_or((token, wallet));
-                AdminAction::Seize { token, from, to: self.wallet(to, 0), amount: Amount(amount) }
+                AdminAction::Seize {
+                    token,
+                    from,
+                    to: self.wallet(to, 0),
+                    amount: Amount(amount),
+                    loss: None,
+                }
             }
             _ => match pick % 3 {
                 0 => AdminAction::Issue { token, to: self.wallet(to, 0), amount: Amount(amount) },
@@ -267,20 +278,62 @@ impl Run {
         one_of(&paid.collect::<Vec<_>>(), pick / 2)
     }
 
-    /// Reverses part of one of the latest payments.
-    fn partial_reversal(
-        &self,
-        plan: &Plan,
-        token: TokenId,
-    ) -> Option<(AdminAction, Vec<ReversalEvidence>)> {
-        let (payment, paid) = self.recent_payment(plan.pick, |paid| paid.token == token)?;
-        let (transactions, amount) = (vec![payment.transaction], Amount(plan.amount / 2));
-        let wallets = vec![paid.from.party()?, paid.to.wallet()?];
-        let evidence = vec![evidence_of(&self.chain, payment.transaction)?];
-        Some((
-            AdminAction::ReversePart { token, transactions, wallets, amount, posting: None },
-            evidence,
-        ))
+    fn with_evidence(&self, action: AdminAction) -> Option<(AdminAction, Vec<ReversalEvidence>)> {
+        let proof = |id| Some(evidence_of(&self.chain, id)?.trimmed(&action.payments()));
+        let evidence =
+            action.reversed_transactions().into_iter().map(proof).collect::<Option<_>>()?;
+        Some((action, evidence))
+    }
+
+    /// Reinstates a reversed payment, cancels a claim, or reverses part of a recent payment.
+    fn correction(&self, plan: &Plan, token: TokenId) -> Option<AdminAction> {
+        let amount = Some(Amount(plan.amount / 2));
+        let reversed = records(&self.chain.ledger, Table::Refunds).filter_map(|it| match it {
+            Record::Refund(it) if it.reversed.0 > 0 => Some((it.token, it.payment)),
+            _ => None,
+        });
+        let open = claims(&self.chain.ledger).filter(|it| it.outstanding().0 > 0);
+        let reversed = one_of(&reversed.collect::<Vec<_>>(), plan.pick);
+        Some(match (plan.to % 3, reversed, one_of(&open.collect::<Vec<_>>(), plan.pick)) {
+            (0, Some((token, payment)), _) => {
+                let payments =
+                    vec![PaymentPart { payment, amount: amount.filter(|_| plan.from == 0) }];
+                AdminAction::Reinstate { token, payments, value_date: None, overdraw: Vec::new() }
+            }
+            (1, _, Some(claim)) => AdminAction::CancelClaim { token: claim.token, claim: claim.id },
+            _ => {
+                let (payment, _) = self.recent_payment(plan.pick, |paid| paid.token == token)?;
+                AdminAction::reversal(token, vec![PaymentPart { payment, amount }])
+            }
+        })
+    }
+
+    /// Seizes money for the creditor of a claim, or for the payer of a recent payment.
+    fn recovery_of_loss(&self, plan: &Plan) -> Option<AdminAction> {
+        let is_seizable = |token: TokenId| [2, 4].contains(&token.0);
+        let open =
+            claims(&self.chain.ledger).filter(|it| is_seizable(it.token) && it.outstanding().0 > 0);
+        let (token, from, to, loss) = match one_of(&open.collect::<Vec<_>>(), plan.pick) {
+            Some(it) => {
+                let loss =
+                    it.payment.filter(|_| plan.to == 1).map_or(Loss::Claim(it.id), Loss::Payment);
+                (it.token, self.wallet(plan.from, 0), it.creditor, loss)
+            }
+            None => {
+                let (id, paid) = self.recent_payment(plan.pick, |paid| is_seizable(paid.token))?;
+                (paid.token, paid.to.wallet()?, paid.from.wallet()?, Loss::Payment(id))
+            }
+        };
+        let amount = Amount(1 + plan.amount % 8);
+        Some(AdminAction::Seize { token, from, to, amount, loss: Some(loss) })
+    }
+
+    /// Returns what a reversal of the whole transaction names.
+    fn whole(&self, transaction: TransactionId, token: TokenId) -> Vec<PaymentPart> {
+        let evidence = evidence_of(&self.chain, transaction);
+        let all = evidence.iter().flat_map(|it| it.reversible(token));
+        let parts: Vec<_> = all.map(|(id, _)| id.into()).collect();
+        if parts.is_empty() { vec![PaymentId { transaction, posting: 0 }.into()] } else { parts }
     }
 
     /// Reverses one to three recent transactions. If the token's policy follows the money, adds a
@@ -321,10 +374,15 @@ impl Run {
             }
             trail.truncate(usize::from(plan.from % 4));
         }
-        let originals: Vec<TransactionId> =
-            originals.into_iter().map(|number| money_movements[number].0).collect();
-        let evidence = originals.iter().chain(&trail).map(|id| evidence_of(&self.chain, *id));
-        let evidence = evidence.collect::<Option<Vec<ReversalEvidence>>>()?;
-        Some((AdminAction::Reverse { token, originals, trail }, evidence))
+        let payments = originals.iter().flat_map(|it| self.whole(money_movements[*it].0, token));
+        let trail = trail.into_iter().flat_map(|id| self.whole(id, token)).collect();
+        let overdraw = plan.pick.is_multiple_of(11).then(|| self.wallet(plan.from, 0));
+        self.with_evidence(AdminAction::Reverse {
+            token,
+            payments: payments.collect(),
+            trail,
+            value_date: None,
+            overdraw: overdraw.into_iter().collect(),
+        })
     }
 }

@@ -334,7 +334,7 @@ impl Run {
     }
 
     fn claim(&self, plan: &Plan) -> Option<&ClaimRecord> {
-        let open = claims(&self.chain.ledger).filter(|it| it.paid < it.amount || plan.flag);
+        let open = claims(&self.chain.ledger).filter(|it| it.outstanding().0 > 0 || plan.flag);
         one_of(&open.collect::<Vec<_>>(), plan.pick)
     }
 

@@ -5,7 +5,7 @@ use crate::common::*;
 use kanjo_proof::proof::*;
 use kanjo_proof::{MaxAge, PrimaryKeyFilter, ProofFile, Subject, TrustPolicy};
 use kanjo_types::record::RowKey;
-use kanjo_types::record::auxiliary::{ActionStatus, ReversalKind};
+use kanjo_types::record::auxiliary::ActionStatus;
 use kanjo_types::{ActionId, Amount, ChainId, Hash, Record, Table, TokenId, WalletId};
 
 const OTHER: Hash = Hash([9; 32]);
@@ -181,7 +181,7 @@ fn reversals(all: &mut Vectors, ledger: &Ledger) {
         original.position = position;
         ledger.block(&[&|hash| {
             let action = action(id, reverse(token, &[original.id], &[]), status, hash);
-            vec![action, reversal(&original, ReversalKind::Reversed, 1, hash)]
+            vec![action, reversal(&original, 1, hash)]
         }]);
         all.add_plain(name, &ledger, wrap(ledger.reversal_proof(1, 0, id)), verdict);
     }

@@ -9,7 +9,7 @@ use kanjo_types::transaction::Refund;
 use proptest::option::of;
 use std::collections::BTreeMap;
 
-fn payment() -> impl Strategy<Value = PaymentId> {
+pub fn payment() -> impl Strategy<Value = PaymentId> {
     (hash(), any::<u32>())
         .prop_map(|(id, posting)| PaymentId { transaction: TransactionId(id), posting })
 }
@@ -65,8 +65,21 @@ pub fn record() -> impl Strategy<Value = Record> {
         ),
         (payment(), links(), token(), wallet(), wallet(), amount(), amount(), amount()).prop_map(
             |(payment, links, token, payer, payee, paid, refunded, reversed)| {
-                let record =
-                    RefundRecord { payment, links, token, payer, payee, paid, refunded, reversed };
+                let (seized, unrecovered, claims) =
+                    (paid, refunded, vec![kanjo_types::ClaimId(payer.0)]);
+                let record = RefundRecord {
+                    payment,
+                    links,
+                    token,
+                    payer,
+                    payee,
+                    paid,
+                    refunded,
+                    reversed,
+                    seized,
+                    unrecovered,
+                    claims,
+                };
                 Record::Refund(Box::new(record))
             }
         ),

@@ -170,9 +170,20 @@ fn schedule() -> impl Strategy<Value = Record> {
 
 fn claim() -> impl Strategy<Value = Record> {
     let sums = (token(), wallet(), wallet(), amount(), amount());
-    (claim_id(), links(), sums, action_id()).prop_map(
-        |(id, links, (token, debtor, creditor, amount, paid), action)| {
-            let record = ClaimRecord { id, links, token, debtor, creditor, amount, paid, action };
+    (claim_id(), links(), sums, action_id(), amount(), of(accounts::payment())).prop_map(
+        |(id, links, (token, debtor, creditor, amount, paid), action, cancelled, payment)| {
+            let record = ClaimRecord {
+                id,
+                links,
+                token,
+                debtor,
+                creditor,
+                amount,
+                paid,
+                action,
+                cancelled,
+                payment,
+            };
             Record::Claim(Box::new(record))
         },
     )
@@ -274,17 +285,18 @@ fn freeze() -> impl Strategy<Value = Record> {
 }
 
 fn reversed() -> impl Strategy<Value = Record> {
-    let kind = select(vec![ReversalKind::Reversed, ReversalKind::Followed, ReversalKind::Partial]);
-    let a_move = (wallet(), hash(), amount(), amount())
-        .prop_map(|(wallet, undone, taken, given)| ReversalMove { wallet, undone, taken, given });
+    let a_move = (wallet(), amount(), amount()).prop_map(|(wallet, taken, given)| ReversalMove {
+        wallet,
+        taken,
+        given,
+    });
     let relations = (hash(), hash(), action_id());
-    (hash(), token(), links(), kind, relations, vec(a_move, 0..3)).prop_map(
-        |(original, token, links, kind, (original_record, token_record, action), moves)| {
+    (hash(), token(), links(), relations, vec(a_move, 0..3)).prop_map(
+        |(original, token, links, (original_record, token_record, action), moves)| {
             Record::Reversal(Box::new(ReversalRecord {
                 original: TransactionId(original),
                 token,
                 links,
-                kind,
                 original_record,
                 token_record,
                 action,

@@ -3,8 +3,9 @@
 use super::*;
 use kanjo_types::id::{ActionId, BundleId, ClaimId, PaymentRequestId, PendingId, ScheduleId};
 use kanjo_types::money::{
-    ActionRequest, AdminAction, CalendarUnit, Condition, Direction, FreezeTarget, Grant, Leg,
-    OnInsufficientFunds, Reason, Recurrence, ReversalEvidence, Role, Scope,
+    ActionRequest, AdminAction, CalendarUnit, Condition, Direction, FreezeTarget, Grant, Leg, Loss,
+    OnInsufficientFunds, PaymentPart, Reason, Recurrence, ReversalEvidence, Role, Scope,
+    StateEvidence,
 };
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::split::{Portion, SplitPart};
@@ -156,8 +157,16 @@ pub fn reason() -> impl Strategy<Value = Reason> {
     (text(10), text(20)).prop_map(|(code, reference)| Reason { code, reference })
 }
 
-fn transaction_ids() -> impl Strategy<Value = Vec<TransactionId>> {
-    vec(hash().prop_map(TransactionId), 0..4)
+fn parts() -> impl Strategy<Value = Vec<PaymentPart>> {
+    vec(
+        (accounts::payment(), of(amount()))
+            .prop_map(|(payment, amount)| PaymentPart { payment, amount }),
+        0..4,
+    )
+}
+
+fn loss() -> impl Strategy<Value = Loss> {
+    prop_oneof![accounts::payment().prop_map(Loss::Payment), claim_id().prop_map(Loss::Claim)]
 }
 
 pub fn action() -> impl Strategy<Value = AdminAction> {
@@ -192,19 +201,20 @@ pub fn action() -> impl Strategy<Value = AdminAction> {
                 floor
             }
         ),
-        (token(), transaction_ids(), transaction_ids())
-            .prop_map(|(token, originals, trail)| AdminAction::Reverse { token, originals, trail }),
-        (token(), wallet(), wallet(), amount())
-            .prop_map(|(token, from, to, amount)| AdminAction::Seize { token, from, to, amount }),
-        (token(), transaction_ids(), vec(wallet(), 0..4), amount()).prop_map(
-            |(token, transactions, wallets, amount)| AdminAction::ReversePart {
-                token,
-                transactions,
-                wallets,
-                amount,
-                posting: None
+        (token(), parts(), parts(), of(banking::date()), vec(wallet(), 0..3)).prop_map(
+            |(token, payments, trail, value_date, overdraw)| {
+                AdminAction::Reverse { token, payments, trail, value_date, overdraw }
             }
         ),
+        (token(), wallet(), wallet(), amount(), of(loss())).prop_map(
+            |(token, from, to, amount, loss)| AdminAction::Seize { token, from, to, amount, loss }
+        ),
+        (token(), parts(), of(banking::date()), vec(wallet(), 0..3)).prop_map(
+            |(token, payments, value_date, overdraw)| {
+                AdminAction::Reinstate { token, payments, value_date, overdraw }
+            }
+        ),
+        (token(), claim_id()).prop_map(|(token, claim)| AdminAction::CancelClaim { token, claim }),
         (token(), banking::date(), any::<u64>(), hash()).prop_map(
             |(token, through, height, trial_balance)| {
                 AdminAction::ClosePeriod { token, through, height, trial_balance }
@@ -237,16 +247,29 @@ pub fn order() -> impl Strategy<Value = ActionRequest> {
 }
 
 pub fn evidence() -> impl Strategy<Value = ReversalEvidence> {
-    let records = || vec(record(), 0..3);
-    (header(), transaction_record(), receipt(), vec(hash(), 0..3), records(), records()).prop_map(
-        |(header, record, receipt, path, rows, before)| ReversalEvidence {
+    let state = (wallet(), token(), amount(), hash()).prop_map(|(wallet, token, balance, hash)| {
+        kanjo_types::record::WalletStateRecord {
+            wallet,
+            token,
+            version: 1,
+            balance,
+            extra: None,
+            previous: hash,
+            transaction: hash,
+            wallet_record: hash,
+            journal: hash,
+        }
+    });
+    let state = (any::<u32>(), vec(hash(), 0..3), state).prop_map(|(index, path, state)| {
+        StateEvidence { index, path, state, postings: Vec::new() }
+    });
+    (header(), transaction_record(), receipt(), vec(hash(), 0..3), vec(state, 0..3)).prop_map(
+        |(header, record, receipt, path, states)| ReversalEvidence {
             header,
             record,
             receipt,
             path,
-            rows,
-            before,
-            postings: Vec::new(),
+            states,
         },
     )
 }

@@ -360,7 +360,9 @@ fn transactions(from: u16, count: u16) -> Vec<TransactionId> {
 }
 
 fn reverse(originals: Vec<TransactionId>, trail: Vec<TransactionId>) -> AdminAction {
-    AdminAction::Reverse { token: TOKEN, originals, trail }
+    let first = |transaction| kanjo_types::PaymentId { transaction, posting: 0 }.into();
+    let [payments, trail] = [originals, trail].map(|it| it.into_iter().map(first).collect());
+    AdminAction::Reverse { token: TOKEN, payments, trail, value_date: None, overdraw: Vec::new() }
 }
 
 pub fn evidence() -> ReversalEvidence {
@@ -399,15 +401,7 @@ pub fn evidence() -> ReversalEvidence {
         rows_root: zero,
         rows: 0,
     };
-    ReversalEvidence {
-        header,
-        record,
-        receipt,
-        path: vec![],
-        rows: vec![],
-        before: vec![],
-        postings: vec![],
-    }
+    ReversalEvidence { header, record, receipt, path: vec![], states: vec![] }
 }
 
 fn with_evidence(operation: Operation, count: usize) -> Operation {
@@ -468,12 +462,19 @@ fn actions() -> Vec<Scenario> {
 }
 
 fn reversals() -> Vec<Scenario> {
-    let originals = refused(Refusal::InvalidReversal, "request.action.originals");
+    let originals = refused(Refusal::InvalidReversal, "request.action.payments");
     let evidence = refused(Refusal::InvalidReversal, "evidence");
     let one = || order(reverse(transactions(0, 1), vec![]));
     let approve = || Operation::ApproveAction { action: ActionId([1; 16]), evidence: vec![] };
     let twice = [transactions(0, 1), transactions(0, 1)].concat();
+    let postings = |count| {
+        let payment =
+            |posting| kanjo_types::PaymentId { transaction: TransactionId::default(), posting };
+        order(AdminAction::reversal(TOKEN, (0..count).map(|it| payment(it).into()).collect()))
+    };
     vec![
+        ("4,096 payments", postings(4_096), None),
+        ("4,097 payments", postings(4_097), originals),
         ("reverse one", one(), None),
         (
             "200 and 56 of a trail",

@@ -92,7 +92,20 @@ pub fn records() -> Vec<(&'static str, Record)> {
     };
     let (payment, paid, refunded) = (payment_id(), Amount(1_250), Amount(250));
     let (token, reversed) = (TokenId(1), Amount::ZERO);
-    let refund = RefundRecord { payment, links, token, payer, payee, paid, refunded, reversed };
+    let (seized, unrecovered, claims) = (Amount(100), Amount::ZERO, Vec::new());
+    let refund = RefundRecord {
+        payment,
+        links,
+        token,
+        payer,
+        payee,
+        paid,
+        refunded,
+        reversed,
+        seized,
+        unrecovered,
+        claims,
+    };
     let closure = ClosureRecord { wallet: payer, links, closed: true, since_ms: LATER_MS };
     let operation = LabelSubject::Payment { transaction: payment.transaction, operation: 0 };
     vec![

@@ -106,6 +106,11 @@ fn payments() -> Vec<(&'static str, Record)> {
         amount: Amount(700),
         paid: Amount(250),
         action: action_id(),
+        cancelled: Amount(50),
+        payment: Some(kanjo_types::PaymentId {
+            transaction: TransactionId(filled(0xd3)),
+            posting: 0,
+        }),
     };
     vec![
         ("pending payment", pending(PendingStatus::Open, vec![other])),
@@ -218,23 +223,17 @@ fn administration() -> Vec<(&'static str, Record)> {
 
 fn reversals() -> Vec<(&'static str, Record)> {
     let wallet = ids().3;
-    let moved =
-        ReversalMove { wallet, undone: filled(0xd2), taken: Amount(1_250), given: Amount::ZERO };
-    let reversal = |kind, moves| {
+    let moved = ReversalMove { wallet, taken: Amount(1_250), given: Amount::ZERO };
+    let reversal = |moves| {
         Record::Reversal(Box::new(ReversalRecord {
             original: TransactionId(filled(0xd3)),
             token: TokenId(1),
             links: links(1),
-            kind,
             original_record: filled(0xd4),
             token_record: filled(0xd5),
             action: action_id(),
             moves,
         }))
     };
-    vec![
-        ("reversed transaction", reversal(ReversalKind::Reversed, vec![moved])),
-        ("followed transaction", reversal(ReversalKind::Followed, vec![])),
-        ("partly reversed transaction", reversal(ReversalKind::Partial, vec![moved])),
-    ]
+    vec![("reversed transaction", reversal(vec![moved]))]
 }

@@ -108,6 +108,8 @@ pub fn records() -> Vec<(&'static str, Record)> {
         links,
         paid_through: Some(through),
         charged_through: None,
+        paid_terms: None,
+        charged_terms: None,
         backdated_height: 5,
         overdrawn: Some(OverdraftSpan { peak: Amount(400), first: through, last: None }),
         imports: vec![ImportedDays { import: 7, first: Date::MIN, last: through }],

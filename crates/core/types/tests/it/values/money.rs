@@ -1,10 +1,11 @@
 //! Fixed test values: the money and governance operations and their payloads.
 
 use super::*;
-use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, NumberedPosting, Posting, PostingKind};
 use kanjo_types::money::{
-    ActionRequest, AdminAction, Condition, Direction, FreezeTarget, Grant, Leg,
-    OnInsufficientFunds, Reason, Recurrence, ReversalEvidence, Role, attribute_commitment,
+    ActionRequest, AdminAction, Condition, Direction, FreezeTarget, Grant, Leg, Loss,
+    OnInsufficientFunds, PaymentPart, Reason, Recurrence, ReversalEvidence, Role, StateEvidence,
+    attribute_commitment,
 };
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::split::{Portion, SplitPart};
@@ -111,7 +112,10 @@ pub fn actions() -> Vec<(&'static str, AdminAction)> {
     let (direction, until_ms) = (Direction::Outgoing, Some(LATER_MS));
     let freeze = |target| AdminAction::Freeze { token, target, direction, until_ms };
     let (credit, floor) = (Amount::ZERO, Amount(500));
-    let (originals, trail) = (vec![TransactionId(filled(1))], vec![TransactionId(filled(2))]);
+    let payment =
+        |byte| kanjo_types::PaymentId { transaction: TransactionId(filled(byte)), posting: 2 };
+    let (payments, trail) = (vec![payment(1).into()], vec![payment(2).into()]);
+    let (value_date, overdraw) = (Some(banking::date()), vec![wallet]);
     vec![
         ("action: issue", AdminAction::Issue { token, to: wallet, amount }),
         ("action: redeem", AdminAction::Redeem { token, from: wallet, amount }),
@@ -131,7 +135,7 @@ pub fn actions() -> Vec<(&'static str, AdminAction)> {
             "action: set_terms",
             AdminAction::SetTerms { token, wallet, approved: true, class: 1, credit, floor },
         ),
-        ("action: reverse", AdminAction::Reverse { token, originals, trail }),
+        ("action: reverse", AdminAction::Reverse { token, payments, trail, value_date, overdraw }),
         ("action: set_policy", AdminAction::SetPolicy { token, policy: Box::new(policy()) }),
         ("action: set_role", AdminAction::SetRole { token, grant: grant(Role::Reverser) }),
         ("action: recover", AdminAction::Recover { user, access: Box::new(alice()) }),
@@ -157,18 +161,24 @@ pub fn actions() -> Vec<(&'static str, AdminAction)> {
         ("action: audit", AdminAction::Audit { token, height: 7, header: header().hash() }),
         (
             "action: seize",
-            AdminAction::Seize { token, from: wallet, to: OTHER_WALLET, amount: Amount(700) },
-        ),
-        (
-            "action: reverse_part",
-            AdminAction::ReversePart {
+            AdminAction::Seize {
                 token,
-                transactions: vec![TransactionId(filled(0xc1))],
-                wallets: vec![wallet, OTHER_WALLET],
+                from: wallet,
+                to: OTHER_WALLET,
                 amount: Amount(700),
-                posting: Some(2),
+                loss: Some(Loss::Payment(payment(1))),
             },
         ),
+        (
+            "action: reinstate",
+            AdminAction::Reinstate {
+                token,
+                payments: vec![PaymentPart { payment: payment(1), amount: Some(Amount(700)) }],
+                value_date: None,
+                overdraw: Vec::new(),
+            },
+        ),
+        ("action: cancel_claim", AdminAction::CancelClaim { token, claim: claim_id() }),
     ]
 }
 
@@ -179,19 +189,17 @@ pub fn evidence() -> ReversalEvidence {
         found.map(|(_, record)| record.clone()).expect("a record of this name")
     };
     let Record::Transaction(record) = of("transaction") else { panic!("a transaction") };
+    let Record::WalletState(state) = of("later wallet state") else { panic!("a state") };
+    let accounts =
+        AccountPair { from: Account::Issuance, to: Account::Balance(WalletId([0xe3; 16])) };
+    let posting = Posting::new(PostingKind::Issue, TokenId(1), accounts, Amount(5));
+    let postings = vec![NumberedPosting { number: 2, posting }];
     ReversalEvidence {
         header: header(),
         record: *record,
         receipt: receipts().swap_remove(0).1,
         path: vec![filled(0xe1), filled(0xe2)],
-        rows: vec![of("later wallet state")],
-        before: vec![of("first wallet state")],
-        postings: vec![Posting::new(
-            PostingKind::Issue,
-            TokenId(1),
-            AccountPair { from: Account::Issuance, to: Account::Balance(WalletId([0xe3; 16])) },
-            Amount(5),
-        )],
+        states: vec![StateEvidence { index: 1, path: vec![filled(0xe4)], state, postings }],
     }
 }
 

@@ -209,6 +209,22 @@ pub fn stop_and_audit(ledger: &TestLedger, node: RunningNode) {
     ledger.assert_audit_clean(Arc::new(RealDisk));
 }
 
+/// Returns the reversal of a transaction's first `postings` in `EUR`: a payment, and then its fee.
+pub fn reversal(transaction: TransactionId, postings: u32) -> AdminAction {
+    let part = |posting| kanjo_types::PaymentId { transaction, posting }.into();
+    AdminAction::reversal(EUR, (0..postings).map(part).collect())
+}
+
+/// Returns the reversal of an amount of one payment.
+pub fn partial_reversal(
+    token: TokenId,
+    payment: kanjo_types::PaymentId,
+    amount: u128,
+) -> AdminAction {
+    let part = kanjo_types::money::PaymentPart { payment, amount: Some(Amount(amount)) };
+    AdminAction::reversal(token, vec![part])
+}
+
 pub fn evidence(address: SocketAddr, id: TransactionId) -> ReversalEvidence {
     read(address, &format!("/v1/transactions/{id}/reversal-evidence"))
 }

@@ -72,6 +72,8 @@ pub(super) fn refunds() -> RowTable {
         column("paid", Kind::Units, of!(Refund, it => Value::units(it.paid))),
         column("refunded", Kind::Units, of!(Refund, it => Value::units(it.refunded))),
         column("reversed", Kind::Units, of!(Refund, it => Value::units(it.reversed))),
+        column("seized", Kind::Units, of!(Refund, it => Value::units(it.seized))),
+        column("unrecovered", Kind::Units, of!(Refund, it => Value::units(it.unrecovered))),
     ];
     RowTable {
         name: "refunds",

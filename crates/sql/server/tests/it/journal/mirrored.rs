@@ -41,9 +41,9 @@ async fn mirrors_money(postgres: Server) {
 
     // Each of these changes rows that the mirror already has.
     refund(&history, refunded, 100);
-    let (transactions, wallets, amount) = (vec![reversed], vec![bob, carol], Amount(50));
-    let part =
-        AdminAction::ReversePart { token: GBP, transactions, wallets, amount, posting: None };
+    let payment = kanjo_types::PaymentId { transaction: reversed, posting: 0 };
+    let part = kanjo_types::money::PaymentPart { payment, amount: Some(Amount(50)) };
+    let part = AdminAction::reversal(GBP, vec![part]);
     let (symbol, name, issuer) = ("NEW".to_owned(), "New".to_owned(), history.users[ALICE]);
     let (policy, grants) = (Box::default(), Vec::new());
     history.run(ALICE, [action(part, vec![history.client.evidence(reversed).unwrap()])]);

@@ -65,8 +65,9 @@ fn freeze_and_unfreeze() {
 fn action_forbidden_by_the_policy_cannot_be_proposed() {
     for policy in [Policy::default(), Policy { credit: true, ..Policy::default() }] {
         let mut bench = TestLedger::new(&NAMES, policy.clone());
-        let originals = vec![TransactionId(Hash([1; 32]))];
-        let reverse = AdminAction::Reverse { token: TOKEN, originals, trail: vec![] };
+        let payment =
+            kanjo_types::PaymentId { transaction: TransactionId(Hash([1; 32])), posting: 0 };
+        let reverse = AdminAction::reversal(TOKEN, vec![payment.into()]);
         let mut forbidden = vec![
             freeze(&bench, "ann"),
             terms(&bench, true, 0, 0, 0),

@@ -1,559 +1,345 @@
-//! Reversals: compensating transactions that undo the effects of earlier transactions in one token.
+//! Reversals: compensating entries that return earlier postings in one token. Their opposites,
+//! reinstatements, and the seizures that make a payment good are here too.
 //!
-//! Nothing is deleted. A reversal is a new transaction that moves the money back and adds a row to
-//! the reversals table for each original.
+//! Nothing is deleted. The unit is the posting, so nothing else that its transaction did matters.
+//! Each amount is counted in the posting's [record](crate::ops::money::returns), and then
+//! [`clawback`] moves the money.
 //!
-//! The changes in each wallet's net worth are summed over all originals. A wallet returns what it
-//! gained and receives what it lost. Reversing a whole series a → b → c therefore takes from c and
-//! gives to a, without touching b. If a wallet has already spent the money that it must return, the
-//! token's clawback policy decides: fail, create a claim, or follow the money along a trail of
-//! payments.
-//!
-//! A partial reversal names an amount and the wallets that it passed through instead, and leaves
-//! the rest of each transaction standing.
+//! The amounts of one reversal are netted. Reversing a series a → b → c therefore takes from c and
+//! gives to a, without touching b. A trail is a list of later postings that join this sum, each for
+//! the part that passed the money on.
 //!
 //! # Invariant
-//! No money goes back twice: a reversal leaves out what refunds and earlier reversals have
-//! returned.
+//! No wallet returns more than the named postings paid to it, less what has gone back of them.
 
-use crate::ops::money::claim::{Debt, create_claims};
-use crate::ops::money::hold::{recoverable_funds, release_to_cover};
-use crate::ops::money::refund::{cancel_refunds, refunds_of_transaction, reverse_postings};
-use crate::ops::money::reversal::inclusion::{Change, ProvenEffects};
-use crate::ops::zone::binding::home_of;
+use crate::ops::money::claim::{cancel_claim, cancel_claims, open_claim};
+use crate::ops::money::hold::recoverable_funds;
+use crate::ops::money::booking::free_interest_days;
+use crate::ops::money::returns::{put_returns, recorded_returns, recount, returns_of};
+use crate::ops::money::reversal::clawback::{Clawback, NetPositions};
 use crate::state::table::Row as _;
-use crate::transaction::money::Movement;
-use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
-use kanjo_types::money::ReversalEvidence;
+use kanjo_types::journal::{Item, Posting, PostingKind};
+use kanjo_types::money::{AdminAction, Loss, PaymentPart, ReversalEvidence};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
-use kanjo_types::record::RowKey;
-use kanjo_types::record::auxiliary::{Links, ReversalKind, ReversalMove, ReversalRecord};
-use kanjo_types::{
-    ActionId, Amount, Hash, PaymentId, SignedAmount, TokenId, TransactionId, WalletId,
-};
+use kanjo_types::policy::ClawbackPolicy;
+use kanjo_types::record::auxiliary::{Links, RefundRecord, ReversalMove, ReversalRecord};
+use kanjo_types::record::{RowKey, TransactionRecord};
+use kanjo_types::{Amount, Date, Hash, PaymentId, TokenId, WalletId};
 use std::collections::BTreeMap;
 
-/// The amount that each wallet must return (positive) or receives (negative).
-type NetPositions = BTreeMap<WalletId, SignedAmount>;
+/// A proven posting that an action names.
+#[derive(Clone, Copy)]
+struct Payment<'e> {
+    id: PaymentId,
+    transaction: &'e TransactionRecord,
+    posting: &'e Posting,
+    payer: WalletId,
+    payee: WalletId,
+    /// The amount that the action names, if any.
+    requested: Option<Amount>,
+    /// The amount that the action has counted against it.
+    amount: Amount,
+}
 
-/// Wallets with the amounts that they still owe or are still owed.
-type WalletAmounts = Vec<(WalletId, u128)>;
+impl Payment<'_> {
+    fn position(&self) -> (u64, u32, u32) {
+        (self.transaction.height, self.transaction.position, self.id.posting)
+    }
 
-/// Reverses `originals` (newest first). `trail` (oldest first) lists the payments that moved
-/// their money on.
-pub(crate) fn reverse(
-    tx: &mut Transaction<'_>,
-    action: ActionId,
-    token: TokenId,
-    originals: &[TransactionId],
-    trail: &[TransactionId],
-    evidence: &[ReversalEvidence],
-) -> OperationResult {
-    let policy = tx.policy(token, tx.time_ms());
-    let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
-    let mut proven = verify_proofs(tx, token, originals.iter().chain(trail), evidence)?;
-    let mut trail = proven.split_off(originals.len());
-    let mut originals = proven;
-    if !originals.is_sorted_by(|newer, older| newer.at > older.at) || !is_oldest_first(&trail) {
-        return Err(ResultCode::BadEvidence);
+    /// Determines the amount, which must not exceed `max`.
+    fn set_amount(&mut self, default: Amount, max: Amount) -> OperationResult {
+        self.amount = self.requested.unwrap_or(default.min(max));
+        if self.amount > max { Err(ResultCode::ReversalExceedsPayment) } else { Ok(()) }
     }
-    // A refund is newer than its payment, so if both are reversed, it is cancelled first.
-    for original in &mut originals {
-        deduct_returned(tx, token, original)?;
-        check_original(tx, token, rule, original)?;
-        cancel_refunds(tx, &original.postings)?;
+
+    fn returns(&self, tx: &Transaction<'_>) -> RefundRecord {
+        returns_of(tx, self.id, self.posting)
     }
-    for followed in &mut trail {
-        deduct_returned(tx, token, followed)?;
-        check_reversible(tx, token, followed)?;
-        if followed.needs_partial_reversal() {
+
+    /// Counts the amount as gone back, in the sum that `sum_of` selects.
+    fn count(
+        &self,
+        tx: &mut Transaction<'_>,
+        sum_of: fn(&mut RefundRecord) -> &mut Amount,
+    ) -> OperationResult {
+        if self.amount == Amount::ZERO {
+            return Ok(());
+        }
+        let mut record = self.returns(tx);
+        sum_of(&mut record).0 += self.amount.0;
+        if record.left() == Amount::ZERO {
+            free_interest_days(tx, self.posting)?;
+        }
+        put_returns(tx, record, self.posting.from.other_token());
+        recount(tx, self.posting, |count| count.checked_sub(self.amount))
+    }
+
+    /// Checks that the money is not dated back to before it was paid. The books of another bank
+    /// take no date from this one's accountant.
+    fn check_date(&self, tx: &Transaction<'_>, value_date: Option<Date>) -> OperationResult {
+        let Some(date) = value_date else { return Ok(()) };
+        if self.posting.is_interbank() {
             return Err(ResultCode::NotReversible);
         }
+        let booked = Date::at(self.transaction.time_ms, &tx.books(self.posting.token)?.zone());
+        let is_early = date < self.posting.value_date.unwrap_or(booked);
+        if is_early { Err(ResultCode::DateTooEarly) } else { Ok(()) }
     }
-    let mut net = net_of(&originals)?;
-    let followed = follow(tx, token, &mut net, &originals, &trail)?;
-    for original in &originals {
-        let moves = original.changes.iter().map(undone).collect();
-        stage_reversal(tx, action, token, original, ReversalKind::Reversed, moves)?;
-    }
-    for (payment, moves) in trail.iter().zip(followed) {
-        stage_reversal(tx, action, token, payment, ReversalKind::Followed, moves)?;
-    }
-    let payers = net.values().filter(|delta| delta.loss() > 0).count();
-    let has_one_payer = originals.len() == 1 && trail.is_empty() && payers == 1;
-    claw_back(tx, action, token, rule.clawback, &net, has_one_payer)
 }
 
-/// Reverses `amount` of each of `transactions` (oldest first), in which it passed from one of
-/// `wallets` to the next. Only the first and the last wallet's balances change. `posting` selects
-/// one payment of the first transaction.
-pub(crate) fn reverse_part(
-    tx: &mut Transaction<'_>,
-    action: ActionId,
-    token: TokenId,
-    amount: Amount,
-    transactions: &[TransactionId],
-    wallets: &[WalletId],
-    mut posting: Option<u32>,
-    evidence: &[ReversalEvidence],
-) -> OperationResult {
-    let policy = tx.policy(token, tx.time_ms());
-    let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
-    let mut proven = verify_proofs(tx, token, transactions.iter(), evidence)?;
-    if !is_oldest_first(&proven) {
-        return Err(ResultCode::BadEvidence);
-    }
-    if let ([payment], &[payer, payee]) = (proven.as_slice(), wallets)
-        && let Some(leg) = payment.leg_from_other_bank([payer, payee], posting)
-    {
-        check_window(tx, rule, payment)?;
-        return reverse_between_banks(tx, action, payment, leg, [payer, payee], amount);
-    }
-    proven.iter_mut().for_each(|it| it.postings.retain(|(_, posting)| !posting.is_interbank()));
-    let mut net = NetPositions::new();
-    for (payment, parties) in proven.into_iter().zip(wallets.array_windows()) {
-        check_window(tx, rule, &payment)?;
-        check_reversible(tx, token, &payment)?;
-        reverse_postings(tx, &payment.postings, *parties, posting.take(), amount)?;
-        let [paid, received] =
-            parties.map(|it| payment.changes.iter().find(|one| one.wallet == it));
-        let (paid, received) = paid.zip(received).ok_or(ResultCode::BadEvidence)?;
-        let gain = SignedAmount::from(amount);
-        let part = [Change { delta: gain.negated(), ..*paid }, Change { delta: gain, ..*received }];
-        part.iter().try_for_each(|change| add_to(&mut net, change.wallet, change.delta))?;
-        let moves = part.iter().map(undone).collect();
-        stage_reversal(tx, action, token, &payment, ReversalKind::Partial, moves)?;
-    }
-    claw_back(tx, action, token, rule.clawback, &net, transactions.len() == 1)
-}
+/// The postings that the evidence of an action proves.
+pub(crate) struct ProvenPostings<'e>(BTreeMap<PaymentId, (&'e TransactionRecord, &'e Posting)>);
 
-/// Takes `amount` of a payment from its payee, and pays it to the payer at its own bank. A claim
-/// cannot be owed to another bank's customer, so the payee must still have the money.
-fn reverse_between_banks(
-    tx: &mut Transaction<'_>,
-    action: ActionId,
-    payment: &ProvenEffects,
-    leg: &(PaymentId, Posting),
-    [payer, payee]: [WalletId; 2],
-    amount: Amount,
-) -> OperationResult {
-    let Posting { token, from, kind, .. } = leg.1;
-    if kind == PostingKind::Reversal {
-        return Err(ResultCode::NotReversible);
-    }
-    reverse_postings(tx, std::slice::from_ref(leg), [payer, payee], None, amount)?;
-    let received = payment.changes.iter().find(|it| it.wallet == payee);
-    let taken = Change { delta: amount.into(), ..*received.ok_or(ResultCode::BadEvidence)? };
-    stage_reversal(tx, action, token, payment, ReversalKind::Partial, vec![undone(&taken)])?;
-    let share = home_share(tx, payee, token, amount.0)?;
-    let mut take = |from, to, amount, payee_token| {
-        if make_available(tx, from, token, amount)? < amount {
-            return Err(ResultCode::FundsMoved);
-        }
-        let accounts = AccountPair::balances(from, to);
-        let posting = Posting::new(PostingKind::Reversal, token, accounts, amount);
-        let movement = Movement::new(MoveReason::Reversal, posting.with_item(Item::Action(action)));
-        tx.move_money(Movement { payee_token, ..movement }).map(drop)
-    };
-    share.map_or(Ok(()), |(home, missing)| take(home, payee, missing, None))?;
-    take(payee, payer, amount, from.other_token())
-}
-
-fn add_to(net: &mut NetPositions, wallet: WalletId, change: SignedAmount) -> OperationResult {
-    let sum = net.entry(wallet).or_default();
-    *sum = sum.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
-    Ok(())
-}
-
-fn earlier_reversal<'t>(
-    tx: &'t Transaction<'_>,
-    token: TokenId,
-    transaction: &ProvenEffects,
-) -> Option<&'t ReversalRecord> {
-    tx.get(RowKey::reversal(transaction.id, token))
-}
-
-/// Reduces a transaction's effects by the refunds of its payments and by its earlier reversals, and
-/// drops the wallets on which it then has none.
-fn deduct_returned(
-    tx: &Transaction<'_>,
-    token: TokenId,
-    transaction: &mut ProvenEffects,
-) -> OperationResult {
-    let mut returned = NetPositions::new();
-    for refund in refunds_of_transaction(tx, transaction.id, token)? {
-        let amount = SignedAmount::from(refund.refunded);
-        add_to(&mut returned, refund.payer, amount)?;
-        add_to(&mut returned, refund.payee, amount.negated())?;
-    }
-    for it in earlier_reversal(tx, token, transaction).into_iter().flat_map(|it| &it.moves) {
-        add_to(&mut returned, it.wallet, SignedAmount::between(it.taken.0, it.given.0))?;
-    }
-    for Change { wallet, delta, .. } in &mut transaction.changes {
-        let returned = returned.get(wallet).copied().unwrap_or_default();
-        *delta = delta.checked_add(returned).ok_or(ResultCode::BalanceOverflow)?;
-    }
-    transaction.changes.retain(|change| !change.delta.is_zero());
-    Ok(())
-}
-
-fn check_window(
-    tx: &Transaction<'_>,
-    rule: ReversalRule,
-    original: &ProvenEffects,
-) -> OperationResult {
-    let is_late = original.time_ms.saturating_add(rule.window_ms) < tx.time_ms();
-    if is_late { Err(ResultCode::ReversalTooLate) } else { Ok(()) }
-}
-
-fn check_original(
-    tx: &Transaction<'_>,
-    token: TokenId,
-    rule: ReversalRule,
-    original: &ProvenEffects,
-) -> OperationResult {
-    check_window(tx, rule, original)?;
-    check_reversible(tx, token, original)?;
-    // The changes sum to zero, unless the transaction issued or redeemed.
-    let sum = original
-        .changes
-        .iter()
-        .try_fold(SignedAmount::default(), |sum, change| sum.checked_add(change.delta));
-    let is_balanced = sum.is_some_and(|sum| sum.is_zero());
-    if original.changes.is_empty() || !is_balanced || original.needs_partial_reversal() {
-        return Err(ResultCode::NotReversible);
-    }
-    Ok(())
-}
-
-/// Checks that the transaction succeeded, that earlier reversals have left some of it, and that it
-/// is not a reversal or a transfer over a bridge.
-fn check_reversible(
-    tx: &Transaction<'_>,
-    token: TokenId,
-    transaction: &ProvenEffects,
-) -> OperationResult {
-    let is_undone = |earlier: &ReversalRecord| {
-        earlier.kind == ReversalKind::Reversed || transaction.changes.is_empty()
-    };
-    if earlier_reversal(tx, token, transaction).is_some_and(is_undone) {
-        return Err(ResultCode::AlreadyReversed);
-    }
-    if !transaction.result.is_ok() || transaction.is_reversal || transaction.crosses_bridge {
-        return Err(ResultCode::NotReversible);
-    }
-    Ok(())
-}
-
-/// Follows the money along the trail, payment by payment. A wallet that is short because it
-/// paid the money on passes the obligation to return it to its payees. Returns the amounts that
-/// each payment passed on.
-fn follow(
-    tx: &Transaction<'_>,
-    token: TokenId,
-    net: &mut NetPositions,
-    originals: &[ProvenEffects],
-    trail: &[ProvenEffects],
-) -> Result<Vec<Vec<ReversalMove>>, ResultCode> {
-    let mut earlier = originals.iter().rev().peekable();
-    let mut held = BTreeMap::new();
-    let mut followed = Vec::with_capacity(trail.len());
-    for payment in trail {
-        while let Some(original) = earlier.next_if(|original| original.at < payment.at) {
-            for change in &original.changes {
-                let sum: &mut u128 = held.entry(change.wallet).or_default();
-                *sum = sum.saturating_add(change.delta.gain());
-            }
-        }
-        let moves = follow_payment(tx, token, net, &mut held, payment)?;
-        // This also rejects a payment that was made before the followed money arrived.
-        if moves.is_empty() {
+impl<'e> ProvenPostings<'e> {
+    /// Verifies the evidence, which must have one proof for each of the action's transactions.
+    pub(crate) fn verify(
+        tx: &Transaction<'_>,
+        action: &AdminAction,
+        evidence: &'e [ReversalEvidence],
+    ) -> Result<Self, ResultCode> {
+        let (transactions, mut proven) = (action.reversed_transactions(), BTreeMap::new());
+        if transactions.len() != evidence.len() {
             return Err(ResultCode::BadEvidence);
         }
-        followed.push(moves);
-    }
-    Ok(followed)
-}
-
-/// Follows one payment of the trail. `held` is the amount of followed money that each wallet
-/// had received by then. No payee becomes liable for more than passed through this payment.
-fn follow_payment(
-    tx: &Transaction<'_>,
-    token: TokenId,
-    net: &mut NetPositions,
-    held: &mut BTreeMap<WalletId, u128>,
-    payment: &ProvenEffects,
-) -> Result<Vec<ReversalMove>, ResultCode> {
-    let mut moves = Vec::new();
-    let mut receivers: Vec<(&Change, u128)> = payment
-        .changes
-        .iter()
-        .filter(|change| change.delta.gain() > 0)
-        .map(|change| (change, 0))
-        .collect();
-    // The receivers fill up in order. Skipping the full ones keeps this linear.
-    let mut first_open = 0;
-    for payer in payment.changes.iter().filter(|change| change.delta.loss() > 0) {
-        let kept = recoverable_funds(tx, payer.wallet, token);
-        let owed = net.get(&payer.wallet).copied().unwrap_or_default().gain();
-        let got = held.get(&payer.wallet).copied().unwrap_or_default();
-        // A payee is liable only for what its payer cannot return, paid here, and had got by then.
-        let passable = owed.saturating_sub(kept.0).min(payer.delta.loss()).min(got);
-        let mut left = passable;
-        while left > 0
-            && let Some((receiver, passed)) = receivers.get_mut(first_open)
-        {
-            let part = left.min(receiver.delta.gain() - *passed);
-            left -= part;
-            *passed += part;
-            transfer_obligation(net, held, payer.wallet, receiver.wallet, part)?;
-            if *passed == receiver.delta.gain() {
-                first_open += 1;
+        for (transaction, evidence) in transactions.into_iter().zip(evidence) {
+            if !inclusion::is_proven(evidence, transaction, tx.headers()) {
+                return Err(ResultCode::BadEvidence);
+            }
+            if !evidence.receipt.result.is_ok() {
+                return Err(ResultCode::NotReversible);
+            }
+            for (posting, it) in evidence.postings() {
+                proven.insert(PaymentId { transaction, posting }, (&evidence.record, it));
             }
         }
-        let given = passable - left;
-        if given > 0 {
-            let (wallet, undone) = (payer.wallet, payer.state);
-            moves.push(ReversalMove { wallet, undone, taken: Amount::ZERO, given: Amount(given) });
-        }
+        Ok(Self(proven))
     }
-    let passed = receivers.into_iter().filter(|(_, passed)| *passed > 0);
-    moves.extend(passed.map(|(receiver, passed)| ReversalMove {
-        wallet: receiver.wallet,
-        undone: receiver.state,
-        taken: Amount(passed),
-        given: Amount::ZERO,
-    }));
-    Ok(moves)
+
+    fn payment(&self, token: TokenId, part: PaymentPart) -> Result<Payment<'e>, ResultCode> {
+        let PaymentPart { payment: id, amount: requested } = part;
+        let (transaction, posting) = *self.0.get(&id).ok_or(ResultCode::BadEvidence)?;
+        let parties = posting.from.party().zip(posting.to.wallet());
+        let parties = parties.filter(|_| posting.token == token && posting.is_reversible());
+        let (payer, payee) = parties.ok_or(ResultCode::NotReversible)?;
+        Ok(Payment { id, transaction, posting, payer, payee, requested, amount: Amount::ZERO })
+    }
+
+    /// Returns the payments that `parts` name, oldest first.
+    fn payments(
+        &self,
+        tx: &Transaction<'_>,
+        clawback: &Clawback<'_>,
+        parts: &[PaymentPart],
+    ) -> Result<Vec<Payment<'e>>, ResultCode> {
+        let mut payments = Vec::with_capacity(parts.len());
+        for part in parts {
+            let payment = self.payment(clawback.token, *part)?;
+            payment.check_date(tx, clawback.value_date)?;
+            payments.push(payment);
+        }
+        payments.sort_by_key(Payment::position);
+        Ok(payments)
+    }
 }
 
-fn stage_reversal(
+/// Reverses `payments`. `trail` lists the payments that passed their money on.
+pub(crate) fn reverse(
     tx: &mut Transaction<'_>,
-    action: ActionId,
-    token: TokenId,
-    transaction: &ProvenEffects,
-    kind: ReversalKind,
-    mut moves: Vec<ReversalMove>,
+    clawback: &Clawback<'_>,
+    proven: &ProvenPostings<'_>,
+    payments: &[PaymentPart],
+    trail: &[PaymentPart],
 ) -> OperationResult {
-    if let Some(earlier) = earlier_reversal(tx, token, transaction) {
-        let mut sums: BTreeMap<_, _> = earlier.moves.iter().map(|it| (it.wallet, *it)).collect();
-        for it in &mut moves {
-            let Some(sum) = sums.remove(&it.wallet) else { continue };
-            it.taken = it.taken.checked_add(sum.taken).ok_or(ResultCode::BalanceOverflow)?;
-            it.given = it.given.checked_add(sum.given).ok_or(ResultCode::BalanceOverflow)?;
+    let policy = tx.policy(clawback.token, tx.time_ms());
+    let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
+    let mut payments = proven.payments(tx, clawback, payments)?;
+    let mut trail = proven.payments(tx, clawback, trail)?;
+    // Newest first: a reversed refund adds to what is left of its payment, and the periods of
+    // interest are freed from the end.
+    for payment in payments.iter_mut().rev() {
+        if payment.transaction.time_ms.saturating_add(rule.window_ms) < tx.time_ms() {
+            return Err(ResultCode::ReversalTooLate);
         }
-        moves.extend(sums.into_values());
+        let left = payment.returns(tx).left();
+        payment.set_amount(left, left)?;
+        payment.count(tx, |record| &mut record.reversed)?;
     }
-    let token_record = tx.committed().token(token).map_or(Hash::ZERO, |row| row.hash());
-    tx.put(ReversalRecord {
-        original: transaction.id,
-        token,
-        links: Links::default(),
-        kind,
-        original_record: transaction.record,
-        token_record,
-        action,
-        moves,
-    });
-    Ok(())
+    if payments.iter().all(|it| it.amount == Amount::ZERO) {
+        return Err(ResultCode::AlreadyReversed);
+    }
+    let (interbank, local): (Vec<_>, Vec<_>) =
+        payments.iter().partition(|it| it.posting.is_interbank());
+    let mut net = NetPositions::default();
+    local.iter().try_for_each(|it| net.add(it))?;
+    follow(tx, &mut net, &local, &mut trail)?;
+    payments.append(&mut trail);
+    link_to_action(tx, clawback, &mut payments, true)?;
+    clawback.collect(tx, net, &local, rule.clawback == ClawbackPolicy::Claim)?;
+    interbank.iter().try_for_each(|it| clawback.return_to_other_bank(tx, it))
 }
 
-/// Claws the money back and returns it, creating claims for any shortfall if the policy allows.
-/// Freezes, limits and the allow list do not apply. Unless the money goes back to the only
-/// payer of one transaction, it passes through clearing, so that strangers are not shown to
-/// each other as counterparties.
-fn claw_back(
+/// Passes the duty to return money along the trail. A payee becomes liable for no more than its
+/// payer owes, had received by then, and paid to it. A payment that passed nothing on is left
+/// alone, so that the payer cannot void a proposal by adding funds.
+fn follow(
     tx: &mut Transaction<'_>,
-    action: ActionId,
-    token: TokenId,
-    clawback: ClawbackPolicy,
-    net: &NetPositions,
-    has_one_payer: bool,
-) -> OperationResult {
-    let net = &with_home_wallets(tx, token, net)?;
-    let (taken, shortfalls) = collect(tx, token, clawback, net)?;
-    let collected = taken.iter().try_fold(0u128, |sum, (_, amount)| sum.checked_add(*amount));
-    let mut collected = collected.ok_or(ResultCode::BalanceOverflow)?;
-    let (mut given, mut missing) = (WalletAmounts::new(), WalletAmounts::new());
-    for (wallet, delta) in net.iter().filter(|(_, delta)| delta.loss() > 0) {
-        let now = collected.min(delta.loss());
-        collected -= now;
-        if now > 0 {
-            given.push((*wallet, now));
-        }
-        if now < delta.loss() {
-            missing.push((*wallet, delta.loss() - now));
-        }
-    }
-    assert_eq!(collected, 0, "all that is taken is given back, and nothing stays in clearing");
-    assert!(!has_one_payer || given.len() <= 1, "only one wallet is paid without clearing");
-    let payer = given.first().filter(|_| has_one_payer);
-    let to = payer.map_or(Account::Clearing, |(wallet, _)| Account::Balance(*wallet));
-    let debits = taken
-        .iter()
-        .map(|(wallet, amount)| (AccountPair { from: Account::Balance(*wallet), to }, *amount));
-    let credits = given.iter().filter(|_| !has_one_payer);
-    let credits = credits
-        .map(|(wallet, amount)| (AccountPair { from: to, to: Account::Balance(*wallet) }, *amount));
-    for (accounts, amount) in debits.chain(credits).filter(|(_, amount)| *amount > 0) {
-        let posting = Posting::new(PostingKind::Reversal, token, accounts, Amount(amount));
-        tx.move_money(Movement::new(
-            MoveReason::Reversal,
-            posting.with_item(Item::Action(action)),
-        ))?;
-    }
-    create_claims(tx, token, action, &match_debts(&shortfalls, &missing))
-}
-
-/// Returns as much of `needed` as can be taken from a wallet, and releases its holds for that. One
-/// whose normal side is debit never has the funds, so a claim against it could not be settled.
-fn make_available(
-    tx: &mut Transaction<'_>,
-    wallet: WalletId,
-    token: TokenId,
-    needed: Amount,
-) -> Result<Amount, ResultCode> {
-    release_to_cover(tx, wallet, token, needed)
-}
-
-/// Returns the home wallet of a zone wallet that has less than `amount`, and what is missing. The
-/// owner could otherwise keep the money by recalling it, and leave the claim to an empty wallet.
-/// A contract cannot recall, and owes its claims itself.
-fn home_share(
-    tx: &Transaction<'_>,
-    wallet: WalletId,
-    token: TokenId,
-    amount: u128,
-) -> Result<Option<(WalletId, Amount)>, ResultCode> {
-    let missing = Amount(amount.saturating_sub(tx.current_state(wallet, token).0.0));
-    if missing == Amount::ZERO || !tx.is_zone_wallet(wallet) || tx.is_contract_wallet(wallet) {
-        return Ok(None);
-    }
-    Ok(Some((home_of(tx, wallet, token)?, missing)))
-}
-
-/// Passes what zone wallets cannot return on to their home wallets. A home wallet that gets money
-/// back, as when a charge is reversed, would only pay itself.
-fn with_home_wallets(
-    tx: &Transaction<'_>,
-    token: TokenId,
-    net: &NetPositions,
-) -> Result<NetPositions, ResultCode> {
-    let mut passed = net.clone();
-    for (wallet, delta) in net {
-        if let Some((home, missing)) = home_share(tx, *wallet, token, delta.gain())?
-            && net.get(&home).is_none_or(|it| it.loss() == 0)
-        {
-            add_to(&mut passed, *wallet, SignedAmount::from(missing).negated())?;
-            add_to(&mut passed, home, missing.into())?;
-        }
-    }
-    Ok(passed)
-}
-
-/// Returns what can be taken from the wallets that must return money, and their shortfalls.
-/// Releases their holds as far as that takes.
-fn collect(
-    tx: &mut Transaction<'_>,
-    token: TokenId,
-    clawback: ClawbackPolicy,
-    net: &NetPositions,
-) -> Result<(WalletAmounts, WalletAmounts), ResultCode> {
-    let (mut taken, mut shortfalls) = (WalletAmounts::new(), WalletAmounts::new());
-    for (wallet, delta) in net.iter().filter(|(_, delta)| delta.gain() > 0) {
-        tx.touch_state(*wallet, token);
-        let available = make_available(tx, *wallet, token, Amount(delta.gain()))?.0;
-        taken.push((*wallet, available));
-        if available < delta.gain() {
-            if clawback != ClawbackPolicy::Claim {
-                return Err(ResultCode::FundsMoved);
-            }
-            shortfalls.push((*wallet, delta.gain() - available));
-        }
-    }
-    Ok((taken, shortfalls))
-}
-
-/// Verifies the reversal proofs of `transactions`, which must have one each.
-fn verify_proofs<'a>(
-    tx: &Transaction<'_>,
-    token: TokenId,
-    transactions: impl Iterator<Item = &'a TransactionId> + Clone,
-    evidence: &[ReversalEvidence],
-) -> Result<Vec<ProvenEffects>, ResultCode> {
-    if transactions.clone().count() != evidence.len() {
-        return Err(ResultCode::BadEvidence);
-    }
-    let check =
-        |(id, evidence): (&TransactionId, _)| inclusion::check(evidence, *id, token, tx.headers());
-    transactions.zip(evidence).map(check).collect::<Option<_>>().ok_or(ResultCode::BadEvidence)
-}
-
-fn is_oldest_first(transactions: &[ProvenEffects]) -> bool {
-    transactions.is_sorted_by(|older, newer| older.at < newer.at)
-}
-
-fn net_of(originals: &[ProvenEffects]) -> Result<NetPositions, ResultCode> {
-    let mut net = NetPositions::new();
-    for change in originals.iter().flat_map(|original| &original.changes) {
-        add_to(&mut net, change.wallet, change.delta)?;
-    }
-    Ok(net)
-}
-
-/// Transfers the obligation to return `part` from one wallet to another.
-fn transfer_obligation(
     net: &mut NetPositions,
-    held: &mut BTreeMap<WalletId, u128>,
-    from: WalletId,
-    to: WalletId,
-    part: u128,
+    originals: &[Payment<'_>],
+    trail: &mut [Payment<'_>],
 ) -> OperationResult {
-    for (wallet, change) in
-        [(from, SignedAmount::between(part, 0)), (to, SignedAmount::between(0, part))]
-    {
-        add_to(net, wallet, change)?;
-        let held = held.entry(wallet).or_default();
-        *held = held.saturating_sub(change.loss()).saturating_add(change.gain());
+    let mut earlier = originals.iter().peekable();
+    let mut received = NetPositions::default();
+    for step in trail {
+        if step.posting.is_interbank() {
+            return Err(ResultCode::NotReversible);
+        }
+        while let Some(original) = earlier.next_if(|it| it.position() < step.position()) {
+            received.add(original)?;
+        }
+        let owed = net.owed_by(step.payer);
+        let funds = recoverable_funds(tx, step.payer, step.posting.token);
+        let max = owed.min(received.owed_by(step.payer)).min(step.returns(tx).left());
+        step.set_amount(Amount(owed.0.saturating_sub(funds.0)), max)?;
+        step.count(tx, |record| &mut record.reversed)?;
+        net.add(step)?;
+        received.add(step)?;
     }
     Ok(())
 }
 
-fn undone(change: &Change) -> ReversalMove {
-    ReversalMove {
-        wallet: change.wallet,
-        undone: change.state,
-        taken: Amount(change.delta.gain()),
-        given: Amount(change.delta.loss()),
-    }
-}
-
-/// Matches debtors to creditors in order, covering each creditor in full before the next. The
-/// creditors must lack at least what the debtors owe.
-fn match_debts(debtors: &[(WalletId, u128)], creditors: &[(WalletId, u128)]) -> Vec<Debt> {
-    let mut owed = Vec::new();
-    let mut creditors = creditors.iter().copied().peekable();
-    for (debtor, mut rest) in debtors.iter().copied() {
-        while rest > 0 {
-            let (creditor, missing) = guaranteed(creditors.peek_mut(), "every debt has a creditor");
-            let amount = rest.min(*missing);
-            rest -= amount;
-            *missing -= amount;
-            if amount > 0 {
-                owed.push(Debt { debtor, creditor: *creditor, amount });
-            }
-            if *missing == 0 {
-                creditors.next();
+/// Adds the amounts to the rows of their transactions in the table of reversals, or subtracts them.
+fn link_to_action(
+    tx: &mut Transaction<'_>,
+    clawback: &Clawback<'_>,
+    payments: &mut Vec<Payment<'_>>,
+    is_reversal: bool,
+) -> OperationResult {
+    let Clawback { token, action, .. } = *clawback;
+    let change = if is_reversal { Amount::checked_add } else { Amount::checked_sub };
+    payments.retain(|it| it.amount > Amount::ZERO);
+    payments.sort_by_key(Payment::position);
+    for payments in payments.chunk_by(|a, b| a.id.transaction == b.id.transaction) {
+        let original = guaranteed(payments.first(), "no chunk is empty").transaction;
+        let earlier = tx.get::<ReversalRecord>(RowKey::reversal(original.id, token));
+        let moves = earlier.into_iter().flat_map(|it| &it.moves);
+        let mut moves: BTreeMap<_, _> = moves.map(|it| (it.wallet, *it)).collect();
+        for payment in payments {
+            for wallet in [payment.posting.from.wallet(), Some(payment.payee)].into_iter().flatten()
+            {
+                let untouched = ReversalMove { wallet, taken: Amount::ZERO, given: Amount::ZERO };
+                let it = moves.entry(wallet).or_insert(untouched);
+                let sum = if wallet == payment.payee { &mut it.taken } else { &mut it.given };
+                *sum = change(*sum, payment.amount).ok_or(ResultCode::BalanceOverflow)?;
             }
         }
+        let token_record = tx.committed().token(token).map_or(Hash::ZERO, |row| row.hash());
+        let kept = earlier.filter(|_| !is_reversal).map(|it| (it.action, it.token_record));
+        let (action, token_record) = kept.unwrap_or((action, token_record));
+        tx.put(ReversalRecord {
+            original: original.id,
+            token,
+            links: Links::default(),
+            original_record: original.hash(),
+            token_record,
+            action,
+            moves: moves.into_values().collect(),
+        });
     }
-    owed
+    Ok(())
 }
 
+/// Lets reversed amounts of `payments` stand again. The payer pays back only what the payee has
+/// paid; the rest ends with the payee's claims. No window applies, because disputes outlast it.
+pub(crate) fn reinstate(
+    tx: &mut Transaction<'_>,
+    clawback: &Clawback<'_>,
+    proven: &ProvenPostings<'_>,
+    payments: &[PaymentPart],
+) -> OperationResult {
+    let mut payments = proven.payments(tx, clawback, payments)?;
+    let mut repayments = Vec::new();
+    for payment in &mut payments {
+        let record = payment.returns(tx);
+        payment.set_amount(record.reversed, record.reversed)?;
+        if payment.amount == Amount::ZERO {
+            continue;
+        }
+        // The days of wholly reversed interest may have been paid again.
+        let is_freed = payment.posting.kind == PostingKind::Interest && record.left().0 == 0;
+        if is_freed || payment.posting.is_interbank() {
+            return Err(ResultCode::NotReversible);
+        }
+        cancel_claims(tx, &record, payment.amount)?;
+        let mut record = payment.returns(tx);
+        let unpaid = payment.amount.min(record.unrecovered);
+        record.unrecovered.0 -= unpaid.0;
+        record.reversed.0 -= payment.amount.0;
+        put_returns(tx, record, None);
+        recount(tx, payment.posting, |count| count.checked_add(payment.amount))?;
+        let (payer, payee, amount) = (payment.payee, payment.payer, payment.amount.0 - unpaid.0);
+        repayments.push(Payment { payer, payee, amount: Amount(amount), ..*payment });
+    }
+    if payments.iter().all(|it| it.amount == Amount::ZERO) {
+        return Err(ResultCode::ReversalExceedsPayment);
+    }
+    link_to_action(tx, clawback, &mut payments, false)?;
+    let mut net = NetPositions::default();
+    repayments.iter().try_for_each(|it| net.add(it))?;
+    clawback.collect(tx, net, &repayments, false)
+}
+
+/// Counts a seizure against the loss that it makes good, and returns the item of its posting. That
+/// names the payment, so that reversing the seizure takes it off the payment's record again.
+pub(crate) fn make_good(
+    tx: &mut Transaction<'_>,
+    proven: &ProvenPostings<'_>,
+    seizure: &Posting,
+    loss: Loss,
+) -> Result<Item, ResultCode> {
+    let Posting { token, to, amount, .. } = *seizure;
+    let check_payee =
+        |wallet| (to.wallet() == Some(wallet)).then_some(()).ok_or(ResultCode::RefundMismatch);
+    match loss {
+        Loss::Claim(id) => {
+            let claim = open_claim(tx, id, Some(token))?;
+            check_payee(claim.creditor)?;
+            let payment = claim.payment;
+            if cancel_claim(tx, claim, amount) < amount {
+                return Err(ResultCode::ReversalExceedsPayment);
+            }
+            payment.inspect(|id| count_seized_claims(tx, *id, amount));
+            Ok(payment.map_or(Item::Claim(id), Item::Payment))
+        }
+        Loss::Payment(id) => {
+            let mut payment = proven.payment(token, id.into())?;
+            if payment.posting.is_interbank() {
+                return Err(ResultCode::NotReversible);
+            }
+            check_payee(payment.payer)?;
+            let record = payment.returns(tx);
+            let claimed = cancel_claims(tx, &record, amount)?;
+            payment.requested = Some(Amount(amount.0 - claimed.0));
+            payment.set_amount(Amount::ZERO, record.left())?;
+            payment.count(tx, |record| &mut record.seized)?;
+            count_seized_claims(tx, id, claimed);
+            Ok(Item::Payment(id))
+        }
+    }
+}
+
+/// Counts `amount` as seized instead of reversed, because a seizure has replaced claims. The payee
+/// has not paid it, and so must not get it back in a reinstatement.
+fn count_seized_claims(tx: &mut Transaction<'_>, payment: PaymentId, amount: Amount) {
+    let mut record = recorded_returns(tx, payment);
+    record.unrecovered.0 -= amount.0;
+    record.reversed.0 -= amount.0;
+    record.seized.0 += amount.0;
+    put_returns(tx, record, None);
+}
+
+pub(crate) mod clawback;
 pub mod inclusion;
 #[cfg(test)]
 mod tests;

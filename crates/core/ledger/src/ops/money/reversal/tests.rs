@@ -3,11 +3,11 @@
 use super::*;
 use crate::testing::{TOKEN, TestLedger, action_of, order};
 use kanjo_types::Record;
-use kanjo_types::money::{AdminAction, Role};
-use kanjo_types::policy::{Fee, Policy};
+use kanjo_types::money::{REVERSED_PAYMENTS_MAX, Role};
+use kanjo_types::policy::{Fee, Policy, ReversalRule};
 use kanjo_types::record::auxiliary::{ActionStatus, ClaimRecord};
 use kanjo_types::stored::Entry;
-use kanjo_types::{ClaimId, Operation};
+use kanjo_types::{ClaimId, Operation, TransactionId};
 
 const NAMES: [&str; 6] = ["bank", "ann", "bob", "cid", "dee", "eve"];
 const WINDOW_MS: u64 = 1_000;
@@ -19,11 +19,25 @@ fn bench(clawback: ClawbackPolicy) -> TestLedger {
     bench
 }
 
+fn first(transaction: TransactionId) -> Vec<PaymentPart> {
+    vec![PaymentId { transaction, posting: 0 }.into()]
+}
+
+/// Returns the reversal of whole transactions. One that has nothing reversible is named anyway.
 fn reverse(bench: &TestLedger, originals: &[TransactionId], trail: &[TransactionId]) -> Operation {
-    let action =
-        AdminAction::Reverse { token: TOKEN, originals: originals.to_vec(), trail: trail.to_vec() };
-    let mut evidence = bench.evidence_of(originals);
-    evidence.extend(bench.evidence_of(trail));
+    let whole = |id: &TransactionId| {
+        let parts: Vec<_> =
+            bench.evidence(*id).reversible(TOKEN).iter().map(|it| it.0.into()).collect();
+        if parts.is_empty() { first(*id) } else { parts }
+    };
+    let [payments, trail] = [originals, trail].map(|it| it.iter().flat_map(whole).collect());
+    let (value_date, overdraw) = (None, Vec::new());
+    execute(bench, AdminAction::Reverse { token: TOKEN, payments, trail, value_date, overdraw })
+}
+
+fn execute(bench: &TestLedger, action: AdminAction) -> Operation {
+    let evidence = bench.evidence_of(&action.reversed_transactions());
+    let evidence = evidence.into_iter().map(|it| it.trimmed(&action.payments())).collect();
     Operation::Action { request: order(action, 0), evidence }
 }
 
@@ -53,19 +67,6 @@ fn claims(entry: &Entry) -> Vec<&ClaimRecord> {
 }
 
 #[test]
-fn claims_fill_creditors_in_order() {
-    let wallet = |number| WalletId([number; 16]);
-    let owed = match_debts(
-        &[(wallet(1), 5), (wallet(2), 4)],
-        &[(wallet(3), 3), (wallet(4), 0), (wallet(5), 6)],
-    );
-    let parts: Vec<(u8, u8, u128)> =
-        owed.iter().map(|owed| (owed.debtor.0[0], owed.creditor.0[0], owed.amount)).collect();
-    assert_eq!(parts, [(1, 3, 3), (1, 5, 2), (2, 5, 4)]);
-    assert_eq!(match_debts(&[], &[(wallet(3), 3)]), []);
-}
-
-#[test]
 fn payment_is_reversed_once_and_the_reversal_is_recorded() {
     let mut bench = bench(ClawbackPolicy::Refuse);
     let paid = bench.pay("ann", "bob", 30);
@@ -73,16 +74,14 @@ fn payment_is_reversed_once_and_the_reversal_is_recorded() {
     assert_eq!(entry.result, ResultCode::Ok);
     assert_eq!(balances(&bench), [0, 100, 0, 0, 0, 0]);
     let [record] = reversals(&entry)[..] else { panic!("one record") };
-    assert_eq!((record.original, record.kind), (paid, ReversalKind::Reversed));
+    assert_eq!(record.original, paid);
     let moves: Vec<(WalletId, u128, u128)> =
         record.moves.iter().map(|part| (part.wallet, part.taken.0, part.given.0)).collect();
-    assert_eq!(moves, [(bench.wallet("ann"), 0, 30), (bench.wallet("bob"), 30, 0)]);
+    let mut expected = [(bench.wallet("ann"), 0, 30), (bench.wallet("bob"), 30, 0)];
+    expected.sort_unstable();
+    assert_eq!(moves, expected);
     let evidence = bench.evidence(paid);
     assert_eq!(record.original_record, Record::Transaction(evidence.record.clone().into()).hash());
-    let states = evidence.rows.iter().filter(|row| matches!(row, Record::WalletState(_)));
-    for (part, row) in record.moves.iter().zip(states) {
-        assert_eq!(part.undone, row.hash());
-    }
     let again = reversed(&mut bench, &[paid], &[]);
     assert_eq!(again.result, ResultCode::AlreadyReversed);
     let of_reversal = reversed(&mut bench, &[entry.record.id], &[]);
@@ -95,8 +94,6 @@ fn reversing_a_series_moves_money_from_its_end_to_its_start() {
     let first = bench.pay("ann", "bob", 30);
     let second = bench.pay("bob", "cid", 30);
     assert_eq!(reversed(&mut bench, &[first], &[]).result, ResultCode::FundsMoved);
-    let wrong_order = reversed(&mut bench, &[first, second], &[]);
-    assert_eq!(wrong_order.result, ResultCode::BadEvidence);
     let entry = reversed(&mut bench, &[second, first], &[]);
     assert_eq!(entry.result, ResultCode::Ok);
     assert_eq!(balances(&bench), [0, 100, 0, 0, 0, 0]);
@@ -122,7 +119,8 @@ fn irreversible_transactions_are_rejected() {
     assert_eq!(failed.result, ResultCode::NotReversible);
     let there_and_back = vec![bench.transfer("bob", "cid", 5), bench.transfer("cid", "bob", 5)];
     let nothing = bench.run_ok(&["bob", "cid"], there_and_back);
-    assert_eq!(reversed(&mut bench, &[nothing], &[]).result, ResultCode::NotReversible);
+    assert_eq!(reversed(&mut bench, &[nothing], &[]).result, ResultCode::Ok);
+    assert_eq!(balances(&bench), [0, 100, 5, 0, 0, 0], "a circle moves nothing back");
     let paid = bench.pay("ann", "bob", 1);
     let with_trail = reversed(&mut bench, &[paid], &[nothing]);
     assert_eq!(with_trail.result, ResultCode::PolicyForbids);
@@ -193,19 +191,16 @@ fn the_money_is_followed() {
     let further = bench.pay("cid", "dee", 15);
     assert_eq!(reversed(&mut bench, &[paid], &[]).result, ResultCode::FundsMoved);
     assert_eq!(reversed(&mut bench, &[paid], &[on]).result, ResultCode::FundsMoved);
-    for trail in [&[further, on][..], &[unrelated, on], &[early, on, further], &[further]] {
+    for trail in [&[unrelated, on][..], &[early, on], &[further]] {
         let entry = reversed(&mut bench, &[paid], trail);
-        assert_eq!(entry.result, ResultCode::BadEvidence, "{trail:?}");
+        assert_eq!(entry.result, ResultCode::FundsMoved, "{trail:?}");
     }
-    let entry = reversed(&mut bench, &[paid], &[on, further]);
+    let entry = reversed(&mut bench, &[paid], &[further, early, on]);
     assert_eq!(entry.result, ResultCode::Ok);
     assert_eq!(balances(&bench), [0, 100, 0, 0, 5, 0]);
-    let records = reversals(&entry);
-    let kinds: Vec<ReversalKind> = records.iter().map(|record| record.kind).collect();
-    assert_eq!(kinds, [ReversalKind::Reversed, ReversalKind::Followed, ReversalKind::Followed]);
-    let passed: Vec<(u128, u128)> =
-        records[2].moves.iter().map(|part| (part.taken.0, part.given.0)).collect();
-    assert_eq!(passed, [(0, 15), (15, 0)]);
+    let taken = |it: &&ReversalRecord| (it.original, it.moves.iter().map(|it| it.taken.0).sum());
+    let taken: Vec<(_, u128)> = reversals(&entry).iter().map(taken).collect();
+    assert_eq!(taken, [(paid, 30), (on, 20), (further, 15)]);
     assert_eq!(reversed(&mut bench, &[on], &[]).result, ResultCode::AlreadyReversed);
 }
 
@@ -241,7 +236,7 @@ fn tampered_proof_is_rejected() {
     let paid = bench.pay("ann", "bob", 30);
     let good = bench.evidence(paid);
     let other = bench.evidence(other);
-    let action = || AdminAction::Reverse { token: TOKEN, originals: vec![paid], trail: vec![] };
+    let action = || AdminAction::reversal(TOKEN, first(paid));
     type Change<'a> = &'a dyn Fn(&mut ReversalEvidence);
     let changes: [(&str, Change<'_>); 14] = [
         ("another block", &|evidence| evidence.header = other.header.clone()),
@@ -252,12 +247,14 @@ fn tampered_proof_is_rejected() {
         ("another position", &|evidence| evidence.record.position = 1),
         ("a changed result", &|evidence| evidence.receipt.result = ResultCode::PolicyForbids),
         ("a longer path", &|evidence| evidence.path.push(Hash::ZERO)),
-        ("other rows", &|evidence| evidence.rows.clone_from(&other.rows)),
-        ("a missing row", &|evidence| drop(evidence.rows.pop())),
-        ("rows in reverse order", &|evidence| evidence.rows.reverse()),
-        ("other previous states", &|evidence| evidence.before.clone_from(&other.before)),
-        ("a missing previous state", &|evidence| drop(evidence.before.pop())),
-        ("a surplus previous state", &|evidence| evidence.before.push(other.rows[0].clone())),
+        ("other states", &|evidence| evidence.states.clone_from(&other.states)),
+        ("no states", &|evidence| evidence.states.clear()),
+        ("another index", &|evidence| evidence.states[0].index += 1),
+        ("a changed state", &|evidence| evidence.states[0].state.balance.0 += 1),
+        ("a changed amount", &|evidence| evidence.states[0].postings[0].posting.amount.0 += 1),
+        ("a surplus posting", &|evidence| {
+            evidence.states[1].postings.extend(other.states[1].postings.clone())
+        }),
     ];
     for (name, change) in changes {
         let mut evidence = good.clone();
@@ -284,7 +281,7 @@ fn reversal_proof_is_supplied_with_the_final_approval() {
     let operation = Operation::Action { request: order(set_role, 0), evidence: vec![] };
     bench.run_ok(&["bank"], vec![operation]);
     let paid = bench.pay("ann", "bob", 30);
-    let action = AdminAction::Reverse { token: TOKEN, originals: vec![paid], trail: vec![] };
+    let action = AdminAction::reversal(TOKEN, first(paid));
     let expires_ms = bench.time_ms + 100;
     let proposed =
         |evidence| Operation::Action { request: order(action.clone(), expires_ms), evidence };
@@ -310,8 +307,8 @@ fn reversal_proof_is_supplied_with_the_final_approval() {
 }
 
 #[test]
-fn the_largest_batch_of_payments_can_be_undone() {
-    use kanjo_types::transaction::{OPERATIONS_MAX, TRANSACTION_BYTES_MAX};
+fn the_size_of_a_transaction_does_not_protect_its_payments() {
+    use kanjo_types::transaction::OPERATIONS_MAX;
     let mut bench = bench(ClawbackPolicy::Refuse);
     bench.issue("ann", 20_000);
     let owner = bench.user("bob");
@@ -327,10 +324,14 @@ fn the_largest_batch_of_payments_can_be_undone() {
         reference: String::new(),
     };
     let batch: Vec<Operation> = numbers().map(pay).collect();
-    bench.run_ok(&["ann"], batch.clone());
-    let second = bench.run_ok(&["ann"], batch);
-    let undo = reverse(&bench, &[second], &[]);
-    assert!(kanjo_types::codec::to_bytes(&undo).len() > TRANSACTION_BYTES_MAX);
-    assert_eq!(bench.run(&["bank"], vec![undo]).result, ResultCode::Ok);
-    assert_eq!(bench.balance("ann"), 20_100 - OPERATIONS_MAX as u128);
+    let transaction = bench.run_ok(&["ann"], batch);
+    let one = execute(&bench, AdminAction::reversal(TOKEN, first(transaction)));
+    assert!(kanjo_types::codec::to_bytes(&one).len() < 2_048, "one state proves one payment");
+    bench.run_ok(&["bank"], vec![one]);
+    let all = (0..).take(OPERATIONS_MAX).map(|posting| PaymentId { transaction, posting }.into());
+    for section in all.collect::<Vec<_>>().chunks(REVERSED_PAYMENTS_MAX) {
+        let undo = execute(&bench, AdminAction::reversal(TOKEN, section.to_vec()));
+        bench.run_ok(&["bank"], vec![undo]);
+    }
+    assert_eq!(bench.balance("ann"), 20_100);
 }
