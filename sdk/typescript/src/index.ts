@@ -29,7 +29,7 @@ export * as ledger from "./ledger.js";
 export { type AmountInput, Money, Token, type TokenInput } from "./money.js";
 export { Passkey, PasskeyError } from "./passkey.js";
 export type { Period } from "./period.js";
-export { type BalanceChange, balanceChanges } from "./proof/effects.js";
+export { provenPostings } from "./proof/effects.js";
 export type { Fact } from "./proof/facts.js";
 export { chainId, headerHash, subBlockHash, type VerifiedHeader } from "./proof/light-client.js";
 export { addressKey, balanceKey, guardiansKey, idKey, locate, tokenKey } from "./proof/row-key.js";

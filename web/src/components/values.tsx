@@ -82,7 +82,7 @@ export function PostingNotes({ posting: { value_date, item, from, to } }: { post
         {t("posting.otherBank")} <TokenSymbol token={bank} />
       </>
     ),
-    item && "period" in item && t("posting.period", item.period),
+    item && "period" in item && t("posting.period", item.period.period),
     value_date && t("posting.valueDate", { date: value_date }),
   ];
   return notes.map(

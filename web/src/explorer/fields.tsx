@@ -38,7 +38,7 @@ const TERMS = names(
   `clawback day_count direction kind mode normal_side on_insufficient_funds portion resource role rounding side status
   table target type`,
 );
-const TRANSACTIONS = names(`original originals trail transaction_id`);
+const TRANSACTIONS = names(`original transaction_id`);
 const TOKENS = names(`guests other payee_token settlement_token token`);
 const ITEMS_SHOWN = 20;
 const DIGITS_SHOWN = 200;

@@ -171,9 +171,9 @@ test("support reverses one part of a split, a capture and the payment of a reque
     await expect(page.getByLabel("Reason code")).toBeVisible();
   }
   await draft("order-5", "Courier");
-  await tamper(page, /v1\/payments\/\w+-/, (json) => (json.from = seller.wallet));
+  await tamper(page, /reversal-evidence/, (json) => (json.states[0].postings[0].posting.amount = "1"));
   await review(page);
-  await expect(page.getByRole("alert")).toContainText("differs from its proven transaction");
+  await expect(page.getByRole("alert")).toContainText("not those of their state");
   await page.unrouteAll();
   await review(page);
   await expect(page.getByRole("region", { name: "What is to be signed" })).toContainText(

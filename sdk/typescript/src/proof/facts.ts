@@ -71,12 +71,10 @@ function checkReversal(proof: ledger.ReversalProof, certify: Certify): [Verified
   ensure(action.id === reversal.action, "action_mismatch", "the reversal names another action");
   ensure(action.status === "done", "action_not_executed", "the action was not executed");
   const order = action.action;
-  const named = {
-    reversed: order.type === "reverse" ? order.originals : [],
-    followed: order.type === "reverse" ? (order.trail ?? []) : [],
-    partial: order.type === "reverse_part" ? order.transactions : [],
-  }[reversal.kind];
-  const isOrdered = "token" in order && order.token === reversal.token && named.includes(receipt.id);
+  const isOrdered =
+    order.type === "reverse" &&
+    order.token === reversal.token &&
+    [...order.payments, ...(order.trail ?? [])].some(({ payment }) => payment.startsWith(`${receipt.id}-`));
   ensure(isOrdered, "not_ordered", "the action does not order this reversal");
   return [at, { kind: "reversal", original_at, transaction, receipt, reversal, action }];
 }

@@ -37,13 +37,6 @@ function climb(start: Hash, index: number, last: number, path: Hash[]): [Hash, H
   return last === 0 ? [root, prefix] : null;
 }
 
-/** Returns the root of the tree of `leaves` (RFC 9162, 2.1.1). */
-export function treeRoot(leaves: readonly Hash[]): Hash {
-  if (leaves.length <= 1) return sha(leaves.map((leaf) => `00${leaf}`).join(""));
-  const split = 2 ** (31 - Math.clz32(leaves.length - 1));
-  return node(treeRoot(leaves.slice(0, split)), treeRoot(leaves.slice(split)));
-}
-
 /** Returns the root that an inclusion path leads to, or `undefined` if it does not fit the tree. */
 export function inclusionRoot(leaf: Hash, index: number, size: number, path: Hash[]): Hash | undefined {
   return index < size ? climb(sha(`00${leaf}`), index, size - 1, path)?.[0] : undefined;

@@ -10,7 +10,7 @@ import { ScopedPage } from "../access";
 import { useT } from "../messages";
 import { loadRecords, type Row, useTokenChoice } from "../shared";
 import { OfficerButton } from "./Officer";
-import { progressOf, proveApprovals, proveDeciders } from "./proofs";
+import { progressOf, proveApprovals, proveDeciders, transactionOf } from "./proofs";
 import { StateBadge } from "./status";
 
 type Action = Row<"action"> & { time_ms: number };
@@ -19,12 +19,12 @@ function Subject({ action }: { action: ledger.AdminAction }) {
   const t = useT();
   if ("amount" in action) return <Amount units={action.amount} token={action.token} />;
   if (action.type === "close_period") return <span className="nowrap">{action.through}</span>;
-  if (action.type === "reverse") {
-    return action.originals.length === 1 ? (
-      <Id value={action.originals[0]!} transaction />
-    ) : (
-      t("inbox.transactions", { count: action.originals.length })
-    );
+  if (action.type === "cancel_claim") return <Id value={action.claim} />;
+  if (action.type === "reverse" || action.type === "reinstate") {
+    const [first] = action.payments;
+    if (first?.amount != null) return <Amount units={first.amount} token={action.token} />;
+    const ids = [...new Set(action.payments.map(({ payment }) => transactionOf(payment)))];
+    return ids.length === 1 ? <Id value={ids[0]!} transaction /> : t("inbox.transactions", { count: ids.length });
   }
   const subject = "target" in action ? action.target : action;
   if (subject === "token") return t("review.wholeToken");

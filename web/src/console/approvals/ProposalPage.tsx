@@ -22,7 +22,7 @@ import {
 } from "../shared";
 import { AmountInput, IdInput } from "../forms";
 import { type Officer, OfficerButton, useOfficer, useSubmission } from "./Officer";
-import { type Dossier, effectOf, proveDraft, transactionOf } from "./proofs";
+import { type Dossier, effectOf, planReversal, proveDraft, transactionOf } from "./proofs";
 import { Review } from "./Review";
 import { Signing } from "./status";
 
@@ -54,14 +54,16 @@ async function draftOf(kanjo: Kanjo, type: Kind, token: Token, form: FormData): 
   const [named, entered] = [[...originals, ...trail], textOf(form, "amount")];
   const isOnePayment = named.length === 1 && named[0]!.includes("-");
   const amount = entered ? token.amount(entered).units : isOnePayment ? await restOfPart(kanjo, named[0]!) : "";
+  named.forEach((it) => (it.includes("-") ? ledger.PaymentId : ledger.TransactionId).parse(it));
+  const reversal = {
+    originals: isOnePayment && amount === "" ? originals.map(transactionOf) : originals,
+    trail,
+    amount: amount === "" ? null : amount,
+  };
   const fields = {
     freeze: { target, direction: textOf(form, "direction"), until_ms: until ? new Date(until).getTime() : null },
     unfreeze: { target },
-    // The draft's proofs yield the wallets and the posting of a partial reversal.
-    reverse:
-      amount === ""
-        ? { originals: isOnePayment ? originals.map(transactionOf) : originals, trail }
-        : { type: "reverse_part", transactions: named.map(transactionOf), wallets: [], amount },
+    reverse: type === "reverse" && (await planReversal(kanjo, token.id, reversal)),
     seize: { from: id, to: textOf(form, "to"), amount },
   }[type];
   const reason = { code: textOf(form, "code").toUpperCase(), reference };
@@ -70,7 +72,7 @@ async function draftOf(kanjo: Kanjo, type: Kind, token: Token, form: FormData): 
     reason,
     expires_ms: Date.now() + Number(form.get("days")) * DAY_MS,
   });
-  return proveDraft(kanjo, request, named);
+  return proveDraft(kanjo, request);
 }
 
 function TargetFields({ initial }: { initial: string }) {

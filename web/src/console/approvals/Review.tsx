@@ -8,7 +8,7 @@ import { type ledger, stringify } from "@kanjo/sdk";
 import { Stack } from "@mantine/core";
 import type { ReactNode } from "react";
 import { useT } from "../messages";
-import { type Dossier, proveName, type Reversed } from "./proofs";
+import { type Dossier, partsOf, partyOf, proveName, type Reversed, transactionOf } from "./proofs";
 
 const OPERATIONS_SHOWN = 5;
 
@@ -47,7 +47,7 @@ const Fields = ({ value }: { value: unknown }) => (
   </pre>
 );
 
-function useTerms(action: ledger.AdminAction): Item[] {
+function useTerms({ action, reversed }: Dossier): Item[] {
   const t = useT();
   const money = (units: bigint) => "token" in action && <Amount units={units} token={action.token} />;
   const target = (it: ledger.FreezeTarget): Item =>
@@ -112,17 +112,30 @@ function useTerms(action: ledger.AdminAction): Item[] {
         [t("trial.asOf"), <Height value={action.height} />],
         [t("closing.digest"), <Id value={action.trial_balance} full />],
       ];
+    case "seize": {
+      const terms = taking(action.from, action.to, action.amount);
+      if (!action.loss) return terms;
+      const loss = "claim" in action.loss ? action.loss.claim : action.loss.payment;
+      return [...terms, [t("review.loss"), <Id value={loss} to={null} full />]];
+    }
+    case "cancel_claim":
+      return [[t("review.claim"), <Id value={action.claim} full />]];
     case "reverse":
-      return [];
-    case "seize":
-      return taking(action.from, action.to, action.amount);
-    case "reverse_part": {
-      const terms = taking(action.wallets.at(-1)!, action.wallets[0]!, action.amount);
-      if (action.posting == null) return terms;
-      return [
-        ...terms,
-        [t("review.payment"), <Id value={`${action.transactions[0]}-${action.posting}`} to={null} full />],
-      ];
+    case "reinstate": {
+      const postings = new Map(reversed.flatMap((it) => [...it.postings]));
+      const isReversal = action.type === "reverse";
+      const part = ({ payment, amount }: ledger.PaymentPart): Item[] => {
+        if (amount == null) return [];
+        const { from, to } = postings.get(payment)!;
+        const [payer, payee] = [partyOf(from) ?? "", partyOf(to) ?? ""];
+        return [
+          ...(isReversal ? taking(payee, payer, amount) : taking(payer, payee, amount)),
+          [t(isReversal ? "review.payment" : "review.reinstated"), <Id value={payment} to={null} full />],
+        ];
+      };
+      const dated: Item[] = action.value_date ? [[t("review.valueDate"), action.value_date]] : [];
+      const overdrawn = (action.overdraw ?? []).map((id): Item => [t("review.overdraw"), <Party id={id} />]);
+      return [...partsOf(action).flatMap(part), ...dated, ...overdrawn];
     }
   }
 }
@@ -147,7 +160,19 @@ function Operations({ operations }: { operations: ledger.Operation[] }) {
   );
 }
 
-function ReversedTransaction({ reversed: { proof, changes }, title }: { reversed: Reversed; title: string }) {
+/** Returns what postings have paid to each wallet, less what it has paid. */
+function changesOf(postings: Iterable<ledger.Posting>) {
+  const changes = new Map<string, { wallet: string; token: ledger.TokenId; units: bigint }>();
+  for (const { token, from, to, amount } of postings) {
+    const add = (wallet: string | undefined, units: bigint) =>
+      wallet && changes.set(wallet, { wallet, token, units: (changes.get(wallet)?.units ?? 0n) + units });
+    add(partyOf(from), -amount);
+    add(partyOf(to), amount);
+  }
+  return [...changes.values()];
+}
+
+function ReversedTransaction({ reversed: { proof, postings }, title }: { reversed: Reversed; title: string }) {
   const [t, language, { record, transaction }] = [useT(), useLanguage(), proof.fact];
   const references = transaction.body.operations.flatMap((it) => ("reference" in it && it.reference) || []);
   return (
@@ -174,7 +199,7 @@ function ReversedTransaction({ reversed: { proof, changes }, title }: { reversed
       />
       <small className="dimmed">{t("review.moved")}</small>
       <ul>
-        {changes
+        {changesOf(postings.values())
           .toSorted((a, b) => (a.units < b.units ? -1 : 1))
           .map(({ wallet, token, units }, index) => (
             <li key={wallet}>
@@ -187,10 +212,13 @@ function ReversedTransaction({ reversed: { proof, changes }, title }: { reversed
   );
 }
 
-export function Review({ dossier: { action, reason, reversed } }: { dossier: Dossier }) {
-  const [t, terms] = [useT(), useTerms(action)];
-  const kindOf = (index: number) =>
-    action.type !== "reverse" ? "partlyUndone" : index < action.originals.length ? "undone" : "followed";
+export function Review({ dossier }: { dossier: Dossier }) {
+  const [t, terms, { action, reason, reversed }] = [useT(), useTerms(dossier), dossier];
+  function kindOf({ proof }: Reversed) {
+    if (action.type !== "reverse") return action.type === "seize" ? "loss" : "reinstated";
+    const part = action.payments.find(({ payment }) => transactionOf(payment) === proof.fact.record.id);
+    return !part ? "followed" : part.amount == null ? "undone" : "partlyUndone";
+  }
   return (
     <Stack>
       <Facts
@@ -203,7 +231,7 @@ export function Review({ dossier: { action, reason, reversed } }: { dossier: Dos
         ]}
       />
       {reversed.map((it, index) => (
-        <ReversedTransaction key={index} reversed={it} title={t(`review.${kindOf(index)}`)} />
+        <ReversedTransaction key={index} reversed={it} title={t(`review.${kindOf(it)}`)} />
       ))}
     </Stack>
   );

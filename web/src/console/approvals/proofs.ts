@@ -5,14 +5,13 @@
 
 import {
   ApiError,
-  balanceChanges,
-  type BalanceChange,
   idKey,
   type Kanjo,
   KanjoError,
   ledger,
   locate,
   ProofError,
+  provenPostings,
   tokenKey,
   userId,
   type Verified,
@@ -59,7 +58,8 @@ const ROLES = {
   unfreeze: "freezer",
   set_terms: "approver",
   reverse: "reverser",
-  reverse_part: "reverser",
+  reinstate: "reverser",
+  cancel_claim: "reverser",
   seize: "reverser",
   set_policy: "governor",
   set_role: "governor",
@@ -165,31 +165,52 @@ export async function proveApprovals(
   return approved_by.filter((_, index) => (revokedAt[index] ?? 0) <= written.time_ms);
 }
 
-/** A transaction that a reversal undoes or follows. */
+/** Returns the transaction of a payment's id, or the id of a transaction as it is. */
+export const transactionOf = (id: string) => id.split("-")[0]!;
+
+/** Returns the wallet that pays or is paid through an account, at this bank or another. */
+export function partyOf(account: ledger.Account): ledger.WalletId | undefined {
+  if (typeof account === "string" || "netting" in account) return undefined;
+  return "interbank" in account ? account.interbank.wallet : "balance" in account ? account.balance : account.reserved;
+}
+
+/** Returns the payments that an action reverses, follows, reinstates or makes good. */
+export function partsOf(action: ledger.AdminAction): ledger.PaymentPart[] {
+  if (action.type === "reverse") return [...action.payments, ...(action.trail ?? [])];
+  if (action.type === "reinstate") return action.payments;
+  return action.type === "seize" && action.loss && "payment" in action.loss ? [action.loss] : [];
+}
+
+/** A transaction of which an action names payments. */
 export interface Reversed {
   proof: Verified<"transaction">;
   evidence: ledger.ReversalEvidence;
-  /** Its changes of balances in the reversal's token. */
-  changes: BalanceChange[];
+  /** Its postings by their ids. */
+  postings: Map<string, ledger.Posting>;
 }
 
-async function proveReversed(
-  kanjo: Kanjo,
-  id: ledger.TransactionId,
-  token: ledger.TokenId,
-  options: Options,
-): Promise<Reversed> {
+async function provePostings(kanjo: Kanjo, id: ledger.TransactionId, options: Options): Promise<Reversed> {
   const proof = await kanjo.proveTransaction(id, options);
   const evidence = await kanjo.get(ledger.ReversalEvidence, `transactions/${id}/reversal-evidence`, {}, options);
-  return { proof, evidence, changes: balanceChanges(proof.fact.receipt, evidence).filter((it) => it.token === token) };
+  const numbered = [...provenPostings(proof.fact.receipt, evidence)];
+  return { proof, evidence, postings: new Map(numbered.map(([number, it]) => [`${id}-${number}`, it])) };
 }
 
+/** Proves the payments that an action names, and drops the rest of their transactions' evidence. */
 async function proveAllReversed(kanjo: Kanjo, action: ledger.AdminAction, options: Options): Promise<Reversed[]> {
-  if (action.type !== "reverse" && action.type !== "reverse_part") return [];
-  const ids = action.type === "reverse" ? [...action.originals, ...(action.trail ?? [])] : action.transactions;
+  const named = new Set(partsOf(action).map(({ payment }) => payment));
   const all = [];
   // One at a time, because an action can name hundreds.
-  for (const id of ids) all.push(await proveReversed(kanjo, id, action.token, options));
+  for (const id of new Set([...named].map(transactionOf))) {
+    const { proof, evidence, postings } = await provePostings(kanjo, id, options);
+    const missing = new Set([...named].filter((it) => transactionOf(it) === id));
+    const states = evidence.states.filter(
+      ({ postings }) => postings.filter(({ number }) => missing.delete(`${id}-${number}`)).length > 0,
+    );
+    if (missing.size > 0) throw new ProofError("wrong_record", "The evidence lacks a payment of the action.");
+    const own = new Map([...postings].filter(([payment]) => named.has(payment)));
+    all.push({ proof, evidence: { ...evidence, states }, postings: own });
+  }
   return all;
 }
 
@@ -198,7 +219,7 @@ export interface Dossier extends ledger.ActionRequest {
   /** The proof of the action's record, or for a draft that of its subject. */
   proof: Verified;
   deciders: Deciders;
-  /** The transactions of a reversal, in the action's order: the originals come before the trail. */
+  /** The transactions of the action's payments, in its order. */
   reversed: Reversed[];
 }
 
@@ -222,48 +243,58 @@ async function proveSubject(kanjo: Kanjo, { token, target }: { token: ledger.Tok
   return existing(row && proof, `unknown_${kind}`);
 }
 
-/** Returns the transaction of a payment's id, or the id of a transaction as it is. */
-export const transactionOf = (id: string) => id.split("-")[0]!;
-
-/**
- * Returns a payment of a transaction. A capture's operation names neither payer nor payee, so the node says who
- * they are. That must agree with the proven operation and changes, and the ledger checks it again.
- */
-async function paymentOf(kanjo: Kanjo, { proof, changes }: Reversed, id: string) {
-  const payment = await kanjo.payment(id).catch((error: unknown) => {
-    if (!(error instanceof ApiError && [400, 404].includes(error.status))) throw error;
-    throw new KanjoError("not_one_payment", "A transaction is not a single payment.");
-  });
-  const { from, to, operation } = payment;
-  const isNamed = payment.id === id || transactionOf(payment.id) === id;
-  const signed = { from, to, ...proof.fact.transaction.body.operations[operation] };
-  const hasChanged = (wallet: ledger.WalletId) => changes.some((it) => it.wallet === wallet);
-  // A payer at another bank has paid in another token.
-  const hasPaid = payment.payer_token !== null || hasChanged(from);
-  if (isNamed && signed.from === from && signed.to === to && hasPaid && hasChanged(to)) return payment;
-  throw new ProofError("value_mismatch", "The node's payment differs from its proven transaction.");
+function isReversible({ kind, from, to }: ledger.Posting): boolean {
+  const paysWallet = typeof to !== "string" && "balance" in to;
+  const isFinal = ["reversal", "claim", "bridge"].includes(kind);
+  return paysWallet && !isFinal && ![undefined, partyOf(to)].includes(partyOf(from));
 }
 
-/** Returns the wallets through which a trail of payments, oldest first, passed `amount`, and its first payment's number. */
-async function pathOf(kanjo: Kanjo, trail: Reversed[], named: string[], amount: bigint) {
-  const hops: ledger.PaymentView[] = [];
-  for (const it of trail) {
-    const { id } = it.proof.fact.receipt;
-    hops.push(await paymentOf(kanjo, it, named.find((payment) => transactionOf(payment) === id) ?? id));
+/** Returns the reversible postings in `token` for each id of a transaction or payment, oldest first. */
+async function reversibleOf(kanjo: Kanjo, token: ledger.TokenId, ids: string[]) {
+  const all = [];
+  for (const id of ids) {
+    const { proof, postings } = await provePostings(kanjo, transactionOf(id), {});
+    const named = [...postings].filter(([payment, it], index, list) => {
+      const cause = it.kind === "fee" ? list[index - 1]![1] : it;
+      return [payment, transactionOf(payment)].includes(id) && it.token === token && [it, cause].every(isReversible);
+    });
+    if (named.length === 0) throw new KanjoError("nothing_moved", "A transaction moved nothing in this token.");
+    if (named.filter(([, it]) => it.kind === "order").length > 1)
+      throw new KanjoError("not_one_payment", "A transaction settled the orders of several users.");
+    all.push({ named, ...proof.fact.record });
   }
-  if (hops.slice(1).some(({ from }, index) => from !== hops[index]!.to))
-    throw new KanjoError("broken_trail", "A payment does not start where the previous one ended.");
-  const first = hops[0]!;
-  if (amount > first.amount - first.refunded - first.reversed)
-    throw new KanjoError("reversal_exceeds_payment", "Less is left of the payment.");
-  return { wallets: [first.from, ...hops.map(({ to }) => to)], posting: Number(first.id.split("-")[1]) };
+  return all.sort((a, b) => a.height - b.height || a.position - b.position).map(({ named }) => named);
 }
 
-/**
- * Proves the subject of a request that is about to be signed, and orders a reversal as the ledger requires.
- * For a partial reversal, `named` says which payment is meant in a transaction that made several.
- */
-export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest, named: string[]): Promise<Dossier> {
+/** Returns what a reversal names: all payments of the transactions or, with an amount, one of each. */
+export async function planReversal(
+  kanjo: Kanjo,
+  token: ledger.TokenId,
+  { originals, trail, amount }: { originals: string[]; trail: string[]; amount: bigint | null },
+) {
+  if (amount === null) {
+    const whole = async (ids: string[]) =>
+      (await reversibleOf(kanjo, token, ids)).flat().map(([payment]) => ({ payment, amount }));
+    return { payments: await whole(originals), trail: await whole(trail) };
+  }
+  const hops = (await reversibleOf(kanjo, token, [...originals, ...trail])).map((named) => {
+    const [only, other] = named.filter(([, it]) => it.kind !== "fee");
+    if (!only || other) throw new KanjoError("not_one_payment", "A transaction is not a single payment.");
+    return only;
+  });
+  if (hops.slice(1).some(([, { from }], index) => partyOf(from) !== partyOf(hops[index]![1].to)))
+    throw new KanjoError("broken_trail", "A payment does not start where the previous one ended.");
+  const [id, { kind }] = hops[0]!;
+  // Only payments and refunds have a status. The ledger checks the amount of the others.
+  const first = ["interest", "seizure", "charge", "recall"].includes(kind) ? null : await kanjo.payment(id);
+  if (first && amount > first.amount - first.refunded - first.reversed)
+    throw new KanjoError("reversal_exceeds_payment", "Less is left of the payment.");
+  const parts = hops.map(([payment]) => ({ payment, amount }));
+  return { payments: parts.slice(0, 1), trail: parts.slice(1) };
+}
+
+/** Proves the subject of a request that is about to be signed. */
+export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest): Promise<Dossier> {
   const { action } = request;
   const deciders = await proveDeciders(kanjo, action, {});
   if ("target" in action) return { ...request, deciders, reversed: [], proof: await proveSubject(kanjo, action) };
@@ -281,34 +312,9 @@ export async function proveDraft(kanjo: Kanjo, request: ledger.ActionRequest, na
       proof: await proveSubject(kanjo, { token, target: { wallet: from } }),
     };
   }
-  if (action.type !== "reverse" && action.type !== "reverse_part") throw new TypeError(`cannot draft ${action.type}`);
-  const all = await proveAllReversed(kanjo, action, {});
-  if (all.some(({ changes }) => changes.length === 0))
-    throw new KanjoError("nothing_moved", "A transaction moved nothing in this token.");
-  const oldestFirst = ({ proof: { fact: a } }: Reversed, { proof: { fact: b } }: Reversed) =>
-    a.record.height - b.record.height || a.record.position - b.record.position;
-  const ids = (list: Reversed[]) => list.map(({ proof }) => proof.fact.receipt.id);
-  if (action.type === "reverse_part") {
-    const reversed = all.sort(oldestFirst);
-    const ordered = {
-      ...action,
-      transactions: ids(reversed),
-      ...(await pathOf(kanjo, reversed, named, action.amount)),
-    };
-    return { ...request, action: ordered, deciders, reversed, proof: reversed[0]!.proof as Verified };
-  }
-  const [originals, trail] = [
-    all.slice(0, action.originals.length).sort(oldestFirst).reverse(),
-    all.slice(action.originals.length).sort(oldestFirst),
-  ];
-  const ordered = { ...action, originals: ids(originals), trail: ids(trail) };
-  return {
-    ...request,
-    action: ordered,
-    deciders,
-    reversed: [...originals, ...trail],
-    proof: originals[0]!.proof as Verified,
-  };
+  if (action.type !== "reverse") throw new TypeError(`cannot draft ${action.type}`);
+  const reversed = await proveAllReversed(kanjo, action, {});
+  return { ...request, deciders, reversed, proof: reversed[0]!.proof as Verified };
 }
 
 /** Returns whether the approvals of `users` execute the action, and the evidence that they then carry. */

@@ -164,14 +164,10 @@ def _check_reversal(proof: t.ReversalProof, client: LightClient) -> VerifiedHead
     require(is_same, "original_mismatch", "the reversal names another transaction record")
     require(action.id == reversal.action, "action_mismatch", "the reversal names another action")
     require(action.status == "done", "action_not_executed", "the action was not executed")
-    match order, reversal.kind:
-        case (
-            (t.AdminActionReverse(token=token, originals=named), "reversed")
-            | (t.AdminActionReverse(token=token, trail=named), "followed")
-            | (t.AdminActionReversePart(token=token, transactions=named), "partial")
-        ):
-            is_ordered = token == reversal.token and receipt.id in named
-        case _:
-            is_ordered = False
+    is_ordered = (
+        isinstance(order, t.AdminActionReverse)
+        and order.token == reversal.token
+        and any(it.payment.startswith(f"{receipt.id}-") for it in (*order.payments, *order.trail))
+    )
     require(is_ordered, "not_ordered", "the action does not reverse this transaction")
     return at

@@ -2,7 +2,7 @@
 //! period or, unless an action corrects them, the days whose interest was paid.
 
 use kanjo_types::books::BooksRecord;
-use kanjo_types::journal::{Item, Posting};
+use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::stored::Entry;
 use kanjo_types::{Date, Record, TokenId, WalletId};
 use std::collections::BTreeMap;

@@ -5,6 +5,7 @@ import static org.kanjo.proof.ProofException.check;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.stream.Stream;
 import org.kanjo.types.*;
 
 /**
@@ -108,11 +109,9 @@ final class ProofCheck {
     check(reversal.originalRecord().equals(Ids.record(original)), "original_mismatch", "the reversal is of another record");
     check(action.id().equals(reversal.action()), "action_mismatch", "the reversal names another action");
     check(action.status() instanceof ActionStatus.Done, "action_not_executed", "the action was not executed");
-    boolean isOrdered = reversal.kind() == ReversalKind.PARTIAL
-        ? action.action() instanceof AdminAction.ReversePart part && part.token() == reversal.token()
-            && part.transactions().contains(original.id())
-        : action.action() instanceof AdminAction.Reverse order && order.token() == reversal.token()
-            && (reversal.kind() == ReversalKind.REVERSED ? order.originals() : order.trail()).contains(original.id());
+    boolean isOrdered = action.action() instanceof AdminAction.Reverse order && order.token() == reversal.token()
+        && Stream.concat(order.payments().stream(), order.trail().stream())
+            .anyMatch(part -> part.payment().transaction().equals(original.id()));
     check(isOrdered, "not_ordered", "the action does not order this reversal");
     return at;
   }
