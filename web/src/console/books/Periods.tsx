@@ -74,7 +74,7 @@ export function Periods({ books }: { books: ledger.BooksView }) {
       const report = await kanjo.trialBalance(books.token, { date });
       if (!report.is_over) throw new KanjoError("period_not_over", "The period is not over.");
       const action = closingAction({ ...report, token: books.token, date });
-      return { report, dossier: await proveDraft(kanjo, { action, reason, expires_ms: Date.now() + APPROVAL_MS }, []) };
+      return { report, dossier: await proveDraft(kanjo, { action, reason, expires_ms: Date.now() + APPROVAL_MS }) };
     },
   });
   const { data, error, reset } = drafting;
