@@ -45,7 +45,9 @@ impl Leg {
                 &["payer frozen", "open claims", "payment limits", "fee", "floor and credit"]
             }
         };
-        movement.except(others, "exempt").except(&["reversible"], "no")
+        // Only the payee's bank can reverse the payment.
+        let irreversible: &[_] = if matches!(self, Self::Debit) { &["reversible"] } else { &[] };
+        movement.except(others, "exempt").except(irreversible, "no")
     }
 }
 
