@@ -41,12 +41,16 @@ async fn mirrors_money(postgres: Server) {
 
     // Each of these changes rows that the mirror already has.
     refund(&history, refunded, 100);
-    let payment = kanjo_types::PaymentId { transaction: reversed, posting: 0 };
-    let part = kanjo_types::money::PaymentPart { payment, amount: Some(Amount(50)) };
-    let part = AdminAction::reversal(GBP, vec![part]);
+    let part = |posting, amount| kanjo_types::money::PaymentPart {
+        payment: kanjo_types::PaymentId { transaction: reversed, posting },
+        amount: Some(Amount(amount)),
+    };
+    let evidence = history.client.evidence(reversed).unwrap();
+    let second = evidence.postings().into_iter().rfind(|(_, it)| it.kind.is_payment()).unwrap().0;
+    let part = AdminAction::reversal(GBP, vec![part(0, 40), part(second, 10)]);
     let (symbol, name, issuer) = ("NEW".to_owned(), "New".to_owned(), history.users[ALICE]);
     let (policy, grants) = (Box::default(), Vec::new());
-    history.run(ALICE, [action(part, vec![history.client.evidence(reversed).unwrap()])]);
+    history.run(ALICE, [action(part, vec![evidence])]);
     history.run(
         ALICE,
         [Operation::CreateToken(CreateToken { symbol, name, decimals: 3, issuer, policy, grants })],
